@@ -16,7 +16,7 @@ kubectl. It starts a pod that has the volume, and removes it at the end.
   list      check each backup, and show when it was made and how many keys it has
   fetch     copy one to FILE on this machine (default: its own name)
   restore   load one into the cluster. If that has other data, it shows the changes, asks, and
-            first saves the present data on the volume
+            first saves the present data on the volume. If it is interrupted, run it again
 
 BACKUP is a name that 'list' shows, or 'latest'.
 

@@ -60,6 +60,7 @@ if TYPE_CHECKING:
         OutcomeUnknown,
         RaftudpError,
         RecoveryError,
+        RestoreInProgress,
         SessionExpired,
         StoreFull,
     )
@@ -121,6 +122,7 @@ __all__ = [
     "Rejected",
     "Renewed",
     "Reported",
+    "RestoreInProgress",
     "ServerDigest",
     "ServerExplanation",
     "ServerReport",

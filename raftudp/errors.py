@@ -144,6 +144,12 @@ class StoreFull(NotDone):
     """
 
 
+class RestoreInProgress(NotDone):
+    """A restore of a backup is running, or was interrupted. Writes are refused until it has ended.
+    So are reads, if the cluster had no data before. Wait a second, and call again.
+    """
+
+
 class Compacted(NotDone):
     """The replicas no longer have the keys of this revision. Read a later one."""
 

@@ -16,5 +16,9 @@ FLOOR: Final = 6
 """The highest level of the previous release. A replica serves clients only from this level on, and
 a leader raises its log to it.
 """
-LEVEL_SUPPORTED: Final = 6
+BACKUP_LEVEL: Final = 6
+"""The highest level that a backup names. Later levels have added nothing that a backup needs."""
+RESTORES: Final = 7
+"""The commands of `store.restores`."""
+LEVEL_SUPPORTED: Final = RESTORES
 """The highest level that this version can read."""

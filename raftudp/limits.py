@@ -143,6 +143,15 @@ SNAPSHOT_RECORD_BYTES_MAXIMUM = COMMAND_BYTES_MAXIMUM + 1 * KIB
 """One encoded record. The largest one has the parts of a large command."""
 SNAPSHOT_BLOCK_BYTES = 128 * KIB
 """A snapshot is read from a file in blocks of this size."""
+RESTORE_NAME_BYTES_MAXIMUM = 256
+"""The name of the file that is being restored."""
+RESTORE_BLOCK_RECORDS_MAXIMUM = 8_192
+"""The keys and leases in one block of a restore. A replica decodes a block in one step."""
+RESTORE_REVOKED_BYTES_MAXIMUM = 1 * MIB
+"""The keys of the tokens that are revoked during one restore: about 30,000. They are one record of
+a snapshot.
+"""
+RESTORE_BLOCK_SLICES_MAXIMUM = 256
 
 # The data directory.
 SECTOR_BYTES = 512
@@ -188,15 +197,15 @@ BACKUP_BLOCK_BYTES = 256 * KIB
 BACKUP_BLOCKS_AHEAD = 64
 """The most blocks that a client asks for beyond the first one that it lacks."""
 BACKUP_INPUT_BYTES_MAXIMUM = 64 * 1_024 * MIB
-"""A backup on standard input. It is kept in memory, because it is read several times."""
+"""A backup from a pipe. It is copied, because it is read several times."""
+BACKUP_COPY_MEMORY_BYTES = 16 * MIB
+"""A temporary copy of a backup is in memory up to this size, and beyond that in a file."""
 ETCD_RECORD_BYTES_MAXIMUM = 64 * MIB
 """One record in a snapshot of etcd. An old one may be larger than any value that is restored."""
 ETCD_REVISION_MAXIMUM = 2**51
 """The revision of such a snapshot. There must be room for later ones."""
 ETCD_INDEX_CACHE_BYTES = 16 * MIB
 """The index of its keys is in memory up to this size, and beyond that in a temporary file."""
-ETCD_INPUT_MEMORY_BYTES = 16 * MIB
-"""The same for the copy of a snapshot that comes through a pipe."""
 BACKUP_TIMEOUT_US = 30_000_000
 """How long a replica keeps a backup after the client's latest request."""
 

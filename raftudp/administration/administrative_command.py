@@ -37,7 +37,14 @@ the ID of the cluster; else it raises.
 """
 
 
-class Replicas(Protocol):
+class Opener(Protocol):
+    """The last request of a creation or a recovery."""
+
+    def open_cluster(self, cluster: Cluster, *, timeout: float) -> Administered:
+        """Make the leader serve clients."""
+
+
+class Replicas(Opener, Protocol):
     """The requests that creation and recovery send; `Client` implements them."""
 
     def ask_status(
@@ -53,15 +60,16 @@ class Replicas(Protocol):
     def recover_epoch(self, server: str, cluster: Cluster, *, timeout: float) -> Administered:
         """Make a surviving server continue alone, in a new recovery epoch."""
 
-    def raise_feature_level(self, *, timeout: float) -> Administered:
-        """Make the leader raise the log's feature level to the newest one."""
-
-    def open_cluster(self, cluster: Cluster, *, timeout: float) -> Administered:
-        """Make the leader serve clients."""
+    def raise_to_floor(self, *, timeout: float) -> Administered:
+        """Make the leader raise the log's feature level to the floor."""
 
 
 def say_nothing(_line: str) -> None:
     """Ignore a line of progress."""
+
+
+def show_nothing(_work: str, _share: float | None) -> None:
+    """Show no progress bar."""
 
 
 def replace_nothing(_names: Collection[str]) -> Sequence[str]:
@@ -86,6 +94,10 @@ class CommandSettings(NamedTuple):
     random_bytes: Callable[[int], bytes] = os.urandom
     clock: Callable[[], float] = monotonic_s
     sleep: Callable[[float], None] = time.sleep
+    show_work: Callable[[str, float | None], None] = show_nothing
+    """Called with what takes long now, and the share of it that is done, if that is known."""
+    opener: Opener | None = None
+    """Opens the cluster, if that is not done in the usual way."""
 
 
 DEFAULT_SETTINGS: Final = CommandSettings()
@@ -114,6 +126,7 @@ class AdministrativeCommand:
             self._places = self._places._replace(prompt=settings.prompt, programs=programs)
         self._site = Site(self._expected, self._places)
         self._replicas = replicas
+        self._opener = settings.opener or replicas
         self._settings = settings
         self._deadline_s = settings.clock() + settings.timeout_s
         self._gone = frozenset(gone)
@@ -201,7 +214,7 @@ class AdministrativeCommand:
         """
         while True:
             try:
-                self._replicas.raise_feature_level(timeout=ASK_TIMEOUT_S)
+                self._replicas.raise_to_floor(timeout=ASK_TIMEOUT_S)
             except ClientError as error:
                 if not self._pause():
                     raise self._not_open(cluster, reached, "is not", error) from None
@@ -220,7 +233,7 @@ class AdministrativeCommand:
         while True:
             remaining_s = max(ASK_TIMEOUT_S, self._deadline_s - self._settings.clock())
             try:
-                self._replicas.open_cluster(cluster, timeout=remaining_s)
+                self._opener.open_cluster(cluster, timeout=remaining_s)
             except ClientError as error:
                 may_be_open = may_be_open or isinstance(error, OutcomeUnknown)
                 if not self._pause():
@@ -233,7 +246,7 @@ class AdministrativeCommand:
         """Open a cluster again that was opened before. Returns why it can't be reached, if so."""
         timeout_s = min(OPEN_AGAIN_TIMEOUT_S, self._settings.timeout_s)
         try:
-            self._replicas.open_cluster(cluster, timeout=timeout_s)
+            self._opener.open_cluster(cluster, timeout=timeout_s)
         except ClientError as error:
             return error
         return None

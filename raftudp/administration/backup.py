@@ -62,14 +62,19 @@ def back_up(
     settings: CommandSettings,
     *,
     advice: str | None = None,
+    is_kept: bool = True,
+    show: Callable[[float | None], None] | None = None,
 ) -> BackupFacts:
     """Write a backup to a file or another destination, completely or not at all. An existing file
     is replaced.
 
     The timeout is the longest time without progress. `advice` replaces the usual advice if the
-    destination can't be written. Raises BackupError, whose text says what to do.
+    destination can't be written. Only a backup that `is_kept` counts for the replica's metrics.
+    `show` gets the share that is done, in place of lines of progress.
+
+    Raises BackupError, whose text says what to do.
     """
-    run = _BackingUp(source, settings)
+    run = _BackingUp(source, settings, show)
     try:
         destination = NewFile(place) if isinstance(place, Path) else place
         try:
@@ -83,7 +88,8 @@ def back_up(
             f"The backup was not made: {place} can't be written ({error.strerror})."
             f" {advice or _other_places()}"
         ) from error
-    run.report_saved()
+    if is_kept:
+        run.report_saved()
     return facts
 
 
@@ -151,7 +157,13 @@ class _ReadAhead:
 class _BackingUp:
     """One run."""
 
-    def __init__(self, source: BlockSource, settings: CommandSettings) -> None:
+    def __init__(
+        self,
+        source: BlockSource,
+        settings: CommandSettings,
+        show: Callable[[float | None], None] | None,
+    ) -> None:
+        self._show = show
         self._source = source
         self._settings = settings
         self._deadline_s = settings.clock() + settings.timeout_s
@@ -183,7 +195,7 @@ class _BackingUp:
                 self._settings.sleep(RETRY_S)
                 writer.restart()
             except ClientError as error:
-                raise BackupError(f"The backup was not made: {error}") from None
+                raise BackupError(f"The backup was not made: {error}") from error
             else:
                 return
 
@@ -209,7 +221,9 @@ class _BackingUp:
         self._token, self._server = token, server
 
     def _tell(self, fetched_bytes: int, size_bytes: int) -> None:
-        if fetched_bytes - self._told_bytes >= TELL_BYTES:
+        if self._show is not None:
+            self._show(fetched_bytes / size_bytes if size_bytes else None)
+        elif fetched_bytes - self._told_bytes >= TELL_BYTES:
             self._told_bytes = fetched_bytes
             of_all = f" of {size_bytes / MIB:.0f}" if size_bytes else ""
             self._settings.progress(f"{fetched_bytes / MIB:.0f}{of_all} MiB")

@@ -10,22 +10,21 @@ from __future__ import annotations
 import codecs
 import json
 import zlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from datetime import UTC, datetime
-from types import MappingProxyType
+from hashlib import sha256
 from typing import BinaryIO, Final, NamedTuple, Protocol
 
 from raftudp.administration.backup_places import BackupSource, Destination
 from raftudp.compat.data import backups
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.encoding.snapshots import SnapshotDecoder
+from raftudp.encoding.snapshots import SnapshotDecoder, times_to_live
 from raftudp.errors import BackupError, DecodeError
 from raftudp.feature_level import LEVEL_SUPPORTED
-from raftudp.limits import KIB, RESERVED_PREFIX
+from raftudp.limits import KEY_MEMORY_BYTES, KIB, RESERVED_PREFIX
 from raftudp.store.keys.items import Item
-from raftudp.store.keys.leases import lease_from
-from raftudp.store.keys.records import KeyValue, key_value_of
-from raftudp.store.keys.shared_leases import lease_id
+from raftudp.store.keys.records import key_value_of, page_bytes
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
 from raftudp.store.slices import MachineSlice, RevisionsSlice, SharedLeasesSlice, Slice
 from raftudp.version import __version__
@@ -53,8 +52,6 @@ class EtcdFacts(NamedTuple):
 
     has_checksum: bool
     """A member's file `db` has none."""
-    memory_bytes: int
-    """What its keys and leases count for the data limit."""
     largest_keys: Sequence[str]
     keys_with_lease: int
     keys_with_missing_lease: int
@@ -107,40 +104,25 @@ class BackupFacts(NamedTuple):
     """The feature level of the cluster."""
     revision: int = 0
     """The cluster's current revision."""
-    ttls_ms: Mapping[bytes, int] = MappingProxyType({})
-    """The keys that have a time to live of their own."""
-    leases: Mapping[int, int] = MappingProxyType({})
-    """The time to live of each lease in milliseconds, by its ID."""
+    leased_keys: int = 0
+    """The number of keys that have a time to live of their own."""
+    dropped_keys: int = 0
+    """Those of them that are locks or other records of running processes. They are not restored."""
+    leases: int = 0
+    memory_bytes: int = 0
+    """What its keys and leases count for the data limit."""
+    machine_version: int = 0
+    machine_digest: bytes = b""
+    """Of the name, version and state of the user's own state machine; empty if it has none."""
     latest_token: int = 0
     """The latest fencing token; 0 if there is none."""
     etcd: EtcdFacts | None = None
     """For a snapshot of etcd. It has no `made_at`, `cluster`, `index` and `term`."""
 
-    def is_replaced(self, key: bytes) -> bool:
-        """Whether a restore replaces this key of a cluster. etcd knows no tokens, so they stay."""
-        return self.etcd is None or not key.startswith(RESERVED_PREFIX)
-
-    def is_dropped(self, key: bytes) -> bool:
-        """Whether a key is a lock, or another record of a running process. It is not restored."""
-        return key in self.ttls_ms and key.startswith(RESERVED_PREFIX)
-
     @property
     def size_text(self) -> str:
         """For messages, such as "3 keys, 120 bytes"."""
         return f"{self.keys} key{'' if self.keys == 1 else 's'}, {self.size_bytes} bytes"
-
-
-class SavedKey(NamedTuple):
-    """A key of a backup."""
-
-    item: KeyValue
-    ttl_ms: int = 0
-    """Its own time to live; 0 if it has none."""
-
-    @property
-    def expires(self) -> bool:
-        """Whether it has a lease or a time to live."""
-        return bool(self.item.lease or self.ttl_ms)
 
 
 class Backup(Protocol):
@@ -153,37 +135,50 @@ class Backup(Protocol):
     def facts(self) -> BackupFacts:
         """What the check has found."""
 
-    def items(self) -> Iterator[Item]:
-        """All keys, in order."""
+    def slices(self) -> Iterator[Slice]:
+        """All that it has, in the order of a snapshot."""
 
-    def restored_keys(self) -> Iterator[SavedKey]:
-        """The keys that a restore writes, in order."""
-
-    def machine(self) -> MachineSlice | None:
-        """The whole state of the user's own state machine; None if it has none."""
+    def leased_keys(self) -> Iterator[bytes]:
+        """The keys that have a time to live of their own, in order."""
 
 
 class OwnBackup:
     """A `Backup` that raftudp has made."""
 
-    def __init__(self, source: BackupSource) -> None:
+    def __init__(self, source: BackupSource, facts: BackupFacts | None = None) -> None:
+        """With the `facts` of its writer, it is not checked again."""
         self._source = source
-        self.facts: Final = verify(source)
+        self.facts: Final = facts or verify(source)
 
     def __str__(self) -> str:
         return str(self._source)
 
-    def items(self) -> Iterator[Item]:
+    def slices(self) -> Iterator[Slice]:
         """See `Backup`."""
-        return items(self._source)
+        decoder, facts = SnapshotDecoder(), self.facts
+        with self._opened() as file:
+            yield from _slices(self._source, file, decoder)
+        head = decoder.head
+        if head is None or (head.opened, head.index) != (facts.cluster, facts.index):
+            raise BackupError(f"{self} was replaced by another backup while it was read.")
 
-    def restored_keys(self) -> Iterator[SavedKey]:
+    def leased_keys(self) -> Iterator[bytes]:
         """See `Backup`."""
-        return restored_keys(self._source, self.facts)
+        if self.facts.leased_keys:
+            with self._opened() as file:
+                for taken in times_to_live(file.read):
+                    yield from taken.keys
 
-    def machine(self) -> MachineSlice | None:
-        """See `Backup`."""
-        return machine(self._source) if self.facts.machine else None
+    @contextmanager
+    def _opened(self) -> Iterator[BinaryIO]:
+        try:
+            with self._source.open("rb") as file:
+                _read_line(self._source, file)
+                yield file
+        except DecodeError as error:
+            raise BackupError(f"{self} has changed while it was read ({error}).") from None
+        except OSError as error:
+            raise BackupError(f"{self} can't be read any more ({error.strerror}).") from None
 
 
 def shown_key(key: bytes) -> str:
@@ -258,25 +253,28 @@ class _Contents:
         self.decoder = SnapshotDecoder()
         self._keys = self._latest_token = 0
         self._machine = ""
-        self._revision = 0
-        self._ttls_ms: dict[bytes, int] = {}
-        self._leases: dict[int, int] = {}
+        self._machine_version = self._revision = 0
+        self._leased_keys = self._dropped_keys = self._leases = self._data_bytes = 0
+        self._machine_digest = sha256()
 
     def add(self, taken: Slice) -> None:
         """Add the next slice."""
         if isinstance(taken, RecordsSlice):
             self._keys += len(taken.keys)
+            self._data_bytes += page_bytes(*taken)
         elif isinstance(taken, LeasesSlice):
-            for key, record in zip(taken.keys, taken.records, strict=True):
-                self._ttls_ms[key] = lease_from(record).ttl_ms
+            self._leased_keys += len(taken.keys)
+            self._dropped_keys += sum(key.startswith(RESERVED_PREFIX) for key in taken.keys)
             self._latest_token = taken.latest_token
         elif isinstance(taken, SharedLeasesSlice):
-            for name, record in zip(*taken, strict=True):
-                self._leases[lease_id(name)] = lease_from(record).ttl_ms
+            self._leases += len(taken.names)
         elif isinstance(taken, RevisionsSlice):
             self._revision = taken.changed_at + taken.revisions.offset
-        elif isinstance(taken, MachineSlice):
-            self._machine = taken.name
+        elif isinstance(taken, MachineSlice) and taken.version:
+            if not self._machine:
+                self._machine, self._machine_version = taken.name, taken.version
+                self._machine_digest.update(f"{taken.name} {taken.version}\n".encode())
+            self._machine_digest.update(taken.data)
 
     def facts(self, name: object, made_at: str, made_by: str, size_bytes: int) -> BackupFacts:
         """Of the complete backup. Raises BackupError if it is empty."""
@@ -298,8 +296,12 @@ class _Contents:
             self._machine,
             head.level,
             backups.revision_at(head.level, head.index, self._revision),
-            self._ttls_ms,
+            self._leased_keys,
+            self._dropped_keys,
             self._leases,
+            self._data_bytes + KEY_MEMORY_BYTES * (self._keys + self._leases),
+            self._machine_version,
+            self._machine_digest.digest() if self._machine else b"",
             self._latest_token,
         )
 
@@ -320,37 +322,16 @@ def verify(path: BackupSource) -> BackupFacts:
 
 
 def items(path: BackupSource) -> Iterator[Item]:
-    """All keys of a verified backup, in order. Raises BackupError if it has changed since."""
-    for key, value, created, modified, version, lease in _key_values(path):
-        yield Item(key, value, modified).with_numbers((created, version, lease))
+    """All keys of a backup of raftudp, in order. Raises BackupError."""
+    return items_of(OwnBackup(path))
 
 
-def restored_keys(path: BackupSource, facts: BackupFacts) -> Iterator[SavedKey]:
-    """The keys that a restore writes, in order. Raises BackupError if the file has changed."""
-    for item in _key_values(path):
-        if not facts.is_dropped(item.key):
-            yield SavedKey(item, facts.ttls_ms.get(item.key, 0))
-
-
-def _key_values(path: BackupSource) -> Iterator[KeyValue]:
-    for taken in _read_again(path):
+def items_of(backup: Backup) -> Iterator[Item]:
+    """All keys, in order, as clients get them."""
+    for taken in backup.slices():
         if isinstance(taken, RecordsSlice):
-            yield from map(key_value_of, *taken)
-
-
-def machine(path: BackupSource) -> MachineSlice | None:
-    """The whole state of the user's own state machine in a verified backup; None if it has none."""
-    pieces = [one for one in _read_again(path) if isinstance(one, MachineSlice) and one.version]
-    return pieces[0]._replace(data=b"".join(one.data for one in pieces)) if pieces else None
-
-
-def _read_again(path: BackupSource) -> Iterator[Slice]:
-    try:
-        with path.open("rb") as file:
-            _read_line(path, file)
-            yield from _slices(path, file, SnapshotDecoder())
-    except OSError as error:
-        raise BackupError(f"{path} can't be read any more ({error.strerror}).") from None
+            for key, value, created, modified, version, lease in map(key_value_of, *taken):
+                yield Item(key, value, modified).with_numbers((created, version, lease))
 
 
 def _read_line(path: BackupSource, file: BinaryIO) -> tuple[str, str]:

@@ -29,8 +29,10 @@ def open_backup(source: BackupSource) -> Iterator[Backup]:
             raise BackupError(f"{source} can't be read: {NO_SQLITE}.")
         from raftudp.administration.etcd_files.snapshot import open_snapshot  # noqa: PLC0415  # it needs sqlite3
 
-        opened = source.with_random_access() if isinstance(source, ReadOnce) else source.open("rb")
-        file = stack.enter_context(opened)
+        if isinstance(source, ReadOnce):
+            file = source.as_file()
+        else:
+            file = stack.enter_context(source.open("rb"))
         if isinstance(file, BufferedReader):  # also `< db`, but not the copy of a pipe
             _exclude_etcd(source, file)
         yield stack.enter_context(open_snapshot(str(source), file))
@@ -44,11 +46,8 @@ def etcd_file_in(folder: Path) -> Path | None:
 
 def _is_from_etcd(source: BackupSource) -> bool:
     try:
-        if isinstance(source, ReadOnce):
-            first_bytes = source.peek(RECOGNISED_BYTES)
-        else:
-            with source.open("rb") as file:
-                first_bytes = file.read(RECOGNISED_BYTES)
+        with source.open("rb") as file:
+            first_bytes = file.read(RECOGNISED_BYTES)
     except OSError:
         return False  # the next reader says why
     return is_bolt(first_bytes) and not first_bytes.startswith(FIRST_BYTES)

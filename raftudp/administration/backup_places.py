@@ -1,14 +1,16 @@
-"""Destinations and sources of backups: a file, a standard stream, or memory."""
+"""Destinations and sources of backups: a file, a standard stream, or a temporary copy."""
 
 from __future__ import annotations
 
+import errno
 import io
 import os
 import shutil
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+import weakref
+from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
-from tempfile import SpooledTemporaryFile
+from tempfile import TemporaryFile
 from typing import IO, TYPE_CHECKING, BinaryIO, Final, Literal, Protocol
 
 from raftudp.common.sizes import size_text
@@ -17,8 +19,8 @@ from raftudp.disk.durability import sync
 from raftudp.errors import BackupError
 from raftudp.limits import (
     BACKUP_BLOCK_BYTES,
+    BACKUP_COPY_MEMORY_BYTES,
     BACKUP_INPUT_BYTES_MAXIMUM,
-    ETCD_INPUT_MEMORY_BYTES,
     MIB,
     SNAPSHOT_SYNC_BYTES,
 )
@@ -30,6 +32,11 @@ STANDARD_STREAM: Final = "-"
 """Stands for standard output or input where a file is expected."""
 HELD_BYTES_MAXIMUM: Final = 32 * MIB
 """A backup up to this size reaches standard output only when it is complete."""
+_SYSTEM_DIRECTORIES: Final = ("/var/tmp", "/tmp")  # noqa: S108  # the files have no names
+"""In this order, because /tmp is often in memory."""
+_DATA_VARIABLE: Final = "RAFTUDP_DATA_DIRECTORY"
+_FREE_PER_COPIED_BYTE: Final = 3
+"""In a replica's data directory, a copy leaves room for the log and the snapshots of a restore."""
 
 
 class BackupSource(Protocol):
@@ -138,13 +145,15 @@ class StandardOutput:
         """Buffer the data, or write all of the buffer if it is full."""
         self._held.append(data)
         self._held_bytes += len(data)
-        if self._held_bytes > self._held_bytes_maximum:
+        if self.is_partly_out or self._held_bytes > self._held_bytes_maximum:
             self._write_held()
 
     def finish(self) -> None:
         """Write the rest."""
         self._write_held()
         self._stream.flush()
+        with suppress(OSError):  # only a file can be made durable
+            os.fsync(self._stream.fileno())
 
     def abandon(self) -> None:
         """Discard the buffer."""
@@ -158,7 +167,7 @@ class StandardOutput:
 
 
 class InMemory:
-    """A backup in memory, which is not yet written to standard output."""
+    """A backup in memory, for the simulator and for tests."""
 
     is_partly_out = False
 
@@ -188,65 +197,140 @@ class InMemory:
         """Nothing to do: there is no file."""
 
 
-class ReadOnce:
-    """A backup from a stream. What its first reader reads is kept for the next ones.
+def temporary_directory(preferred: Path | None = None) -> str | None:
+    """A writable directory for large files, if there is one. In a replica's pod, that is only its
+    data directory.
+    """
+    given, data = os.environ.get("TMPDIR"), os.environ.get(_DATA_VARIABLE)
+    for name in (given, preferred, *_SYSTEM_DIRECTORIES, data):
+        if name and Path(name).is_dir() and os.access(name, os.W_OK | os.X_OK):
+            return str(name)
+    return None
 
-    That reader checks the data on the way, so input that is no backup is refused at its beginning.
+
+class TemporaryCopy:
+    """A backup in a file without a name, of which even a killed process leaves nothing.
+
+    It stays in memory while it is small, or if there is no `directory`.
+    """
+
+    is_partly_out = False
+
+    def __init__(self, directory: str | None) -> None:
+        self.directory: Final = directory
+        self.file: IO[bytes] = io.BytesIO()
+        self.size_bytes = 0
+
+    def __str__(self) -> str:
+        return f"a temporary file in {self.directory or 'memory'}"
+
+    def open(self, _mode: Literal["rb"] = "rb", /) -> BinaryIO:
+        """Read it from the start."""
+        return io.BufferedReader(_Reader(self.read_at))
+
+    def read_at(self, offset: int, size_bytes: int) -> bytes:
+        """At most so many bytes."""
+        self.file.seek(offset)
+        return self.file.read(size_bytes)
+
+    def restart(self) -> None:
+        """Empty it, which frees its room."""
+        self.size_bytes = self.file.truncate(0)
+
+    def write(self, data: bytes) -> None:
+        """Add bytes."""
+        self.size_bytes += len(data)
+        if self.directory is not None and self.size_bytes > BACKUP_COPY_MEMORY_BYTES:
+            self._leave_room(self.directory)
+            if isinstance(self.file, io.BytesIO):
+                data = self.file.getvalue() + data
+                self.file = TemporaryFile(dir=self.directory)  # noqa: SIM115  # closed with `self`
+                weakref.finalize(self, _close, self.file)
+        self.file.seek(0, os.SEEK_END)
+        self.file.write(data)
+        self.file.flush()
+
+    def _leave_room(self, directory: str) -> None:
+        is_of_replica = directory == os.environ.get(_DATA_VARIABLE)
+        needed_bytes = _FREE_PER_COPIED_BYTE * self.size_bytes
+        if is_of_replica and shutil.disk_usage(directory).free < needed_bytes:
+            raise OSError(errno.ENOSPC, "the replica needs the remaining room")
+
+    def finish(self) -> None:
+        """Nothing to do: it need not be durable."""
+
+    def abandon(self) -> None:
+        """Nothing to do: the file has no name."""
+
+
+def _close(file: IO[bytes]) -> None:
+    with suppress(OSError):  # after a failed write, this tries to write the rest again
+        file.close()
+
+
+class ReadOnce:
+    """A backup from a stream. What is read from a pipe is kept in a temporary copy.
+
+    A pipe is read only as far as needed, so input that is no backup is refused at its beginning.
     """
 
     def __init__(self, name: str, stream: BinaryIO) -> None:
         self._name = name
-        self._stream: BinaryIO | None = stream
-        self._kept = io.BytesIO()
-        self._peeked = b""
+        self._stream = stream
+        is_file = stream.seekable() and stream.tell() == 0
+        self._copy = None if is_file else TemporaryCopy(temporary_directory())
 
     def __str__(self) -> str:
         return self._name
 
     def open(self, _mode: Literal["rb"] = "rb", /) -> BinaryIO:
-        """Read it from the start. The first reader must read all of it."""
-        if self._stream is None:
-            return io.BytesIO(self._kept.getvalue())  # shares the bytes
-        stream, self._stream = self._stream, None
-        return io.BufferedReader(_Keeping(self._peeked, stream, self._kept), BACKUP_BLOCK_BYTES)
+        """Read it from the start. Reads raise BackupError if the copy fails."""
+        return io.BufferedReader(_Reader(self._read_at))
 
-    def peek(self, size_bytes: int) -> bytes:
-        """Its first bytes. Call this at most once, before it is opened."""
-        assert self._stream is not None and not self._peeked
-        self._peeked = self._stream.read(size_bytes)
-        return self._peeked
+    def as_file(self) -> IO[bytes]:
+        """All of it, for random access. Raises BackupError."""
+        if (copy := self._copy) is None:
+            return self._stream
+        while copy.directory is not None or copy.size_bytes <= BACKUP_COPY_MEMORY_BYTES:
+            if not self._copy_more(copy):
+                return copy.file
+        raise self._not_copied("no directory is writable")
 
-    @contextmanager
-    def with_random_access(self) -> Iterator[IO[bytes]]:
-        """In place of `open`. A pipe is copied to a temporary file. Raises BackupError."""
-        stream = self._stream
-        assert stream is not None
-        if stream.seekable() and stream.tell() == len(self._peeked):
-            yield stream
-            return
-        with SpooledTemporaryFile(ETCD_INPUT_MEMORY_BYTES) as copy:
-            try:
-                copy.write(self._peeked)
-                shutil.copyfileobj(stream, copy)
-                copy.flush()
-            except OSError as error:
-                with suppress(OSError):
-                    copy.close()  # it would try to write the rest again
-                raise BackupError(
-                    f"The snapshot on {self} can't be copied to a temporary file"
-                    f" ({error.strerror}). Give the name of a file, or set TMPDIR to a writable"
-                    " directory with room for all of it."
-                ) from None
-            yield copy
+    def _read_at(self, offset: int, size_bytes: int) -> bytes:
+        if (copy := self._copy) is None:
+            self._stream.seek(offset)
+            return self._stream.read(size_bytes)
+        while offset >= copy.size_bytes and self._copy_more(copy):
+            pass
+        return copy.read_at(offset, size_bytes)
+
+    def _copy_more(self, copy: TemporaryCopy) -> bool:
+        """False at the end of the stream."""
+        try:
+            copy.write(data := self._stream.read(BACKUP_BLOCK_BYTES))
+        except OSError as error:
+            raise self._not_copied(f"{copy.directory}: {error.strerror}") from None
+        if copy.size_bytes > BACKUP_INPUT_BYTES_MAXIMUM:
+            raise BackupError(
+                f"Standard input has more than {size_text(BACKUP_INPUT_BYTES_MAXIMUM)}. Save the"
+                " backup to a file, and give its name."
+            )
+        return bool(data)
+
+    def _not_copied(self, why: str) -> BackupError:
+        return BackupError(
+            f"The backup on {self} can't be copied to a temporary file ({why}). Give the name of a"
+            " file, or set TMPDIR to a writable directory with room for all of it. On Kubernetes,"
+            " use the shell's pod."
+        )
 
 
-class _Keeping(io.RawIOBase):
-    """Reads a stream, and keeps a copy."""
+class _Reader(io.RawIOBase):
+    """One of several readers of a file, each with a position of its own."""
 
-    def __init__(self, peeked: bytes, stream: BinaryIO, kept: io.BytesIO) -> None:
-        self._peeked = io.BytesIO(peeked)
-        self._stream = stream
-        self._kept = kept
+    def __init__(self, read_at: Callable[[int, int], bytes]) -> None:
+        self._read_at = read_at
+        self._offset = 0
 
     def readable(self) -> bool:
         """It can be read."""
@@ -254,20 +338,14 @@ class _Keeping(io.RawIOBase):
 
     def tell(self) -> int:
         """How much was read."""
-        return self._kept.tell()
+        return self._offset
 
     def readinto(self, buffer: WriteableBuffer, /) -> int:
-        """Read the next bytes. Raises BackupError if there are too many."""
+        """Read the next bytes."""
         view = memoryview(buffer).cast("B")
-        data = self._peeked.read(len(view)) or self._stream.read(len(view))
+        data = self._read_at(self._offset, len(view))
         view[: len(data)] = data
-        self._kept.write(data)
-        if self._kept.tell() > BACKUP_INPUT_BYTES_MAXIMUM:
-            maximum = size_text(BACKUP_INPUT_BYTES_MAXIMUM)
-            raise BackupError(
-                f"Standard input has more than {maximum}, which would have to fit into memory. Save"
-                " the backup to a file, and give its name."
-            )
+        self._offset += len(data)
         return len(data)
 
 

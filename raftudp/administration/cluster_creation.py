@@ -37,8 +37,8 @@ from raftudp.wire.client_messages import StatusAnswer
 FIRST_MEMBERSHIP_COMMITTED_INDEX: Final = 2
 """Index 1 is the first membership. A leader commits it with the first entry of its own term."""
 CLIENTS_CONTINUE: Final = (
-    "Running clients will use the new cluster at once. If you want to restore a backup into it,"
-    " stop them first."
+    "Running clients will use the new cluster at once. If they must wait for a backup, use"
+    " `raftudp restore --after-total-loss` instead of `init`."
 )
 OTHER_CLIENTS: Final = (
     "If a client reports a cluster ID mismatch, restart it: it made no request while the data was"
@@ -86,15 +86,17 @@ def replace_lost_cluster(
     lost: bytes,
     gone: Collection[str] = (),
     confirm: Confirm,
+    stays_empty: bool = True,
 ) -> CreatedCluster:
     """Create a new, empty cluster in place of the one with the ID `lost`, whose data no server has:
     all expected servers must answer and be empty.
 
     `gone` are members in the marker file that are not expected, and whose data is lost for good,
     by the administrator's word. Otherwise like `create_cluster`. `confirm` is called before
-    anything is changed.
+    anything is changed. `stays_empty` is False if a restore follows at once.
     """
     creation = _Creation(expected, marker, replicas, settings, gone=gone)
+    creation.stays_empty = stays_empty
     return creation.continue_from(creation.replace_lost(lost, confirm))
 
 
@@ -126,6 +128,7 @@ class _Creation(AdministrativeCommand):
     """One run."""
 
     _error = FoundingError
+    stays_empty = True
     _replaces_lost = False
     """Whether the new cluster replaces one whose data is lost."""
     _is_durable = False
@@ -143,7 +146,9 @@ class _Creation(AdministrativeCommand):
         self._open(content.cluster, "created")
         notices = self._risks()
         if self._replaces_lost:
-            notices += (OTHER_CLIENTS, str(advice.REPLACED.found(self._site)))
+            notices += (OTHER_CLIENTS,)
+            if self.stays_empty:
+                notices += (str(advice.REPLACED.found(self._site)),)
         return CreatedCluster(content.cluster, is_new=True, notices=notices)
 
     def _ask(
@@ -293,7 +298,9 @@ class _Creation(AdministrativeCommand):
             "First start every other server that may still have data, also those that joined later."
             " Otherwise that data is lost too."
         )
-        return [*([note] if note else []), *lines, CLIENTS_CONTINUE, last]
+        if self.stays_empty:
+            lines.append(CLIENTS_CONTINUE)
+        return [*([note] if note else []), *lines, last]
 
     # -- the first membership ---------------------------------------------------------------------
 

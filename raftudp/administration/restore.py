@@ -1,71 +1,85 @@
-"""Restores a backup: writes its keys and values into an empty cluster, or into one whose data the
-administrator agrees to replace (`replacement`).
-
-The cluster is created if it does not exist. In an empty cluster each key gets its value only if it
-has none, so no write of another client is overwritten. An interrupted restore is continued by
-running it again: a cluster that has only keys and values of the backup counts as partly restored.
-`loading` writes the keys in all these cases.
+"""Restores a backup: checks the file and the servers, holds the lock, and does the I/O of the steps
+in `restore_steps`. After a failure it says in which state the cluster is.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack, contextmanager
-from typing import Final, NamedTuple, Protocol
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, closing, suppress
+from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.administration.administrative_command import (
-    AdministrativeCommand,
-    CommandSettings,
-    Replicas,
-)
-from raftudp.administration.backup_file import Backup, BackupFacts, EtcdFacts
+from raftudp.administration.administrative_command import AdministrativeCommand, CommandSettings
+from raftudp.administration.backup_file import Backup, BackupFacts
 from raftudp.administration.backup_formats import open_backup
 from raftudp.administration.backup_places import BackupSource
 from raftudp.administration.cluster_creation import CreatedCluster, create_cluster
-from raftudp.administration.loading import Loader, LoadTarget, Pair
-from raftudp.administration.replacement import Replacement, ReplacementTarget, replace
-from raftudp.client.calls import DIAGNOSIS_TIMEOUT_S, LOCK_TTL_S
+from raftudp.administration.replacement import PresentData, Replacement
+from raftudp.administration.restore_steps import (
+    KEYS_ONLY,
+    AskToReplace,
+    FetchPresent,
+    RestoreSteps,
+    SavePresent,
+    SendBlocks,
+    Stage,
+    Step,
+)
+from raftudp.client.calls import LOCK_TTL_S
 from raftudp.client.inspection.data_use import data_use
-from raftudp.client.locks.lock_progress import LOCK_PREFIX
+from raftudp.client.locks.held_lock import Held
+from raftudp.client.restore_requests import RestoreRequests
+from raftudp.client.udp_client import Client
+from raftudp.common.sentences import Names
 from raftudp.common.sizes import size_text
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.diagnosis import advice
-from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, NotDone
-from raftudp.limits import ACCESS_PREFIX, KIB, LONG_PAGE_ITEMS, PROCESS_RECORD_PREFIXES
+from raftudp.diagnosis import advice, commands
+from raftudp.diagnosis.environment import places_of
+from raftudp.diagnosis.finding import Case
+from raftudp.diagnosis.level_figure import outdated
+from raftudp.errors import (
+    BackupError,
+    ClientError,
+    LockHeld,
+    LockLost,
+    NotDone,
+    RestoreInProgress,
+    StoreFull,
+)
+from raftudp.limits import SYSTEM_RESERVE_BYTES
 from raftudp.marker.content import Marker
-from raftudp.store.keys.items import Item
-from raftudp.store.slices import MachineSlice
-from raftudp.wire.client_messages import DiagnosisAnswer
+from raftudp.store.commands import Outcome
+from raftudp.store.restores.commands import BeginRestore, CancelRestore, RestoreBlock
+from raftudp.store.restores.pending import memory_of
 
 LOCK: Final = "raftudp-restore"
 """The lock that a restore holds."""
+OWN_LOCK_TTL_S: Final = 4.0
+"""Short, because the next run waits so long for a command that was killed."""
 LOCK_WAIT_S: Final = 1.5 * LOCK_TTL_S
-"""Longer than a restore that was killed keeps the lock."""
-_LOCK_BYTES: Final = 1 * KIB
-"""At most what the lock counts for the data limit."""
+"""Longer than a killed restore of any version keeps the lock."""
+BEGIN_TIMEOUT_S: Final = 10.0
+"""How long to wait for silent members, without which a user's state machine can't be started."""
+_ID_BYTES: Final = 7
+_FINISH: Final = "To finish the restore, run the same command again."
+_STATES: Final = {
+    Stage.UNCHANGED: "Nothing was changed.",
+    Stage.BEGINNING: f"The cluster has its earlier data, and may refuse requests. {_FINISH}",
+    Stage.READ_ONLY: f"The cluster has its earlier data, and refuses writes. {_FINISH}",
+    Stage.CLOSED: f"The cluster has no data yet, and refuses reads and writes. {_FINISH}",
+    Stage.SWITCHING: (
+        "The cluster has either all of the backup, or its earlier data and an interrupted restore."
+        " `raftudp status` shows that. In that case, run the same command again."
+    ),
+    Stage.CANCELLED: "Nothing was changed, and the cluster accepts writes.",
+    Stage.TAKEN_OVER: "`raftudp status` shows whether another restore is running.",
+    Stage.RESTORED: "The backup is restored.",
+}
+_PENDING: Final = (Stage.BEGINNING, Stage.READ_ONLY, Stage.CLOSED, Stage.SWITCHING)
+_GIVE_UP: Final = Case("", "{state}", "", "To give it up", commands.cancel_restore)
 
-
-class RestoreTarget(Replicas, ReplacementTarget, LoadTarget, Protocol):
-    """The requests of a restore; `Client` implements them."""
-
-    def ask_diagnosis(
-        self, servers: Iterable[str], *, timeout: float
-    ) -> Mapping[str, DiagnosisAnswer]:
-        """What these servers know about themselves; those that are silent are left out."""
-
-    def list_page(self, after: bytes | None, limit: int, *, timeout: float) -> Sequence[Item]:
-        """Up to `limit` keys after the key `after`."""
-
-    def lock(self, name: str, *, timeout: float, wait: bool) -> AbstractContextManager[object]:
-        """A lock that only one client can hold at a time."""
-
-
-class _Held(NamedTuple):
-    """The keys of the backup that a cluster has already."""
-
-    keys: int = 0
-    outdated: Container[bytes] = ()
-    """Those that must be written again, because of their revisions."""
+Servers: TypeAlias = Sequence[tuple[str, str]]
+"""The name and `host:port` of each."""
+Create: TypeAlias = Callable[[Servers, Marker, Client, CommandSettings], CreatedCluster]
 
 
 class Restored(NamedTuple):
@@ -77,124 +91,84 @@ class Restored(NamedTuple):
 
 def restore(
     path: BackupSource,
-    expected: Sequence[tuple[str, str]],
+    expected: Servers,
     marker: Marker,
-    target: RestoreTarget,
+    client: Client,
     settings: CommandSettings,
     *,
     replacement: Replacement,
     keys_only: bool = False,
+    create: Create = create_cluster,
 ) -> Restored:
-    """Restore the file into a cluster of the `expected` servers, (name, `host:port`) each.
+    """Restore the file into the cluster of the `expected` servers, which `create` finds or creates.
 
     All of the file is checked before anything is changed. The timeout is the longest time without
     progress. `replacement` is used if the cluster has other data. Without `keys_only`, the state of
     the user's own state machine is restored too. Raises BackupError or FoundingError, whose texts
     say what to do.
     """
-    with open_backup(path) as backup:
-        etcd = backup.facts.etcd
-        machine = None if keys_only else backup.machine()
-        if etcd is not None:
-            if etcd.refusal:
-                raise BackupError(etcd.refusal)
-            _require_room(backup, etcd, expected, target)
-            for warning in etcd.warnings:
-                settings.progress(warning)
-        created = create_cluster(expected, marker, target, settings)
-        _ClusterCheck(expected, marker, target, settings).require(created.cluster)
-        if etcd is not None and created.is_new:  # some servers may have started only now
-            _require_room(backup, etcd, expected, target)
-        _write(backup, created, target, settings, replacement=replacement, machine=machine)
+    with ExitStack() as stack:
+        try:
+            settings.show_work("checking the backup", None)
+            backup = stack.enter_context(open_backup(path))
+            if (etcd := backup.facts.etcd) is not None:
+                if etcd.refusal:
+                    raise BackupError(etcd.refusal)
+                for warning in etcd.warnings:
+                    settings.progress(warning)
+            settings.show_work("asking the servers", None)
+            _require_able_servers(backup, expected, client)
+            closed = settings._replace(opener=RestoreRequests(client))
+            created = create(expected, marker, client, closed)
+            if not created.is_new:
+                _ClusterCheck(expected, marker, client, settings).require(created.cluster)
+        except KeyboardInterrupt:
+            raise BackupError(f"Interrupted. No key was changed. {advice.RUN_AGAIN}") from None
+        site = commands.Site(expected, places_of(str(marker), settings.key_file))
+        _Run(
+            backup, created, site, client, settings, replacement=replacement, keys_only=keys_only
+        ).run()
         return Restored(created, backup.facts)
 
 
-def _require_room(
-    backup: Backup, etcd: EtcdFacts, expected: Sequence[tuple[str, str]], target: RestoreTarget
-) -> None:
-    """Raises BackupError if the data limit of a server is too low. Each may become the leader."""
-    answers = target.ask_diagnosis(
-        [address for _, address in expected], timeout=DIAGNOSIS_TIMEOUT_S
-    )
-    for name, address in expected:
-        use = data_use(answers.get(address))
-        if use is not None and etcd.memory_bytes + _LOCK_BYTES > use.data_bytes_maximum:
-            raise BackupError(
-                f"No key was restored: the keys of {backup} need {size_text(etcd.memory_bytes)},"
-                f" and the data limit of {name} is {size_text(use.data_bytes_maximum)}. The largest"
-                f" keys are {', '.join(etcd.largest_keys)}. Give the replicas more memory: see"
-                " raftudp/docs/replicas.md#the-data-limit."
-            )
+def cancel_restore(client: Client, timeout_s: float) -> bool:
+    """Give up a running or interrupted restore. False if there is none. Raises ClientError."""
+    if not _is_pending(client, timeout_s):
+        return False  # the command would raise the feature level for good
+    cancelled = RestoreRequests(client).execute(CancelRestore(), timeout=timeout_s)
+    return cancelled.outcome is Outcome.DONE
 
 
-def _write(
-    backup: Backup,
-    created: CreatedCluster,
-    target: RestoreTarget,
-    settings: CommandSettings,
-    *,
-    replacement: Replacement,
-    machine: MachineSlice | None,
-) -> None:
-    """Write a backup into a cluster that is empty, partly restored or in use."""
-    timeout, progress = settings.timeout_s, settings.progress
-    loader = Loader(backup.facts, created.cluster.cluster_id, target, settings)
+def _is_pending(client: Client, timeout_s: float) -> bool:
+    """Tries a write that changes nothing. What servers report may be a second old."""
     try:
-        # Even the lock gets a high revision, unless the administrator may still refuse the restore.
-        if created.is_new or (
-            machine is None and _held(backup, loader, target, timeout) is not None
-        ):
-            loader.raise_revisions()
-        with _without_other_restores(target, progress) as has_waited:
-            is_empty = created.is_new and not has_waited
-            held = _Held() if is_empty else _held(backup, loader, target, timeout)
-            if held is not None and (machine is None or _restore_machine(machine, target, timeout)):
-                if held.keys:
-                    progress(f"{held.keys} keys are already restored; continuing")
-                _load(backup, loader, held)
-            else:
-                replace(backup, loader, target, settings, replacement=replacement, machine=machine)
-    except LockLost:
+        client.transact({LOCK: None}, delete=[LOCK], timeout=timeout_s)
+    except RestoreInProgress:
+        return True
+    return False
+
+
+def _require_able_servers(backup: Backup, servers: Servers, client: Client) -> None:
+    """Raises BackupError if a server is too old, or has too little room. Each may become leader."""
+    told, facts = client.ask_diagnosis([address for _, address in servers]), backup.facts
+    answers = {name: told[address] for name, address in servers if address in told}
+    if old := Names(outdated(answers)):
         raise BackupError(
-            f"{backup} is restored, but another restore may have run at the same time. To check the"
-            " data, run the same command again."
-        ) from None
-    except ClientError as error:
-        if isinstance(error, BackupError):
-            raise
-        raise BackupError(
-            f"Only a part of {backup} is restored ({error.without_advice}). Clients can see this"
-            " part. To continue, run the same command again."
-        ) from None
-
-
-@contextmanager
-def _without_other_restores(
-    target: RestoreTarget, progress: Callable[[str], None]
-) -> Iterator[bool]:
-    """Hold a lock, because two restores at the same time would mix their keys. Returns whether
-    another restore had it before.
-
-    A cluster with members that don't support locks is restored without it.
-    """
-    with ExitStack() as stack:
-        has_waited = False
-        try:
-            stack.enter_context(target.lock(LOCK, timeout=LOCK_WAIT_S, wait=False))
-        except LockHeld:
-            has_waited = True
-        except ClientError:
-            pass  # if there is another reason, the next request fails too
-        if has_waited:
-            progress("waiting for another restore into this cluster")
-            try:
-                stack.enter_context(target.lock(LOCK, timeout=LOCK_WAIT_S, wait=True))
-            except LockHeld:
-                raise BackupError(
-                    "Nothing was changed: another restore into this cluster is running. Wait until"
-                    " it has ended. To see then what it has changed, run the same command again."
-                ) from None
-        yield has_waited
+            f"No key was restored: {old} {old:runs|run} an earlier version of raftudp. Upgrade all"
+            " replicas first, or use `raftudp restore` of their version."
+        )
+    # The keys of the system may be above the limit of a full store. etcd has none.
+    needed_bytes = facts.memory_bytes - (0 if facts.etcd else SYSTEM_RESERVE_BYTES)
+    for name, answer in answers.items():
+        use = data_use(answer)
+        if use is not None and needed_bytes > use.data_bytes_maximum:
+            etcd = facts.etcd
+            largest = f" The largest keys are {', '.join(etcd.largest_keys)}." if etcd else ""
+            raise BackupError(
+                f"No key was restored: the keys of {backup} need {size_text(facts.memory_bytes)},"
+                f" and the data limit of {name} is {size_text(use.data_bytes_maximum)}.{largest}"
+                " Give the replicas more memory: see raftudp/docs/replicas.md#the-data-limit."
+            )
 
 
 class _ClusterCheck(AdministrativeCommand):
@@ -227,56 +201,174 @@ class _ClusterCheck(AdministrativeCommand):
                 raise self._refusal(advice.RESTORE_SILENT, cluster_id=cluster_id)
 
 
-def _held(backup: Backup, loader: Loader, target: RestoreTarget, timeout_s: float) -> _Held | None:
-    """None if the cluster has any data that is not in the backup. Locks, and the records of
-    running servers and of ended access, are not data.
+class _RestoreLock:
+    """Keeps other restores out, and tells the cluster that this command is running.
+
+    The data is safe without it, because each command names its restore. So a lock that was lost,
+    for example during an election, is taken again.
     """
-    if loader.is_same_cluster:
-        return None  # keys that are missing in the cluster were deleted since the backup
-    wanted = (saved.item for saved in backup.restored_keys())
-    count, outdated = 0, set()
-    after: bytes | None = None
-    while page := target.list_page(after, LONG_PAGE_ITEMS, timeout=timeout_s):
-        for item in page:
-            if item.key.startswith((LOCK_PREFIX, ACCESS_PREFIX, *PROCESS_RECORD_PREFIXES)):
-                continue
-            if not loader.facts.is_replaced(item.key):
-                continue
-            same = next((one for one in wanted if one.key >= item.key), None)
-            if same is None or (same.key, same.value) != (item.key, item.value):
-                return None
-            count += 1
-            if loader.is_outdated(item, same):
-                outdated.add(item.key)
-        after = page[-1].key
-    return _Held(count, outdated)
+
+    def __init__(self, client: Client, settings: CommandSettings) -> None:
+        self._client = client
+        self._settings = settings
+        self._stack = ExitStack()
+        self._held: Held | None = None
+
+    def hold(self) -> None:
+        """Take the lock, unless it is held. Raises BackupError if another restore keeps it."""
+        if self._held is not None and self._held.left_s:
+            return
+        self.close()
+        with suppress(LockHeld):
+            self._take(self._settings.timeout_s, wait=False)
+            return
+        self._settings.progress("waiting for the lock of an earlier restore")
+        try:
+            self._take(LOCK_WAIT_S, wait=True)
+        except LockHeld:
+            raise BackupError(
+                "Can't continue: another restore into this cluster is running. Wait until it has"
+                " ended. To see then what it has changed, run the same command again."
+            ) from None
+
+    def _take(self, timeout_s: float, *, wait: bool) -> None:
+        lock = self._client.lock(LOCK, ttl=OWN_LOCK_TTL_S, timeout=timeout_s, wait=wait)
+        self._held = self._stack.enter_context(lock)
+
+    def close(self) -> None:
+        """Release it."""
+        with suppress(LockLost):
+            self._stack.close()
 
 
-def _restore_machine(machine: MachineSlice, target: RestoreTarget, timeout_s: float) -> bool:
-    """Load the state into a machine that has executed no command. Returns False if it has."""
-    try:
-        return target.restore_machine(machine, b"", timeout=timeout_s)
-    except NotDone as error:
-        raise BackupError(
-            f"Nothing was changed: the state machine {machine.name} was not restored. {error}. To"
-            " restore only the keys, add this to the same command:\n--keys-only"
-        ) from None
+class _Run:
+    """Does the steps of one restore."""
 
+    def __init__(
+        self,
+        backup: Backup,
+        created: CreatedCluster,
+        site: commands.Site,
+        client: Client,
+        settings: CommandSettings,
+        *,
+        replacement: Replacement,
+        keys_only: bool,
+    ) -> None:
+        self._backup = backup
+        self._created = created
+        self._site = site
+        self._client = client
+        self._settings = settings
+        self._replacement = replacement
+        cluster_id = created.cluster.cluster_id
+        restore_id = 1 + int.from_bytes(settings.random_bytes(_ID_BYTES))
+        self._steps = RestoreSteps(backup, cluster_id, restore_id, keys_only=keys_only)
+        self._present = PresentData(client, cluster_id, replacement.save_to, settings)
+        self._requests = RestoreRequests(client)
+        self._lock = _RestoreLock(client, settings)
+        self._is_resumed = False
+        if created.is_new:
+            self._steps.stage = Stage.CLOSED
 
-def _load(backup: Backup, loader: Loader, held: _Held) -> None:
-    """Write every key; raises BackupError if other clients wrote some of them."""
-    facts = loader.facts
+    def run(self) -> None:
+        """Raises BackupError, or the error of a refused confirmation."""
+        try:
+            with closing(self._lock):
+                self._lock.hold()
+                if self._created.is_new:  # some servers may have started after the first check
+                    _require_able_servers(self._backup, self._site.servers, self._client)
+                else:
+                    self._look_for_interrupted()
+                if not self._do_steps():
+                    self._settings.progress(
+                        f"the cluster already has exactly the data of {self._backup}"
+                    )
+        except KeyboardInterrupt:
+            if self._steps.stage is not Stage.RESTORED:
+                raise self._failure("Interrupted.") from None
+        except BackupError as error:
+            raise self._failure(str(error)) from None
+        except ClientError as error:
+            raise self._failure(f"The restore of {self._backup} failed: {error}") from None
 
-    def pairs() -> Iterator[Pair]:
-        for saved in backup.restored_keys():
-            present = None
-            if saved.item.key in held.outdated:
-                present = saved._replace(item=saved.item._replace(mod_revision=0))
-            yield present, saved
+    def _look_for_interrupted(self) -> None:
+        self._is_resumed = _is_pending(self._client, self._settings.timeout_s)
+        if self._is_resumed:
+            self._settings.progress(
+                "An earlier restore was interrupted. The cluster refuses writes until a restore is"
+                " finished, or cancelled with --cancel."
+            )
 
-    others = sum(1 for _ in loader.write(pairs))
-    if others:
-        raise BackupError(
-            f"{others} of {facts.keys} keys were not restored, because other clients wrote them at"
-            " the same time. All other keys are restored. Stop all clients during a restore."
-        )
+    def _failure(self, text: str) -> BackupError:
+        """The error, with the state of the cluster."""
+        stage = self._steps.stage
+        state = _STATES[stage]
+        if stage is Stage.CANCELLED:
+            self._present.discard()
+        if stage in _PENDING:
+            return BackupError(f"{text}\n{_GIVE_UP.found(self._site, state=state)}")
+        if stage is Stage.TAKEN_OVER:
+            return BackupError(f"{text}\n{state}")
+        return BackupError(f"{state} {text}")
+
+    def _do_steps(self) -> bool:
+        steps = self._steps.run(is_new=self._created.is_new, is_pending=self._is_resumed)
+        try:
+            step = next(steps)
+            while True:
+                try:
+                    result = self._do(step)
+                except ClientError as error:
+                    step = steps.throw(error)
+                else:
+                    step = steps.send(result)
+        except StopIteration as end:
+            return bool(end.value)
+
+    def _do(self, step: Step) -> Backup | Outcome | None:
+        save_to = self._replacement.save_to
+        match step:
+            case FetchPresent():
+                present = self._present.fetch()
+                self._settings.show_work("comparing", None)
+                return present
+            case AskToReplace(present, lines):
+                self._present.check_place(present, is_resumed=self._is_resumed)
+                lines = [*lines, f"The present data is saved first: {save_to}"]
+                self._replacement.confirm(self._created.cluster.cluster_id, lines)
+            case SavePresent():
+                self._present.save()
+            case SendBlocks(blocks):
+                return self._send(blocks)
+            case BeginRestore():
+                return self._begin(step)
+            case _:
+                return self._requests.execute(step, timeout=self._settings.timeout_s).outcome
+        return None
+
+    def _begin(self, begin: BeginRestore) -> Outcome:
+        self._lock.hold()
+        try:
+            timeout_s = min(self._settings.timeout_s, BEGIN_TIMEOUT_S)
+            return self._requests.execute(begin, timeout=timeout_s).outcome
+        except NotDone as error:
+            if not begin.machine or isinstance(error, StoreFull):
+                raise
+            raise BackupError(
+                f"The state machine {begin.machine} was not restored"
+                f" ({str(error).removesuffix('.')}). {KEYS_ONLY}"
+            ) from None
+
+    def _send(self, blocks: Iterator[RestoreBlock]) -> Outcome:
+        settings, sent_bytes = self._settings, 0
+        all_bytes = max(1, self._backup.facts.memory_bytes)
+        settings.show_work("restoring", 0.0)
+        for block, result in self._requests.send_blocks(blocks, timeout=settings.timeout_s):
+            if result.outcome is not Outcome.DONE:
+                return result.outcome
+            self._lock.hold()
+            sent_bytes += memory_of(block)
+            settings.show_work("restoring", min(1.0, sent_bytes / all_bytes))
+        settings.show_work("switching to the restored data", None)
+        return Outcome.DONE

@@ -13,7 +13,7 @@ from typing import Any, Final, NoReturn
 
 import click
 
-from raftudp.administration.backup_file import BackupFacts, EtcdFacts
+from raftudp.administration.backup_file import BackupFacts, EtcdFacts, items_of
 from raftudp.administration.backup_formats import etcd_file_in, open_backup
 from raftudp.administration.backup_places import STANDARD_STREAM, source_at
 from raftudp.client.inspection.json_fields import item_fields
@@ -127,7 +127,7 @@ def _inspect_backup(path: Path, *, with_keys: bool, as_json: bool) -> None:
         else:
             click.echo("\n".join(_etcd_lines(backup.facts, etcd)))
         if with_keys:
-            _show_keys(backup.items, as_json=as_json)
+            _show_keys(partial(items_of, backup), as_json=as_json)
     if etcd is not None and etcd.refusal:
         _refuse(etcd.refusal, FAILED)
 
@@ -140,8 +140,8 @@ def _etcd_object(facts: BackupFacts, etcd: EtcdFacts) -> dict[str, Any]:
         "size_bytes": facts.size_bytes,
         "revision": facts.revision,
         "keys": facts.keys,
-        "data_memory_bytes": etcd.memory_bytes,
-        "leases": len(facts.leases),
+        "data_memory_bytes": facts.memory_bytes,
+        "leases": facts.leases,
         "keys_with_lease": etcd.keys_with_lease,
         "keys_with_missing_lease": etcd.keys_with_missing_lease,
         "not_restored": {
@@ -162,10 +162,10 @@ def _etcd_lines(facts: BackupFacts, etcd: EtcdFacts) -> list[str]:
     lines = [
         f"snapshot     of etcd {facts.made_by or '3'}; {checksum}; {facts.size_text}",
         f"revision     {facts.revision}",
-        f"memory       {size_text(etcd.memory_bytes)} of each replica's data limit",
+        f"memory       {size_text(facts.memory_bytes)} of each replica's data limit",
     ]
     if facts.leases:
-        leases = f"{len(facts.leases):,} with {counted(etcd.keys_with_lease)}"
+        leases = f"{facts.leases:,} with {counted(etcd.keys_with_lease)}"
         lines.append(f"leases       {leases}; a restore starts their time again")
     left_out = {
         "earlier values and deletions": etcd.earlier_changes,
@@ -189,7 +189,7 @@ def _etcd_lines(facts: BackupFacts, etcd: EtcdFacts) -> list[str]:
 
 def _show_facts(facts: BackupFacts, *, as_json: bool) -> None:
     cluster_id = facts.cluster.cluster_id.hex()
-    dropped = sum(map(facts.is_dropped, facts.ttls_ms))
+    dropped = facts.dropped_keys
     values = (
         cluster_id,
         facts.cluster.epoch,
@@ -199,10 +199,10 @@ def _show_facts(facts: BackupFacts, *, as_json: bool) -> None:
         facts.size_bytes,
         facts.made_at,
         facts.made_by,
-        len(facts.ttls_ms),
+        facts.leased_keys,
         facts.latest_token,
         facts.revision,
-        len(facts.leases),
+        facts.leases,
         dropped,
     )
     if as_json:
@@ -214,8 +214,8 @@ def _show_facts(facts: BackupFacts, *, as_json: bool) -> None:
     click.echo(f"data         up to index {facts.index}, term {facts.term}")
     click.echo(f"revision     {facts.revision}")
     if facts.leases:
-        click.echo(f"leases       {len(facts.leases):,}; a restore starts their time again")
-    if expiring := len(facts.ttls_ms) - dropped:
+        click.echo(f"leases       {facts.leases:,}; a restore starts their time again")
+    if expiring := facts.leased_keys - dropped:
         click.echo(f"time to live {counted(expiring)}; a restore starts their time again")
     if dropped:
         click.echo(f"not restored {counted(dropped)} of running processes, such as locks")

@@ -3,16 +3,24 @@
 from __future__ import annotations
 
 import json
+import signal
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager
+from functools import partial
 from pathlib import Path
+from typing import Final
 
 import click
 
 from raftudp.administration.administrative_command import TIMEOUT_S, CommandSettings, Confirm
 from raftudp.administration.backup_places import STANDARD_STREAM, StandardOutput, source_at
+from raftudp.administration.cluster_creation import (
+    create_cluster,
+    replace_lost_cluster,
+)
 from raftudp.administration.replacement import Replacement, new_name
-from raftudp.administration.restore import restore
+from raftudp.administration.restore import Create, cancel_restore, restore
 from raftudp.cli.administration import (
     PROGRESS_TIMEOUT_HELP,
     client_of,
@@ -22,14 +30,20 @@ from raftudp.cli.administration import (
     is_typed_at,
     marker_option,
     optional_text,
+    parse_cluster_id,
     servers_option,
     yes_option,
 )
+from raftudp.cli.work_display import WorkDisplay
 from raftudp.common.program import examples, json_option, key_file_option, timeout_option
 from raftudp.errors import BackupError
+from raftudp.marker.content import Marker
 from raftudp.marker.locations import marker_at
 from raftudp.network.addresses import parse_named_servers
+from raftudp_shell.entry import WrongSettings
 from raftudp_shell.output import Output
+
+_FIELDS: Final = ("file", "cluster_id", "epoch", "is_new", "keys")
 
 
 @click.command(
@@ -40,7 +54,7 @@ from raftudp_shell.output import Output
         " --key-file key --marker marker monday"
     ),
 )
-@click.argument("file", type=click.Path(path_type=Path))
+@click.argument("file", type=click.Path(path_type=Path), required=False)
 @servers_option
 @marker_option
 @key_file_option
@@ -58,10 +72,25 @@ from raftudp_shell.output import Output
     is_flag=True,
     help="Leave your own state machine as it is, if the backup has data for it.",
 )
+@click.option(
+    "--after-total-loss",
+    "lost",
+    metavar="CLUSTER-ID",
+    help="First create a new cluster in place of this one, whose data all replicas have lost.",
+)
+@click.option(
+    "--gone", multiple=True, metavar="NAME", help="With --after-total-loss: as for `raftudp init`."
+)
+@click.option(
+    "--cancel",
+    is_flag=True,
+    help="In place of FILE: give up a restore that was interrupted or is running. The cluster then"
+    " serves its earlier data, even if it had none.",
+)
 @json_option
 def restore_command(
     *,
-    file: Path,
+    file: Path | None,
     servers: str,
     marker: str,
     key_file: Path | None,
@@ -69,6 +98,9 @@ def restore_command(
     yes: str | None,
     save_current: Path | None,
     keys_only: bool,
+    lost: str | None,
+    gone: tuple[str, ...],
+    cancel: bool,
     as_json: bool,
 ) -> None:
     """Load the backup FILE into a cluster; `-` is standard input.
@@ -77,36 +109,92 @@ def restore_command(
 
     If the cluster does not exist yet, this creates it, like `raftudp init`. If the cluster has
     other data, this shows what will change, asks for the cluster ID, and saves the present data
-    first. FILE is checked before anything is changed. You can interrupt this command and run it
-    again. Clients see the keys that are restored so far.
+    first. FILE is checked before anything is changed. Clients never see a part of it. If this
+    command is interrupted, run it again.
     """
+    if cancel == (file is not None):
+        raise click.UsageError("Give either the FILE of a backup, or --cancel.")
+    if gone and lost is None:
+        raise WrongSettings("--gone is only for --after-total-loss: leave it out")
+    if file is None:
+        _cancel(servers, marker, key_file, timeout, as_json=as_json)
+        return
     output = Output(as_json=as_json)
-    fields = ("file", "cluster_id", "epoch", "is_new", "keys")
     save_current = save_current or new_name(Path("stdin") if str(file) == STANDARD_STREAM else file)
     save_to = destination(save_current, "nothing was changed")
     is_stdout = isinstance(save_to, StandardOutput)
-    with explaining("restore", fields, as_json=as_json, to_stderr=is_stdout):
+    with (
+        explaining("restore", _FIELDS, as_json=as_json, to_stderr=is_stdout),
+        _signals_as_interrupts(),
+        closing(WorkDisplay(output)) as display,
+    ):
         backup = source_at(file, lambda: sys.stdin.buffer)
-        expected = parse_named_servers(servers)
+        expected, place = parse_named_servers(servers), marker_at(marker)
+        key = optional_text(key_file)
         with client_of(expected, key_file, marker) as client:
             created, facts = restore(
                 backup,
                 expected,
-                marker_at(marker),
+                place,
                 client,
-                CommandSettings(timeout, output.note, optional_text(key_file)),
-                replacement=Replacement(_asking(yes, output), save_to),
+                CommandSettings(timeout, display.note, key, show_work=display.show),
+                replacement=Replacement(display.hidden_for(_asking(yes, output)), save_to),
                 keys_only=keys_only,
+                create=_creation(place, lost, gone, display.hidden_for(confirming(yes, output))),
             )
     for notice in created.notices:
         output.note(notice)
     cluster_id, epoch, _ = created.cluster
     if as_json:
         told = (str(file), cluster_id.hex(), epoch, created.is_new, facts.keys)
-        click.echo(json.dumps(dict(zip(fields, told, strict=True))), err=is_stdout)
+        click.echo(json.dumps(dict(zip(_FIELDS, told, strict=True))), err=is_stdout)
     else:
         text = f"Restored {facts.size_text} into the cluster {cluster_id.hex()} from {backup}"
         click.echo(text, err=is_stdout)
+
+
+def _cancel(
+    servers: str, marker: str, key_file: Path | None, timeout_s: float, *, as_json: bool
+) -> None:
+    with (
+        explaining("restore --cancel", ["is_cancelled"], as_json=as_json),
+        client_of(parse_named_servers(servers), key_file, marker) as client,
+    ):
+        is_cancelled = cancel_restore(client, timeout_s)
+    if as_json:
+        click.echo(json.dumps({"is_cancelled": is_cancelled}))
+    elif is_cancelled:
+        click.echo(
+            "The restore is cancelled. The cluster serves its earlier data, and accepts writes."
+        )
+    else:
+        click.echo("No restore is running or interrupted. Nothing was changed.")
+
+
+@contextmanager
+def _signals_as_interrupts() -> Iterator[None]:
+    """SIGTERM and SIGHUP act like Ctrl-C, unless they are ignored, as under `nohup`."""
+    earlier = {
+        number: signal.signal(number, signal.default_int_handler)
+        for number in (signal.SIGTERM, signal.SIGHUP)
+        if signal.getsignal(number) is not signal.SIG_IGN
+    }
+    try:
+        yield
+    finally:
+        for number, handler in earlier.items():
+            signal.signal(number, handler)
+
+
+def _creation(marker: Marker, lost: str | None, gone: Sequence[str], confirm: Confirm) -> Create:
+    """A second run with --after-total-loss finds the cluster that the first one has created."""
+    if lost is not None:
+        cluster_id, content = parse_cluster_id("--after-total-loss", lost), marker.read()
+        if content is None or content.cluster.cluster_id == cluster_id:
+            return partial(
+                replace_lost_cluster, lost=cluster_id, gone=gone, confirm=confirm, stays_empty=False
+            )
+    return create_cluster
 
 
 def _asking(yes: str | None, output: Output) -> Confirm:
@@ -118,7 +206,7 @@ def _asking(yes: str | None, output: Output) -> Confirm:
         for line in lines[:-1]:  # the last line says where the present data is saved
             output.note(line)
         raise BackupError(
-            "Nothing was changed: the cluster has data that is not in this backup. To replace it,"
+            "The cluster has data that is not in this backup. To replace it,"
             f" add this to the same command:\n--yes {cluster_id.hex()}"
         )
 

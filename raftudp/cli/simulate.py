@@ -319,6 +319,8 @@ def _print_report(report: Report, settings: Settings, real_s: float, as_json: bo
     crashes, terms = total.crashes_with_pieces, total.terms_with_pieces
     snapshots = total.snapshots_with_pieces
     other_terms, other_sizes = total.pieces_of_other_terms, total.pieces_of_other_sizes
+    same, other = total.restores_of_same_cluster, total.restores_of_other_cluster
+    etcd = total.restores_of_etcd
     rows = (
         ("seeds", f"{report.seeds:,} of {settings.servers} servers"),
         ("leaders elected", f"{total.leaders:,}"),
@@ -330,6 +332,12 @@ def _print_report(report: Report, settings: Settings, real_s: float, as_json: bo
         ("additions", f"{total.additions:,}, and {total.removals:,} removals"),
         ("snapshots installed", f"{total.snapshots:,}"),
         ("recoveries", f"{total.recoveries:,}, which lost {total.commits_lost:,} writes"),
+        ("restores", f"{same:,} of the same cluster, {other:,} of another, {etcd:,} of etcd"),
+        ("into empty clusters", f"{total.restores_into_empty:,} of the restores"),
+        (
+            "pending restores",
+            f"{total.restores_resumed:,} resumed, {total.restores_cancelled:,} cancelled",
+        ),
         (
             "large entries",
             f"{total.large_entries:,}, and {total.command_parts:,} parts of commands",

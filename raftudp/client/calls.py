@@ -35,7 +35,7 @@ from raftudp.errors import (
     KeyNotFound,
     NotDone,
 )
-from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
 from raftudp.limits import INTEGER_MAXIMUM, SHARED_LEASE_MS_MAXIMUM
 from raftudp.store.commands import (
     Call,
@@ -75,6 +75,7 @@ STATUS_TIMEOUT_S: Final = 1.0
 MEMBER_TIMEOUT_S: Final = 20.0
 """A leader tries for about ten seconds to change the membership, before it refuses the change."""
 RAISE_LEVEL: Final = Administer(None, RaiseLevel(LEVEL_SUPPORTED))
+RAISE_TO_FLOOR: Final = Administer(None, RaiseLevel(FLOOR))
 
 CLOSED: Final = "the client is closed"
 BEGUN_ANEW: Final = "the client was reset by begin_anew()"

@@ -50,6 +50,13 @@ from raftudp.store.keys.commands import (
     is_keyspace_operation,
 )
 from raftudp.store.keys.records import KeyValue
+from raftudp.store.restores.commands import (
+    BeginRestore,
+    CancelRestore,
+    RestoreBlock,
+    RestoreOperation,
+    SwitchRestore,
+)
 from raftudp.wire.client_messages import (
     Action,
     AddMember,
@@ -60,7 +67,15 @@ from raftudp.wire.client_messages import (
 )
 
 WriteOperation: TypeAlias = (
-    Put | Delete | CompareAndSet | Transaction | PutLeased | RenewLease | Call | RestoreMachine
+    Put
+    | Delete
+    | CompareAndSet
+    | Transaction
+    | PutLeased
+    | RenewLease
+    | Call
+    | RestoreMachine
+    | RestoreOperation
 )
 
 LONG_VALUE_BYTES: Final = 256 * KIB
@@ -269,6 +284,8 @@ def is_long(operation: LoggedOperation) -> bool:
     if type(operation) is Transaction:
         size_bytes = sum([len(value) for _, value in operation.puts])
         return decoding_work(operation) > SMALL_WORK or size_bytes >= LONG_VALUE_BYTES
+    if type(operation) is RestoreBlock:
+        return True
     if type(operation) is Txn:
         return decoding_work(operation) > SMALL_WORK or _has_long_part(operation)
     return _has_long_value(operation)
@@ -346,6 +363,8 @@ def _check_other(operation: _Other) -> None:
             _check_key_length("a prefix", prefix)
         case Put() | Get():
             pass  # `check_limits` has checked them
+        case BeginRestore() | RestoreBlock() | SwitchRestore() | CancelRestore():
+            pass  # only our own command makes them
         case Question() | ReadRange() | Administer() | KnownLevel():
             pass
         case _:

@@ -5,7 +5,7 @@ from typing import NamedTuple, TypeAlias
 
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis.reports import ServerReport as ServerReport  # noqa: PLC0414 (a result too)
-from raftudp.store.commands import CallStatus
+from raftudp.store.commands import CallStatus, Outcome
 from raftudp.store.keys.changes import KeyChange
 from raftudp.store.keys.commands import Failure, Page, Receipt
 from raftudp.store.keys.items import Item, KeyNumbers
@@ -192,6 +192,13 @@ class Fetched(NamedTuple):
     block: BackupBlock
 
 
+class RestoreResult(NamedTuple):
+    """Of a command of `store.restores.commands`, which says what each outcome means."""
+
+    outcome: Outcome
+    revision: int
+
+
 Value: TypeAlias = (
     Written
     | Deleted
@@ -208,6 +215,7 @@ Value: TypeAlias = (
     | Administered
     | Answer
     | Fetched
+    | RestoreResult
 )
 """The result of an operation, if it did not fail."""
 

@@ -7,6 +7,7 @@ import os
 import time
 import warnings
 import weakref
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
@@ -122,10 +123,10 @@ ADMINISTRATION_STEPS: Final = (
     *("fetch_backup", "restore_machine", "raise_token", "create_all", "change_all"),
     "ask_for_block",
     "report_backup",
-    *("advance_revision", "finish_restore", "grant_leases"),
+    *("advance_revision", "finish_restore", "grant_leases", "raise_to_floor"),
 )
 """Methods of `Client` that are not for applications. `raftudp.administration` calls them."""
-ONLY_BLOCKING: Final = ("lifetimes", "list_page")
+ONLY_BLOCKING: Final = ("lifetimes", "keys_with_ttl", "list_page")
 """Reads that `AsyncClient` does not have."""
 TRANSACTIONS_TIMEOUT_S: Final = 3.0
 """How long to wait for members whose version is not known."""
@@ -343,6 +344,23 @@ class Client(ClientBase):
             for key, answer in zip(some, answers, strict=True):
                 left_us = calls.value_or_raise(answer, LifetimeAnswer).left_us
                 yield key, None if left_us is None else left_us / 1_000_000
+
+    def keys_with_ttl(self, keys: Iterable[bytes], *, timeout: float | None = None) -> set[bytes]:
+        """Which of these keys have a time to live. Give only keys without a lease.
+
+        This is much faster than `lifetimes` if few keys have one.
+        """
+        remaining, timeout_s = sorted(keys), calls.call_timeout(timeout, self._timeout_s)
+        found, at, count = set(), 0, 1  # the first answer is often enough
+        while some := remaining[at : at + count]:
+            at, count = at + len(some), LIFETIMES_AT_A_TIME
+            answers = self._results_of([*map(calls.lifetime, some)], timeout_s)
+            for key, answer in zip(some, answers, strict=True):
+                told = calls.value_or_raise(answer, LifetimeAnswer)
+                if told.left_us is not None:
+                    found.add(key)
+                at = bisect_left(remaining, told.no_ttl_before, at)
+        return found
 
     def transact(
         self,
@@ -805,6 +823,10 @@ class Client(ClientBase):
         return outcome
 
     # -- steps of administration: not for applications ---------------------------------------------
+
+    def raise_to_floor(self, *, timeout: float) -> Administered:
+        """Raise the feature level only so far that the previous release still supports it."""
+        return self._call(calls.RAISE_TO_FLOOR, Administered, timeout)
 
     def create_cluster(
         self, server: str, cluster: Cluster, membership: Membership, *, timeout: float

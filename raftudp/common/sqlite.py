@@ -1,10 +1,17 @@
-"""Python can be built without SQLite, which `import` and etcd's snapshots need."""
+"""Helpers for SQLite, which `import` and etcd's snapshots need. Python can be built without it."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from importlib import import_module
-from typing import Final
+from itertools import chain
+from typing import TYPE_CHECKING, Final
 
+if TYPE_CHECKING:
+    from sqlite3 import Connection
+
+_STATEMENT_ROWS: Final = 64
+"""SQLite before 3.32 allows 999 values in a statement."""
 NO_SQLITE: Final = (
     "this Python lacks the module sqlite3. Use the Python of your distribution, or install"
     " libsqlite3-dev and build Python again"
@@ -18,3 +25,16 @@ def has_sqlite() -> bool:
     except ImportError:
         return False
     return True
+
+
+def replace_rows(database: Connection, table: str, rows: Sequence[Sequence[object]]) -> None:
+    """Insert or replace rows, many in each statement, which costs much more than a row."""
+    if not rows:
+        return
+    start = f"REPLACE INTO {table} VALUES "  # noqa: S608  # the name is a constant
+    marks = f"({','.join('?' * len(rows[0]))})"
+    # There are only two sizes, because each cached statement keeps its last values in memory.
+    rest = len(rows) - len(rows) % _STATEMENT_ROWS
+    groups = ([*chain(*rows[at : at + _STATEMENT_ROWS])] for at in range(0, rest, _STATEMENT_ROWS))
+    database.executemany(start + ",".join([marks] * _STATEMENT_ROWS), groups)
+    database.executemany(start + marks, rows[rest:])

@@ -6,8 +6,8 @@ import errno
 import io
 import os
 import sys
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, NoReturn, TextIO
 
 from raftudp.common.start import end_at_once_by_interrupts, raise_interrupts
@@ -35,12 +35,27 @@ def run_guarded(main: Callable[[], object], name: str) -> NoReturn:
         if lost.number != errno.EPIPE:
             why = os.strerror(lost.number)
             sys.stderr.write(f"{name}: standard output can't be written ({why})\n")
-        os.dup2(os.open(os.devnull, os.O_WRONLY), _OUTPUT)  # the interpreter tries once more
+        _discard_output()
     sys.exit(1)
 
 
+@contextmanager
+def surviving_lost_output() -> Iterator[None]:
+    """Here a failed write to standard output raises OSError, and does not end the program."""
+    try:
+        yield
+    except _OutputLost as lost:
+        _discard_output()
+        raise OSError(lost.number, os.strerror(lost.number)) from None
+
+
+def _discard_output() -> None:
+    """The interpreter tries once more to write the rest."""
+    os.dup2(os.open(os.devnull, os.O_WRONLY), _OUTPUT)
+
+
 class _OutputLost(BaseException):
-    """Standard output can't be written. It is no `Exception`: only `run_guarded` handles it."""
+    """Standard output can't be written. It is no `Exception`: only this module handles it."""
 
     def __init__(self, number: int) -> None:
         super().__init__(number)

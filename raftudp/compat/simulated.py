@@ -6,9 +6,18 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from raftudp.store.commands import ExpireLease, Operation, PutLeased, RenewLease, Transaction
+from raftudp.store.commands import (
+    ExpireLease,
+    Operation,
+    Outcome,
+    PutLeased,
+    RenewLease,
+    Transaction,
+)
+from raftudp.store.keys.changes import Loss
 from raftudp.store.keys.commands import KEYSPACE_OPERATIONS, AdvanceEpoch
-from raftudp.wire.client_messages import RefusalReason
+from raftudp.store.restores.commands import RESTORE_OPERATIONS
+from raftudp.wire.client_messages import RefusalReason, WriteAnswer
 
 PREVIOUS_VERSION: Final = "0.6.0"
 PART_BYTES: Final = 768
@@ -21,6 +30,7 @@ _LEVELS: Final[dict[type, int]] = {
     Transaction: 1,
     **dict.fromkeys((PutLeased, RenewLease, ExpireLease), 2),
     **dict.fromkeys(KEYSPACE_OPERATIONS, 5),
+    **dict.fromkeys(RESTORE_OPERATIONS, 7),
 }
 _FIELDS: Final = {
     "AddressAnswer": 2,
@@ -81,6 +91,7 @@ _FIELDS: Final = {
 """The requests and answers of 0.6.0, with the number of their fields."""
 _LATER_REASONS: Final = (
     RefusalReason.STORE_FULL,
+    RefusalReason.RESTORING,
     RefusalReason.UNKNOWN_REQUEST,
     RefusalReason.UNKNOWN,
 )
@@ -90,6 +101,10 @@ def is_readable(message: Any) -> bool:
     """Whether 0.6.0 knows this request or answer. An empty further field is not sent."""
     count = _FIELDS.get(type(message).__name__)
     if count is None or any(message[count:]):
+        return False
+    if isinstance(message, WriteAnswer):
+        return all(one.outcome is not Outcome.RESTORING for one in message.results)
+    if getattr(message, "loss", None) is Loss.RESTORED:
         return False
     return getattr(message, "reason", None) not in _LATER_REASONS
 

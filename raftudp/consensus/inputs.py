@@ -34,6 +34,10 @@ class OpenRequested(NamedTuple):
     """The marker file has its last state: append an OPEN entry, unless the log has one."""
 
     token: Hashable
+    first_command: bytes = b""
+    """A command that is applied before any client is served."""
+    level: int = 0
+    """The feature level that it needs. Silent members don't count."""
 
 
 class CreateRequested(NamedTuple):
@@ -88,6 +92,8 @@ class LevelRequested(NamedTuple):
 
     token: Hashable
     level: int
+    is_forced: bool = False
+    """Whether silent members don't count."""
 
 
 class MachineRequested(NamedTuple):

@@ -1,4 +1,4 @@
-"""Raises the feature level of the log above the floor, if all members support it.
+"""Raises the feature level of the log above the floor, if the members support it.
 
 See raftudp/consensus/README.md#feature-levels.
 """
@@ -6,6 +6,7 @@ See raftudp/consensus/README.md#feature-levels.
 from __future__ import annotations
 
 from raftudp.consensus.outputs import Refusal
+from raftudp.consensus.quorum import quorum_size
 from raftudp.consensus.state import State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import ANY_INSTANCE, ServerId
@@ -54,6 +55,21 @@ def obstacle(state: State, level: int, now_us: int) -> tuple[Refusal, str] | Non
         elif not state.is_healthy(identity, since_us):
             unknown = unknown or member.name
     return (Refusal.VERSION_UNKNOWN, unknown) if unknown else None
+
+
+def obstacle_for_quorum(state: State, level: int, now_us: int) -> tuple[Refusal, str] | None:
+    """The same for a restore, which must not wait for a member that is down. The others must be a
+    quorum. A member that is known to be too old still counts, also if it is silent.
+    """
+    found = obstacle(state, level, now_us)
+    if found is None or found[0] is not Refusal.VERSION_UNKNOWN:
+        return found
+    since_us = now_us - state.configuration.election_timeout_us_maximum
+    followers = sum(
+        state.is_healthy(other, since_us) and state.progress[other].can_read(level)
+        for other in state.membership.others(state.identity)
+    )
+    return None if 1 + followers >= quorum_size(state.membership) else found
 
 
 def obstacle_before_opening(state: State, level: int, now_us: int) -> tuple[Refusal, str] | None:

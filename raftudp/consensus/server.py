@@ -725,8 +725,8 @@ class Server:
     ) -> None:
         state = self._state
         match event:
-            case OpenRequested(token):
-                self._open(token)
+            case OpenRequested():
+                self._open(event, now_us)
             case CreateRequested():
                 self._create(event, now_us)
             case TransferRequested(token, target):
@@ -746,8 +746,8 @@ class Server:
                 elif taken is not None:
                     self._change_membership(taken)
                     state.membership_tokens.append(token)
-            case LevelRequested(token, level):
-                self._raise_level(token, level, now_us)
+            case LevelRequested(token, level, is_forced):
+                self._raise_level(token, level, now_us, is_forced=is_forced)
             case MachineRequested(token, command):
                 self._use_machine(token, command, now_us)
             case LeaveRequested():
@@ -809,8 +809,9 @@ class Server:
         else:
             reading.accept(state, token)
 
-    def _open(self, token: Hashable) -> None:
+    def _open(self, request: OpenRequested, now_us: int) -> None:
         state = self._state
+        token, first_command, level = request
         if state.role is not Role.LEADER:
             self._answer(token, Refusal.EMPTY if state.role is Role.EMPTY else Refusal.NOT_LEADER)
             return
@@ -820,18 +821,26 @@ class Server:
         assert state.cluster is not None
         index = state.log.opening(state.cluster)
         if index is None:
+            if state.log.level < level:
+                if obstacle := levels.obstacle_for_quorum(state, level, now_us):
+                    refusal, member = obstacle
+                    self._outputs.proposals.append(Proposal(token, refusal, member=member))
+                    return
+                replication.append(state, [Entry(state.current_term, EntryKind.LEVEL, level)])
+            if first_command:
+                replication.append_commands(state, [first_command])
             entry = Entry(state.current_term, EntryKind.OPEN, state.cluster)
             index = replication.append(state, [entry])
         term = state.log.term_at(index)
         self._outputs.proposals.append(Proposal(token, None, index, term))
 
-    def _raise_level(self, token: Hashable, level: int, now_us: int) -> None:
+    def _raise_level(self, token: Hashable, level: int, now_us: int, *, is_forced: bool) -> None:
         """Accept the request if the log has the level. Otherwise raise it, if that is possible. A
         recovery does so before it opens the cluster.
         """
         state = self._state
         refusal, member = self._commands_refusal([b""]), ""
-        find_obstacle = levels.obstacle
+        find_obstacle = levels.obstacle_for_quorum if is_forced else levels.obstacle
         if refusal is Refusal.NOT_OPEN and state.cluster and state.cluster.epoch > FIRST_EPOCH:
             refusal = None if state.transfer is None else Refusal.TRANSFERRING
             find_obstacle = levels.obstacle_before_opening

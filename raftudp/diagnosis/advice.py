@@ -37,6 +37,22 @@ def other_directory_note(places: Places) -> str:
 # -- the cluster works ----------------------------------------------------------------------------
 
 WORKS = Case("none", "The cluster works: {leader} leads, and all members answer.")
+RESTORE_RUNNING = Case(
+    "restore-running",
+    "A restore from {it.file} is running, and has sent {it.percent} % of the data.",
+    "{it.effect} until it ends. Wait for it.",
+    is_urgent=True,
+)
+RESTORE_INTERRUPTED = Case(
+    "restore-interrupted",
+    "A restore from {it.file} was interrupted after {it.percent} % of the data.",
+    "{it.effect} until you finish it or give it up.",
+    "To finish it",
+    commands.restore,
+    is_urgent=True,
+)
+RESTORE_OVER_DATA_INTERRUPTED = RESTORE_INTERRUPTED._replace(command=commands.restore_over_data)
+CANCEL_RESTORE = Case("", "", "", "To give it up, and {result}", commands.cancel_restore)
 STORE_FULL = Case(
     "store-full",
     "The store is full: it uses {used} of {maximum}, and writes that don't fit are refused.",
@@ -374,7 +390,9 @@ DATA_ELSEWHERE = Case(
 TOTAL_LOSS = Case(
     "total-loss",
     "Total loss: all servers are empty, but a cluster existed.",
-    "{check}" + _ALSO_LATER + " If no server has data, the data of {cluster} is lost.",
+    "{check}" + _ALSO_LATER + " If no server has data, the data of {cluster} is lost."
+    " If you have a backup, write `{restore}` in place of `init` in the command, so that clients"
+    " never see an empty store.",
     "To create a new, empty cluster in its place",
     commands.replace,
     is_urgent=True,

@@ -71,6 +71,7 @@ NEW_BACKUP: Final = "backup"
 UNKNOWN_NAME: Final = "NAME"
 UNKNOWN_FILE: Final = "FILE"
 UNKNOWN_BACKUP: Final = "BACKUP"
+UNKNOWN_SAVED: Final = "SAVED"
 UNKNOWN_CLUSTER: Final = "CLUSTER-ID"
 UNKNOWN_ADDRESS: Final = "HOST:PORT"
 ANOTHER_TERMINAL: Final = "in another terminal (keep this shell open)"
@@ -201,6 +202,30 @@ def restore(it: Subject) -> CommandLine:
     else:
         command = _command("restore", servers, places, [UNKNOWN_BACKUP])
     return _noted(command, UNKNOWN_BACKUP, "the file of the backup")
+
+
+def restore_over_data(it: Subject) -> CommandLine:
+    """`raftudp restore` into a cluster with data. A pod is no place for the saved present data."""
+    places = it.site.places
+    if places.known_in_pod is None:
+        return restore(it)
+    words = ("exec", "-i", places.pod, "--", "raftudp", "restore", "-", "--save-current", "-")
+    redirect = f" < {UNKNOWN_BACKUP} > {UNKNOWN_SAVED}"
+    command = kubectl_command(places.namespace, *words, redirect=redirect)
+    meaning = f"the file of the backup, and {UNKNOWN_SAVED} by a new file for the present data"
+    return _noted(command, UNKNOWN_BACKUP, meaning)
+
+
+def restore_for_init(places: Places, lost: bytes | None) -> str:
+    """The words that turn the command of `replace` into a restore."""
+    if places.known_in_pod is None:
+        return f"restore {UNKNOWN_BACKUP}"
+    return f"restore - --yes {UNKNOWN_CLUSTER if lost is None else lost.hex()} < {UNKNOWN_BACKUP}"
+
+
+def cancel_restore(it: Subject) -> CommandLine:
+    """`raftudp restore --cancel`."""
+    return _command("restore", *it.site, ["--cancel"])
 
 
 def serve_command(servers: Servers, name: str, places: Places) -> CommandLine:

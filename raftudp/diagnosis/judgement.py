@@ -12,7 +12,14 @@ from raftudp.common.sizes import size_text
 from raftudp.consensus.vocabulary import FIRST_EPOCH, ServerId
 from raftudp.diagnosis import advice, plans, versions
 from raftudp.diagnosis.certificate_reports import CertificateReport
-from raftudp.diagnosis.commands import UNKNOWN_ADDRESS, UNKNOWN_NAME, Prompt, Site, start_command
+from raftudp.diagnosis.commands import (
+    UNKNOWN_ADDRESS,
+    UNKNOWN_NAME,
+    Prompt,
+    Site,
+    restore_for_init,
+    start_command,
+)
 from raftudp.diagnosis.evidence import (
     UNHEARD_US,
     Evidence,
@@ -24,6 +31,7 @@ from raftudp.diagnosis.evidence import (
 from raftudp.diagnosis.failed_request import NO_KEY, Condition, Contact, FailedRequest
 from raftudp.diagnosis.finding import Case, Finding
 from raftudp.diagnosis.path_figures import ELECTION_TIMEOUT, LAG_BYTES, ROUND_TRIP
+from raftudp.diagnosis.restore_report import RestoreReport, restore_report
 from raftudp.diagnosis.stopped_machine import stopped_machine
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.wire import replica_states
@@ -275,6 +283,7 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
     answers, members = evidence.answers, Names(evidence.members)
     if not leader.is_open:
         yield _not_open(evidence, leader)
+    yield reported_restore(evidence)
     yield differing_machines(evidence)
     newer, _ = parse_reported_version(leader.version)
     for name, answer in answers.items():
@@ -332,6 +341,23 @@ def _not_open(evidence: Evidence, leader: StatusAnswer) -> Finding:
     if marker is not None and is_ours:
         survivor = marker.survivor.name
     return advice.EPOCH_NOT_OPEN.found(evidence.site, survivor=survivor, epoch=epoch)
+
+
+def reported_restore(evidence: Evidence) -> Finding | None:
+    """Only the leader's report counts, because a follower may be behind."""
+    told = {evidence.names[address]: one for address, one in evidence.diagnoses.items()}
+    report = restore_report(told.get(evidence.leader.name)) if evidence.leader else None
+    return None if report is None else pending_restore(report, evidence.site)
+
+
+def pending_restore(report: RestoreReport, site: Site) -> Finding:
+    """A restore has begun and not ended."""
+    if not report.is_interrupted:
+        return advice.RESTORE_RUNNING.found(it=report)
+    result = "serve an empty store" if report.is_closed else "keep the earlier data"
+    cancel = advice.CANCEL_RESTORE.found(site, result=result)
+    case = advice.RESTORE_INTERRUPTED if report.is_closed else advice.RESTORE_OVER_DATA_INTERRUPTED
+    return case.found(site, it=report)._replace(footnote=str(cancel))
 
 
 def _full_store(evidence: Evidence, leader: str) -> Finding | None:
@@ -457,7 +483,9 @@ def _total_loss(site: Site, marker: MarkerContent | None, used: bytes | None = N
         return advice.DATA_UNLISTED.found(everyone, unlisted)
     case = advice.TOTAL_LOSS_HERE if site.places.prompt is Prompt.SHELL_OF_UP else advice.TOTAL_LOSS
     cluster_id = used if marker is None else marker.cluster.cluster_id
-    return case.found(site, cluster_id=cluster_id, check=advice.other_directory_note(site.places))
+    check = advice.other_directory_note(site.places)
+    restore = restore_for_init(site.places, cluster_id)
+    return case.found(site, cluster_id=cluster_id, check=check, restore=restore)
 
 
 # -- servers that do not answer -------------------------------------------------------------------

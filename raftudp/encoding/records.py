@@ -26,6 +26,7 @@ The rest depends on the operation:
 - put, renew and expire with a lease: a CBOR array of the fields after the key
 - plain assign: the value
 - all others of `store.keys.commands`: see `encoding.keyspace`; the key is empty
+- the commands of a restore: see `encoding.restores`; the key is empty
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ from raftudp.consensus.vocabulary import (
     ServerId,
     Skip,
 )
-from raftudp.encoding import cbor
+from raftudp.encoding import cbor, restores
 from raftudp.encoding.fields import (
     address,
     array,
@@ -99,6 +100,7 @@ from raftudp.store.commands import (
     UseMachine,
 )
 from raftudp.store.keys import commands as keyspace
+from raftudp.store.restores.commands import RESTORE_OPERATIONS, BeginRestore
 
 _OPEN_SESSION, _PUT, _DELETE, _COMPARE_AND_SET, _TRANSACTION = range(5)
 _PUT_LEASED, _RENEW_LEASE, _EXPIRE_LEASE = range(5, 8)
@@ -117,6 +119,7 @@ _KEYSPACE_KINDS: dict[int, type[Operation]] = {
     22: keyspace.RestoreKey,
     23: keyspace.FinishRestore,
 }
+_RESTORE_KINDS: dict[int, type[Operation]] = dict(enumerate(RESTORE_OPERATIONS, 24))
 _OPERATION_CODES: dict[type[Operation], int] = {
     OpenSession: _OPEN_SESSION,
     Put: _PUT,
@@ -131,9 +134,11 @@ _OPERATION_CODES: dict[type[Operation], int] = {
     ExpireLease: _EXPIRE_LEASE,
     RestoreMachine: _RESTORE_MACHINE,
     keyspace.PlainPut: _PLAIN_ASSIGN,
-    **{kind: code for code, kind in _KEYSPACE_KINDS.items()},
+    **{kind: code for code, kind in (_KEYSPACE_KINDS | _RESTORE_KINDS).items()},
 }
 _OPERATION_TYPES: Final = {code: kind for kind, code in _OPERATION_CODES.items()}
+_BEGIN_RESTORE: Final = _OPERATION_CODES[BeginRestore]
+"""It has a session, unless a leader appends it."""
 _WITHOUT_SESSION = frozenset(_OPERATION_CODES[kind] for kind in (OpenSession, *OF_LEADERS))
 _COMMAND_HEAD: Final = struct.Struct(f">{IDENTIFIER_BYTES}sqqqBH")
 _COMMAND_HEAD_BYTES: Final = _COMMAND_HEAD.size
@@ -181,6 +186,8 @@ def encode_command(command: Command) -> bytes:
         name_, number, version, expected, data = operation
         numbers = _RESTORE.pack(number, version, len(expected))
         key, rest = name_.encode(), b"".join((numbers, expected, data))
+    elif isinstance(operation, RESTORE_OPERATIONS):
+        rest = cbor.encode(restores.fields_of(operation))
     assert len(client_id) == IDENTIFIER_BYTES, "struct would truncate or pad it"
     code = _OPERATION_CODES[type(operation)]
     head = (client_id, opened_at, sequence, first_incomplete, code, len(key))
@@ -218,7 +225,7 @@ def decode_command(data: bytes) -> Command:
         opened_at < 0
         or sequence < 0
         or first_incomplete < 0
-        or (code in _WITHOUT_SESSION) != (sequence == 0)
+        or ((code in _WITHOUT_SESSION) != (sequence == 0) and code != _BEGIN_RESTORE)
         or key_bytes > KEY_BYTES_MAXIMUM
         or key_end > len(data)
     ):
@@ -251,10 +258,10 @@ def _decode_other_operation(code: int, key: bytes, rest: bytes) -> Operation:
         return _transaction_from(rest)
     if code in (_PUT_LEASED, _RENEW_LEASE, _EXPIRE_LEASE):
         return _lease_operation_from(code, key, rest)
-    return _machine_operation_from(code, key, rest)
+    return _machine_or_restore_from(code, key, rest)
 
 
-def _machine_operation_from(code: int, key: bytes, rest: bytes) -> Operation:
+def _machine_or_restore_from(code: int, key: bytes, rest: bytes) -> Operation:
     if code == _CALL and not key and len(rest) <= CALL_BYTES_MAXIMUM:
         return Call(rest)
     if code == _USE_MACHINE and len(rest) == _MACHINE_VERSION_BYTES:
@@ -263,6 +270,8 @@ def _machine_operation_from(code: int, key: bytes, rest: bytes) -> Operation:
         return _comparison_from(rest)
     if code == _RESTORE_MACHINE and len(rest) >= _RESTORE.size:
         return _restore_from(key, rest)
+    if code in _RESTORE_KINDS and not key:
+        return restores.DECODERS[_RESTORE_KINDS[code]](cbor.decode(rest))
     raise DecodeError("not an operation")
 
 

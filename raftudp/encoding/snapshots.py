@@ -13,6 +13,9 @@ The kinds come in this order:
     5  leases     the latest fencing token, an array of the keys that have a time to live, and an
                   array with the index of the latest renewal and the time to live of each
     8  shared     an array of the IDs of shared leases in 8 bytes each, and an array as in 5
+    10 restore    if one is pending: the array of its BeginRestore, the index of that, whether the
+                  store is closed, and the keys of revoked tokens; from feature level 7 on
+    11 block      the fields of one of its blocks (`encoding.restores`), in the order of the log
     9  revisions  an array with `Revisions.numbers`, and the index of the current revision; exactly
                   once
     3  parts      term, size and data of an incomplete command in several entries; exactly once
@@ -27,18 +30,27 @@ what a store can contain, in the store's order.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import pairwise
-from typing import Final, assert_never
+from typing import Final
 
 from raftudp.compat.data.formats import StateFormat, format_at
 from raftudp.consensus.vocabulary import SnapshotHead
-from raftudp.encoding import cbor
-from raftudp.encoding.fields import array, array_up_to, each, identifier, integer, octets, text
+from raftudp.encoding import cbor, restores
+from raftudp.encoding.fields import (
+    array,
+    array_up_to,
+    boolean,
+    each,
+    identifier,
+    integer,
+    octets,
+    text,
+)
 from raftudp.encoding.fields import key as key_from
 from raftudp.encoding.records import cluster_from, machine_from, membership_from
 from raftudp.errors import DecodeError
-from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.feature_level import LEVEL_SUPPORTED, RESTORES
 from raftudp.limits import (
     ADVANCES_KEPT,
     CALL_BYTES_MAXIMUM,
@@ -59,11 +71,13 @@ from raftudp.store.commands import CallStatus, Outcome
 from raftudp.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, index_of
 from raftudp.store.keys.revisions import Revisions
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.store.restores.commands import RestoreBlock
 from raftudp.store.slices import (
     CallResultsSlice,
     FrozenSession,
     MachineSlice,
     PartsSlice,
+    RestoreSlice,
     RevisionsSlice,
     SessionsSlice,
     SharedLeasesSlice,
@@ -75,15 +89,46 @@ FORMAT_VERSION: Final = 1
 not support the level rejects the snapshot.
 """
 _HEAD, _SESSIONS, _KEYS, _PARTS, _END, _LEASES, _MACHINE, _CALL_RESULTS = range(8)
-_SHARED_LEASES, _REVISIONS = 8, 9
+_SHARED_LEASES, _REVISIONS, _RESTORE, _BLOCK = range(8, 12)
 _ORDER = (
     *(_HEAD, _SESSIONS, _MACHINE, _CALL_RESULTS, _KEYS),
-    *(_LEASES, _SHARED_LEASES, _REVISIONS, _PARTS, _END),
+    *(_LEASES, _SHARED_LEASES, _RESTORE, _BLOCK, _REVISIONS, _PARTS, _END),
 )
 _PLACES = {kind: place for place, kind in enumerate(_ORDER)}
+_PLAIN_KINDS: Final[dict[type, int]] = {
+    RecordsSlice: _KEYS,
+    LeasesSlice: _LEASES,
+    SharedLeasesSlice: _SHARED_LEASES,
+    PartsSlice: _PARTS,
+    MachineSlice: _MACHINE,
+    CallResultsSlice: _CALL_RESULTS,
+    RestoreSlice: _RESTORE,
+}
+"""The slices whose fields are those of their record."""
 _LENGTH_BYTES = 4
+_LEASES_START = bytes((0x84, _LEASES))
+"""In CBOR: an array of four elements, and the first of them."""
 _OUTCOMES_COUNT = len(Outcome)
 _FIRST_REVISION = (1).to_bytes(REVISION_BYTES)
+
+
+def encode_slice(content: Slice) -> bytes:
+    """The record of one slice."""
+    match content:
+        case SessionsSlice():
+            return _record((_SESSIONS, *content.sessions))
+        case RevisionsSlice(revisions, changed_at):
+            return _record((_REVISIONS, revisions.numbers(), changed_at))
+        case RestoreBlock():
+            return _record((_BLOCK, *restores.fields_of(content)))
+        case _:
+            return _record((_PLAIN_KINDS[type(content)], *content))
+
+
+def _record(value: tuple[object, ...]) -> bytes:
+    encoded = cbor.encode(value)
+    assert len(encoded) <= SNAPSHOT_RECORD_BYTES_MAXIMUM
+    return len(encoded).to_bytes(_LENGTH_BYTES) + encoded
 
 
 class SnapshotEncoder:
@@ -95,40 +140,19 @@ class SnapshotEncoder:
     def head(self, head: SnapshotHead) -> bytes:
         """Return the first record."""
         *fields, level = head
-        return self._record((_HEAD, FORMAT_VERSION + level, *fields))
+        return self._hashed(_record((_HEAD, FORMAT_VERSION + level, *fields)))
 
     def slice(self, content: Slice) -> bytes:
         """Return the record of one slice. Slices must be encoded in the order in which they are
         read.
         """
-        match content:
-            case SessionsSlice():
-                return self._record((_SESSIONS, *content.sessions))
-            case RecordsSlice():
-                return self._record((_KEYS, *content))
-            case LeasesSlice():
-                return self._record((_LEASES, *content))
-            case SharedLeasesSlice():
-                return self._record((_SHARED_LEASES, *content))
-            case RevisionsSlice(revisions, changed_at):
-                return self._record((_REVISIONS, revisions.numbers(), changed_at))
-            case PartsSlice():
-                return self._record((_PARTS, *content))
-            case MachineSlice():
-                return self._record((_MACHINE, *content))
-            case CallResultsSlice():
-                return self._record((_CALL_RESULTS, *content))
-            case _:
-                assert_never(content)
+        return self._hashed(encode_slice(content))
 
     def end(self) -> bytes:
         """Return the last record."""
-        return self._record((_END, self._digest.digest()))
+        return _record((_END, self._digest.digest()))
 
-    def _record(self, value: tuple[object, ...]) -> bytes:
-        encoded = cbor.encode(value)
-        assert len(encoded) <= SNAPSHOT_RECORD_BYTES_MAXIMUM
-        record = len(encoded).to_bytes(_LENGTH_BYTES) + encoded
+    def _hashed(self, record: bytes) -> bytes:
         self._digest.update(record)
         return record
 
@@ -153,6 +177,8 @@ class SnapshotDecoder:
         """The log index of the latest result of a command for a user's own state machine."""
         self._last_leased: dict[int, bytes] = {}
         """By the kind of record."""
+        self._restore_id = 0
+        self._block_numbers: set[int] = set()
         self._revisions_end = b""
         """The lowest invalid revision, as bytes: one above the snapshot's index."""
 
@@ -180,7 +206,7 @@ class SnapshotDecoder:
     def _decode_record(self, record: object) -> Slice | None:
         if type(record) is not tuple or not record:
             raise DecodeError("invalid record in the snapshot")
-        kind = integer(record[0], _REVISIONS)
+        kind = integer(record[0], _BLOCK)
         fields = record[1:]
         if self.head is None:
             if kind != _HEAD:
@@ -192,7 +218,8 @@ class SnapshotDecoder:
         if (
             _PLACES[kind] < _PLACES[self._kind]
             or kind == _HEAD
-            or (self._kind == kind and kind in (_PARTS, _REVISIONS))
+            or (self._kind == kind and kind in (_PARTS, _REVISIONS, _RESTORE))
+            or (kind == _RESTORE and self.head.level < RESTORES)
             or (kind == _LEASES and not self._format.has_times_to_live)
             or (kind in (_SHARED_LEASES, _REVISIONS) and not self._format.has_versions)
         ):
@@ -213,6 +240,8 @@ class SnapshotDecoder:
             return self._keys_from(fields, head)
         if kind in (_LEASES, _SHARED_LEASES, _REVISIONS):
             return self._times_from(kind, fields, head)
+        if kind in (_RESTORE, _BLOCK):
+            return self._restore_from(kind, fields, head.index)
         if kind == _PARTS:
             return _parts_from(fields, self._format.command_bytes_maximum)
         if kind == _MACHINE:
@@ -241,6 +270,23 @@ class SnapshotDecoder:
             return SharedLeasesSlice(names, records)
         revisions, changed_at = array(fields, 2)
         return RevisionsSlice(_revisions_from(revisions, head), integer(changed_at, head.index))
+
+    def _restore_from(self, kind: int, fields: tuple[object, ...], index: int) -> Slice:
+        if kind == _RESTORE:
+            described, begun_at, is_closed, revoked = array(fields, 4)
+            begin = restores.begin_from(described)
+            self._restore_id = begin.restore_id
+            return RestoreSlice(
+                begin,
+                integer(begun_at, index, minimum=1),
+                boolean(is_closed),
+                each(key_from, revoked, SNAPSHOT_RECORD_BYTES_MAXIMUM),
+            )
+        block = restores.block_from(fields)
+        if block.restore_id != self._restore_id or block.number in self._block_numbers:
+            raise DecodeError("a block is of no pending restore, or is there twice")
+        self._block_numbers.add(block.number)
+        return block
 
     def _sessions_from(self, fields: tuple[object, ...], index: int) -> SessionsSlice:
         sessions = tuple([_session_from(session, index) for session in fields])
@@ -318,6 +364,17 @@ def _is_long_record(record: bytes, head: SnapshotHead, state_format: StateFormat
         and LONG_FLAG <= record[0] < 2 * LONG_FLAG
         and 1 <= index_of(record) <= head.index
     )
+
+
+def times_to_live(read: Callable[[int], bytes]) -> Iterator[LeasesSlice]:
+    """Only these slices of a stream that was checked before. Raises `DecodeError`."""
+    decoder = SnapshotDecoder()
+    while length := read(_LENGTH_BYTES):
+        record = read(min(int.from_bytes(length), SNAPSHOT_RECORD_BYTES_MAXIMUM))
+        if decoder.head is None or record.startswith(_LEASES_START):
+            yield from (
+                one for one in decoder.feed(length + record) if isinstance(one, LeasesSlice)
+            )
 
 
 def _head_from(fields: tuple[object, ...]) -> SnapshotHead:

@@ -21,6 +21,7 @@ from raftudp.errors import (
     NoAnswer,
     NotDone,
     RaftudpError,
+    RestoreInProgress,
     StoreFull,
 )
 from raftudp.serving.responses import HttpError
@@ -151,6 +152,9 @@ _REFUSALS: Final = (
 
 def etcd_error(error: ClientError | HttpError) -> EtcdError:
     """What etcd says in the same situation. All that is not a certain refusal is a timeout."""
+    for cause in (error, error.__cause__):  # it may have stopped the check of a token
+        if isinstance(cause, RestoreInProgress):
+            return EtcdError(Code.UNAVAILABLE, f"raftudp: {cause}")
     if isinstance(error, HttpError):
         by_status = {401: INVALID_TOKEN, 413: TOO_LARGE, 429: TOO_MANY_REQUESTS, 503: NO_LEADER}
         other = Code.PERMISSION_DENIED if error.status == 403 else Code.INVALID_ARGUMENT

@@ -119,7 +119,8 @@ async def time_to_live(caller: EtcdCaller, request: Proto) -> Proto:
             answer.append(elements, answer.format.elements(_KEYS, kind(keys=keys)))
             if not more:
                 break
-            lease, more = await caller.space.lease_page(request.ID, keys[-1] + b"\0")
+            first = keys[-1] + b"\0"
+            lease, more = await caller.space.lease_page(request.ID, first, since=lease.revision)
         response = caller.response(kind, lease.revision)
         response.ID, response.TTL, response.grantedTTL = request.ID, int(lease.left_s), lease.ttl
         return answer.format.whole(response, _KEYS, elements)
@@ -140,9 +141,10 @@ async def list_leases(caller: EtcdCaller, _request: Proto) -> Proto:
 
     async def attempt() -> Parts:
         elements: Parts = []
-        after, more = None, True
+        after, since, more = None, 0, True
         while more:
-            page, more = await caller.space.leases_page(after)
+            page, more = await caller.space.leases_page(after, since=since)
+            since = page.revision
             for leases, work in pieces(page.leases, lambda _: 1):
                 await caller.share.take(work)
                 some, after = kind(leases=[{"ID": lease} for lease in leases]), leases[-1]

@@ -16,6 +16,7 @@ from raftudp.errors import (
     InvalidRequest,
     LeaseNotFound,
     OutcomeUnknown,
+    RestoreInProgress,
     StoreFull,
 )
 from raftudp.serving.responses import TEMPORARY, UNKNOWN, BytesResponse, Headers, HttpError
@@ -29,9 +30,9 @@ event, because some libraries handle an event without data wrongly.
 
 def http_error(error: ClientError, *, with_reason: bool) -> HttpError:
     """Translate an error of the client. `with_reason`: the caller may learn what is wrong with the
-    cluster. Those texts name servers and addresses.
+    cluster. Those texts name servers and addresses, except that of a restore.
     """
-    reason = str(error) if with_reason else ""
+    reason = str(error) if with_reason or isinstance(error, RestoreInProgress) else ""
     match error:
         case InvalidRequest():
             return HttpError(400, str(error))

@@ -13,7 +13,7 @@ enum {
     RECORD_BYTES = 8192,      /* for larger values, copying takes most of the time */
     REVISION_BYTES = 8,
     MODIFIED_AT = 8, CREATED_AT = 16, VERSION_AT = 24, LEASE_AT = 32, /* in a long record */
-    OUTCOME_BITS = 3          /* below the revision of a result; 0 is Outcome.DONE */
+    OUTCOME_BITS = 4          /* below the revision of a result; 0 is Outcome.DONE */
 };
 
 enum attribute {

@@ -30,11 +30,14 @@ from raftudp.consensus.inputs import (
 from raftudp.consensus.outputs import Proposal, ServerStatus
 from raftudp.consensus.vocabulary import Role, Term
 from raftudp.encoding.records import encode_command
+from raftudp.feature_level import RESTORES
 from raftudp.limits import CHALLENGES_MAXIMUM, IDENTIFIER_BYTES
+from raftudp.replica.lease_expiry import leader_command
 from raftudp.replica.machine_comparison import NO_CLIENT
 from raftudp.replica.received import Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.store.commands import Command
+from raftudp.store.restores.commands import PLACEHOLDER
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import (
     AddMember,
@@ -43,9 +46,11 @@ from raftudp.wire.client_messages import (
     ChallengeAnswer,
     ChallengeRequest,
     CreateCluster,
+    ForceLevel,
     ForceSkip,
     LeaderHint,
     OpenCluster,
+    OpenForRestore,
     RaiseLevel,
     RecoverEpoch,
     RefusalReason,
@@ -60,7 +65,8 @@ from raftudp.wire.client_messages import (
 _NOBODY: Final = LeaderHint("", "")
 CHALLENGE_VALID_US: Final = 10_000_000
 """How long a challenge can be used."""
-FOR_LEADER: Final = (Transfer, OpenCluster, RemoveMember, AddMember, SkipCommand, ForceSkip)
+_OPENINGS: Final = (OpenCluster, OpenForRestore)
+FOR_LEADER: Final = (Transfer, *_OPENINGS, RemoveMember, AddMember, SkipCommand, ForceSkip)
 """Requests that only a leader can run."""
 
 
@@ -155,13 +161,15 @@ class Administration:
             case CreateCluster(cluster, membership):
                 is_told_last = membership.identities()[-1:] == (status.identity,)
                 return [CreateRequested(token, cluster, membership, campaigns=is_told_last)]
-            case OpenCluster(cluster):
+            case OpenCluster(cluster) | OpenForRestore(cluster):
                 if status.cluster is None:
                     self._end(known, RefusalReason.EMPTY)
                 elif status.cluster != cluster:
                     self._end(known, RefusalReason.ALREADY_BOUND)
                 elif status.is_open:
                     self._end(known, None)
+                elif isinstance(admin.action, OpenForRestore):
+                    return [OpenRequested(token, leader_command(PLACEHOLDER), RESTORES)]
                 else:
                     return [OpenRequested(token)]
                 return []
@@ -174,6 +182,8 @@ class Administration:
                 return [kind(token, name)]
             case SkipCommand(index) | ForceSkip(index):
                 return [SkipRequested(token, index)]
+            case ForceLevel(level):
+                return [LevelRequested(token, level, is_forced=True)]
             case RaiseLevel() | StartMachine():
                 return self._enable(known, admin.action, token)
             case _:
@@ -216,7 +226,7 @@ class Administration:
             self._send(known)
         elif proposal.refusal is not None:
             self._end(known, RefusalReason(proposal.refusal))
-        elif isinstance(known.used_for.action, OpenCluster):
+        elif isinstance(known.used_for.action, _OPENINGS):
             self._opening.append(proposal.token)
         else:
             self._end(known, None)

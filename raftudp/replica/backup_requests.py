@@ -11,11 +11,18 @@ client then starts again, as it does if this process has dropped its backup.
 
 from __future__ import annotations
 
+from typing import Final
+
 from raftudp.consensus.vocabulary import SnapshotHead
+from raftudp.feature_level import BACKUP_LEVEL
 from raftudp.limits import BACKUP_BLOCK_BYTES, BACKUP_BLOCKS_AHEAD, BACKUP_TIMEOUT_US
 from raftudp.replica.snapshot_steps import SnapshotSource
+from raftudp.store.keys.visibility import RESTORE_LOCK
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import Backup, BackupBlock, BackupSaved
+
+SILENCE_US: Final = 2_000_000
+"""A download that has stood still for so long gives way to a restore."""
 
 
 class Backups:
@@ -27,6 +34,8 @@ class Backups:
         """Identifies the backup; chosen by the client. None if there is no backup."""
         self._asked_us = 0
         """When the client sent its latest request."""
+        self._restore_lock: bytes | None = None
+        """The record of the lock of restores when the backup began."""
         self._head: SnapshotHead | None = None
         """None until the store is frozen for this backup."""
         self._source: SnapshotSource | None = None
@@ -51,10 +60,13 @@ class Backups:
         started.
         """
         self.expire(now_us)
-        if self.token is not None and not self._is_fetched:
+        # A restore that is run again must not wait long for the download of its killed predecessor.
+        lock = self._state_machine.store.records.get(RESTORE_LOCK)
+        gives_way = lock not in (None, self._restore_lock) and now_us >= self._asked_us + SILENCE_US
+        if self.token is not None and not (self._is_fetched or gives_way):
             return False
         self.drop()
-        self.token, self._asked_us = token, now_us
+        self.token, self._asked_us, self._restore_lock = token, now_us, lock
         return True
 
     def answer(self, request: Backup, now_us: int) -> BackupBlock | None:
@@ -101,7 +113,8 @@ class Backups:
         """Freeze the store as it is now. `head` describes it."""
         assert self.is_wanted
         self._head = head
-        self._source = SnapshotSource(self._state_machine, head)
+        readable = head._replace(level=min(head.level, BACKUP_LEVEL))
+        self._source = SnapshotSource(self._state_machine, readable, only_data=readable != head)
 
     def produce(self) -> int:
         """Produce the next bytes. Returns the work."""

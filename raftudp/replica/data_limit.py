@@ -24,6 +24,9 @@ from raftudp.limits import (
     UNCOMMITTED_BYTES_MAXIMUM,
 )
 from raftudp.store.commands import CommandKey, CompareAndSet, Operation, Put, PutLeased
+from raftudp.store.keys.visibility import RESTORE_LOCK
+from raftudp.store.restores.commands import BeginRestore, RestoreBlock
+from raftudp.store.restores.pending import memory_of
 from raftudp.store.state_machine import ReplicatedState
 
 UNLIMITED: Final = 2**62
@@ -88,6 +91,8 @@ class DataLimit:
     def admits(self, command: CommandKey, operation: Operation) -> bool:
         """Whether a write is accepted."""
         state_machine = self._state_machine
+        if type(operation) is BeginRestore or type(operation) is RestoreBlock:
+            return not self._leads or self._fits_alone(operation)
         growth = state_machine.growth_of(operation) if self._leads else 0
         if growth <= 0:
             return True
@@ -101,6 +106,15 @@ class DataLimit:
         self.pending[command] = growth
         self._pending_bytes += growth
         return True
+
+    def _fits_alone(self, operation: BeginRestore | RestoreBlock) -> bool:
+        """Restored data replaces the present data. A backup may have used the reserve too."""
+        if isinstance(operation, BeginRestore):
+            size_bytes = operation.memory_bytes
+        else:
+            restore = self._state_machine.restore
+            size_bytes = memory_of(operation) + (restore.memory_bytes if restore else 0)
+        return size_bytes <= self.bytes_maximum + SYSTEM_RESERVE_BYTES
 
     def forget(self, command: CommandKey) -> None:
         """This write was applied, or was not accepted for another reason."""
@@ -116,6 +130,8 @@ class DataLimit:
 def _reserve_for(operation: Operation) -> int:
     """Any token can cause records of requests and logins. So they get only half of the reserve."""
     key = operation.key if isinstance(operation, Put | CompareAndSet | PutLeased) else b""
+    if key == RESTORE_LOCK:  # a restore must be possible however far the data is above the limit
+        return UNLIMITED
     if key.startswith(_WITH_RESERVE):
         return SYSTEM_RESERVE_BYTES
     return (

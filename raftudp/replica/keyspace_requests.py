@@ -92,6 +92,11 @@ class KeyspaceRequests:
         if status.is_open:
             self.refusal_of_all()  # the advance need not wait for the first write
 
+    @property
+    def is_current_leader(self) -> bool:
+        """Whether this replica leads, and has applied the entries of all earlier leaders."""
+        return self._is_leader and self._state_machine.last_applied >= self.expiry.inherited_index
+
     def refusal_of_all(self) -> RefusalReason | None:
         """Why all writes and linearizable reads are refused. If this replica can't become the
         leader, the core refuses them and has the better reason.

@@ -96,6 +96,11 @@ class LeaseExpiry:
         self._is_leading = self._is_loading = True
         self.alarm.set()
 
+    def reload(self) -> None:
+        """A restore has replaced the store: every time to live begins again."""
+        self._is_loading, self._loaded = self._is_leading, None
+        self.alarm.reset()
+
     def stop(self) -> None:
         """This replica is no longer the leader."""
         self._is_leading = self._is_loading = False

@@ -117,7 +117,7 @@ def _read(
     failure = Failure.NONE
     if revision > current:
         failure = Failure.FUTURE_REVISION
-    elif (offset and own <= revisions.floor) or (
+    elif (not has_indexes and 0 < own <= revisions.floor) or (
         wanted.entries is None and index + revisions.offset < revisions.compacted
     ):
         failure = Failure.COMPACTED

@@ -31,6 +31,7 @@ from raftudp.limits import (
     REVISION_BYTES,
     RIGHTS_PREFIXES,
     SMALL_WORK,
+    SYSTEM_PREFIX,
 )
 from raftudp.replica import range_requests
 from raftudp.replica.alarms import NOW, Alarm
@@ -42,11 +43,13 @@ from raftudp.replica.large_messages import LargeMessages
 from raftudp.replica.lease_expiry import LeaseExpiry, Renewal
 from raftudp.replica.received import Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
+from raftudp.replica.restore_refusals import refuses_read
 from raftudp.replica.turns import Turns
 from raftudp.replica.unapplied import UnappliedCommands
 from raftudp.replica.write_requests import RENEWALS_RESERVE, SLOW_US
+from raftudp.store.keys.intervals import ABOVE_ALL_KEYS
 from raftudp.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, NUMBERS_AT
-from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.keys.shared_leases import FIND_WORK, lease_name
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import (
     BYTES_PER_KEY,
@@ -85,6 +88,8 @@ ReadItem: TypeAlias = (
     GetRequest | RangePages | Ask | LifetimeRequest | Backup | KeyspaceRead | Renewal
 )
 """What is answered from the store at a read index. Of a backup, this is its start."""
+_BOUND_BYTES: Final = 256
+"""The beginning of a key is a lower bound too, and it fits into one datagram."""
 GET_WORK: Final = 2
 """To answer a read of one key, without its bytes."""
 SMALL_VALUE_BYTES: Final = 32 * KIB
@@ -338,18 +343,27 @@ class Reads:
         """
         due, records, work = self._due, self._state_machine.store.records, 0
         revision = self._state_machine.revision
+        is_restoring = self._state_machine.restore is not None
         while self._with_urgent and work < allowance:
             work += self._take_urgent(allowance - work, now_us)
         allowance = 0 if self._state_machine.is_half_applied else allowance + work
         while due and work < allowance:
             origin, one = due.popleft()
-            if type(one) is not GetRequest:
+            if is_restoring and self._is_refused(origin, one):
+                work += REFUSAL_WORK
+            elif type(one) is not GetRequest:
                 work += self._begin(origin, one, now_us)
             elif (record := records.get(one.key)) is None or len(record) <= SMALL_VALUE_BYTES:
                 work += self._answer_get(origin, one.request, record, revision)
             else:
                 work += self._add_turn(origin, one, self._large_get(origin, one), now_us)
         return work
+
+    def _is_refused(self, origin: Origin, one: ReadItem) -> bool:
+        """Refuse a read if a restore prevents it. The log tells of the restore only once."""
+        if is_refused := refuses_read(self._state_machine, one):
+            self._responses.add_refused(origin, RefusalReason.RESTORING, one.request)
+        return is_refused
 
     def _take_urgent(self, allowance: int, now_us: int) -> int:
         """Handle the next urgent read, or search the log for it. Returns the work."""
@@ -362,7 +376,9 @@ class Reads:
         origin, one = read = batch.urgent.popleft()
         if not batch.urgent:
             self._with_urgent.popleft()
-        work = self._answer_urgent(origin, one, is_early, now_us)
+        work: int | None = REFUSAL_WORK
+        if self._state_machine.restore is None or not self._is_refused(origin, one):
+            work = self._answer_urgent(origin, one, is_early, now_us)
         if work is None and is_early:
             batch.wanted.append(read)
             return CHECK_WORK
@@ -447,14 +463,23 @@ class Reads:
         elif isinstance(one, RangePages | KeyspaceRead | Ask):
             return self._add_turn(origin, one, self._read(origin, one, now_us), now_us)
         elif isinstance(one, LifetimeRequest):
-            self.served += 1
-            left_us = self._lease_expiry.left_us(one.key, now_us)
-            if left_us is None:
-                left_us = self._keyspace.left_us(one.key, now_us)
-            self._responses.add(origin, LifetimeAnswer(one.request, left_us))
+            return self._tell_lifetime(origin, one, now_us)
         else:
             assert_never(one)
         return COMMAND_WORK
+
+    def _tell_lifetime(self, origin: Origin, one: LifetimeRequest, now_us: int) -> int:
+        """Returns the work."""
+        self.served += 1
+        if (left_us := self._lease_expiry.left_us(one.key, now_us)) is not None:
+            self._responses.add(origin, LifetimeAnswer(one.request, left_us))
+            return COMMAND_WORK
+        # The names of the system's keys are hidden from applications.
+        end = SYSTEM_PREFIX if one.key < SYSTEM_PREFIX else ABOVE_ALL_KEYS
+        following = self._state_machine.store.leases.records.first_between(one.key, end) or end
+        left_us = self._keyspace.left_us(one.key, now_us)
+        self._responses.add(origin, LifetimeAnswer(one.request, left_us, following[:_BOUND_BYTES]))
+        return COMMAND_WORK + FIND_WORK
 
     def _add_turn(self, origin: Origin, one: ReadItem, steps: Steps[int], now_us: int) -> int:
         """A repeated read joins its earlier copy. That one has had a read index too."""

@@ -649,6 +649,11 @@ class Replica:
         return "" if machine is None else machine.name
 
     @property
+    def state_machine(self) -> ReplicatedState:
+        """The applied state of this instance. Callers only read it."""
+        return self._state_machine
+
+    @property
     def data_memory_bytes(self) -> int:
         """An estimate of the memory that the data takes. The data limit is for this."""
         return self._state_machine.memory_bytes

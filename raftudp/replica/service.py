@@ -168,7 +168,7 @@ class ClientService:
         self._machine_comparison = MachineComparison(state_machine)
         self._rights = ApplicationRights(self.responses, self.reports)
         self._malformed = 0
-        self._has_floor = state_machine.level >= FLOOR
+        self._was_readable = state_machine.level >= FLOOR and state_machine.keys_count > 0
         self.is_total_loss = False
         """Whether the marker file says that a cluster was created, and all replicas are empty. The
         replica keeps it current.
@@ -322,7 +322,7 @@ class ClientService:
             )
             if (
                 is_served
-                and self._has_floor
+                and self._was_readable
                 and (type(part) is Read or type(part) is wire.RangePages)
             ):
                 self.reads.receive(origin, part, False, now_us)
@@ -428,12 +428,18 @@ class ClientService:
         is_watch = isinstance(request, wire.ChangesRequest)
         if self._status.cluster is None:
             return RefusalReason.EMPTY if is_watch else None
-        # Other reads wait for a read index, which is never below the floor.
-        if self._state_machine.level < FLOOR and (is_watch or getattr(request, "stale", False)):
+        # Other reads wait for a read index, which only an open cluster with the floor gives.
+        is_readable = self._was_readable or self._is_readable()
+        if not is_readable and (is_watch or getattr(request, "stale", False)):
             return self._loss or RefusalReason.NOT_READY
         if type(request) is wire.Watch and request.for_etcd and self._keyspace.must_wait():
             return self._loss or RefusalReason.NOT_READY
         return self._loss if is_watch else None
+
+    def _is_readable(self) -> bool:
+        """A new cluster may open with a restore. Until then, its empty store is not the truth."""
+        state = self._state_machine
+        return state.level >= FLOOR and (self._status.is_open or state.keys_count > 0)
 
     def _refuse(
         self,
@@ -464,7 +470,7 @@ class ClientService:
 
     def note_changes(self, now_us: int) -> None:
         """The store has changed: notify waiting reads, watches and lock requests."""
-        self._has_floor = self._has_floor or self._state_machine.level >= FLOOR
+        self._was_readable = self._was_readable or self._is_readable()
         if self.reads.batches:
             self.reads.note_applied(now_us)
         if self.watches.pending:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Final
 
 from raftudp.congestion.ranges import Ranges
 from raftudp.congestion.runs import Run, only, piece_of, run_of
@@ -18,8 +18,9 @@ from raftudp.consensus.inputs import Input, SnapshotArrived, SnapshotDamaged, Sn
 from raftudp.consensus.messages import InstallSnapshot
 from raftudp.consensus.outputs import PieceReceived, PieceToSend
 from raftudp.consensus.vocabulary import Index, ServerId, SnapshotHead
-from raftudp.encoding.snapshots import SnapshotDecoder, SnapshotEncoder
+from raftudp.encoding.snapshots import SnapshotDecoder, SnapshotEncoder, encode_slice
 from raftudp.errors import DecodeError
+from raftudp.feature_level import RESTORES
 from raftudp.limits import (
     DATAGRAMS_PER_WAKEUP,
     REORDER_BYTES_MAXIMUM,
@@ -29,9 +30,14 @@ from raftudp.limits import (
 )
 from raftudp.replica.snapshot_saving import SnapshotFiles, SnapshotStream
 from raftudp.store.keys.range_reads import SEEK_WORK
-from raftudp.store.slices import slice_work
+from raftudp.store.keys.slices import RecordsSlice
+from raftudp.store.shared_slices import shared
+from raftudp.store.slices import Slice, slice_work
 from raftudp.store.state_machine import FrozenState, ReplicatedState
 from raftudp.store.work import work_of
+
+ENCODED_SLICES_KEPT: Final = 8
+"""Of a snapshot that is encoded when it is sent: one for each follower, and one for repetitions."""
 
 
 class SnapshotSource:
@@ -39,14 +45,18 @@ class SnapshotSource:
     They are read in small amounts. A state machine can have only one source at a time.
     """
 
-    def __init__(self, state_machine: ReplicatedState, head: SnapshotHead) -> None:
+    def __init__(
+        self, state_machine: ReplicatedState, head: SnapshotHead, *, only_data: bool = False
+    ) -> None:
         assert head.index == state_machine.last_applied
         self.head = head
         self.is_read = False
         """Whether all bytes were read."""
         self.work = 0
         """That of the latest `read`."""
-        self._frozen: FrozenState = state_machine.freeze()
+        self.content: Slice | None = None
+        """The slice of the latest `read`, if its bytes have nothing else."""
+        self._frozen: FrozenState = state_machine.freeze(only_data=only_data)
         self._encoder = SnapshotEncoder()
         self._begun = False
 
@@ -55,6 +65,7 @@ class SnapshotSource:
         head = b"" if self._begun else self._encoder.head(self.head)
         self._begun = True
         taken = self._frozen.read()
+        self.content = None if head else taken
         if taken is not None:
             data = head + self._encoder.slice(taken)
             self.work = work_of(SEEK_WORK + slice_work(taken), len(data))
@@ -70,7 +81,11 @@ class SnapshotSource:
 
 
 class OutgoingSnapshots:
-    """This replica's own snapshot, as bytes in memory. There is one at a time."""
+    """This replica's own snapshot, as bytes in memory. There is one at a time.
+
+    During a restore there is no room for these bytes. It then keeps the slices, which refer to the
+    objects of the store, and encodes them again when they are sent.
+    """
 
     def __init__(
         self,
@@ -88,8 +103,10 @@ class OutgoingSnapshots:
         self._head: SnapshotHead | None = None
         self._source: SnapshotSource | None = None
         """None when everything is read."""
-        self._blocks: list[bytes] = []
-        """The bytes of each `produce`."""
+        self._blocks: list[bytes | Slice] = []
+        """The bytes of each `produce`, or their slice."""
+        self._encoded: dict[int, bytes] = {}
+        """The bytes of the slices that were sent last, by their place."""
         self._offsets = [0]
         """Where each block begins in the snapshot, and where the last one ends."""
         self.work = 0
@@ -107,7 +124,7 @@ class OutgoingSnapshots:
 
     @property
     def size_bytes(self) -> int:
-        """The memory that the snapshot takes now."""
+        """The size of what was produced so far."""
         return self._offsets[-1]
 
     def begin(self, head: SnapshotHead) -> None:
@@ -124,8 +141,14 @@ class OutgoingSnapshots:
         source, self.work = self._source, 1
         if source is None:
             return None if self._head is None else self._produced()
-        self._blocks.append(source.read())
-        self._offsets.append(self.size_bytes + len(self._blocks[-1]))
+        data, content = source.read(), source.content
+        if content is None or self._state_machine.restore is None:
+            self._blocks.append(data)
+        elif isinstance(content, RecordsSlice):  # each garbage collection would visit its lists
+            self._blocks.append(RecordsSlice(tuple(content.keys), tuple(content.records)))
+        else:
+            self._blocks.append(content)
+        self._offsets.append(self.size_bytes + len(data))
         self.work = source.work
         if source.is_read:
             self._source = None
@@ -139,10 +162,19 @@ class OutgoingSnapshots:
             return None
         offsets = self._offsets
         data = b"".join(
-            memoryview(self._blocks[place])[max(0, begin - offsets[place]) : end - offsets[place]]
+            memoryview(self._bytes(place))[max(0, begin - offsets[place]) : end - offsets[place]]
             for place in range(bisect_right(offsets, begin) - 1, bisect_left(offsets, end))
         )
         return run_of(wanted.message._replace(data=data), wanted.piece_bytes)
+
+    def _bytes(self, place: int) -> bytes:
+        block, encoded = self._blocks[place], self._encoded
+        if isinstance(block, bytes):
+            return block
+        encoded[place] = encoded.pop(place, b"") or encode_slice(block)
+        if len(encoded) > ENCODED_SLICES_KEPT:
+            del encoded[next(iter(encoded))]
+        return encoded[place]
 
     def release(self) -> None:
         """Drop the current snapshot, if there is one."""
@@ -150,7 +182,7 @@ class OutgoingSnapshots:
             self._source.abandon()
             self._source = None
         self._head = None
-        self._blocks, self._offsets = [], [0]
+        self._blocks, self._offsets, self._encoded = [], [0], {}
 
     def _produced(self) -> SnapshotProduced:
         assert self._head is not None
@@ -172,6 +204,7 @@ class _Transfer:
         message: InstallSnapshot,
         state_machine: ReplicatedState,
         stream: SnapshotStream | None,
+        present: ReplicatedState | None,
     ) -> None:
         """`stream`: the file to which the bytes are also written, in order."""
         self.leader = leader
@@ -181,6 +214,7 @@ class _Transfer:
         """The number of pieces; 0 until a piece names it."""
         self.state_machine = state_machine
         self.stream = stream
+        self._present = present
         self._decoder = SnapshotDecoder()
         self._kept = Ranges()
         self._waiting: dict[int, tuple[int, memoryview]] = {}
@@ -244,7 +278,7 @@ class _Transfer:
             if self.stream is not None:
                 self.stream.write(data)
             for each in self._decoder.feed(data):
-                self.state_machine.load(each)
+                self.state_machine.load(self._shared(each))
                 self.work += slice_work(each)
         head = self._decoder.head
         if head is not None and head.index != self.index:
@@ -257,6 +291,13 @@ class _Transfer:
         elif 0 < self.count == self._next:
             raise DecodeError("an incomplete snapshot")
 
+    def _shared(self, arrived: Slice) -> Slice:
+        """Only the end of a snapshot shows whether it has a restore, so its level decides."""
+        present, head = self._present, self._decoder.head
+        if present is None or head is None or head.level < RESTORES:
+            return arrived
+        return shared(arrived, present.store, present.restore)
+
 
 class IncomingSnapshots:
     """Receives the snapshot that a leader sends, one at a time."""
@@ -265,8 +306,10 @@ class IncomingSnapshots:
         self,
         make_state_machine: Callable[[], ReplicatedState],
         files: SnapshotFiles | None = None,
+        present: ReplicatedState | None = None,
     ) -> None:
-        """`files` stores the snapshot, if there is a disk."""
+        """`files` stores the snapshot, if there is a disk. It will replace `present`."""
+        self._present = present
         self._make_state_machine = make_state_machine
         self._files = files
         self._transfer: _Transfer | None = None
@@ -314,7 +357,7 @@ class IncomingSnapshots:
             self.abandon()
             stream = None if self._files is None else self._files.begin_received()
             transfer = self._transfer = _Transfer(
-                piece.leader, message, self._make_state_machine(), stream
+                piece.leader, message, self._make_state_machine(), stream, self._present
             )
         if transfer.arrived is not None:
             return None

@@ -55,13 +55,15 @@ class SnapshotWork:
         # the numbers of snapshots never repeat.
         number = server.status(0).term << SNAPSHOTS_PER_PROCESS_BITS | SNAPSHOT_NUMBER_FIRST
         self._outgoing = OutgoingSnapshots(state_machine, number)
-        self._incoming = IncomingSnapshots(make_state_machine, files)
+        self._incoming = IncomingSnapshots(make_state_machine, files, state_machine)
         self.backups = Backups(state_machine)
         """The backup that a client downloads."""
         self.digests = Digests(state_machine)
         """With which a client compares the replicas."""
         self._compaction = compaction
         self._files = files
+        self._restore = state_machine.restore
+        """The restore whose blocks a snapshot may have."""
         self._source: SnapshotSource | None = None
         """The snapshot that is being saved."""
         self._stream: SnapshotStream | None = None
@@ -170,13 +172,27 @@ class SnapshotWork:
             # Another leader has sent the entries. The core never installs this snapshot now.
             self._incoming.abandon()
             self._announce()
+        restore = self._state_machine.restore
+        if restore is not None and restore.new_store is not None:
+            restore = None  # its switch has begun
+        has_ended = self._restore is not None and self._restore is not restore
+        self._restore = restore
+        if has_ended:
+            self._drop_with_blocks()
         if self._files is not None and self._files.is_due and self._can_freeze:
             self._begin_saving(self._files)
         if has_backup:
             self._back_up(now_us)
         if self.digests.next_index == applied:
             self.begin_digest()
-        return has_backup
+        return has_backup or has_ended
+
+    def _drop_with_blocks(self) -> None:
+        """A restore has ended. Its snapshots would keep a third copy of the data in memory."""
+        self._abandon_saving()
+        self._is_wanted = self._is_wanted or self._outgoing.index is not None
+        self._outgoing.release()
+        self._announce()
 
     def compact(self, inputs: list[Input], allowance: int, now_us: int) -> int:
         """Tell the core in `inputs` which part of a long log to drop. Returns the work."""

@@ -26,6 +26,7 @@ from raftudp.store.keys.commands import (
 )
 from raftudp.store.keys.records import lease_of
 from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.restores.commands import RestoreBlock, SwitchRestore
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import COMMAND_WORK, work_of
 
@@ -43,6 +44,8 @@ class UnappliedCommands:
         self._state_machine = state_machine
         self._latest_entries = latest_entries
         self._searched: Index = 0
+        self._switch: Index = 0
+        """The last switch of a restore. It may make any change."""
         self._changes: OrderedDict[tuple[int, bytes], Index] = OrderedDict()
         """The last command that may make each change, oldest first."""
 
@@ -83,12 +86,14 @@ class UnappliedCommands:
         return self._is_pending((_TOKEN, key)) or self._is_pending(_ANY_TOKEN)
 
     def _is_pending(self, change: tuple[int, bytes]) -> bool:
-        return self._changes.get(change, 0) > self._state_machine.last_applied
+        return max(self._changes.get(change, 0), self._switch) > self._state_machine.last_applied
 
     def _search_command(self, data: bytes) -> int:
         kind, work = operation_type(data), work_of(0, len(data))
-        # A Txn can't reach the keys of the system.
-        if kind in _ALWAYS_DECODED or (kind is not Txn and SYSTEM_PREFIX in data):
+        if kind is SwitchRestore:
+            self._switch = self._searched
+        # A Txn can't reach the keys of the system. A block changes no key.
+        if kind in _ALWAYS_DECODED or (kind not in (Txn, RestoreBlock) and SYSTEM_PREFIX in data):
             with suppress(DecodeError):  # such a command changes nothing
                 operation = decode_command(data).operation
                 for change in _changes_of(operation):

@@ -22,12 +22,16 @@ class Upkeep:
     ) -> None:
         self._state_machine = state_machine
         self._lease_expiry, self._shared_expiry = service.lease_expiry, service.shared_expiry
+        self._service = service
+        self._switched_at = state_machine.switched_at
         self._release = service.history_release
         self._clean_up = Alarm(self._clean_up_deadline_us)
         steps: dict[Alarm, Callable[[list[Input], int], int]] = {
             self._lease_expiry.alarm: self._lease_expiry.step,
             self._shared_expiry.alarm: self._shared_expiry.step,
-            self._clean_up: lambda *_: state_machine.store.clean_up(),
+            self._clean_up: lambda *_: (
+                state_machine.dropped.free_some() or state_machine.store.clean_up()
+            ),
             snapshots.alarm: snapshots.step,
             self._release.alarm: lambda _, now_us: self._release.step(now_us),
         }
@@ -38,14 +42,23 @@ class Upkeep:
     def note_changes(self, now_us: int) -> None:
         """The store has changed, or is no longer frozen: announce the work that follows."""
         store = self._state_machine.store
+        if self._state_machine.switched_at != self._switched_at:
+            self._note_switch()
         if store.leases.has_renewed:
             self._lease_expiry.note_renewals(now_us)
         if store.shared_leases.times.has_renewed:
             self._shared_expiry.note_renewals(now_us)
         if store.history.given_up != self._release.given_up:
             self._release.note_compact()
-        if store.needs_clean_up:
+        if store.needs_clean_up or self._state_machine.dropped.parts:
             self._clean_up.set()
+
+    def _note_switch(self) -> None:
+        """A restore has replaced the store. Nothing may read the old one while it is freed."""
+        self._switched_at = self._state_machine.switched_at
+        self._service.drop_reading()
+        self._lease_expiry.reload()
+        self._shared_expiry.reload()
 
     def run(self, inputs: list[Input], allowance: int, now_us: int) -> int:
         """Do steps until their work reaches `allowance`, and return it. Adds what the core must
@@ -62,4 +75,5 @@ class Upkeep:
         return work
 
     def _clean_up_deadline_us(self) -> int:
-        return NOW if self._state_machine.store.needs_clean_up else NEVER
+        store, dropped = self._state_machine.store, self._state_machine.dropped
+        return NOW if store.needs_clean_up or (dropped.parts and dropped.has_work) else NEVER

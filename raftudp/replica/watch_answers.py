@@ -79,7 +79,10 @@ def failure_of(machine: ReplicatedState, request: Watch, search: Search) -> Foun
     is_new = request.is_new and search.place.after == index_after(request, revisions)
     after = revisions.continued(place.after)
     if (is_new and after + 1 < revisions.compacted) or after < revisions.floor:
-        return Found(EventsAnswer(0, Failure.COMPACTED, revisions.compacted, place, ()))
+        first = revisions.compacted
+        if first == revisions.floor + 1 == machine.history.begins_after + revisions.offset:
+            first += 1  # callers resume here, and the switch of a restore has no events
+        return Found(EventsAnswer(0, Failure.COMPACTED, first, place, ()))
     return None
 
 
@@ -107,7 +110,7 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Steps[Found]
             )
     except ChangesMissing as missing:
         begins_after = max(store.history.begins_after, missing.index)
-        return Found(_lacking(form, _loss_of(machine, missing), revision_of(begins_after)))
+        return Found(_lacking(form, _loss_of(machine, place, missing), revision_of(begins_after)))
     if has_more := reached.after < changed_at:
         end = reached._replace(after=revision_of(reached.after))
     else:
@@ -125,8 +128,11 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Steps[Found]
     return Found(WatchPage(0, Loss.NONE, current, end, data), quiet_until, has_more)
 
 
-def _loss_of(machine: ReplicatedState, missing: ChangesMissing) -> Loss:
-    history = machine.history
+def _loss_of(machine: ReplicatedState, place: Place, missing: ChangesMissing) -> Loss:
+    history, revisions = machine.history, machine.store.revisions
+    # A recovery raises the floor too, but a watch from before it names another epoch.
+    if revisions.floor and place.after + revisions.offset <= revisions.floor:
+        return Loss.RESTORED
     if missing.index > history.begins_after:
         return Loss.DELETED_RANGE
     return Loss.DROPPED if history.changes.start else Loss.NOT_APPLIED

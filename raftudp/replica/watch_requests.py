@@ -24,6 +24,7 @@ from raftudp.replica.budget import WorkBudget
 from raftudp.replica.history_release import HistoryRelease
 from raftudp.replica.received import Origin
 from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
+from raftudp.replica.restore_refusals import refuses_read
 from raftudp.replica.turns import Turns
 from raftudp.replica.watch_answers import (
     Found,
@@ -277,10 +278,13 @@ class Watches:
     def _refusal_of_quiet(self, request: Watch) -> RefusalReason | None:
         """Why this replica must not say that there are no changes."""
         machine = self._state_machine
-        if (refusal := self._refusal()) is not None or request.for_etcd:
-            return refusal  # a watch of etcd's API may start in the future
-        is_behind = index_after(request, machine.store.revisions) > machine.last_applied
-        return RefusalReason.NOT_READY if is_behind else None
+        if (refusal := self._refusal()) is not None:
+            return refusal
+        if not request.for_etcd:  # a watch of etcd's API may start in the future
+            if index_after(request, machine.store.revisions) > machine.last_applied:
+                return RefusalReason.NOT_READY
+        is_refused = machine.restore is not None and refuses_read(machine, request)
+        return RefusalReason.RESTORING if is_refused else None
 
     # ---- ending
 

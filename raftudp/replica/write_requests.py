@@ -57,6 +57,7 @@ from raftudp.store.keys.commands import (
     is_keyspace_operation,
 )
 from raftudp.store.keys.revisions import revision_by_clock
+from raftudp.store.restores.commands import BeginRestore, RestoreBlock, SwitchRestore
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, REFUSAL_WORK, STEP_WORK, Steps, work_of
 from raftudp.wire.client_messages import (
@@ -69,13 +70,17 @@ from raftudp.wire.client_messages import (
 
 SLOW_US: Final = 100_000
 """A request that takes longer is logged."""
-_NOT_REPORTED: Final = frozenset({RefusalReason.NOT_LEADER, RefusalReason.STORE_FULL})
+_ALWAYS_SLOW: Final = (RestoreBlock, SwitchRestore)
+_NOT_REPORTED: Final = frozenset(
+    {RefusalReason.NOT_LEADER, RefusalReason.STORE_FULL, RefusalReason.RESTORING}
+)
 """Refusals that are normal or that the log tells about once, not for each request."""
 FAILURES: Final = frozenset(Outcome) - {
     Outcome.DONE,
     Outcome.ABSENT,
     Outcome.DIFFERENT,
     Outcome.ANSWERED,
+    Outcome.RESTORING,
 }
 
 RENEWALS_RESERVE: Final = 4_096
@@ -84,7 +89,7 @@ _RENEWALS: Final = (RenewLease, KeepLease)
 _PUTS: Final = (Put, PlainPut)
 _BYTES_PER_KEY: Final = 384
 """The bytes of a command count more than others: they go to each follower and to the disk."""
-_OF_MANY_KEYS: Final = (Transaction, Txn)
+_OF_MANY_KEYS: Final = (Transaction, Txn, BeginRestore, RestoreBlock)
 """The data limit is always checked for these."""
 PROPOSAL: Final = "writes"
 """The token of the proposal with the writes of an iteration."""
@@ -164,7 +169,8 @@ class WriteRequests:
         """Accept the Writes that have only new ordinary puts, while no limit is near. These need no
         decision for each command. Returns all other requests, and the work.
         """
-        if self.data_limit.is_near or self._keyspace.refusal_of_all():
+        is_restoring = self._state_machine.restore is not None
+        if is_restoring or self.data_limit.is_near or self._keyspace.refusal_of_all():
             return requests, 0
         pending, others, work = self.pending, [], 0
         behind: set[Origin] = set()  # a client's puts don't overtake its other requests
@@ -311,6 +317,10 @@ class WriteRequests:
             type(operation) is RestoreMachine and not self._is_portable(operation.name)
         ):
             return RefusalReason.INVALID
+        # The store would refuse it too. But in the log it would delay the restore.
+        if self._state_machine.restore is not None and self._keyspace.is_current_leader:
+            if self._state_machine.refuses(operation or decode_command(data)[4]):
+                return RefusalReason.RESTORING
         data_limit = self.data_limit
         if (data_limit.is_near or type(operation) in _OF_MANY_KEYS) and not data_limit.admits(
             key, operation or decode_command(data)[4]
@@ -324,6 +334,9 @@ class WriteRequests:
             self._lock_queues.expect_releases(operation.deletes, now_us)
         elif type(operation) is PutLeased:
             return self._with_time(data, operation)
+        elif type(operation) is SwitchRestore:
+            switch = operation._replace(clock_revision=revision_by_clock(self._time_of_day_us()))
+            return encode_command(decode_command(data)._replace(operation=switch))
         elif type(operation) is AdvanceRevision:
             timed = AdvanceRevision(
                 max(operation.minimum, revision_by_clock(self._time_of_day_us()))
@@ -389,7 +402,8 @@ class WriteRequests:
         work = self._answer(pending.origin, key, result, now_us, command.operation)
         duration_us = now_us - pending.received_us
         self.durations.note(duration_us)
-        if duration_us > SLOW_US or result.outcome in FAILURES:
+        is_slow = duration_us > SLOW_US and type(command.operation) not in _ALWAYS_SLOW
+        if is_slow or result.outcome in FAILURES:
             self._report(pending.origin, key, result.outcome.name, duration_us)
         return work
 

@@ -71,6 +71,8 @@ DESCRIPTIONS: Final = {
     "data_bytes": "size of all keys and values in the store",
     "data_memory_bytes": "memory that the keys and values take, estimated",
     "data_bytes_maximum": "limit for the memory that the keys and values take",
+    "restore_running": "1 while a restore of a backup is running",
+    "restore_interrupted": "1 while an interrupted restore must be finished or cancelled",
     "epoch": "recovery epoch of the cluster; 0 while the replica is empty",
     "members": "members of the cluster",
     "members_vacant": "members without a running replica",

@@ -127,6 +127,7 @@ def _serve(configuration: Configuration, log_worker: FileWorker) -> Loop:
         now_us=now_us,
         health=health,
         advise=_advice(configuration, marker, addresses, data.disk),
+        site=Site(configuration.servers, _places(configuration)),
         disk=data.disk,
         report_event=pod_events(configuration.name),
     )

@@ -9,6 +9,7 @@ from typing import Final
 from raftudp.common.clock import time_of_day_us
 from raftudp.common.recent_maximum import RecentMaximum
 from raftudp.consensus.outputs import ServerStatus
+from raftudp.diagnosis.commands import NO_SITE, Site
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.level_figure import level_figure
 from raftudp.diagnosis.path_figures import path_figures
@@ -22,6 +23,7 @@ from raftudp.runtime.health import HealthState, StatusSnapshot, message_label
 from raftudp.runtime.history_age import HistoryAge
 from raftudp.runtime.peer_versions import too_old_finding
 from raftudp.runtime.pod_events import MAY_HOLD_ONLY_COPY, REASONS_OF_STATES, WAITS_FOR_OTHERS
+from raftudp.runtime.restore_log import RestoreLog, report_of
 from raftudp.runtime.telemetry import Telemetry
 from raftudp.wire import replica_states
 
@@ -50,6 +52,7 @@ class StatusPublisher:
         health: HealthState,
         now_us: int,
         advise: Callable[[str, ServerStatus], Finding],
+        site: Site = NO_SITE,
         disk: DiskStorage | None = None,
         report_event: Callable[[str, str, int], None] = lambda *_: None,
     ) -> None:
@@ -62,6 +65,7 @@ class StatusPublisher:
         self._telemetry = telemetry
         self._health = health
         self._advise = advise
+        self._restore_log = RestoreLog(telemetry, site)
         self._disk = disk
         self._last_backup_s = 0
         self._history_age = HistoryAge()
@@ -138,6 +142,8 @@ class StatusPublisher:
     def _report_state(self, state: str, found: Finding, now_us: int, *, is_removed: bool) -> None:
         """Log the state if it has changed. If only an administrator can help, create an event."""
         self._telemetry.handle_state(state, found.log_line, is_removed=is_removed)
+        if state == "ready":
+            self._restore_log.update(self._replica.state_machine)
         if state in REASONS_OF_STATES:
             self._report_event(REASONS_OF_STATES[state], found.line, now_us)
 
@@ -156,6 +162,8 @@ class StatusPublisher:
         rare = {"dropped_ago_us": dropped_ago_us} if dropped_ago_us < DROPS_TOLD_US else {}
         files = self._telemetry.refused_files
         rare |= {f"refused:{file}": 1 for file, is_refused in files.items() if is_refused}
+        if restore := report_of(replica.state_machine):
+            rare |= restore.figures()
         if replica.machine_differs_at:
             rare["machine_differs_at"] = replica.machine_differs_at
         return {
@@ -181,6 +189,7 @@ class StatusPublisher:
     def _gauges(self, status: ServerStatus) -> dict[str, float]:
         """The current values of the gauges, by the metric's name."""
         replica, service, load = self._replica, self._replica.service, self._replica.load
+        restore = report_of(replica.state_machine)
         return {
             "term": status.term,
             "commit_index": status.commit_index,
@@ -200,6 +209,8 @@ class StatusPublisher:
             "data_bytes": replica.data_bytes,
             "data_memory_bytes": replica.data_memory_bytes,
             "data_bytes_maximum": service.writes.data_limit.bytes_maximum,
+            "restore_running": int(restore is not None and not restore.is_interrupted),
+            "restore_interrupted": int(restore is not None and restore.is_interrupted),
             "epoch": status.cluster.epoch if status.cluster else 0,
             "members": len(status.membership.members),
             "members_vacant": len(status.membership.members) - len(status.membership.identities()),

@@ -40,11 +40,15 @@ async def _keep_logins(server: ApiServer) -> None:
 async def _keep_marks(server: ApiServer, *, is_etcd: bool) -> None:
     authenticator, cluster, checked = server.authenticator, server.cluster, None
     needs_tokens = authenticator.has_users_file or authenticator.takes_certificates
+    revision = 0
     while True:
         if cluster != server.cluster:
             cluster = server.cluster
             authenticator.limited.save_again()
         try:
+            if is_etcd or authenticator.has_users_file:
+                before, revision = revision, await _follow_restores(server, revision)
+                checked = checked if revision == before else None
             if is_etcd:
                 await authenticator.limited.load()
             if needs_tokens and (users := authenticator.users.by_name) is not checked:
@@ -55,6 +59,18 @@ async def _keep_marks(server: ApiServer, *, is_etcd: bool) -> None:
         except ClientError as error:
             await _after_failure(server, error)
         await asyncio.sleep(INTERVAL_S)
+
+
+async def _follow_restores(server: ApiServer, since: int) -> int:
+    """A backup brings marks and logins, which a server otherwise reads only at its start. Takes and
+    returns a revision after the latest known restore, which is 0 at first.
+    """
+    if since:
+        if not await server.client.keys.was_replaced(since):
+            return since
+        server.authenticator.limited.is_loaded = False
+        server.authenticator.users.compare_again()
+    return await server.client.keys.revision()
 
 
 async def _check_tokens(server: ApiServer) -> None:

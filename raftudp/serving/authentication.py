@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.common.clock import boot_us
-from raftudp.errors import ClientError
+from raftudp.errors import ClientError, RestoreInProgress
 from raftudp.serving.access.rights import ALL_RIGHTS, Rights
 from raftudp.serving.access.token_file import read_token_file
 from raftudp.serving.access.tokens import (
@@ -340,7 +340,8 @@ class Authenticator:
                 self._reading[name] = asyncio.create_task(self._read(name))
             result = await asyncio.shield(self._reading[name])
             if isinstance(result, ClientError):
-                raise HttpError(503, _UNCHECKED) from result
+                text = str(result) if isinstance(result, RestoreInProgress) else _UNCHECKED
+                raise HttpError(503, text) from result
             read = result
         return read
 

@@ -22,8 +22,8 @@ class LimitedNames:
         self.is_loaded = False
 
     async def load(self) -> None:
-        """Read the marks of users, but only once. While servers get a users file one after the
-        other, those without it must not take its users for removed ones.
+        """Read the marks of users, but only at the start and after a restore. While servers get a
+        users file one after the other, those without it must not take its users for removed ones.
         """
         if not self.is_loaded:
             self._marks.update(item.key for item in await self._client.list(USER_MARK_PREFIX))

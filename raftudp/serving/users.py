@@ -157,6 +157,10 @@ class Users:
                 self._count(name, ids, counter + counter % 2)
         self._retired.pop(name, None)
 
+    def compare_again(self) -> None:
+        """A restore may have brought records of passwords that the file does not have."""
+        self._is_compared = self._path is None
+
     async def end_old_logins(self) -> None:
         """Record the end of passwords that the file no longer has. Raises ClientError."""
         for name in [*self._retired]:

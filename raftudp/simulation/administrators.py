@@ -111,9 +111,9 @@ class Administrators:
             self.start_operator(work)
 
     def raise_level(self) -> None:
-        """Raise the feature level, if all members support it."""
+        """Raise the feature level to the floor, if all members support it."""
         if not self.running:
-            self.start_operator(lambda operator: operator.raise_feature_level(timeout=TIMEOUT_S))
+            self.start_operator(lambda operator: operator.raise_to_floor(timeout=TIMEOUT_S))
 
     def dismissed(self) -> tuple[str, ...]:
         """Names that were removed from the cluster."""

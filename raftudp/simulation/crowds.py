@@ -244,9 +244,11 @@ def _check_list(wanted: ListKeys, listing: Listing, model: Model) -> None:
 
 
 def _check_loss(after: int, model: Model) -> None:
-    """A watch of one key that exists and has not changed needs no history."""
-    changes = model.changes.get(QUIET_KEY)
-    if changes and model.keyspace.at_revision(after).since >= changes[-1][0]:
+    """A watch of one key that exists and has not changed needs no history. A restore ends it."""
+    changes, since = model.changes.get(QUIET_KEY), model.keyspace.at_revision(after).since
+    if any(switched.index > since for switched in model.restores.switches):
+        return
+    if changes and changes[-1][1] is not None and since >= changes[-1][0]:
         raise Violation(
             "quiet watch", f"a watch after {after} is lost, although its key has only {changes}"
         )

@@ -7,6 +7,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from raftudp.simulation.restore_model import Switched
 from raftudp.store.keys import commands
 from raftudp.store.keys.records import KeyValue
 
@@ -56,8 +57,11 @@ class KeyspaceModel:
         """By log index. None if the transaction failed."""
         self.indexes: dict[str, int] = {}
         """The log index of each command, by the ID of its request."""
-        self.expiries: dict[int, int] = {}
-        """For each lease that has expired, the log index."""
+        self.expiries: dict[int, list[int]] = {}
+        """For each lease that has expired, the log indexes. A restore may bring it back."""
+        self.switches: list[Switched] = []
+        self.replaced_leases: set[int] = set()
+        """The leases that a restore has ended."""
         self.offsets = [(0, 0)]
         """Each offset, with the log index from which it is added."""
         self._is_enabled = False
@@ -124,7 +128,7 @@ class KeyspaceModel:
             case commands.RevokeLease(lease):
                 self._end_lease(lease, index)
             case commands.ExpireSharedLease(lease, at) if self._leases.get(lease) == at:
-                self.expiries[lease] = index
+                self.expiries.setdefault(lease, []).append(index)
                 self._end_lease(lease, index)
             case commands.AdvanceEpoch(minimum, epoch, confirmed) if epoch > self._epoch:
                 self._advance(index, minimum, epoch - self._epoch)
@@ -139,6 +143,30 @@ class KeyspaceModel:
                 self.note_moment(index)
             case _:
                 pass
+
+    def switch(self, switched: Switched) -> dict[bytes, KeyValue | None]:
+        """Replace the keys and leases by those of a restore. Returns the changed keys."""
+        index, leases = switched.index, switched.contents.leases
+        if (minimum := switched.revision_minimum(index + self._offset)) is not None:
+            self._advance(index, minimum, 1)
+        changes = switched.changes(index + self._offset)
+        for key, item in changes.items():
+            self.events.append((index + self._offset, key, item, self.keys.pop(key, None)))
+            if item is not None:
+                self.keys[key], self._written_at[key] = item, index
+        self.replaced_leases |= self._leases.keys() - leases
+        self._leases = dict.fromkeys(leases, index)
+        self.switches.append(switched)
+        self.note_moment(index)
+        return changes
+
+    def has_expired(self, lease: int, renewed_at: int, up_to: int) -> bool:
+        """Whether a lease has expired up to a log index. An expiry does not count if a restore had
+        undone it when the lease was renewed.
+        """
+        restored = [one.index for one in self.switches if lease in one.contents.leases]
+        since = max((index for index in restored if index <= renewed_at), default=0)
+        return any(since < index <= up_to for index in self.expiries.get(lease, ()))
 
     def _is_permitted(self, operation: commands.Txn | commands.RevokeLease) -> bool:
         within, leases = operation.within, {*_leases_of(operation)} - {0}

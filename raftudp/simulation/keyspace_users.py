@@ -1,21 +1,17 @@
 """Simulated users of etcd's API. They run the real `Keyspace`, and leave a check for each answer.
 
-They write only keys that begin with `e` or `g`, and read those of all other clients too. Their
-coroutines are run by the simulator's events, without asyncio.
+They write only keys that begin with `e` or `g`, and read those of all other clients too.
 """
 
 from __future__ import annotations
 
-import types
-from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from math import inf
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Final, TypeAlias, TypeVar
 
 from raftudp.client import keys as api
 from raftudp.client.keys.calls import renewed_in_log
-from raftudp.client.requests import Operation
 from raftudp.client.results import Changes, Executed, LevelAtLeast, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
@@ -24,8 +20,10 @@ from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.checks.rising_revisions import Told
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller, enlarged
+from raftudp.simulation.clients import CallerEnvironment, enlarged
+from raftudp.simulation.coroutine_caller import TIMEOUT_S, CoroutineCaller
 from raftudp.simulation.keyspace_model import Execution, Items, KeyspaceModel, select
+from raftudp.simulation.witness import Model
 from raftudp.store.keys.commands import AdvanceRevision, DeletePrefix, KeepLease, Range, Step
 
 KEYS: Final = tuple(b"e%d" % number for number in range(6))
@@ -48,23 +46,22 @@ class Observations:
     """The highest revision, by the ID of the cluster."""
     checks: list[tuple[Cluster, _Check]] = field(default_factory=list)
     may_advance: bool = False
-    """Whether a user may still advance the revisions, as `restore --replace` does."""
+    """Whether a user may still advance the revisions, as the previous release's restore does."""
     told: list[Told] = field(default_factory=list)
     """For the comparison with the revisions of all other clients."""
     stale_renewals: list[Violation] = field(default_factory=list)
     """They are raised last, so that a run also shows whether a lease has ended early."""
+    reads: list[tuple[Cluster, int, int, object]] = field(default_factory=list)
+    """The results with data, each with how much was committed before and after it."""
 
-    def check(self, models: Mapping[Cluster, KeyspaceModel]) -> None:
+    def check(self, models: Mapping[Cluster, Model]) -> None:
         """Raise Violation unless the committed logs explain all answers."""
         for cluster, check in self.checks:
-            check(models[cluster])
+            check(models[cluster].keyspace)
+        for cluster, before, after, result in self.reads:
+            models[cluster].restores.check_open(before, after, result)
         if self.stale_renewals:
             raise self.stale_renewals[0]
-
-
-@types.coroutine
-def _suspend() -> Generator[None, Any, Any]:
-    return (yield)
 
 
 def _require(is_right: bool, *what: object) -> None:  # like `assert`
@@ -72,10 +69,10 @@ def _require(is_right: bool, *what: object) -> None:  # like `assert`
         raise Violation("keyspace", " ".join(map(str, what)))
 
 
-class KeyspaceUser(SimulatedCaller):
+class KeyspaceUser(CoroutineCaller):
     """A client process that makes one call at a time."""
 
-    _timeout_s = TIMEOUT_US / 1_000_000
+    _timeout_s = TIMEOUT_S
 
     def __init__(
         self, name: str, environment: CallerEnvironment, checks: Checks, seen: Observations
@@ -84,7 +81,7 @@ class KeyspaceUser(SimulatedCaller):
         self._checks = checks
         self._seen = seen
         self._space = api.Keyspace(self._result_of, self._timeout_s, lambda: self.cluster)
-        self._is_finishing = self.has_finished = False
+        self._is_finishing = False
         self._answered_by: list[Cluster | None] = []
         """The epochs that have answered the requests of the current call."""
         self._request_id = ""
@@ -93,43 +90,17 @@ class KeyspaceUser(SimulatedCaller):
         self._lease = 0
         self._granted: tuple[int, Cluster | None] = (0, None)
         """The latest lease that is known to have existed, and where."""
-        self._program: Coroutine[None, Any, None] = self._run()
-        self._schedule.after(0, self._resume, None)
 
     def finish(self) -> None:
         """Make no more calls."""
         self._is_finishing = True
 
-    def end(self) -> None:
-        """The run is over."""
-        self._program.close()
-
-    # ---- what `Keyspace` needs
-
-    @property
-    def cluster(self) -> Cluster | None:
-        """As of a client."""
-        return self._session.roster.cluster
-
-    async def _result_of(self, operation: Operation, timeout_s: float) -> Value | ClientError:
-        now_us = self._schedule.now_us
-        self._session.submit(operation, now_us, now_us + int(timeout_s * 1_000_000))
-        self._settle()
-        result: Value | ClientError = await _suspend()
-        return result
-
-    def _complete(self, _: int, value: Value | ClientError, cluster: Cluster | None) -> None:
+    def _complete(self, handle: int, value: Value | ClientError, cluster: Cluster | None) -> None:
         if not isinstance(value, LevelAtLeast):  # no replica has answered that
             self._answered_by.append(cluster)
         if isinstance(value, Executed):
             self._request_id = value.request_id
-        self._schedule.after(0, self._resume, value)
-
-    def _resume(self, value: object) -> None:
-        try:
-            self._program.send(value)
-        except StopIteration:
-            self.has_finished = True
+        super()._complete(handle, value, cluster)
 
     # ---- calls
 
@@ -140,8 +111,7 @@ class KeyspaceUser(SimulatedCaller):
                 self._start_process()  # a session stays with its cluster
             with suppress(ClientError):
                 await self._act()
-            self._schedule.after(self._random.randrange(PAUSE_US), self._resume, None)
-            await _suspend()
+            await self._sleep(self._random.randrange(PAUSE_US))
 
     async def _act(self) -> None:
         if self._seen.may_advance and self._random.random() < 0.02:
@@ -181,6 +151,7 @@ class KeyspaceUser(SimulatedCaller):
         before, after = began.committed if began.cluster == cluster else 0, len(record.committed)
         self._seen.checks.append((cluster, lambda model: check(model, result, before, after)))
         if not isinstance(result, api.LeaseInfo):
+            self._seen.reads.append((cluster, before, after, result))
             times = (invoked_us, self._schedule.now_us)
             is_change = isinstance(result, api.StepResult)  # only a put is made alone
             self._seen.told.append(Told(revision, is_change, *times, result))
@@ -308,9 +279,9 @@ class KeyspaceUser(SimulatedCaller):
             if self._checks.clock_jumped_us < sent_us:
                 at_end.append(self._checks.moment())
 
-        def check(model: KeyspaceModel, *_: object) -> None:
+        def check(model: KeyspaceModel, _result: object, _before: int, after: int) -> None:
             for moment in at_end:
-                if moment.cluster == cluster and model.expiries.get(lease, inf) <= moment.committed:
+                if moment.cluster == cluster and model.has_expired(lease, after, moment.committed):
                     text = f"ended within {ttl_s} s of its renewal at {sent_us} µs"
                     raise Violation("lease", f"the lease of {self.name} {text}")
 
@@ -322,7 +293,7 @@ class KeyspaceUser(SimulatedCaller):
 
 def _check_of_end(lease: int) -> _Check:
     def check(model: KeyspaceModel) -> None:
-        if lease not in model.expiries:
+        if lease not in model.expiries and lease not in model.replaced_leases:
             raise Violation("lease", f"the lease {lease} was not found, but has not ended")
 
     return check
@@ -345,8 +316,7 @@ class LateLeaseKeeper(KeyspaceUser):
         await self._grant(1)
         while self._lease and not self._is_finishing:
             early_us = self._random.randrange(self._random.choice((4_000, 40_000)))
-            self._schedule.after(1_000_000 + SHARED_MARGIN_US - early_us, self._resume, None)
-            await _suspend()
+            await self._sleep(1_000_000 + SHARED_MARGIN_US - early_us)
             await self._renew(1)
 
 
@@ -380,6 +350,9 @@ def _check_of(key_range: tuple[bytes, bytes], after: int, batch: Changes) -> _Ch
             for item, is_deletion, revision, previous in made
             for key, value, created, _, version, lease in select({item.key: item}, *key_range)
         )
+        switches = {one.index for one in model.switches}
+        is_of_restore = any(model.at_revision(change[2]).since in switches for change in wanted)
+        _require(not is_of_restore, "a watch after", after, "has passed a restore:", batch)
         _require(batch.changes == wanted, "a watch after", after, "got", batch, "and not", wanted)
 
     return check

@@ -11,6 +11,7 @@ from raftudp.client.results import Replied
 from raftudp.machines.loading import explained
 from raftudp.simulation.checks.violations import Violation, first_difference
 from raftudp.simulation.clients import Done
+from raftudp.simulation.restore_model import Switched
 from raftudp.simulation.tested_machine import TestedMachine
 from raftudp.store.commands import Call, CallAnswer, CallStatus
 from raftudp.store.machines.runner import WRONG_RESULT
@@ -35,13 +36,17 @@ class MachineReplay:
     def _save(self) -> bytes:
         return b"".join(self._runner.save())
 
-    def check(self, calls: Mapping[int, bytes | None], done: Sequence[Done]) -> None:
+    def check(self, calls: Mapping[int, bytes | Switched | None], done: Sequence[Done]) -> None:
         """Raise Violation unless the commands, by log index, explain all answers."""
         asked = sorted(_asked(done), key=lambda one: one[0])
         for index, command in sorted(calls.items()):
             while asked and asked[0][0] < index:
                 self._check_query(*asked.pop(0))
-            self._execute(index, command)
+            if isinstance(command, Switched):
+                self._runner.load([command.contents.machine or b""])
+                self._state = self._save()
+            else:
+                self._execute(index, command)
         for query in asked:
             self._check_query(*query)
         self._check_calls(done)

@@ -230,9 +230,9 @@ class Operator(SimulatedCaller):
         self._await(asked.values())
         return {server: self._answers.pop(each) for server, each in asked.items()}
 
-    def raise_feature_level(self, *, timeout: float) -> Administered:
-        """Tell the leader to raise the feature level."""
-        return self._administer(calls.RAISE_LEVEL, timeout)
+    def raise_to_floor(self, *, timeout: float) -> Administered:
+        """Raise the feature level only so far that the previous release still supports it."""
+        return self._administer(calls.RAISE_TO_FLOOR, timeout)
 
     def create_cluster(
         self, server: str, cluster: Cluster, membership: Membership, *, timeout: float

@@ -251,7 +251,7 @@ class Process:
             observer=self,
             identity=Identity(self.process_id, version, self.now_us()),
             random_bytes=self._random.randbytes,
-            time_of_day_us=lambda: TIME_OF_DAY_US + environment.schedule.now_us,
+            time_of_day_us=self._time_of_day_us,
             body_bytes=BODY_BYTES,
             client_body_bytes=lambda origin: self._body_bytes_to(str(origin.address[0])),
             compaction=self._drawn.compaction,
@@ -259,6 +259,14 @@ class Process:
             data_bytes_maximum=self._data_bytes_maximum(),
             share_work=self._drawn.processor.share_work,
         )
+
+    def _time_of_day_us(self) -> int:
+        """A recovery may lose a restore, and with it a jump of revisions and tokens. Only the time
+        of day keeps them rising then, if some minutes have passed. So such runs have a fast one.
+        """
+        if "restores" in self._drawn.faults and "disaster" in self._drawn.faults:
+            return 2 * TIME_OF_DAY_US + 1_000 * self._schedule.now_us
+        return TIME_OF_DAY_US + self._schedule.now_us
 
     def _data_bytes_maximum(self) -> int:
         """Every second server has a higher limit."""
@@ -483,6 +491,8 @@ class Process:
         if self.state_machine.level < FLOOR and type(request) is not wire.Write:
             if SCOPES.get(type(request)) is Scope.STORE:
                 return False  # only that release's own code can read below the floor
+        if isinstance(request, wire.Admin) and isinstance(request.action, wire.ForceLevel):
+            return False  # a restore sends it if this server was silent when it asked for versions
         if isinstance(request, wire.Admin) and isinstance(request.action, wire.RaiseLevel):
             is_operator = str(received.origin.address[0]).startswith("operator")
             return is_operator or self._drawn.clients_raise_level or self.state.log.level >= FLOOR

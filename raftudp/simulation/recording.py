@@ -75,6 +75,8 @@ def _asked(done: Done) -> list[tuple[bytes, OperationKind, Argument]]:
             return list(_parts(done.operation, is_refused=is_refused))
         case Call() | RestoreMachine() | AskMachine() | PutLeased() | RenewLease():
             return []  # the search knows only keys without a time to live
+        case _:
+            raise AssertionError("only commands send restores")
 
 
 def _parts(

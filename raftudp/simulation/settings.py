@@ -35,6 +35,7 @@ FAULTS: Final = (
     "loss",
     "partitions",
     "pauses",
+    "restores",
     "scaling",
     "slow-processors",
     "slow-storage",
@@ -80,6 +81,8 @@ FAULTS: Final = (
 - partitions: links are cut in both directions or one. This isolates one server, or splits the
   cluster into halves, with or without a bridge between them.
 - pauses: a process stands still.
+- restores: backups of this cluster, of another one and of etcd are restored. The command is killed,
+  paused, repeated or cancelled, and two may run at once.
 - scaling: new servers join, others leave, and an administrator removes names and allows them again.
 - slow-processors: work takes 20 times as long, and an iteration has a small budget. So even small
   commands and reads take several iterations.
@@ -95,10 +98,10 @@ FAULTS: Final = (
 HARMLESS: Final = ("crowds", "long-round-trips", "slow-syncs")
 """Faults that must not cause an election. A run that drew one begins with only these."""
 OF_PIECES: Final = ("bursts", "datagram-sizes", "interrupted-entries", "large-commands")
-WITHOUT_PIECES: Final = tuple(fault for fault in FAULTS if fault not in OF_PIECES)
+BASIC_FAULTS: Final = tuple(fault for fault in FAULTS if fault not in (*OF_PIECES, "restores"))
 RARE: Final = {"disaster": 0.3, "disks": 0.3, "distance": 0.2, "full-stores": 0.2}
 RARE["slow-processors"] = 0.3
-RARE["late-upgrade"] = 0.25
+RARE["late-upgrade"] = RARE["restores"] = 0.25
 RARE.update(dict.fromkeys(("datagram-sizes", "interrupted-entries", "large-commands"), 0.3))
 RARE.update(dict.fromkeys(HARMLESS, 0.15))
 """The probability that a seed draws a fault, if all faults are allowed. The default is one half."""
@@ -185,11 +188,11 @@ class DrawnFaults(NamedTuple):
 
 def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
     """Choose at random which of the allowed faults this run has."""
-    rare = RARE if settings.faults in (FAULTS, WITHOUT_PIECES) else {}
+    rare = RARE if settings.faults in (FAULTS, BASIC_FAULTS) else {}
     # Some faults have a generator of their own, so that a seed has the same other faults with them.
     of_links = Random(f"links {seed}")
     own = {fault: Random(f"{fault} {seed}") for fault in (*HARMLESS, "slow-processors")}
-    own |= {fault: Random(f"{fault} {seed}") for fault in ("late-upgrade", *OF_PIECES)}
+    own |= {fault: Random(f"{fault} {seed}") for fault in ("late-upgrade", "restores", *OF_PIECES)}
     own["distance"] = of_links
     faults = tuple(
         fault for fault in settings.faults if own.get(fault, random).random() < rare.get(fault, 0.5)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from random import Random
 
-from raftudp.consensus.inputs import Input, ReadRequested
+from raftudp.consensus.inputs import Input, LevelRequested, ReadRequested
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.outputs import Outputs
 from raftudp.consensus.recovered import RecoveredState
@@ -37,11 +37,14 @@ class WatchedServer(Server):
         """Run the step, and check it before its outputs are processed."""
         state, incomplete = self._state, self.checks.incomplete_entries
         had_pieces = bool(state.incoming_entries.size_bytes)
+        self.checks.is_level_forced = False
         for happened in inputs:
             if type(happened) is AddressedMessage:
                 incomplete.before_message(state, happened.message)
             elif type(happened) is ReadRequested:
                 self.checks.before_step(self._state.identity, happened)
+            elif type(happened) is LevelRequested and happened.is_forced:
+                self.checks.is_level_forced = True
         outputs = super().step(inputs, now_us)
         try:
             self.checks.after_step(self._state, outputs)

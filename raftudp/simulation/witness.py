@@ -11,6 +11,8 @@ It replays the log on a simple model of its own, and looks up each operation:
   revision of the latest change.
 - A write that was not done is not in the log.
 - A watch begins with the contents at one revision, and has each change after it once and in order.
+  It ends at a restore.
+- No read or watch is answered while a restore has closed the store.
 """
 
 from __future__ import annotations
@@ -30,6 +32,7 @@ from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import Done
 from raftudp.simulation.keyspace_model import KeyspaceModel
 from raftudp.simulation.previous_release import LEVEL_OF_REVISIONS, LEVEL_OF_VERSIONS, level_needed
+from raftudp.simulation.restore_model import RestoreModel, Switched
 from raftudp.simulation.watchers import Watched
 from raftudp.store.commands import (
     Call,
@@ -52,8 +55,10 @@ from raftudp.store.keys.changes import KeyChange
 from raftudp.store.keys.commands import (
     AdvanceEpoch,
     ExpireSharedLease,
+    KeyspaceWrite,
     is_keyspace_operation,
 )
+from raftudp.store.restores.commands import RESTORE_OPERATIONS
 
 ABSENT = (0, None)
 
@@ -81,6 +86,11 @@ class Model:
         """For each key with a time to live, the index of its latest renewal."""
         self._latest_token = 0
         self.keyspace = KeyspaceModel(self._change)
+        self.restores = RestoreModel(self.keyspace.keys, self._renewals, self._switch)
+        self.restored_revisions: dict[tuple[bytes, int], int] = {}
+        """By key and index of the switch. The keys of etcd keep their revisions."""
+        self.first_expiries: dict[int, int] = {}
+        """By the index at which times to live began: the index at which the first one ended."""
         self._skips = [
             (data.skipped, at) for at, (_, _, data) in enumerate(log, 1) if isinstance(data, Skip)
         ]
@@ -116,7 +126,10 @@ class Model:
         if self._level < level_needed(operation):
             return
         if isinstance(operation, UseMachine | CompareMachines):
+            self.restores.has_machine = True
             return
+        if isinstance(operation, ExpireLease | ExpireSharedLease):
+            self.first_expiries.setdefault(operation.renewed_at, index)
         if isinstance(operation, ExpireSharedLease | AdvanceEpoch):
             timed = [*self._renewals] if isinstance(operation, AdvanceEpoch) else []
             self.keyspace.execute(index, operation)
@@ -138,14 +151,40 @@ class Model:
             return
         self._seen.add(request)
         request_id = f"{client[:CLIENT_ID_BYTES_SHOWN].hex()}-{command.sequence}"
-        if is_keyspace_operation(operation):
+        self._execute(index, operation, request_id)
+
+    def _execute(
+        self,
+        index: int,
+        operation: WriteOperation | KeyspaceWrite,
+        request_id: str,
+    ) -> None:
+        if isinstance(operation, RESTORE_OPERATIONS):
+            self.restores.execute(index, operation)
+        elif self.restores.refuses(operation):
+            pass
+        elif is_keyspace_operation(operation):
             self.keyspace.indexes[request_id] = index
             self.keyspace.execute(index, operation)
         else:
             self.applied[index] = (operation, self._run(index, operation))
             self.indexes[request_id] = index
 
+    def _switch(self, switched: Switched) -> None:
+        index = switched.index
+        for key, item in self.keyspace.switch(switched).items():
+            self._values[key] = (index, None if item is None else item.value)
+            self.changes.setdefault(key, []).append(self._values[key])
+            self._renewals.pop(key, None)
+            if item is not None:
+                self.restored_revisions[key, index] = item.mod_revision
+        for key in self.keyspace.keys:
+            if key in switched.contents.timed and not switched.keeps(key):
+                self._renewals[key] = index
+        self._latest_token = max(self._latest_token, switched.command.latest_token)
+
     def _run(self, index: int, operation: WriteOperation) -> Outcome:
+        assert not isinstance(operation, RESTORE_OPERATIONS)
         if isinstance(operation, Call | RestoreMachine):
             return Outcome.ANSWERED
         if isinstance(operation, PutLeased | RenewLease):
@@ -192,7 +231,7 @@ class Model:
             return expected == (0 if now is None else now)
         if self._level < LEVEL_OF_REVISIONS:
             return expected == index
-        return expected == self.revision_of(index) or expected == index < self.unified_at
+        return expected == self.revision_of_key(key, index) or expected == index < self.unified_at
 
     def _change(self, key: bytes, index: int, value: bytes | None) -> None:
         if value is None and self._values.get(key, ABSENT)[1] is None:
@@ -207,6 +246,10 @@ class Model:
         offsets = self.keyspace.offsets
         return index + offsets[bisect_right(offsets, index, key=itemgetter(0)) - 1][1]
 
+    def revision_of_key(self, key: bytes, index: int) -> int:
+        """The revision of a key that was written at this index."""
+        return self.restored_revisions.get((key, index)) or self.revision_of(index)
+
     def latest_change(self, index: int) -> int:
         """The index of the revision that was current after this entry."""
         return self.keyspace.between(index, index)[0].since
@@ -215,7 +258,11 @@ class Model:
         """The last index up to the position with this number. It may be beyond the log."""
         if number < self.unified_at or self.unified_at > self.last_index:
             return number
-        return bisect_right(range(self.last_index + 2), number, key=self.revision_of) - 1
+        index = bisect_right(range(self.last_index + 2), number, key=self.revision_of) - 1
+        if self.revision_of(index) == number:
+            return index
+        # No client was told this number. Advances below `unified_at` then count as one, the last.
+        return max(index, *(at - 1 for at, _ in self.keyspace.offsets if at < self.unified_at))
 
     def changes_between(
         self, prefix: bytes, after: int, up_to: int
@@ -230,10 +277,10 @@ class Model:
         ]
         return sorted(made, key=itemgetter(2, 0))  # a key may change twice in one revision
 
-    def calls(self) -> dict[int, bytes | None]:
-        """By index: the commands for a user's own state machine; None for a skipped one."""
+    def calls(self) -> dict[int, bytes | Switched | None]:
+        """By index: the commands and restores for a user's own state machine. None: skipped."""
         skipped = dict(self._skips)
-        return {
+        return {one.index: one for one in self.restores.switches if one.begin.machine} | {
             index: None if index in skipped else operation.command
             for index, (operation, _) in self.applied.items()
             if isinstance(operation, Call)
@@ -242,7 +289,7 @@ class Model:
     def contents(self) -> dict[bytes, tuple[int, bytes]]:
         """The final keys, with revisions and values."""
         return {
-            key: (self.revision_of(index), value)
+            key: (self.revision_of_key(key, index), value)
             for key, (index, value) in self._values.items()
             if value is not None
         }
@@ -333,7 +380,9 @@ def _check_write(
 
 def _check_read(model: Model, done: Done, value: Found) -> None:
     assert isinstance(done.operation, Get)
-    changes = model.changes.get(done.operation.key, [])
+    model.restores.check_open(done.committed_before, done.committed_after, done)
+    key = done.operation.key
+    changes = model.changes.get(key, [])
     revision, content = ABSENT if value.item is None else (value.item.revision, value.item.value)
     # The values that the key had at the indexes between the two ends.
     first = bisect_right(changes, done.committed_before, key=lambda change: change[0])
@@ -342,7 +391,7 @@ def _check_read(model: Model, done: Done, value: Found) -> None:
     if first == 0:
         window = [(0, None), *window]
     for index, held in window:
-        if held == content and (held is None or revision == model.revision_of(index)):
+        if held == content and (held is None or revision == model.revision_of_key(key, index)):
             return
     raise Violation(
         "stale read",
@@ -359,6 +408,7 @@ def check_watch(model: Model, watched: Watched) -> None:
             raise Violation(
                 "watch", f"{watched.watcher} has changes up to {revision}, which is not committed"
             )
+        model.restores.check_open(model.index_at(revision), committed, watched.watcher)
     begun_at, before = model.index_at(watched.begun_at), watched.committed_before
     if begun_at < model.latest_change(before):
         raise Violation(
@@ -371,7 +421,11 @@ def check_watch(model: Model, watched: Watched) -> None:
     expected = sorted(
         (key, value, revision) for key, (revision, value) in contents.items() if value is not None
     )
-    begun_with = [_with_index(change, model) for change in watched.contents]
+    restored: dict[object, tuple[bytes, bytes | None, int]] = {
+        (key, value, model.restored_revisions.get((key, index))): (key, value, index)
+        for key, value, index in expected
+    }
+    begun_with = [restored.get(one[:3]) or _with_index(one, model) for one in watched.contents]
     if begun_with != expected:
         raise Violation(
             "watch",
@@ -399,7 +453,10 @@ def check_changes(
 ) -> None:
     """Raise Violation unless these are the changes of a prefix between two revisions."""
     prefix, after, up_to = wanted
-    following = model.changes_between(prefix, model.index_at(after), model.index_at(up_to))
+    first, last = model.index_at(after), model.index_at(up_to)
+    if any(first < switched.index <= last for switched in model.restores.switches):
+        raise Violation("watch", f"{watcher} has passed a restore between {after} and {up_to}")
+    following = model.changes_between(prefix, first, last)
     # Changes that were made at once have no order.
     had = [
         _with_index(change, model)

@@ -56,6 +56,8 @@ from raftudp.simulation.pictures.timeline_events import timeline_events
 from raftudp.simulation.pods import Pods
 from raftudp.simulation.process import Environment, Process, ProcessTransport
 from raftudp.simulation.recording import recorded
+from raftudp.simulation.restores.checks import with_restores
+from raftudp.simulation.restores.fault import Restores
 from raftudp.simulation.settings import (
     BODY_BYTES,
     FAULTS,
@@ -150,6 +152,15 @@ class Counts(NamedTuple):
     """The same from the same leader, which has cut the entry again."""
     too_large: int = 0
     """Datagrams that their path did not carry."""
+    restores_of_same_cluster: int = 0
+    restores_of_other_cluster: int = 0
+    restores_of_etcd: int = 0
+    """These three count the finished restores by their files."""
+    restores_into_empty: int = 0
+    """The finished restores during which reads were refused."""
+    restores_resumed: int = 0
+    """The finished restores whose command found another restore pending."""
+    restores_cancelled: int = 0
 
 
 class RunResult(NamedTuple):
@@ -217,10 +228,22 @@ class World:
             pods=self.pods,
             start_operator=self._start_operator,
         )
+        self.restores = self._new_restores()
         if "late-upgrade" in self.drawn_faults.faults:
             self.pods.outdated.update(self.pods.wanted)
         elif "updates" in self.drawn_faults.faults:
             self.pods.outdated.update(name for name in self.pods.wanted if random.random() < 0.6)
+
+    def _new_restores(self) -> Restores:
+        return Restores(
+            schedule=self.schedule,
+            random=Random(f"restore commands {self.seed}"),
+            checks=self.checks,
+            pods=self.pods,
+            callers=self._callers,
+            new_environment=lambda: self._new_environment(self.pods.wanted),
+            has_room="full-stores" not in self.drawn_faults.faults,
+        )
 
     def _environment_of_processes(self, random: Random) -> Environment:
         return Environment(
@@ -263,8 +286,13 @@ class World:
             nemesis_random = Random(self._random.getrandbits(64))
             if self.drawn_faults.link is not None:
                 self.set_links(self.drawn_faults.link)
+            has_steady_phase = any(fault in HARMLESS for fault in self.drawn_faults.faults)
+            if "restores" in self.drawn_faults.faults and not (
+                has_steady_phase or self.pods.outdated
+            ):
+                self.restores.begin_in_new_cluster()
             self.start_clients()
-            if any(fault in HARMLESS for fault in self.drawn_faults.faults):
+            if has_steady_phase:
                 self._run_steady_phase(nemesis_random)
             self._run_safety_phase(nemesis_random)
             self._heal()
@@ -276,9 +304,14 @@ class World:
         except MachineError as error:
             raise Violation("machine", str(error)) from error
         finally:
-            self.administrators.end_all()
-            for user in self._keyspace_users:
-                user.end()
+            self.end_all()
+
+    def end_all(self) -> None:
+        """End the programs of all callers."""
+        self.administrators.end_all()
+        self.restores.end_all()
+        for user in self._keyspace_users:
+            user.end()
 
     def _run_safety_phase(self, random: Random) -> None:
         """Cause all faults that the seed drew."""
@@ -288,6 +321,8 @@ class World:
         upgrade = LateUpgrade(self.schedule, of_upgrade, self.pods, may_advance=may_advance)
         if "late-upgrade" in self.drawn_faults.faults:
             upgrade.start(safety_us // 3)
+        if "restores" in self.drawn_faults.faults:
+            self.restores.start()
         self.schedule.run_until(self.schedule.now_us + safety_us)
         upgrade.stop()
         nemesis.stop()
@@ -424,6 +459,7 @@ class World:
         self.network.heal()
         self.extra_sync_us.clear()
         self.administrators.stop_patrols()
+        self.restores.stop()
         self.pods.heal()
         self.pods.outdated.clear()
         for client in self._clients:
@@ -439,6 +475,7 @@ class World:
             if self.schedule.now_us > deadline_us:
                 raise Stuck(self._describe_unsettled())
             self.administrators.restore_cluster()
+            self.restores.repair()
             for process in self.pods.running():
                 if process.runs_previous_release and process.shutdown is None:
                     process.stop(leaves=False)
@@ -468,7 +505,7 @@ class World:
             f" {newest and len(newest.committed)} committed; operators"
             f" {[o.name for o in self.administrators.running]}; watchers"
             f" {[one.position for one in self._watchers]}; lockers"
-            f" {[one.has_finished for one in self._lockers]}; {where}"
+            f" {[one.has_finished for one in self._lockers]}; {where} {self.restores.unsettled}"
         )
 
     def _is_settled(self) -> bool:
@@ -496,6 +533,7 @@ class World:
         has_finished += [locker.has_finished for locker in self._lockers]
         has_finished += [user.has_finished for user in self._keyspace_users]
         has_finished += [crowd.has_finished for crowd in self.crowds]
+        has_finished.append(not self.restores.unsettled)
         if not all(has_finished) or {one.replica.last_applied for one in running} != {committed}:
             return False
         revision = running[0].state_machine.revision
@@ -519,11 +557,12 @@ class World:
         done = [one for client in self._clients for one in client.done]
         self.administrators.member_calls.judge()
         models = {epoch.cluster: Model(epoch.committed) for epoch in self.checks.epoch_records}
+        self.restores.check(models)
         check_history(models, done)
         self._check_machine(models, done)
         for watched in [one for watcher in self._watchers for one in watcher.watched]:
             check_watch(models[watched.cluster], watched)
-        self._observations.check({cluster: model.keyspace for cluster, model in models.items()})
+        self._observations.check(models)
         check_rising([*revisions_told(models, done), *self._observations.told])
         for crowd in self.crowds:
             for cluster, check_answer in crowd.answer_checks:
@@ -557,7 +596,7 @@ class World:
         """
         if not self.drawn_faults.wants_search or len(self.checks.epoch_records) > 1:
             return None
-        verdict = check(recorded(done))
+        verdict = check(with_restores(recorded(done), self.restores.commands))
         if verdict.answer is SearchResult.VIOLATED:
             raise Violation("linearizability", "\n".join(verdict.explanations))
         return verdict.answer
@@ -600,6 +639,7 @@ class World:
             command_parts=sum(entry.kind is EntryKind.COMMAND_PART for entry in committed),
             too_large=0 if sizes is None else sizes.too_large,
             **self.checks.incomplete_entries.counts,
+            **self.restores.counts,
         )
         return RunResult(digest.hexdigest(), counts)
 

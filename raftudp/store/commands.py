@@ -3,6 +3,7 @@
 from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
+from raftudp.feature_level import RESTORES
 from raftudp.store.keys.commands import (
     AdvanceEpoch,
     ExpireSharedLease,
@@ -10,6 +11,7 @@ from raftudp.store.keys.commands import (
     Txn,
 )
 from raftudp.store.keys.items import Item as Item  # noqa: PLC0414  # users' pickles name it here
+from raftudp.store.restores.commands import RESTORE_OPERATIONS, RestoreBlock, RestoreOperation
 
 
 class Put(NamedTuple):
@@ -141,13 +143,14 @@ Operation: TypeAlias = (
     | CompareMachines
     | RestoreMachine
     | KeyspaceOperation
+    | RestoreOperation
 )
 LEASE_OPERATIONS: Final = (PutLeased, RenewLease, ExpireLease)
 MACHINE_OPERATIONS: Final = (Call, UseMachine, CompareMachines, RestoreMachine)
 OF_LEADERS: Final = (ExpireLease, UseMachine, CompareMachines, ExpireSharedLease, AdvanceEpoch)
 """Operations that a leader appends by itself. No client can request them."""
 BRANCH_PART_WORK: Final = 3
-_LEVELS: Final[dict[type[Operation], int]] = {}
+_LEVELS: Final[dict[type[Operation], int]] = dict.fromkeys(RESTORE_OPERATIONS, RESTORES)
 """The operations that are new since the previous release, with their feature level."""
 
 
@@ -157,9 +160,11 @@ def level_of(operation: Operation) -> int:
 
 
 def decoding_work(operation: Operation) -> int:
-    """The work to decode the parts of a transaction (`store.work`); 0 for other operations."""
+    """The work to decode the parts of a transaction or a block (`store.work`); otherwise 0."""
     if type(operation) is Transaction:
         return sum(map(len, operation))
+    if type(operation) is RestoreBlock:
+        return operation.work
     return BRANCH_PART_WORK * operation.size if type(operation) is Txn else 0
 
 
@@ -203,6 +208,10 @@ class Outcome(IntEnum):
     """The entry's bytes are not a valid command at the log's feature level. Nothing was applied."""
     ANSWERED = 7
     """A Call was executed. The state machine's answer is stored by the revision."""
+    RESTORING = 8
+    """A restore is pending, so a write of data was not executed."""
+    WRONG_MACHINE = 9
+    """The user's own state machine can't load the state of a backup. Nothing was changed."""
 
 
 class CallStatus(IntEnum):

@@ -20,7 +20,7 @@ from raftudp.store.slices import CallResultsSlice, FrozenSession, SessionsSlice
 from raftudp.store.work import PASSED_PER_KEY
 
 _OUTCOMES = tuple(Outcome)
-OUTCOME_BITS = 3
+OUTCOME_BITS = 4
 _OUTCOME_MASK = (1 << OUTCOME_BITS) - 1
 assert all(outcome == position for position, outcome in enumerate(_OUTCOMES))
 assert len(_OUTCOMES) <= _OUTCOME_MASK + 1
@@ -77,6 +77,7 @@ class Sessions:
         self._call_results_bytes = 0
         self._freezes = 0
         self._frozen: FrozenSessions | None = None
+        self.is_frozen = False
 
     def __len__(self) -> int:
         return len(self.by_client)
@@ -172,11 +173,12 @@ class Sessions:
         assert self._frozen is None, "only one freeze at a time"
         self._freezes += 1
         self._frozen = FrozenSessions(self.by_client, self._freezes)
+        self.is_frozen = True
         return self._frozen
 
     def release(self) -> None:
         """End the freeze."""
-        self._frozen = None
+        self._frozen, self.is_frozen = None, False
 
     def load(self, loaded: SessionsSlice) -> None:
         """Append loaded sessions. They must have been used later than all existing ones."""

@@ -18,6 +18,7 @@ from raftudp.store.commands import (
     RestoreMachine,
     Result,
 )
+from raftudp.store.restores.commands import BeginRestore, SwitchRestore
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import COMMAND_WORK, Steps
 
@@ -38,6 +39,7 @@ class SkipCheck(ReplicatedState):
         self.last_applied = store.last_applied
         self._smallest, self._largest = store._sessions.copy(), store._sessions.copy()
         self._copies_agree = True
+        self._restores_machine = store.restore is not None and bool(store.restore.begin.machine)
         self.is_safe = True
         """Whether all writes of keys so far have the same result with and without the skip."""
 
@@ -52,6 +54,10 @@ class SkipCheck(ReplicatedState):
         smallest, largest = self._smallest, self._largest
         if (client_id in smallest.by_client) != (client_id in largest.by_client):
             self._copies_agree = False
+        if type(operation) is BeginRestore and operation.machine:
+            self._copies_agree = False  # it fails with the skip, so later writes are not refused
+        if type(operation) is SwitchRestore and self._restores_machine:
+            self._copies_agree = False  # it fails too, so later writes are refused
         if isinstance(operation, OpenSession):
             smallest.open(client_id, index)
             largest.open(client_id, index)

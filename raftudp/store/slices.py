@@ -1,8 +1,8 @@
 """The slices in which a frozen state machine is read out and loaded again.
 
 They come in this order: all sessions by last use, a user's own state machine with the results of
-its commands, all keys in order, the times to live of keys, shared leases, revisions, then the parts
-of an incomplete large command.
+its commands, all keys in order, the times to live of keys, shared leases, a pending restore with
+its blocks, revisions, then the parts of an incomplete large command.
 """
 
 from __future__ import annotations
@@ -11,7 +11,22 @@ from collections.abc import Sequence
 from typing import NamedTuple, TypeAlias
 
 from raftudp.store.keys.revisions import Revisions
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
+from raftudp.store.machine_slice import MachineSlice
+from raftudp.store.restores.commands import BeginRestore, RestoreBlock
+
+__all__ = [
+    "CallResultsSlice",
+    "FrozenSession",
+    "MachineSlice",
+    "PartsSlice",
+    "RestoreSlice",
+    "RevisionsSlice",
+    "SessionsSlice",
+    "SharedLeasesSlice",
+    "Slice",
+    "slice_work",
+]
 
 
 class FrozenSession(NamedTuple):
@@ -30,15 +45,6 @@ class SessionsSlice(NamedTuple):
     sessions: tuple[FrozenSession, ...]
 
 
-class MachineSlice(NamedTuple):
-    """The next piece of a user's own state machine."""
-
-    name: str
-    version: int
-    """The version that the cluster uses. 0: a piece of a backup that is being restored."""
-    data: bytes
-
-
 class CallResultsSlice(NamedTuple):
     """Results of commands of that state machine, in case clients repeat them."""
 
@@ -47,12 +53,13 @@ class CallResultsSlice(NamedTuple):
     results: Sequence[bytes]
 
 
-class SharedLeasesSlice(NamedTuple):
-    """The next shared leases, in order."""
+class RestoreSlice(NamedTuple):
+    """A pending restore without its blocks, which follow. See `PendingRestore`."""
 
-    names: Sequence[bytes]
-    records: Sequence[bytes]
-    """As in `LeasesSlice`."""
+    begin: BeginRestore
+    begun_at: int
+    is_closed: bool
+    revoked: Sequence[bytes]
 
 
 class RevisionsSlice(NamedTuple):
@@ -79,6 +86,8 @@ Slice: TypeAlias = (
     | RecordsSlice
     | LeasesSlice
     | SharedLeasesSlice
+    | RestoreSlice
+    | RestoreBlock
     | RevisionsSlice
     | PartsSlice
 )
@@ -91,6 +100,8 @@ def slice_work(content: Slice) -> int:
             return sum(2 + len(session.results) // 3 for session in sessions)
         case RecordsSlice() | LeasesSlice() | SharedLeasesSlice():
             return len(content.records)
+        case RestoreBlock():
+            return content.work
         case CallResultsSlice(revisions):
             return 1 + len(revisions) // 4
         case _:

@@ -12,12 +12,15 @@ from itertools import chain
 from typing import Final, assert_never
 
 from raftudp.compat.data.formats import format_at
+from raftudp.feature_level import RESTORES
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.store.restores.commands import RestoreBlock
 from raftudp.store.slices import (
     CallResultsSlice,
     FrozenSession,
     MachineSlice,
     PartsSlice,
+    RestoreSlice,
     RevisionsSlice,
     SessionsSlice,
     SharedLeasesSlice,
@@ -64,6 +67,11 @@ class StateDigest:
                 self._keyspace.update(b"".join(_framed(*chain(*zip(names, records, strict=True)))))
             case RevisionsSlice(revisions, changed_at):
                 self._keyspace.update(b"".join(_framed(*revisions.numbers(), changed_at)))
+            case RestoreSlice(begin, begun_at, is_closed, revoked):
+                fields = [one.encode() if isinstance(one, str) else one for one in begin]
+                self._keyspace.update(b"".join(_framed(*fields, begun_at, is_closed, *revoked)))
+            case RestoreBlock():
+                self._keyspace.update(_digest_of(content))
             case PartsSlice(parts_term, parts_bytes, joined):
                 self._parts.update(b"".join(_framed(parts_term, parts_bytes, joined)))
             case _:
@@ -96,6 +104,13 @@ class StateDigest:
             parts.append(self._keyspace.digest())
         leases = (self._latest_token, self._leases.digest()) if has_times_to_live else ()
         return hashlib.sha256(b"".join(_framed(index, level, *parts, *leases))).digest()
+
+
+def _digest_of(block: RestoreBlock) -> bytes:
+    digest = StateDigest()
+    for content in block.slices:
+        digest.add(content)
+    return digest.finish(block.number, RESTORES)
 
 
 def _framed(*values: int | bytes) -> Iterable[bytes]:

@@ -41,6 +41,7 @@ from raftudp.store.commands import (
     decoding_work,
     level_of,
 )
+from raftudp.store.during_restore import is_executed, revoked_token
 from raftudp.store.keys.commands import PlainPut, is_keyspace_operation
 from raftudp.store.keys.executor import KeyspaceExecutor
 from raftudp.store.keys.history import ChangeHistory, HistoryLimits
@@ -48,14 +49,28 @@ from raftudp.store.keys.items import Item
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.leases import Leases
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.store.keys.visibility import RESTORE_LOCK
 from raftudp.store.machines.own_machine import OwnMachine
 from raftudp.store.machines.runner import MachineOutOfMemory, MachineRunner
+from raftudp.store.restores.commands import (
+    RESTORE_OPERATIONS,
+    BeginRestore,
+    CancelRestore,
+    RestoreBlock,
+    RestoreOperation,
+    SwitchRestore,
+)
+from raftudp.store.restores.dropped import DroppedData
+from raftudp.store.restores.kept_keys import has_data
+from raftudp.store.restores.pending import PendingRestore
+from raftudp.store.restores.switch import Switch
 from raftudp.store.sessions import Sessions
 from raftudp.store.short_commands import is_short
 from raftudp.store.slices import (
     CallResultsSlice,
     MachineSlice,
     PartsSlice,
+    RestoreSlice,
     RevisionsSlice,
     SessionsSlice,
     SharedLeasesSlice,
@@ -95,11 +110,17 @@ class ReplicatedState:
         """The feature level of the entries that were applied."""
         self._decode = decode
         self.store = KeyValueStore(history_limits)
-        """The keys. Others only read them. `swap` replaces this object."""
+        """The keys. Others only read them. `swap` and a restore replace this object."""
         self.keyspace = KeyspaceExecutor(self.store)
         self._sessions = Sessions()
         self.own_machine = OwnMachine(machine)
         """The user's own state machine."""
+        self.restore: PendingRestore | None = None
+        """The restore that has begun, until its switch."""
+        self.switched_at = 0
+        """The log index of the latest switch that this object has applied; 0 if there is none."""
+        self.dropped: Final = DroppedData()
+        """What restores have left. The caller frees it."""
         self._parts = CommandParts()
         self._skipped = 0
         """The index of a skipped command, until its SKIP entry is applied."""
@@ -127,8 +148,10 @@ class ReplicatedState:
         An entry is a tuple of its term, its kind and its bytes. `kind` is that of whole commands.
         Their keys are appended to `applied`. Each has the outcome DONE.
         """
-        is_frozen = self.store.unfrozen_records is None
-        if APPLIER is None or is_frozen or self._parts.term or self._sessions.call_results:
+        # A freeze holds the sessions until its end, also if a restore has replaced the store.
+        if self._sessions.is_frozen or self.restore is not None:
+            return 0
+        if APPLIER is None or self._parts.term or self._sessions.call_results:
             return 0  # the native module would not drop results of calls
         count = APPLIER.apply(
             self._sessions,
@@ -195,6 +218,19 @@ class ReplicatedState:
     def is_half_applied(self) -> bool:
         """Whether the next command has made some of its changes."""
         return self.store.changed_at > self.last_applied
+
+    @property
+    def is_restore_interrupted(self) -> bool:
+        """Whether a restore is pending, and no command holds the lock for restores."""
+        return self.restore is not None and self.store.records.get(RESTORE_LOCK) is None
+
+    def refuses(self, operation: Operation) -> bool:
+        """Whether the operation would get the outcome RESTORING now."""
+        if (restore := self.restore) is None:
+            return False
+        if key := revoked_token(operation):
+            return not restore.can_revoke(key)
+        return not is_executed(operation, is_closed=restore.is_closed)
 
     def apply_other(self, index: int, term: int) -> None:  # noqa: ARG002  # like its siblings
         """Apply an entry that does not concern the store."""
@@ -278,6 +314,10 @@ class ReplicatedState:
             return CHANGE_WORK
         if is_short(operation):
             return short_commands.work_of(operation)
+        if type(operation) is RestoreBlock:
+            return CHANGE_WORK + operation.work
+        if type(operation) is SwitchRestore and self.restore is not None:
+            return work_of(CHANGE_WORK + self.restore.keys, self.restore.memory_bytes)
         return self.keyspace.work_of(operation) if is_keyspace_operation(operation) else CHANGE_WORK
 
     @property
@@ -325,22 +365,29 @@ class ReplicatedState:
         digest.add(self.store.all_records())
         digest.add(self.leases.all_records())
         digest.add(SharedLeasesSlice(*self.store.shared_leases.times.all_records()[1:]))
+        for pending in self._restore_slices():
+            digest.add(pending)
         digest.add(RevisionsSlice(self.store.revisions, self.store.changed_at))
         digest.add(self._parts_slice())
         return digest.finish(self.last_applied, self.level)
 
-    def freeze(self) -> FrozenState:
+    def freeze(self, *, only_data: bool = False) -> FrozenState:
         """Freeze the current state, so that it can be read in slices while commands are applied.
 
         There can be only one freeze at a time. Until it is released, the first change to a key or
         session that was not read yet copies its old state.
+
+        `only_data` is for backups. It leaves out a pending restore and the sessions, which may have
+        outcomes that the previous release does not know.
         """
         assert not self.is_applying, "the state is between two indexes"
         return FrozenState(
             self.store,
             self._sessions,
-            self._machine_slices(),
+            iter(self.own_machine.slices()) if only_data else self._machine_slices(),
             self._parts_slice(),
+            () if only_data else self._restore_slices(),
+            with_sessions=not only_data,
             index=self.last_applied,
             level=self.level,
         )
@@ -349,6 +396,12 @@ class ReplicatedState:
         """The user's own state machine, and the results of its commands, as they are now."""
         results = self._sessions.call_results.copy()
         return chain(self.own_machine.slices(), _call_results_slices(results))
+
+    def _restore_slices(self) -> Sequence[RestoreSlice | RestoreBlock]:
+        if (restore := self.restore) is None:
+            return ()
+        head = RestoreSlice(restore.begin, restore.begun_at, restore.is_closed, (*restore.revoked,))
+        return [head, *restore.blocks.values()]
 
     def _parts_slice(self) -> PartsSlice:
         return self._parts.frozen()
@@ -372,6 +425,11 @@ class ReplicatedState:
                 self.leases.load(loaded)
             case SharedLeasesSlice():
                 self.store.shared_leases.times.load(LeasesSlice(0, *loaded))
+            case RestoreSlice():
+                self.restore = PendingRestore(*loaded)
+            case RestoreBlock():
+                assert self.restore is not None, "its slice comes before the blocks"
+                self.restore.add(loaded)
             case RevisionsSlice():
                 self.store.revisions, self.store.changed_at = loaded
             case PartsSlice():
@@ -391,7 +449,7 @@ class ReplicatedState:
 
     def swap(self, other: ReplicatedState) -> None:
         """Swap the complete state with `other`, in constant time. Neither may be frozen."""
-        assert not self.store.is_frozen and not other.store.is_frozen
+        assert not self._sessions.is_frozen and not other._sessions.is_frozen
         self.last_applied, other.last_applied = other.last_applied, self.last_applied
         self.is_applying, other.is_applying = other.is_applying, self.is_applying
         self.level, other.level = other.level, self.level
@@ -399,6 +457,7 @@ class ReplicatedState:
         self.keyspace, other.keyspace = other.keyspace, self.keyspace
         self.own_machine, other.own_machine = other.own_machine, self.own_machine
         self._sessions, other._sessions = other._sessions, self._sessions
+        self.restore, other.restore = other.restore, self.restore
         self._parts, other._parts = other._parts, self._parts
 
     def free_some(self) -> int:
@@ -407,7 +466,8 @@ class ReplicatedState:
         Used when this state machine is no longer needed. Freeing a million keys at once would block
         the event loop for longer than a heartbeat.
         """
-        return self._sessions.free_some() or self.store.free_some()
+        self._drop_restore()
+        return self._sessions.free_some() or self.store.free_some() or self.dropped.free_some()
 
     def _advance(self, index: int) -> None:
         assert index == self.last_applied + 1, "entries are applied in order, each once"
@@ -423,11 +483,17 @@ class ReplicatedState:
         session = self._sessions.admit(command, index) if sequence else None
         if isinstance(session, Result):
             return session
-        if is_short(operation):
+        if self.restore is not None and self.refuses(operation):
+            outcome = Outcome.RESTORING  # the session keeps it, so no late copy is executed
+        elif is_short(operation):
             outcome = yield from short_commands.execute(self.keyspace, operation, index)
+            if self.restore is not None and (key := revoked_token(operation)):
+                self.restore.revoke(key)
         elif is_keyspace_operation(operation):
             yield from self.keyspace.execute(operation, index)
             outcome = Outcome.DONE  # the receipt has its outcome
+        elif isinstance(operation, RESTORE_OPERATIONS):
+            outcome = yield from self._apply_for_restore(operation, index)
         else:
             assert isinstance(operation, Call | RestoreMachine), "all others are applied at once"
             outcome = self._call(operation, index)
@@ -469,6 +535,67 @@ class ReplicatedState:
         self._sessions.keep_call_result(index, bytes((status,)) + data)
         return Outcome.ANSWERED
 
+    # ---- restores
+
+    def _apply_for_restore(self, operation: RestoreOperation, index: int) -> Steps[Outcome]:
+        if isinstance(operation, BeginRestore):
+            return self._begin_restore(operation, index)
+        restore = self.restore
+        if restore is None or operation.restore_id not in (0, restore.begin.restore_id):
+            return Outcome.ABSENT
+        match operation:
+            case RestoreBlock():
+                if operation.number in restore.blocks:
+                    return Outcome.DIFFERENT
+                restore.add(operation)
+                yield operation.work
+            case SwitchRestore():
+                return (yield from self._switch(restore, operation, index))
+            case CancelRestore():
+                self._drop_restore()
+            case _:
+                assert_never(operation)
+        return Outcome.DONE
+
+    def _begin_restore(self, begin: BeginRestore, index: int) -> Outcome:
+        saved_by = UseMachine(begin.machine, begin.machine_version)
+        if begin.machine and (self._skipped or saved_by != self.own_machine.in_use):
+            return Outcome.WRONG_MACHINE
+        is_closed = (
+            (begin.expects_empty or (self.restore is not None and self.restore.is_closed))
+            and not has_data(self.store, begin.source)
+            and (not begin.machine or self.own_machine.is_new())
+        )
+        if begin.expects_empty and not is_closed:
+            return Outcome.DIFFERENT
+        revoked = () if self.restore is None else self.restore.revoked
+        self._drop_restore()
+        self.restore = PendingRestore(begin, index, is_closed, revoked)
+        return Outcome.DONE
+
+    def _switch(self, restore: PendingRestore, switch: SwitchRestore, index: int) -> Steps[Outcome]:
+        """All that can fail comes first. Readers see only the last step."""
+        if not (yield from restore.is_complete(switch.blocks)):
+            return Outcome.DIFFERENT
+        begin, machine = restore.begin, None
+        if begin.machine:
+            pieces = [one.data for one in (yield from restore.slices_of(MachineSlice))]
+            saved_by = UseMachine(begin.machine, begin.machine_version)
+            if self._skipped or (machine := self.own_machine.loaded(saved_by, pieces)) is None:
+                return Outcome.WRONG_MACHINE
+        store = yield from Switch(self.store, restore, switch, index).build()
+        if machine is not None:
+            self.own_machine.continue_with(machine)
+        self.dropped.parts.append(self.store)
+        self.store = self.keyspace.store = store
+        self.restore, self.switched_at = None, index
+        return Outcome.DONE
+
+    def _drop_restore(self) -> None:
+        if self.restore is not None:
+            self.dropped.parts.append(self.restore)
+            self.restore = None
+
 
 def _call_results_slices(results: dict[int, bytes]) -> Iterator[CallResultsSlice]:
     """Cut the results into slices of limited size."""
@@ -496,7 +623,9 @@ class FrozenState:
         sessions: Sessions,
         extra: Iterator[MachineSlice | CallResultsSlice],
         parts: PartsSlice,
+        restore: Sequence[Slice],
         *,
+        with_sessions: bool,
         index: int,
         level: int,
     ) -> None:
@@ -511,10 +640,12 @@ class FrozenState:
         self._frozen_leases = store.leases.freeze() if has_times_to_live else None
         self._frozen_shared = store.shared_leases.times.freeze() if has_versions else None
         self._frozen_sessions = sessions.freeze()
+        self._with_sessions = with_sessions
         self._extra = extra
         self._last: deque[Slice] = deque([parts])
         if has_versions:
             self._last.appendleft(RevisionsSlice(store.revisions, store.changed_at))
+        self._last.extendleft(reversed(restore))
 
     @property
     def saved_count(self) -> int:
@@ -527,7 +658,7 @@ class FrozenState:
         """
         sessions = self._frozen_sessions.read(SNAPSHOT_SLICE_RESULTS)
         if sessions is not None:
-            return sessions
+            return sessions if self._with_sessions else SessionsSlice(())
         if (extra := next(self._extra, None)) is not None:
             return extra
         records = self._frozen_keys.read(SNAPSHOT_SLICE_BYTES)

@@ -44,6 +44,8 @@ _FACTS: Final[Mapping[str, tuple[Severity, str]]] = {
     "adopt_epoch": ("good", "The cluster was recovered with the data of {server}"),
     "broken": ("error", "A safety rule is broken on {server}"),
     "data_full": ("error", "The store of {server} is full"),
+    "restore_interrupted": ("error", "{server} reports that a restore was interrupted"),
+    "restore_finished": ("good", "{server} serves the data of a backup"),
 }
 _LOSSES: Final[Mapping[str, str]] = {
     "quorum-lost": "Quorum lost: a majority of the members lost their data",

@@ -182,6 +182,8 @@ ACTIONS: dict[int, Row[wire.Action]] = {
     9: row(wire.StartMachine),
     10: row(wire.SkipCommand, skipped=in_range(1)),
     11: row(wire.ForceSkip, skipped=in_range(1)),
+    12: row(wire.ForceLevel, level=in_range(1)),
+    13: row(wire.OpenForRestore, cluster=cluster_from),
 }
 
 _IN_BOTH_DIRECTIONS: dict[int, Row[wire.Part | wire.PartsArrived]] = {
@@ -312,7 +314,7 @@ ANSWERS: dict[int, Row[wire.Answer]] = {
         entries=array_of(record(wire.LogEntry, kind=_word), LOG_ENTRIES_MAXIMUM),
         events=array_of(_past_event, EVENTS_MAXIMUM),
     ),
-    57: row(wire.LifetimeAnswer, left_us=or_none(integer)),
+    57: row(wire.LifetimeAnswer, left_us=or_none(integer), no_ttl_before=key),
     58: row(wire.LockTurn),
     86: row(
         wire.RangePage,

@@ -82,6 +82,8 @@ class RefusalReason(IntEnum):
     """Only for SkipCommand: later writes of keys could get other results. See `ForceSkip`."""
     UNKNOWN_REQUEST = 34
     """The version of the replica does not have this request or administrative action."""
+    RESTORING = 35
+    """A restore has begun and not ended. See `replica.restore_refusals`."""
 
     @property
     def label(self) -> str:
@@ -210,6 +212,8 @@ class LifetimeAnswer(NamedTuple):
     request: int
     left_us: int | None
     """None if the key is absent or stays."""
+    no_ttl_before: bytes = b""
+    """No key from the asked one up to this one, which is excluded, has its own time to live."""
 
 
 class AskAnswer(NamedTuple):
@@ -636,7 +640,8 @@ class DiagnosisAnswer(NamedTuple):
     `dropped_ago_us`: since a request was dropped or refused for overload, for 10 s after that.
     `datagram_bytes`: the size of datagrams on the narrowest path to another replica.
     `lag_bytes`: the committed entries that the slowest follower lacks, if that is over 8 MiB.
-    For levels and losses, see `diagnosis.level_figure` and `diagnosis.path_figures`.
+    For levels and losses, see `diagnosis.level_figure` and `diagnosis.path_figures`. For a
+    restore, see `diagnosis.restore_report`.
     """
 
 
@@ -746,6 +751,14 @@ class OpenCluster(NamedTuple):
     cluster: Cluster
 
 
+class OpenForRestore(NamedTuple):
+    """Like `OpenCluster`, but an empty cluster opens with a pending restore, so that no client
+    sees an empty store. It changes nothing in a cluster that is open.
+    """
+
+    cluster: Cluster
+
+
 class RecoverEpoch(NamedTuple):
     """Start a new recovery epoch with this replica as the only member.
 
@@ -772,6 +785,12 @@ class RaiseLevel(NamedTuple):
 
     Only the leader can do it.
     """
+
+    level: int
+
+
+class ForceLevel(NamedTuple):
+    """Like `RaiseLevel`, but it does not wait for silent members. A restore uses it."""
 
     level: int
 
@@ -811,6 +830,8 @@ Action: TypeAlias = (
     | StartMachine
     | SkipCommand
     | ForceSkip
+    | ForceLevel
+    | OpenForRestore
 )
 
 

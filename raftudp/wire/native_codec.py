@@ -25,6 +25,7 @@ from raftudp.wire.client_messages import (
     GetRequest,
     GetResult,
     HelloAnswer,
+    LifetimeAnswer,
     LongGetResult,
     Part,
     PartsArrived,
@@ -80,7 +81,7 @@ _LIMITS: Final = (
     "ENTRY_RUNS_MAXIMUM",
     "TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM",
 )
-GROWN: Final = (HelloAnswer, RequestRefused)
+GROWN: Final = (HelloAnswer, RequestRefused, LifetimeAnswer)
 """Their last field is sent only if it is set."""
 _ENCODED_IN_PYTHON: Final = (Admin, *GROWN)
 """`wire.codec` changes these before it encodes them."""

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from raftudp.client.results import ServerReport
 from raftudp.consensus.trace import Action
 from raftudp.diagnosis.evidence import Evidence
-from raftudp.diagnosis.judgement import differing_machines
+from raftudp.diagnosis.judgement import differing_machines, reported_restore
 from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer, PastEvent, StatusAnswer
 from raftudp_shell.texts import visible
 
@@ -152,7 +152,7 @@ class LiveView:
     def lines(self, columns: int, rows: int) -> list[Line]:
         """The contents of a screen of this size."""
         shown = [self._head(columns)]
-        if found := differing_machines(self._evidence):
+        if found := reported_restore(self._evidence) or differing_machines(self._evidence):
             shown.append(Line(f"{visible(found.problem)} 'status' shows what to do.", RED))
         shown += [Line(""), *self._table(is_narrow=columns < NARROW_COLUMNS)]
         shown += [Line(""), Line("LATEST EVENTS", BOLD)]

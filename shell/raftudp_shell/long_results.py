@@ -69,8 +69,9 @@ class KeyPages:
         except Compacted as error:
             raise Compacted(
                 f"incomplete: so many keys have changed since revision {self.revision} that the"
-                " replicas no longer have it. Try again with a longer prefix, or write to a file"
-                " and not to a slow program. `raftudp backup` needs no history"
+                " replicas no longer have it, or a backup was restored. Try again, with a longer"
+                " prefix if necessary, or write to a file and not to a slow program."
+                " `raftudp backup` needs no history"
             ) from error
 
 

@@ -1,31 +1,28 @@
-"""Shows and makes the changes of `import` one by one, in the same way as a restore."""
+"""Shows and makes the changes of `import` one by one."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Final
 
-from raftudp.administration.loading import TELL_CHANGES
-from raftudp.administration.replacement import count_changes
+from raftudp.administration.change_counts import ChangeCount, count_changes
 from raftudp.client.requests import ConditionalChange
 from raftudp.errors import ClientError, OutcomeUnknown
 from raftudp_shell.context import CommandContext
 from raftudp_shell.servers import NO_REQUEST_ID
 from raftudp_shell.texts import counted, text_of, visible
 
+TELL_CHANGES: Final = 20_000
+"""Changes between two lines of progress."""
+
 
 def summary(head: str, changes: Iterable[ConditionalChange]) -> str:
     """How many keys are added, changed and deleted, with examples."""
-    kinds = (visible(f"- {kind}") for kind in count_changes(changes) if kind.keys)
-    return "\n".join((head, *kinds))
+    return summary_of_counts(head, *count_changes(changes))
 
 
-def summary_of_counts(head: str, *counts: tuple[int, Iterable[bytes]]) -> str:
-    """Like `summary`, from the number and the first keys of those that are added and changed."""
-    kinds = count_changes(())
-    for kind, (count, first_keys) in zip(kinds, counts, strict=False):
-        for key in first_keys:
-            kind.add(key)
-        kind.keys = count
+def summary_of_counts(head: str, *kinds: ChangeCount) -> str:
+    """The same for changes that were counted already."""
     return "\n".join((head, *(visible(f"- {kind}") for kind in kinds if kind.keys)))
 
 

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from raftudp.client.locks.lock_progress import LOCK_PREFIX
 from raftudp.errors import NotDone
-from raftudp.limits import SYSTEM_PREFIX
+from raftudp.limits import RESERVED_PREFIX, SYSTEM_PREFIX
 
 
 def is_hidden(key: bytes, prefix: bytes) -> bool:
@@ -28,5 +28,7 @@ def is_protected(key: bytes, prefix: bytes) -> bool:
 
     This applies to locks too: a copy would never expire, and a deleted one may get a second holder.
     """
+    if not key.startswith(RESERVED_PREFIX):
+        return False
     is_lock = key.startswith(LOCK_PREFIX) and not prefix.startswith(LOCK_PREFIX)
     return is_lock or is_hidden(key, prefix)

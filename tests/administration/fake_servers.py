@@ -89,7 +89,7 @@ class FakeServers:
         for name in names:
             self[name].lose_memory()
 
-    def raise_feature_level(self, **_: float) -> Administered:
+    def raise_to_floor(self, **_: float) -> Administered:
         if not self.can_raise:
             raise NotDone("no leader")
         content = FileMarker(self.path).read()

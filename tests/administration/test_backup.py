@@ -88,6 +88,11 @@ class Source:
         return Fetched("host:1", BackupBlock(1, 9, blocks, len(self.data), data))
 
 
+class Pipe(io.BytesIO):
+    def seekable(self) -> bool:
+        return False
+
+
 class Clock:
     """Time that passes while the test sleeps, and a little with each reading."""
 
@@ -188,8 +193,11 @@ def test_a_long_backup_shows_its_progress(tmp_path: Path, monkeypatch: pytest.Mo
 
 def test_a_backup_that_is_deleted_after_its_check_is_an_error(tmp_path: Path) -> None:
     """A restore reads it several times."""
+    backed_up(Source(), tmp_path / "backup")
+    backup = backup_file.OwnBackup(tmp_path / "backup")
+    (tmp_path / "backup").unlink()
     with pytest.raises(BackupError, match=r"can't be read any more \(No such file"):
-        list(items(tmp_path / "deleted"))
+        next(backup.slices())
 
 
 def test_a_terminal_is_not_read_as_a_backup() -> None:
@@ -329,10 +337,10 @@ def test_a_backup_on_standard_input_has_a_maximum_size(monkeypatch: pytest.Monke
     backed_up(Source(), StandardOutput(stream))
     size = len(stream.getvalue())
     monkeypatch.setattr(backup_places, "BACKUP_INPUT_BYTES_MAXIMUM", size)
-    assert verify(source_at(Path("-"), lambda: io.BytesIO(stream.getvalue()))).size_bytes == size
+    assert verify(source_at(Path("-"), lambda: Pipe(stream.getvalue()))).size_bytes == size
     monkeypatch.setattr(backup_places, "BACKUP_INPUT_BYTES_MAXIMUM", size - 1)
     with pytest.raises(BackupError, match="Standard input has more than"):
-        verify(source_at(Path("-"), lambda: io.BytesIO(stream.getvalue())))
+        verify(source_at(Path("-"), lambda: Pipe(stream.getvalue())))
 
 
 class SourceWithoutWaiting(Source):

@@ -9,9 +9,6 @@ import json
 import os
 import struct
 import sys
-import tempfile
-from collections.abc import Iterator
-from functools import reduce
 from pathlib import Path
 
 import pytest
@@ -24,10 +21,7 @@ from raftudp.administration.backup_file import BackupFacts
 from raftudp.administration.backup_formats import open_backup
 from raftudp.administration.backup_places import BackupSource, InMemory, ReadOnce
 from raftudp.administration.etcd_files.snapshot import NAMES_MAXIMUM
-from raftudp.administration.loading import ETCD_LEAD
 from raftudp.cli.inspect import inspect_command
-from raftudp.client.requests import ConditionalChange
-from raftudp.compat.levels import KEYSPACE
 from raftudp.errors import BackupError
 from raftudp.limits import (
     ETCD_REVISION_MAXIMUM,
@@ -37,7 +31,11 @@ from raftudp.limits import (
 )
 from raftudp.marker.file_marker import FileMarker
 from raftudp.store.keys.items import Item
-from raftudp.store.keys.records import KeyValue, checksum_with
+from raftudp.store.keys.leases import lease_from
+from raftudp.store.keys.records import KeyValue, key_value_of
+from raftudp.store.keys.revisions import ETCD_LEAD
+from raftudp.store.keys.shared_leases import lease_id
+from raftudp.store.keys.slices import RecordsSlice
 from tests.administration.etcd_files import (
     PAGE_BYTES,
     Pairs,
@@ -49,6 +47,7 @@ from tests.administration.etcd_files import (
     put,
     with_checksum,
 )
+from tests.administration.test_backup import Pipe
 from tests.administration.test_restore import CREATED, Target, run_restore
 
 CHANGES = [
@@ -76,8 +75,16 @@ BRANCH = 5 * PAGE_BYTES
 
 def read(source: bytes | BackupSource) -> tuple[BackupFacts, list[KeyValue]]:
     with open_backup(InMemory("db", source) if isinstance(source, bytes) else source) as backup:
-        facts = backup.facts._replace(leases=dict(backup.facts.leases))
-        return facts, [saved.item for saved in backup.restored_keys()]
+        keys, leases = [], {}
+        for one in backup.slices():
+            if isinstance(one, RecordsSlice):
+                keys += map(key_value_of, *one)
+            else:
+                leases |= {
+                    lease_id(name): lease_from(it).ttl_ms for name, it in zip(*one, strict=True)
+                }
+        assert backup.facts.leases == len(leases)
+        return backup.facts._replace(leases=leases), keys
 
 
 def changed(offset: int, data: bytes, file: bytes = FILE) -> bytes:
@@ -88,11 +95,6 @@ def prepare(place: Path, data: bytes = FILE) -> Path:
     (place / "backup").write_bytes(data)
     assert FileMarker(place / "marker").create(CREATED)
     return place
-
-
-class Pipe(io.BytesIO):
-    def seekable(self) -> bool:
-        return False
 
 
 def test_each_key_has_its_latest_state() -> None:
@@ -191,14 +193,15 @@ def test_a_file_that_changes_is_refused(tmp_path: Path) -> None:
     with open_backup(path) as backup:
         path.write_bytes(data.replace(b"old", b"new"))
         with pytest.raises(BackupError, match="has changed"):
-            next(backup.restored_keys())
+            next(backup.slices())
 
 
 def test_a_large_pipe_needs_a_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A small one works with a read-only file system too."""
-    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "absent"))
+    monkeypatch.setenv("TMPDIR", str(tmp_path / "absent"))
+    monkeypatch.setattr(backup_places, "_SYSTEM_DIRECTORIES", ())
     assert read(ReadOnce("input", Pipe(FILE)))[1] == KEYS
-    monkeypatch.setattr(backup_places, "ETCD_INPUT_MEMORY_BYTES", len(FILE) - 1)
+    monkeypatch.setattr(backup_places, "BACKUP_COPY_MEMORY_BYTES", len(FILE) - 1)
     with pytest.raises(BackupError, match="set TMPDIR"):
         read(ReadOnce("input", Pipe(FILE)))
 
@@ -230,34 +233,18 @@ def test_a_compressed_file_or_a_named_pipe_gets_advice(tmp_path: Path) -> None:
     assert shown.exit_code == 1 and "is a pipe. Give - in its place" in shown.output
 
 
-def writes(target: Target) -> Iterator[KeyValue | None]:
-    for step in target.steps:
-        if isinstance(step, ConditionalChange):
-            assert step.keeps_revision
-            yield step.restored
-
-
 def test_a_restore_keeps_tokens_and_corrects_revisions(tmp_path: Path) -> None:
-    """A key that `import` has copied is written again. One of an interrupted restore is not."""
-    held = [Item(b"orphan", b"", 6).with_numbers((2, 3, 0)), Item(b"z", b"new", 99)]
+    """A key that `import` has copied gets its numbers. A second run changes nothing."""
+    held = [Item(b"orphan", b"", 6), Item(b"z", b"new", 9)]
     target, told = Target([*held, Item(TOKEN_RECORD_PREFIX + b"a", b"", 1)]), list[str]()
     run_restore(prepare(tmp_path), target, tell=told.append)
-    assert [*writes(target)] == [KEYS[2], KEYS[0]] and len(target.held) == 4
-    assert target.steps[:2] == ["level", 7 + ETCD_LEAD]
-    assert target.steps[-1] == ("finish", 7, reduce(checksum_with, KEYS, 0))
+    assert [target.held[item.key] for item in KEYS] == KEYS and len(target.held) == 4
+    assert target.state.revision >= 7 + ETCD_LEAD
+    target.steps.clear()
+    run_restore(tmp_path, target)
+    assert target.steps == ["lock"]
     for warning in ("may lack the latest writes", "CORRUPT", "users and roles", "does not exist"):
         assert warning in " ".join(told)
-
-
-def test_a_cluster_with_an_old_member_is_refused(tmp_path: Path) -> None:
-    """It could not keep the revisions."""
-    target = Target()
-    target.level = KEYSPACE
-    with pytest.raises(
-        BackupError, match=r"No key was restored: .* feature level .*ss-2 runs 0.5.0"
-    ):
-        run_restore(prepare(tmp_path), target)
-    assert not target.steps
 
 
 def test_inspect_shows_what_is_left_out(tmp_path: Path) -> None:

@@ -9,21 +9,25 @@ import io
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
+from random import Random
+from types import SimpleNamespace
 
 import pytest
 
 from raftudp.administration import backup_file
-from raftudp.administration.backup_file import SavedKey
 from raftudp.administration.backup_places import InMemory, StandardOutput
-from raftudp.administration.replacement import new_name, pairs
-from raftudp.client.requests import ConditionalChange
+from raftudp.administration.comparison import Comparison
+from raftudp.administration.replacement import new_name
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.errors import BackupError
+from raftudp.errors import BackupError, NoAnswer
 from raftudp.marker.file_marker import FileMarker
+from raftudp.store.commands import Delete, Outcome, Put
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.records import KeyValue
 from raftudp.store.keys.revisions import STEP
-from tests.administration.test_backup import CLUSTER, ITEMS, Source, backed_up
+from raftudp.store.keys.slices import RecordsSlice
+from raftudp.store.restores.commands import BeginRestore, RestoreBlock
+from tests.administration.test_backup import CLUSTER, ITEMS, Source, backed_up, stream
 from tests.administration.test_restore import (
     CREATED,
     HERE,
@@ -37,7 +41,6 @@ from tests.administration.test_restore import (
     Target,
     run_restore,
     stream_at_level_6,
-    written,
 )
 
 PRESENT = [ITEMS[0], Item(b"key-1", b"later", 7), Item(b"new", b"value", 8)]
@@ -77,9 +80,9 @@ def test_an_older_state_is_run_restore(place: Path) -> None:
 def test_nothing_changes_without_confirmation(place: Path) -> None:
     """No file is created either."""
     target = Target(PRESENT, cluster=CLUSTER)
-    with pytest.raises(BackupError, match=r"^not confirmed$"):
+    with pytest.raises(BackupError, match=r"^Nothing was changed. not confirmed$"):
         run_restore(place, target, Asked(agrees=False))
-    assert list(target.held.values()) == PRESENT
+    assert set(target.steps) == {"lock"}
     assert not (place / "saved").exists()
 
 
@@ -91,7 +94,7 @@ def test_the_present_data_is_saved_or_nothing_changes(place: Path) -> None:
         run_restore(place, target, confirm)
     with pytest.raises(BackupError, match=r"Nothing was changed.*can't be saved.*--save-current"):
         run_restore(place, target, confirm, place / "missing" / "saved")
-    assert list(target.held.values()) == PRESENT and not confirm.lines
+    assert set(target.steps) == {"lock"} and not confirm.lines
     assert (place / "saved").read_text() == "earlier"
 
 
@@ -112,39 +115,68 @@ def test_the_present_data_can_go_to_standard_output(place: Path) -> None:
         )
     assert output.getvalue() == b""
     target = Target(PRESENT, cluster=CLUSTER)
-    target.before_change = lambda change: (
-        backup_file.verify(InMemory("out", output.getvalue())) and None
-    )
+    target.before[RestoreBlock] = lambda: backup_file.verify(InMemory("out", output.getvalue()))
     run_restore(place, target, Asked(), StandardOutput(output))
     assert list(backup_file.items(InMemory("out", output.getvalue()))) == PRESENT
 
 
-def test_an_interrupted_restore_is_continued(place: Path) -> None:
-    """The second run changes the rest, and the state before the first one stays saved."""
-    target, confirm = Target(PRESENT, cluster=CLUSTER, breaks_at=2), Asked()
-    with pytest.raises(
-        BackupError, match=r"Only a part of .*saved in .*saved.*run the same command again"
-    ):
-        run_restore(place, target, confirm)
-    target.breaks_at = 99
-    run_restore(place, target, confirm, place / "saved-2")
-    assert values(list(target.held.values())) == values(ITEMS)
-    assert list(backup_file.items(place / "saved")) == PRESENT
-
-
-def test_what_other_clients_write_meanwhile_is_not_overwritten(place: Path) -> None:
-    """No saved state has it. The error names the keys."""
+def interrupted(place: Path) -> Target:
     target = Target(PRESENT, cluster=CLUSTER)
-
-    def write(_change: ConditionalChange) -> None:
-        target.held[b"key-1"] = Item(b"key-1", b"theirs", 9)
-        target.held[b"new"] = Item(b"new", b"theirs", 9)
-
-    target.before_change = write
-    with pytest.raises(BackupError, match=r"2 of 5 keys were not restored.*: key-1, new\."):
+    target.before[RestoreBlock] = NoAnswer("no leader", "no-leader")
+    with pytest.raises(BackupError, match=r"earlier data, and refuses writes.*same command again"):
         run_restore(place, target, Asked())
-    assert target.held[b"key-1"].value == target.held[b"new"].value == b"theirs"
-    assert target.held[b"key-4"].value == ITEMS[4].value
+    return target
+
+
+def test_the_same_command_finishes_an_interrupted_restore(place: Path) -> None:
+    """The file that the first run has saved stays."""
+    target, saved = interrupted(place), (place / "saved").read_bytes()
+    run_restore(place, target, Asked())
+    assert values(list(target.held.values())) == values(ITEMS)
+    assert (place / "saved").read_bytes() == saved
+
+
+def test_an_existing_file_must_have_all_present_data(place: Path) -> None:
+    """Also after an interruption."""
+    target = interrupted(place)
+    backed_up(Source(data=stream(held=PRESENT[1:])), place / "saved")
+    with pytest.raises(BackupError, match=r"(?s)saved exists.*refuses writes"):
+        run_restore(place, target, Asked())
+
+
+def test_a_backup_of_the_present_data_ends_an_interrupted_restore(place: Path) -> None:
+    """Although no key changes."""
+    run_restore(place, target := interrupted(place), file="saved")
+    assert target.state.restore is None
+
+
+@pytest.mark.parametrize("is_file", [True, False])
+def test_every_replaced_write_is_saved(place: Path, is_file: bool) -> None:
+    """During the question, and up to the begin."""
+    target, output = Target(PRESENT, cluster=CLUSTER), io.BytesIO()
+    target.before[BeginRestore] = lambda: target.apply(Put(b"last", b"2"))
+    confirm = Asked(meanwhile=lambda: target.apply(Put(b"late", b"1")))
+    run_restore(place, target, confirm, None if is_file else StandardOutput(output))
+    saved = backup_file.items(place / "saved" if is_file else InMemory("out", output.getvalue()))
+    assert values([*saved]) == values(PRESENT) | {b"late": b"1", b"last": b"2"}
+    assert values(list(target.held.values())) == values(ITEMS)
+
+
+@pytest.mark.parametrize("fault", ["folder", "name", "cut", "replaced"])
+def test_a_lasting_failure_lets_writes_go_on(place: Path, fault: str) -> None:
+    """The present data can't be saved after all, or the backup is no longer the checked one."""
+    target, file, folder = Target(PRESENT, cluster=CLUSTER), place / "backup", place / "folder"
+    folder.mkdir()
+    target.before[BeginRestore] = {
+        "folder": folder.rmdir,
+        "name": (folder / "saved").touch,
+        "cut": lambda: file.write_bytes(file.read_bytes()[:-1]),
+        "replaced": lambda: backed_up(Source(data=stream(HERE)), file),
+    }[fault]
+    with pytest.raises(BackupError, match="Nothing was changed, and the cluster accepts writes"):
+        run_restore(place, target, Asked(), folder / "saved")
+    assert values(list(target.held.values())) == values(PRESENT)
+    assert target.apply(Put(b"a", b"")) is Outcome.DONE
 
 
 def test_the_same_state_asks_nothing(place: Path) -> None:
@@ -154,24 +186,35 @@ def test_the_same_state_asks_nothing(place: Path) -> None:
     assert not confirm.lines and not (place / "saved").exists()
 
 
-def test_each_key_is_in_one_pair() -> None:
-    """At the beginning, in the middle and at the end."""
-    one, two, three = (SavedKey(item) for item in SAVED[:3])
-    assert list(pairs(iter([]), iter([]))) == []
-    assert list(pairs(iter([one, three]), iter([two, three]))) == [
-        (one, None),
-        (None, two),
-        (three, three),
-    ]
-    assert list(pairs(iter([one]), iter([one, two]))) == [(one, one), (None, two)]
+def test_the_comparison_does_not_depend_on_the_slices(place: Path) -> None:
+    """Random keys, values and times to live, in slices of random lengths."""
+    random, facts = Random(1), backup_file.verify(place / "backup")
+
+    def drawn() -> tuple[dict[bytes, tuple[bytes, bool]], SimpleNamespace]:
+        keys = sorted(bytes([key]) for key in random.sample(range(20), random.randrange(20)))
+        data = {key: (bytes(random.choice([8, 9])), random.random() < 0.3) for key in keys}
+        length = random.randint(1, 7)
+        parts = [keys[at : at + length] for at in range(0, len(keys), length)]
+        slices = [RecordsSlice(part, [data[key][0] for key in part]) for part in parts]
+        leased = [key for key in keys if data[key][1]]
+        return data, SimpleNamespace(
+            facts=facts, slices=slices.__iter__, leased_keys=leased.__iter__
+        )
+
+    for _ in range(200):
+        (old, present), (new, backup) = drawn(), drawn()
+        found = Comparison(present, backup)
+        assert (found.added.keys, found.deleted.keys) == (
+            len(new.keys() - old),
+            len(old.keys() - new),
+        )
+        assert found.changed.keys == sum(old[key] != new[key] for key in old.keys() & new)
 
 
 def cluster_with(place: Path, present: Sequence[KeyValue], origin: Cluster = CLUSTER) -> Target:
     """The backup has the keys `SAVED`, and is from the cluster `origin`."""
     backed_up(Source(data=stream_at_level_6(origin, SAVED)), place / "backup")
-    target = Target([Item(*item[:2], item.mod_revision) for item in present], cluster=CLUSTER)
-    target.backup = stream_at_level_6(CLUSTER, present)
-    return target
+    return Target(data=stream_at_level_6(CLUSTER, present), cluster=CLUSTER)
 
 
 def test_leases_and_times_to_live_are_compared_and_locks_are_not(place: Path) -> None:
@@ -180,10 +223,8 @@ def test_leases_and_times_to_live_are_compared_and_locks_are_not(place: Path) ->
     target, confirm = cluster_with(place, [LEASED._replace(lease=0), PLAIN, lock, TOKEN]), Asked()
     run_restore(place, target, confirm)
     assert confirm.lines[1:-1] == ["- add 1 key: a-ttl", "- change 1 key: b-lease"]
-    assert target.steps == [
-        *("lock", "level", "token", {7: 60_000}),
-        *(written(TTL), written(LEASED, LEASED.value)),
-    ]
+    assert (target.held[lock.key], target.held[PLAIN.key]) == (lock, PLAIN)
+    assert target.held[LEASED.key].lease == LEASED.lease
 
 
 def test_keys_that_expire_during_the_question_come_back(place: Path) -> None:
@@ -192,10 +233,11 @@ def test_keys_that_expire_during_the_question_come_back(place: Path) -> None:
 
     class Slow(Asked):
         def __call__(self, cluster_id: bytes, lines: Sequence[str]) -> None:
-            del target.held[TTL.key], target.held[LEASED.key]
+            target.apply(Delete(TTL.key))
+            target.apply(Delete(LEASED.key))
 
     run_restore(place, target, Slow())
-    assert target.steps[-2:] == [written(TTL), written(LEASED)]
+    assert values(list(target.held.values())) == values([TTL, LEASED, PLAIN, TOKEN])
 
 
 def test_equal_keys_get_the_numbers_of_another_cluster(place: Path) -> None:
@@ -205,10 +247,7 @@ def test_equal_keys_get_the_numbers_of_another_cluster(place: Path) -> None:
     target, confirm = cluster_with(place, [PLAIN, other, high], HERE), Asked()
     run_restore(place, target, confirm)
     assert confirm.lines[1:-1] == ["- add 2 keys: a-ttl, b-lease", "- delete 1 key: other"]
-    assert target.steps[:8] == [
-        *("lock", "level", MINIMUM, MINIMUM + 2 * STEP, "token", written(PLAIN, PLAIN.value)),
-        *(ConditionalChange(other.key, other.value, None), {7: 60_000}),
-    ]
+    assert target.held[PLAIN.key].mod_revision >= MINIMUM + 2 * STEP
 
 
 def test_saved_states_have_names_of_their_own(tmp_path: Path) -> None:

@@ -1,46 +1,61 @@
-"""A backup is restored into an empty cluster, and an interrupted restore continues.
-
-Nothing is overwritten.
-"""
+"""The command `restore` against a real store without a network: empty clusters and failures."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from hashlib import sha256
 from pathlib import Path
+from types import SimpleNamespace
+from unittest.mock import patch
 
 import pytest
 
 from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.backup_file import BackupWriter
 from raftudp.administration.backup_places import StandardOutput
 from raftudp.administration.replacement import Replacement
 from raftudp.administration.restore import Restored, restore
-from raftudp.client.requests import ConditionalChange
-from raftudp.client.results import Administered, Fetched, Found, Reported
+from raftudp.administration.restore_blocks import blocks_of
+from raftudp.client.results import Administered, Fetched, Reported, RestoreResult
 from raftudp.common.login_record import LoginRecord, encode_logins
-from raftudp.compat.levels import KEYSPACE, MACHINES, ONE_REVISION
+from raftudp.compat.levels import ONE_REVISION
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, SnapshotHead
-from raftudp.encoding.snapshots import SnapshotEncoder
-from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, NoAnswer, NotDone
+from raftudp.encoding.records import decode_command, encode_command
+from raftudp.encoding.snapshots import SnapshotDecoder, SnapshotEncoder
+from raftudp.errors import (
+    BackupError,
+    ClientError,
+    LockHeld,
+    LockLost,
+    NoAnswer,
+    NotDone,
+    OutcomeUnknown,
+    RestoreInProgress,
+)
+from raftudp.feature_level import RESTORES
 from raftudp.limits import (
     ACCESS_PREFIX,
     CODE_PREFIX,
     LOCK_PREFIX,
     LOGIN_RECORD_PREFIX,
     REQUEST_RECORD_PREFIX,
+    RESTORE_BLOCK_RECORDS_MAXIMUM,
+    RESTORE_BLOCK_SLICES_MAXIMUM,
+    SYSTEM_RESERVE_BYTES,
     TOKEN_RECORD_PREFIX,
 )
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.marker.file_marker import FileMarker
+from raftudp.store.commands import Command, OpenSession, Operation, Outcome, Put
 from raftudp.store.keys.items import Item
-from raftudp.store.keys.records import KeyValue, record_of
+from raftudp.store.keys.records import KeyValue, key_value_of, record_of
 from raftudp.store.keys.revisions import STEP, Revisions
 from raftudp.store.keys.shared_leases import lease_name
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.store.restores import commands
+from raftudp.store.restores.commands import BeginRestore, CancelRestore, RestoreBlock, SwitchRestore
 from raftudp.store.slices import MachineSlice, PartsSlice, RevisionsSlice, SharedLeasesSlice, Slice
-from raftudp.wire.client_messages import BackupBlock, DiagnosisAnswer
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.wire.client_messages import BackupBlock, Figure
 from tests.administration.fake_servers import Server
 from tests.administration.test_backup import CLUSTER, ITEMS, Source, backed_up, stream
 
@@ -57,29 +72,66 @@ class Target:
         self,
         held: Iterable[Item] = (),
         *,
-        breaks_at: int = 99,
+        data: bytes = b"",
         cluster: Cluster | None = HERE,
         is_silent: bool = False,
     ) -> None:
-        self.held = {item.key: item for item in held}
-        self.breaks_at = breaks_at
+        """`data`: the stream of its state, if it has more than `held`."""
+        self.state = ReplicatedState(decode_command)
+        decoder = SnapshotDecoder()
+        for taken in decoder.feed(data or stream(HERE, sorted(held))):
+            self.state.load(taken)
+        self.state.finish_loading(9, decoder.head.level)
+        self.state.apply_level(10, RESTORES)
+        self.state.apply_command(11, 2, encode_command(Command(b"c" * 16, 0, 0, 0, OpenSession())))
         self.cluster = cluster
         self.is_silent = is_silent
-        self.latest_token = 0
         self.machine: MachineSlice | None = None
-        self.machine_error = ""
-        self.before_change: Callable[[ConditionalChange], None] = lambda change: None
-        self.lock_error: ClientError | None = None
-        """Why the lock can't be had."""
+        """It is kept beside the store, which would need a class for it."""
+        self._pieces: list[MachineSlice] = []
+        self.before: dict[type, Callable[[], object] | BaseException | Outcome] = {}
+        """What happens before, or in place of, the next command of a type."""
         self.on_wait: Callable[[], None] = lambda: None
         """Called when a restore waits for the lock."""
         self.is_locked = False
-        self.backup = b""
-        """What a backup gives, if it is not just `held`."""
-        self.level = ONE_REVISION
-        """The highest one that all members support."""
+        self.figures = {"pause_us": 0, "level_supported": RESTORES}
         self.steps: list[object] = []
         """The requests that write, in order."""
+        self.reported_backups = 0
+
+    @property
+    def held(self) -> dict[bytes, KeyValue]:
+        keys, records, _ = self.state.store.records.page(None)
+        return dict(zip(keys, map(key_value_of, keys, records), strict=True))
+
+    def apply(self, operation: Operation) -> Outcome:
+        index = self.state.last_applied + 1
+        command = Command(b"c" * 16, 11, index - 11, index - 11, operation)
+        return self.state.apply_command(index, 2, encode_command(command))[1].outcome
+
+    def execute(self, command: commands.RestoreOperation, *, timeout: float) -> RestoreResult:
+        event = self.before.pop(type(command), lambda: None)
+        if isinstance(event, BaseException):
+            raise event
+        if isinstance(event, Outcome):
+            return RestoreResult(event, 0)
+        event()
+        self.steps.append(type(command))
+        if isinstance(command, BeginRestore):
+            if command.expects_empty and command.machine and self.machine:
+                return RestoreResult(Outcome.DIFFERENT, 0)
+            command, self._pieces = command._replace(machine="", machine_version=0), []
+        elif isinstance(command, RestoreBlock):
+            self._pieces = [one for one in command.slices if isinstance(one, MachineSlice)]
+            command = command._replace(slices=command.slices[len(self._pieces) :])
+        elif isinstance(command, SwitchRestore) and self._pieces:
+            self.machine = self._pieces[0]._replace(data=b"".join(one.data for one in self._pieces))
+        return RestoreResult(self.apply(command), 0)
+
+    def send_blocks(
+        self, blocks: Iterable[RestoreBlock], *, timeout: float
+    ) -> Iterator[tuple[RestoreBlock, RestoreResult]]:
+        return ((block, self.execute(block, timeout=timeout)) for block in blocks)
 
     def ask_status(
         self, servers: Sequence[str], *, timeout: float
@@ -92,54 +144,30 @@ class Target:
     def open_cluster(self, cluster: Cluster, *, timeout: float) -> Administered:
         return Administered("host:1")
 
-    def list_page(self, after: bytes | None, limit: int, *, timeout: float) -> Sequence[Item]:
-        behind = sorted(key for key in self.held if after is None or key > after)
-        return [self.held[key] for key in behind[:2]]
-
     @contextmanager
-    def lock(self, name: str, *, timeout: float, wait: bool) -> Iterator[None]:
+    def lock(self, name: str, *, wait: bool, **_: float) -> Iterator[object]:
         if wait:
             self.on_wait()
-        if self.lock_error is not None:
-            raise self.lock_error
         if self.is_locked:
             raise LockHeld("held")
-        self.is_locked = True
+        self.is_locked, self.held_lock = True, SimpleNamespace(left_s=1)
         self.steps.append("lock")
         try:
-            yield
+            yield self.held_lock
         finally:
             self.is_locked = False
-
-    def raise_token(self, latest: int, *, timeout: float) -> None:
-        self.latest_token = latest
-        self.steps.append("token")
-
-    def raise_feature_level(self, *, timeout: float) -> Administered:
-        if self.level < ONE_REVISION:
-            raise NotDone("ss-2 runs 0.5.0 or older")
-        self.steps.append("level")
-        return Administered("host:1")
-
-    def advance_revision(self, minimum: int, *, timeout: float) -> int:
-        if self.level < KEYSPACE:
-            raise NotDone("ss-2 runs 0.4.0 or older")
-        self.steps.append(minimum)
-        return minimum
-
-    def finish_restore(self, revision: int, checksum: int, *, timeout: float) -> None:
-        self.steps.append(("finish", revision, checksum))
+        if not self.held_lock.left_s:
+            raise LockLost("lost")
 
     def report_backup(self, *_: object, timeout: float) -> None:
-        pass
+        self.reported_backups += 1
 
-    def ask_diagnosis(
-        self, servers: Iterable[str], *, timeout: float
-    ) -> Mapping[str, DiagnosisAnswer]:
-        return {}
+    def transact(self, *_: object, **__: object) -> None:
+        if self.state.restore is not None:
+            raise RestoreInProgress("a restore is running")
 
-    def grant_leases(self, ttls_ms: Mapping[int, int], *, timeout: float) -> None:
-        self.steps.append(dict(ttls_ms))
+    def ask_diagnosis(self, servers: Iterable[str]) -> Mapping[str, object]:
+        return {"host:1": SimpleNamespace(figures=[Figure(*one) for one in self.figures.items()])}
 
     def ask_for_block(self, *_: object, timeout: float) -> None:
         """Like a replica that gives one block at a time."""
@@ -148,38 +176,16 @@ class Target:
         self, token: bytes, number: int, server: str | None, *, timeout: float
     ) -> Fetched:
         """All of the present data in one block."""
-        data = self.backup or stream(
-            self.cluster, sorted(self.held.values()), [self.machine] if self.machine else []
-        )
-        return Fetched("host:1", BackupBlock(1, 9, 1, len(data), data))
-
-    def restore_machine(self, saved: MachineSlice, expected: bytes, *, timeout: float) -> bool:
-        """The state of the machine is compared as on the replicas."""
-        if self.machine_error:
-            raise NotDone(self.machine_error)
-        present = b"" if self.machine is None else sha256(self.machine.data).digest()
-        if present != expected and self.machine != saved:
-            return False
-        self.machine = saved
-        return True
-
-    def change_all(
-        self, changes: Iterable[ConditionalChange], *, timeout: float
-    ) -> Iterator[tuple[ConditionalChange, Found | None]]:
-        for count, change in enumerate(changes):
-            if count == self.breaks_at:
-                raise NoAnswer("no leader", "no-leader")
-            self.before_change(change)
-            held = self.held.get(change.key)
-            if (value := held and held.value) != change.before:
-                yield change, None if value == change.after else Found(held, 9)
-                continue
-            self.steps.append(change)
-            if change.after is None:
-                del self.held[change.key]
-            else:
-                self.held[change.key] = Item(change.key, change.after, 9)
-            yield change, None
+        if self.state.restore is not None and self.state.restore.is_closed:
+            raise RestoreInProgress("a restore is running")
+        index, encoder = self.state.last_applied, SnapshotEncoder()
+        frozen = self.state.freeze(only_data=True)
+        slices = [one for one in iter(frozen.read, None) if not hasattr(one, "sessions")]
+        frozen.release()
+        head = SnapshotHead(index, 2, CREATED.membership, 1, 1, self.cluster, ONE_REVISION)
+        slices = [self.machine, *slices] if self.machine else slices
+        data = b"".join([encoder.head(head), *map(encoder.slice, slices), encoder.end()])
+        return Fetched("host:1", BackupBlock(1, index, 1, len(data), data))
 
 
 @pytest.fixture
@@ -193,13 +199,15 @@ def place(tmp_path: Path) -> Path:
 class Asked:
     """An administrator who confirms or refuses."""
 
-    def __init__(self, *, agrees: bool = True) -> None:
+    def __init__(self, *, agrees: bool = True, meanwhile: Callable[[], object] = tuple) -> None:
+        self._meanwhile = meanwhile
         self.agrees = agrees
         self.lines: list[str] = []
 
     def __call__(self, cluster_id: bytes, lines: Sequence[str]) -> None:
         self.cluster_id = cluster_id
         self.lines = list(lines)
+        self._meanwhile()
         if not self.agrees:
             raise BackupError("not confirmed")
 
@@ -217,7 +225,8 @@ def run_restore(
     """By default, the administrator refuses to replace data."""
     cluster = [("ss-0", "host:1")], FileMarker(place / "marker"), target, CommandSettings(0.1, tell)
     replacement = Replacement(confirm or Asked(agrees=False), save_to or place / "saved")
-    return restore(place / file, *cluster, replacement=replacement, keys_only=keys_only)
+    with patch("raftudp.administration.restore.RestoreRequests", lambda client: client):
+        return restore(place / file, *cluster, replacement=replacement, keys_only=keys_only)
 
 
 def restored(place: Path, target: Target, *, keys_only: bool = False) -> None:
@@ -231,17 +240,28 @@ def test_an_empty_cluster_gets_everything(place: Path) -> None:
     restored(place, Target())
 
 
-def test_an_interrupted_restore_continues(place: Path) -> None:
-    """A message says which part clients see."""
-    target = Target(breaks_at=3)
+@pytest.mark.parametrize(
+    ("command", "error", "state"),
+    [
+        (BeginRestore, OutcomeUnknown("no leader", None), "may refuse requests"),
+        (RestoreBlock, NoAnswer("no leader", "no-leader"), "refuses reads and writes"),
+        (RestoreBlock, KeyboardInterrupt(), "refuses reads and writes"),
+        (RestoreBlock, BackupError("the file has changed"), "refuses reads and writes"),
+        (SwitchRestore, NotDone("no leader"), "refuses reads and writes"),
+        (SwitchRestore, OutcomeUnknown("no leader", None), "either all of the backup, or"),
+    ],
+)
+def test_an_interrupted_restore_is_finished(
+    place: Path, command: type, error: BaseException, state: str
+) -> None:
+    """The error has the state and both commands. An empty cluster is never opened by a failure."""
+    target = Target()
+    target.before[command] = error
     with pytest.raises(
-        BackupError,
-        match=r"Only a part of .* is restored \(no leader\)\..*run the same command again",
-    ) as error:
+        BackupError, match=rf"(?s){state}.*same command again.*\nraftudp .*--cancel"
+    ):
         restored(place, target)
-    assert "Clients can see this part" in str(error.value)
-    assert 0 < len(target.held) < len(ITEMS)
-    target.breaks_at = 99
+    assert not target.held and CancelRestore not in target.steps
     restored(place, target)
 
 
@@ -267,20 +287,17 @@ OTHER = Item(b"other", b"of another backup", 1)
 
 
 def test_two_restores_do_not_mix_their_keys(place: Path) -> None:
-    """The second one starts when the first one has counted the keys and writes the first of its
-    own. It changes nothing.
-    """
+    """The second one starts when the first one has begun. It changes nothing."""
     backed_up(Source(data=stream(CLUSTER, [OTHER])), place / "other")
     target = Target()
     refusals = []
 
-    def start_another(_change: ConditionalChange) -> None:
-        target.before_change = lambda change: None
+    def start_another() -> None:
         with pytest.raises(BackupError) as refused:
             run_restore(place, target, file="other")
         refusals.append(str(refused.value))
 
-    target.before_change = start_another
+    target.before[RestoreBlock] = start_another
     restored(place, target)
     assert len(refusals) == 1 and "another restore into this cluster is running" in refusals[0]
 
@@ -291,7 +308,7 @@ def test_a_restore_that_waited_looks_at_the_data_again(place: Path) -> None:
     target.is_locked = True
 
     def end_other() -> None:
-        target.held[OTHER.key] = OTHER
+        target.apply(Put(*OTHER[:2]))
         target.is_locked = False
 
     target.on_wait = end_other
@@ -300,40 +317,34 @@ def test_a_restore_that_waited_looks_at_the_data_again(place: Path) -> None:
     assert list(target.held) == [OTHER.key]
 
 
-def test_a_cluster_without_locks_is_restored(place: Path) -> None:
-    """Some members run an old version."""
+def test_a_lost_lock_is_taken_again(place: Path) -> None:
+    """Otherwise the running restore would be reported as interrupted."""
     target = Target()
-    target.lock_error = NotDone("a member has an old version")
+    target.before[RestoreBlock] = lambda: setattr(target.held_lock, "left_s", 0)
     restored(place, target)
+    assert target.steps == ["lock", BeginRestore, RestoreBlock, "lock", SwitchRestore]
 
 
-def test_a_restore_that_lost_its_lock_says_so(place: Path) -> None:
-    """The data is there, and the next run checks it."""
+@pytest.mark.parametrize("command", [RestoreBlock, SwitchRestore])
+def test_a_restore_that_was_cancelled_says_so(place: Path, command: type) -> None:
+    """It does not begin again."""
     target = Target()
-
-    @contextmanager
-    def lose(name: str, *, timeout: float, wait: bool) -> Iterator[None]:
-        yield
-        raise LockLost("lost")
-
-    with pytest.MonkeyPatch.context() as patched:
-        patched.setattr(target, "lock", lose)
-        with pytest.raises(BackupError, match="is restored, but another restore may have run"):
-            restored(place, target)
-    restored(place, target)
-
-
-def test_what_others_write_meanwhile_stays(place: Path) -> None:
-    """A message names these keys."""
-    target = Target()
-    target.before_change = lambda change: target.held.update(
-        {b"key-2": Item(b"key-2", b"theirs", 1)}
-    )
-    with pytest.raises(
-        BackupError, match="1 of 5 keys were not restored, because other clients wrote them"
-    ):
+    target.before[command] = lambda: target.apply(CancelRestore())
+    with pytest.raises(BackupError, match="another command has cancelled or replaced"):
         restored(place, target)
-    assert target.held[ITEMS[2].key].value == b"theirs" and len(target.held) == 5
+    assert not target.held
+
+
+@pytest.mark.parametrize("held", [[], ITEMS[:2]], ids=["empty", "a part of the backup"])
+def test_a_write_just_before_the_begin_needs_a_confirmation(place: Path, held: list[Item]) -> None:
+    """The comparison did not see it. Writes go on during the question."""
+    target = Target(held)
+    target.before[BeginRestore] = lambda: target.apply(Put(b"key-2", b"theirs"))
+    confirm = Asked(agrees=False, meanwhile=lambda: target.apply(Put(b"late", b"")))
+    with pytest.raises(BackupError, match="not confirmed"):
+        run_restore(place, target, confirm)
+    assert "- change 1 key: key-2" in confirm.lines
+    assert target.held[b"key-2"].value == b"theirs" and b"late" in target.held
 
 
 def test_a_bad_file_changes_nothing(place: Path) -> None:
@@ -377,7 +388,7 @@ def test_a_backup_of_the_same_cluster_needs_a_confirmation(place: Path, epoch: i
     target = Target(ITEMS[1:], cluster=cluster)
     with pytest.raises(BackupError, match="not confirmed"):
         restored(place, target)
-    assert list(target.held.values()) == ITEMS[1:]
+    assert target.steps == ["lock"]
 
 
 BANK = MachineSlice("Bank", 1, b"balances")
@@ -416,26 +427,21 @@ def test_a_state_machine_in_use_is_not_overwritten(with_machine: Path) -> None:
     assert target.machine.data == b"others"
 
 
-@pytest.mark.parametrize("error", ["", "ss-0 runs no state machine"])
-def test_no_key_is_replaced_if_the_state_machine_is_not(with_machine: Path, error: str) -> None:
-    """A client called it during the question, or the replicas refuse its state."""
-    target, others = Target(), BANK._replace(data=b"later")
-    target.machine = BANK._replace(data=b"others")
-
-    class Late(Asked):
-        def __call__(self, cluster_id: bytes, lines: Sequence[str]) -> None:
-            target.machine, target.machine_error = others, error
-
-    why = error or "commands of other clients changed it"
-    with pytest.raises(BackupError, match=f"Nothing was changed: .* not restored, because {why}"):
-        run_restore(with_machine, target, Late())
-    assert (target.held, target.machine) == ({}, others)
+@pytest.mark.parametrize("command", [BeginRestore, SwitchRestore])
+def test_no_key_is_replaced_if_the_state_machine_is_not(with_machine: Path, command: type) -> None:
+    """The replicas refuse its version or its state. The cluster accepts writes again."""
+    target = Target([OTHER])
+    target.before[command] = Outcome.WRONG_MACHINE
+    with pytest.raises(BackupError, match=r"Nothing was changed.* not restored.*\n--keys-only$"):
+        run_restore(with_machine, target, Asked())
+    assert ([*target.held], target.state.restore) == ([OTHER.key], None)
+    run_restore(with_machine, target, Asked(), keys_only=True)
 
 
 def test_replicas_without_the_class_get_nothing(with_machine: Path) -> None:
     """The error says how to restore only the keys."""
     target = Target()
-    target.machine_error = "ss-0 runs no state machine"
+    target.before[BeginRestore] = NotDone("ss-0 runs no state machine")
     with pytest.raises(BackupError, match=r"ss-0 runs no state machine(.|\n)*--keys-only"):
         restored(with_machine, target)
     assert not target.held
@@ -476,51 +482,64 @@ def stream_at_level_6(cluster: Cluster, saved: Sequence[KeyValue]) -> bytes:
     return b"".join([encoder.head(head), *map(encoder.slice, slices), encoder.end()])
 
 
-def written(item: KeyValue, before: bytes | None = None) -> ConditionalChange:
-    """The change that restores a key of `SAVED` with all its numbers."""
-    return ConditionalChange(item.key, before, item.value, item, 5_000 if item is TTL else 0)
-
-
-def test_the_order_of_a_restore(place: Path) -> None:
-    """Revisions rise before the first write, and fencing tokens before the first key. Keys that
-    expire come last. Of the keys of raftudp, those of running processes are dropped.
-    """
+def test_keys_come_with_their_numbers_and_a_second_run_changes_nothing(place: Path) -> None:
+    """Of the keys of raftudp, those of running processes are dropped."""
     backed_up(Source(data=stream_at_level_6(CLUSTER, SAVED)), place / "backup")
     run_restore(place, target := Target())
-    assert target.steps == [
-        *("level", MINIMUM, MINIMUM + AHEAD, "lock", "token", written(PLAIN), written(TOKEN)),
-        *({7: 60_000}, written(TTL), written(LEASED)),
-    ]
-    assert target.latest_token == 77
+    revision = target.state.revision
+    assert revision >= MINIMUM + AHEAD and target.state.leases.latest_token >= 77
+    wanted = [item._replace(mod_revision=revision) for item in (TTL, LEASED, PLAIN, TOKEN)]
+    assert [*target.held.values()] == wanted
+    assert target.state.leases.get(TTL.key).ttl_ms == 5_000
+    run_restore(place, target)
+    assert target.steps == ["lock", BeginRestore, RestoreBlock, SwitchRestore, "lock"]
+    assert not target.reported_backups, "a temporary backup must not silence the alert"
 
 
-def test_a_backup_without_revisions_raises_them_above_its_index(place: Path) -> None:
-    """Its keys had their log index as both revisions."""
-    restored(place, target := Target())
-    first = KeyValue(*ITEMS[0][:2], ITEMS[0].revision, ITEMS[0].revision, 1, 0)
-    assert target.steps[:5] == ["level", 9 + STEP, 9 + STEP + AHEAD, "lock", written(first)]
+@pytest.mark.parametrize("held", [0, 2, len(ITEMS)])
+def test_a_backup_without_revisions_raises_them_above_its_index(place: Path, held: int) -> None:
+    """Also for the keys that the command of an older version has written, without a question."""
+    restored(place, target := Target(ITEMS[:held]))
+    for item in ITEMS:
+        assert target.held[item.key].create_revision == item.revision
+        assert target.held[item.key].mod_revision >= 9 + STEP + AHEAD
 
 
-def test_a_continued_restore_writes_keys_with_low_revisions_again(place: Path) -> None:
-    """An older version has begun it."""
-    target = Target([ITEMS[0]._replace(revision=9 + STEP), ITEMS[1]])
-    restored(place, target)
-    changed = [step.key for step in target.steps if isinstance(step, ConditionalChange)]
-    assert changed == [item.key for item in ITEMS[1:]]
-
-
-@pytest.mark.parametrize("level", [MACHINES, KEYSPACE])
-def test_members_that_are_too_old_get_nothing(place: Path, level: int) -> None:
-    """The error names a member."""
-    with (place / "backup").open("wb") as file:
-        writer = BackupWriter(StandardOutput(file))
-        writer.write(stream_at_level_6(CLUSTER, [PLAIN]))
-        writer.finish()
-    target = Target()
-    target.level = level
-    with pytest.raises(BackupError, match=r"No key was restored: .*ss-2 runs"):
+def test_members_that_are_too_old_get_nothing(place: Path) -> None:
+    """The error names a member, before any question."""
+    target = Target([OTHER])
+    target.figures["level_supported"] = ONE_REVISION
+    with pytest.raises(BackupError, match=r"No key was restored: ss-0 runs an earlier .* Upgrade"):
         run_restore(place, target)
     assert not target.steps
+
+
+def test_the_backup_of_a_full_store_fits_and_no_more(place: Path) -> None:
+    """That store may have used the reserve."""
+    limit = run_restore(place, Target()).facts.memory_bytes - SYSTEM_RESERVE_BYTES
+    target = Target()
+    target.figures |= {"keys": 0, "data_bytes": 0, "data_memory_bytes": 0}
+    target.figures["data_bytes_maximum"] = limit - 1
+    with pytest.raises(BackupError, match="the data limit of ss-0"):
+        run_restore(place, target)
+    target.figures["data_bytes_maximum"] = limit
+    restored(place, target)
+
+
+@pytest.mark.parametrize(
+    ("records", "fitting"),
+    [
+        ([b""], RESTORE_BLOCK_SLICES_MAXIMUM),
+        ([b""] * (RESTORE_BLOCK_RECORDS_MAXIMUM // 2), 2),
+        ([b"x" * 25], 2),
+        ([b"x" * 51], 1),
+    ],
+)
+def test_blocks_are_bounded(records: list[bytes], fitting: int) -> None:
+    """By slices, records and bytes."""
+    begin = BeginRestore(1, "", commands.Source.ETCD, 0, 0, expects_empty=True)
+    blocks = blocks_of(begin, [RecordsSlice(records, records)] * (fitting + 1), 100)
+    assert [(block.number, len(block.slices)) for block in blocks] == [(0, fitting), (1, 1)]
 
 
 @pytest.mark.parametrize("key", [b"raftudp/lock/nightly", b"raftudp/system/certificates/a"])
@@ -529,7 +548,6 @@ def test_a_restore_can_continue_while_locks_are_held(place: Path, key: bytes) ->
     target = Target([ITEMS[0], Item(key, b"1 host:7", 9)])
     run_restore(place, target)
     assert len(target.held) == len(ITEMS) + 1
-    assert target.latest_token == 0
 
 
 @pytest.mark.parametrize("data", [[], [Item(b"other", b"", 9)]], ids=["empty", "in use"])

@@ -1,6 +1,6 @@
 """Compares raftudp with etcd, PySyncObj and a lower limit, and measures growth and failures.
 
-    python -m tests.benchmarks.compare                    everything; about 40 minutes
+    python -m tests.benchmarks.compare                    everything; about 50 minutes
     python -m tests.benchmarks.compare --quick            a short test; its figures mean little
     python -m tests.benchmarks.compare --only peers --only failover
     python -m tests.benchmarks.compare --only release --seconds 1      two or three minutes
@@ -50,6 +50,7 @@ def parts(options: argparse.Namespace) -> dict[str, tuple[str, Callable[[], str]
     locking = f"--seconds={4 * options.seconds}"
     links = ["backup-30"] if quick else []
     stress = ["watches", "nested", "--scale=0.1"] if quick else []
+    restores = ["--keys=10000"] if quick else []
     return {
         "peers": ("Compared with other systems", lambda: peers.measure_systems(*runs)),
         "values": ("Values of 64 bytes to 1 MB", lambda: values.measure(*runs)),
@@ -62,6 +63,10 @@ def parts(options: argparse.Namespace) -> dict[str, tuple[str, Callable[[], str]
         "start": ("Start-up time", lambda: start_up.measure(starts)),
         "failover": ("Fail-over", lambda: failover.measure(*kills)),
         "stress": ("Under stress", lambda: printed_by("stress", *stress)),
+        "restores": (
+            "Restore, backup, restart and catch-up",
+            lambda: printed_by("restores", rounds, *restores),
+        ),
         "store": ("As the store grows", lambda: growth.measure_store(stores, *runs)),
         "log": ("As the log grows", lambda: growth.measure_log(*log)),
         "sizes": ("Three, five and seven servers", lambda: growth.measure_sizes(servers, *runs)),

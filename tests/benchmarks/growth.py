@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -43,6 +44,8 @@ def bring_back(cluster: RealCluster) -> float | None:
         leader = cluster.leader(client)
     victim = next(name for name in cluster.names if name != leader)
     cluster.kill(victim)
+    if (disk := cluster.directory / f"data-{victim}").exists():
+        shutil.rmtree(disk)
     cluster.start(victim)
     for _ in until_timeout(timeout_s=RETURN_TIMEOUT_S):
         voter = cluster.became_voter(victim)
@@ -52,7 +55,7 @@ def bring_back(cluster: RealCluster) -> float | None:
 
 
 def measure_store(sizes: Sequence[int], rounds: int, seconds: float) -> str:
-    """Measure memory, restarts and the cost of snapshots by the size of the store.
+    """Measure memory and the cost of snapshots by the size of the store.
 
     At the end, compare the rates of a large and a small store in turn.
     """
@@ -69,14 +72,14 @@ def measure_store(sizes: Sequence[int], rounds: int, seconds: float) -> str:
         stack.enter_context(small)
         fill(small, sizes[0])
         rates = _rates_in_turn((small, sizes[0]), (large, sizes[-1]), rounds, seconds)
-    heads = ["keys", "MB a replica", "bytes a key", "restart, s", "p99.9 ms", "during a restart"]
+    heads = ["keys", "MB a replica", "bytes a key", "p99.9 ms", "during a restart"]
     memory = (
         "Without disks. The memory is the resident memory of the replica that uses most:"
         f" {empty_mb:.0f} MB when it is empty, and"
         f" {rows[-1][1]} MB with {sizes[-1]:,} keys."
         " For a restart, a follower is killed (`kill -9`) and starts"
-        " without its data. The time is that from the start of its process until it votes, without"
-        f" load. The last two columns are measured with {LATENCY_LOAD}: without a restart, and"
+        " without its data."
+        f" The last two columns are measured with {LATENCY_LOAD}: without a restart, and"
         " during one, for which the leader makes a snapshot."
     )
     return f"{memory}\n\n{table(heads, rows)}\n\n{rates}"
@@ -85,7 +88,6 @@ def measure_store(sizes: Sequence[int], rounds: int, seconds: float) -> str:
 def _at_size(side: Raftudp, keys: int, empty_mb: float, seconds: float) -> list[str]:
     """The columns for one size."""
     held_mb = resident_mb(side)
-    returned_s = bring_back(side.cluster)
     alone = write(side, LATENCY_LOAD, 2 * seconds, keys)
     with ThreadPoolExecutor(1) as other_thread:  # a replica ends with the thread that started it
         writing = other_thread.submit(write, side, LATENCY_LOAD, 2 * seconds, keys)
@@ -95,7 +97,6 @@ def _at_size(side: Raftudp, keys: int, empty_mb: float, seconds: float) -> list[
     return [
         f"{held_mb:.0f}",
         f"{(held_mb - empty_mb) * 1e6 / keys:,.0f}",
-        "not in time" if returned_s is None else f"{returned_s:.1f}",
         f"{alone.p999_ms:.3g}",
         f"{beside.p999_ms:.3g}",
     ]

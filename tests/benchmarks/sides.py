@@ -260,10 +260,10 @@ class Raftudp(Side):
 class Etcd(Side):
     """Three members of etcd, with fsync as by default, and without encryption."""
 
-    def __init__(self) -> None:
+    def __init__(self, members: int = 3) -> None:
         super().__init__()
-        addresses = [f"127.0.0.1:{port}" for port in free_ports(6, socket.SOCK_STREAM)]
-        self._clients, self._peers = addresses[:3], addresses[3:]
+        addresses = [f"127.0.0.1:{port}" for port in free_ports(2 * members, socket.SOCK_STREAM)]
+        self._clients, self._peers = addresses[:members], addresses[members:]
         self._endpoints = f"--endpoints={','.join(self._clients)}"
 
     def version(self) -> str:
@@ -275,17 +275,20 @@ class Etcd(Side):
     def member_command(self, place: int) -> list[str]:
         return member_command(place, self._clients, self._peers, self.directory)
 
+    def start_member(self, place: int, *options: str) -> None:
+        self._processes.append(
+            subprocess.Popen(
+                [*self.member_command(place), *options],
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+                text=True,
+                start_new_session=True,
+            )
+        )
+
     def start(self) -> None:
         for place in range(len(self._clients)):
-            self._processes.append(
-                subprocess.Popen(
-                    self.member_command(place),
-                    stdout=subprocess.DEVNULL,
-                    stderr=subprocess.DEVNULL,
-                    text=True,
-                    start_new_session=True,
-                )
-            )
+            self.start_member(place)
         find_leader(self._clients)
         self._put_key_to_read(64)
 

@@ -187,14 +187,16 @@ def test_a_pending_write_of_a_deposed_leader_is_unknown() -> None:
     assert isinstance(outcome_of(world), OutcomeUnknown)
 
 
-@pytest.mark.parametrize("reason", [RefusalReason.NOT_LEADER, RefusalReason.STORE_FULL])
+@pytest.mark.parametrize(
+    "reason", [RefusalReason.NOT_LEADER, RefusalReason.STORE_FULL, RefusalReason.RESTORING]
+)
 def test_an_unanswered_attempt_among_refused_ones_is_unknown(reason: RefusalReason) -> None:
     """Every attempt counts, not only the last one. A silent leader may have accepted the first."""
     world = opened()
     world["ss-0"].script = ignores(Write)
     handle = world.submit(Put(b"k", b"v"), 2 * SECOND)
     world.run_for(20 * MS)
-    refusing(world, reason, lead=reason is RefusalReason.STORE_FULL)
+    refusing(world, reason, lead=reason is not RefusalReason.NOT_LEADER)
     assert isinstance(world.outcome(handle), OutcomeUnknown)
 
 
@@ -530,14 +532,16 @@ def test_a_full_store_is_reported_at_once() -> None:
     assert world.now_us - began_us < SHORT, "it is not sent again"
 
 
-def test_a_command_that_the_replicas_reject_is_not_done() -> None:
+@pytest.mark.parametrize("outcome", [Outcome.INVALID, Outcome.RESTORING])
+def test_a_command_that_the_replicas_reject_is_not_done(outcome: Outcome) -> None:
     """It is not repeated, because every copy would be rejected."""
     world = opened()
 
     def reject(write: Write) -> list[Answer]:
         command = decode_command(write.commands[0])
-        result = messages.WriteResult(command.sequence, Outcome.INVALID, 3)
+        result = messages.WriteResult(command.sequence, outcome, 3)
         return [messages.WriteAnswer(command.client_id, (result,))]
 
     world["ss-0"].script = for_kind(Write, reject)
-    expect(world.ask(Put(b"a", b"1")), NotDone, "the replicas rejected the command")
+    text = "the replicas rejected the command" if outcome is Outcome.INVALID else "being restored"
+    expect(world.ask(Put(b"a", b"1")), NotDone, text)

@@ -25,6 +25,7 @@ FIGURES = {"unknown_key_ago_us", "disk_write_us", "pause_us", "machine_differs_a
 FIGURES |= {"request_wait_us", "dropped_ago_us", "lag_bytes"}
 FIGURES |= {"round_trip_us", "election_timeout_us"}
 FIGURES |= {"machine_stopped_at", "class:Pad", "refused:key_file"}
+FIGURES |= {"restore", "restore:monday"}
 FIGURES |= {"data_memory_bytes", "data_bytes_maximum", "data_full"}
 
 

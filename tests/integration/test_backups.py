@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import signal
 import subprocess
 import sys
 import threading
@@ -16,23 +17,26 @@ from raftudp.client.requests import ConditionalChange
 from raftudp.limits import TOKEN_MINIMUM_MAXIMUM
 from raftudp.marker.file_marker import FileMarker
 from raftudp.store.keys.items import Item
+from raftudp.store.keys.visibility import RESTORE_LOCK
 from tests.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
 
 pytestmark = pytest.mark.timeout(180)
 INTERRUPTED = """
-import runpy, signal
-from raftudp import Client
+import os, runpy, sys
+from raftudp.client.restore_requests import RestoreRequests
 
-def change_all(*arguments, change_all=Client.change_all, **options):
-    for number, made in enumerate(change_all(*arguments, **options)):
-        if number == 100:
-            signal.raise_signal(signal.SIGINT)
-        yield made
+process, number = int(sys.argv.pop(1)), int(sys.argv.pop(1))
 
-Client.change_all = change_all
+def send_blocks(*arguments, send_blocks=RestoreRequests.send_blocks, **options):
+    for block, result in send_blocks(*arguments, **options):
+        if block.number == 1:
+            os.kill(process or os.getpid(), number)
+        yield block, result
+
+RestoreRequests.send_blocks = send_blocks
 runpy.run_module("raftudp", run_name="__main__")
 """
-"""`raftudp` with Ctrl-C after 100 changes."""
+"""`raftudp`, which sends a signal after two blocks. Arguments: process (0: itself) and signal."""
 
 
 def raftudp(*words: str) -> subprocess.CompletedProcess[str]:
@@ -137,8 +141,7 @@ def test_an_older_state_comes_back_into_the_same_cluster(tmp_path: Path) -> None
     """Restore an older backup into the same cluster.
 
     This needs confirmation, also if the backup is read from standard input. An interrupted restore
-    can be continued, and keeps what others write in the meantime. The previous state is saved each
-    time.
+    can be continued. The previous state is saved each time.
     """
     file = tmp_path / "backup"
     with RealCluster(tmp_path, 3) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
@@ -171,20 +174,31 @@ def test_an_older_state_comes_back_into_the_same_cluster(tmp_path: Path) -> None
 
         where = ("--servers", cluster.servers, "--key-file", str(cluster.key_file))
         process = subprocess.Popen(
-            [sys.executable, "-c", INTERRUPTED, *restore, "--yes", cluster_id, *where],
+            [
+                sys.executable,
+                "-c",
+                INTERRUPTED,
+                "0",
+                str(signal.SIGINT),
+                *restore,
+                "--yes",
+                cluster_id,
+                *where,
+            ],
             stderr=subprocess.PIPE,
             text=True,
             cwd=ROOT,
             env=clean_environment(),
         )
-        assert "to continue, run restore again" in process.communicate(timeout=TIMEOUT_S)[1]
+        assert "its earlier data, and refuses writes" in process.communicate(timeout=TIMEOUT_S)[1]
         assert process.returncode == 1
+        assert {item.key: item.value for item in client.list()} == later
         assert not answer(on(cluster, *restore, "--yes", cluster_id))["is_new"]
         assert {item.key: item.value for item in client.list()} == older
         first, second = sorted(tmp_path.glob("before-restore-*"))
-        saved = backup_file.restored_keys(first, backup_file.verify(first))
-        assert {item.key: item.value for item, _ in saved} == later
-        assert len(later) < backup_file.verify(second).keys < len(older) + 1
+        for saved in (first, second):
+            items = [item for item in backup_file.items(saved) if item.key != RESTORE_LOCK]
+            assert {item.key: item.value for item in items} == later
 
 
 def test_what_can_not_be_is_one_line(tmp_path: Path) -> None:

@@ -6,12 +6,15 @@ import asyncio
 import subprocess
 import sys
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 import raftudp
 from raftudp import AsyncClient, Client
+from raftudp.client import calls
 from raftudp.client.keys import Keyspace
 from raftudp.limits import VALUE_BYTES_MAXIMUM
 from raftudp_shell.commands import key_export
@@ -144,6 +147,21 @@ def test_an_export_names_keys_with_a_time_to_live(
     monkeypatch.setattr(key_export, "CHECKED_KEYS_MAXIMUM", 1)
     shell("export")
     assert "Not all keys were checked" in shell.errors
+
+
+def test_an_import_finds_each_time_to_live_with_few_questions(
+    shell: Shell, client: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It does not ask for the keys between them."""
+    keys = [f"k{number:04}" for number in range(1_000)]
+    client.transact(put=dict.fromkeys(keys, "1"))
+    for key in ("k0300", "k0301", "k0600-not-imported", "k0999"):
+        client.put(key, "1", ttl=600)
+    (tmp_path / "f").write_text("".join(f"{key}=1\n" for key in keys))
+    monkeypatch.setattr(calls, "lifetime", asked := Mock(wraps=calls.lifetime))
+    shell(f"import '{tmp_path}/f' --yes")
+    assert "removed from 3 keys, such as 'k0300'" in shell.errors and asked.call_count < 200
+    assert client.keys_with_ttl(item.key for item in client.list("k")) == {b"k0600-not-imported"}
 
 
 def test_keep_alive_says_that_it_has_outlived_its_script(

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from raftudp import Client
+from raftudp import ChangesLost, Client
 from tests.integration.cluster_status import wait_for_voters
 from tests.integration.commands import raftudp
 from tests.integration.released_version import NEW, cluster_of, released_source, roll
@@ -102,8 +102,8 @@ def test_an_old_program_continues_when_its_revisions_jump(tmp_path: Path) -> Non
         assert client.list() == [item]
 
 
-def test_a_watch_and_a_mirror_continue_through_a_restore(tmp_path: Path) -> None:
-    """Of another cluster's backup. The revisions jump, and earlier positions stay valid."""
+def test_a_restore_ends_a_watch_and_a_mirror_follows_it(tmp_path: Path) -> None:
+    """Of another cluster's backup. The revisions jump, and no earlier position is valid."""
     for name in ("other", "ours"):
         (tmp_path / name).mkdir()
     file = str(tmp_path / "backup")
@@ -117,9 +117,9 @@ def test_a_watch_and_a_mirror_continue_through_a_restore(tmp_path: Path) -> None
             position = watch.position
             done = raftudp(ours, "restore", file, "--yes", cluster_id(ours))
             assert done.returncode == 0, done.stderr
-            changes = [next(watch) for _ in range(2)]
+            with pytest.raises(ChangesLost):
+                next(watch)
             wait_until(lambda: dict(mirror) == {b"k/new": b"2"})
-        assert sorted(change[:2] for change in changes) == [(b"k/new", b"2"), (b"k/old", None)]
-        assert min(change.revision for change in changes) > 10**12
-        with client.watch("k/", after=position) as resumed:
-            assert [next(resumed) for _ in range(2)] == changes
+        assert client.get("k/new").revision > 10**12
+        with pytest.raises(ChangesLost), client.watch("k/", after=position) as resumed:
+            next(resumed)

@@ -114,6 +114,45 @@ def test_events_expire_and_old_revisions_are_compacted(kubernetes: Kubernetes) -
     eventually(is_gone)
 
 
+def test_a_running_api_server_serves_exactly_a_restored_backup(
+    kubernetes: Kubernetes, tmp_path: Path
+) -> None:
+    """Also from its cache, and it complains of no event. Its own watchers must list again."""
+    selected = f"{CONFIG_MAPS}?labelSelector=test=restore"
+
+    def create(name: str) -> Any:
+        return kubernetes("POST", CONFIG_MAPS, new_object(CONFIG_MAPS, name, test="restore"))
+
+    def objects(query: str = "") -> dict[str, object] | None:
+        try:
+            items = kubernetes("GET", selected + query)["items"]
+        except Refused as error:  # while it fills its cache again
+            if error.status not in (429, 504):
+                raise
+            return None
+        return {one["metadata"]["uid"]: (one["metadata"]["name"], one.get("data")) for one in items}
+
+    for name in ("same", "changed", "deleted"):
+        create(name)
+        kubernetes("PATCH", f"{CONFIG_MAPS}/{name}", {"data": {"state": "saved"}})
+    saved, file = objects(), str(tmp_path / "backup")
+    assert saved
+    cluster_id = raftudp("backup", file)["cluster_id"]
+    kubernetes("PATCH", f"{CONFIG_MAPS}/changed", {"data": {"state": "later"}})
+    kubernetes("DELETE", f"{CONFIG_MAPS}/deleted")
+    latest = create("added")["metadata"]["resourceVersion"]
+    with kubernetes.connect() as api:
+        events = api.events(f"{selected}&watch=true&resourceVersion={latest}")
+        raftudp("restore", file, "--yes", cluster_id)
+        assert objects() in (saved, None)
+        assert {event["type"] for event in events} <= {"ERROR"}
+    eventually(lambda: objects("&resourceVersion=0") == saved == objects())
+    assert "PrevKv=nil" not in kubernetes.log_file.read_text(errors="replace")
+    kubernetes("PATCH", f"{CONFIG_MAPS}/deleted", {"data": {"state": "later"}})
+    create("added")
+    eventually(kubernetes.is_ready)
+
+
 def test_the_largest_config_map(kubernetes: Kubernetes) -> None:
     """Kubernetes allows 1 MiB."""
     large = {**new_object(CONFIG_MAPS, "large"), "data": {"a": "1" * 2**20}}

@@ -20,10 +20,15 @@ from raftudp.consensus.vocabulary import EntryKind, Membership
 from raftudp.disk.data_directory import DataDirectory
 from raftudp.disk.recovery import recover
 from raftudp.encoding.records import decode_command
+from raftudp.limits import LOCK_PREFIX
 from raftudp.marker.content import MarkerState
 from raftudp.marker.file_marker import FileMarker
 from raftudp.runtime.health import message_label
 from raftudp.store.keys.items import Item
+from raftudp.store.keys.leases import lease_from
+from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.keys.slices import LeasesSlice
+from raftudp.store.slices import SharedLeasesSlice
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.codec import (
     decode_answer,
@@ -135,8 +140,15 @@ def test_backups_of_each_format(number: int) -> None:
     """Each has its keys with their versions, leases and times to live. The lock is dropped."""
     file = FILES / "formats" / str(number)
     assert json.loads(file.read_bytes().split(b"\n")[0])["raftudp_backup"] == number
-    facts = backup_file.verify(file)
-    saved = {one.item.key: one for one in backup_file.restored_keys(file, facts)}
+    backup = backup_file.OwnBackup(file)
+    facts = backup.facts
+    saved = [item for item in backup_file.items(file) if not item.key.startswith(LOCK_PREFIX)]
+    ttls_ms = {
+        name: lease_from(record).ttl_ms
+        for one in backup.slices()
+        if isinstance(one, LeasesSlice | SharedLeasesSlice)
+        for name, record in zip(*one[-2:], strict=True)
+    }
     version = min(number, 2)
     expected = {
         b"expiring": (version, 0, 3_600_000),
@@ -145,10 +157,13 @@ def test_backups_of_each_format(number: int) -> None:
     }
     expected |= {b"leased": (3, 7, 0)} if number > 1 else {}
     expected |= {LONG_KEY: (1, 0, 0)} if number > 2 else {}
-    assert {key: (*item[-2:], ttl_ms) for key, (item, ttl_ms) in saved.items()} == expected
+    assert {one.key: (one.version, one.lease, ttls_ms.get(one.key, 0)) for one in saved} == expected
     assert facts.keys == len(expected) + 1
-    assert facts.leases == ({7: 3_600_000} if number > 1 else {})
-    assert facts.revision >= max(one.item.mod_revision for one in saved.values())
+    assert (facts.leases, ttls_ms.get(lease_name(7))) == (
+        (1, 3_600_000) if number > 1 else (0, None)
+    )
+    assert (next(backup.leased_keys()), facts.dropped_keys) == (b"expiring", 1)
+    assert facts.revision >= max(one.revision for one in saved)
 
 
 def test_a_log_of_version_0_5_has_the_same_digest(tmp_path: Path) -> None:

@@ -15,6 +15,7 @@ from raftudp.replica import backup_requests
 from raftudp.replica import backup_requests as module
 from raftudp.store import state_machine
 from raftudp.store.commands import Put
+from raftudp.store.keys.visibility import RESTORE_LOCK
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import Answer, Backup, BackupBlock, RefusalReason, RequestRefused
 from tests.replica.in_memory_cluster import FilledCluster, Node, only
@@ -144,3 +145,15 @@ def test_one_client_at_a_time() -> None:
     assert reason(scene.ask(1)) is RefusalReason.NO_BACKUP
     scene.replicas.run(2 * TIMEOUT_US)
     assert reason(scene.ask(1, OTHER)) is RefusalReason.NO_BACKUP
+
+
+def test_a_stalled_download_gives_way_only_to_a_new_restore() -> None:
+    """A killed restore must not block its repetition. Two slow clients must not stop each other."""
+    state, silence_us = ReplicatedState(decode_command), module.SILENCE_US
+    backups = module.Backups(state)
+    assert backups.begin(TOKEN, 0)
+    assert not backups.begin(OTHER, silence_us)
+    state.store.adopt(RESTORE_LOCK, bytes(8) + b"1 owner")
+    assert not backups.begin(OTHER, silence_us - 1)
+    assert backups.begin(OTHER, silence_us)
+    assert not backups.begin(TOKEN, 2 * silence_us)

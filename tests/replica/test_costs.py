@@ -39,7 +39,10 @@ from raftudp.store import commands as c
 from raftudp.store.commands import Operation, Outcome
 from raftudp.store.keys import commands as k
 from raftudp.store.keys.changes import Place
+from raftudp.store.keys.records import KeyValue, record_of
 from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
+from raftudp.store.restores import commands as r
 from raftudp.store.slices import CallResultsSlice, FrozenSession, SessionsSlice
 from raftudp.wire import client_messages as w
 from raftudp.wire.codec import REQUESTS
@@ -174,7 +177,17 @@ def test_requests_for_the_transport(start: Start) -> None:
     assert cluster.leader.replica.service.refusals["malformed"] == CROWD
 
 
-@row(w.Admin, w.Stop, w.CreateCluster, w.OpenCluster, w.RecoverEpoch, w.RaiseLevel, w.AddMember)
+@row(
+    w.Admin,
+    w.Stop,
+    w.CreateCluster,
+    w.OpenCluster,
+    w.OpenForRestore,
+    w.RecoverEpoch,
+    w.RaiseLevel,
+    w.ForceLevel,
+    w.AddMember,
+)
 def test_administration(start: Start) -> None:
     """No action depends on the size of the store."""
     cluster = start(CROWD, size=3)
@@ -183,7 +196,9 @@ def test_administration(start: Start) -> None:
             CLUSTER._replace(cluster_id=b"another cluster!"), cluster.cluster.membership
         ): (w.RefusalReason.ALREADY_BOUND),
         w.OpenCluster(CLUSTER): None,
+        w.OpenForRestore(CLUSTER._replace(epoch=9)): w.RefusalReason.ALREADY_BOUND,
         w.RaiseLevel(LEVEL_SUPPORTED): None,
+        w.ForceLevel(LEVEL_SUPPORTED - 1): None,
         w.AddMember("ss-0"): w.RefusalReason.ALREADY_MEMBER,
         w.Stop(): None,
     }
@@ -680,6 +695,34 @@ def test_the_end_of_a_restore(start: Start) -> None:
     cluster.add_keys(names(b"n", MANY))
     results = cluster.execute([k.FinishRestore(1 << 40, 0)] * 2)
     assert receipts(results)[-1].revision == cluster.store.revisions.compacted
+
+
+def largest_blocks() -> list[r.RestoreBlock]:
+    """Keys that the store has, each with a lease and a time to live, and the most slices."""
+    numbers = range(1, 1 + limits.RESTORE_BLOCK_RECORDS_MAXIMUM)
+    keys, times = [*map(key, numbers)], [HOUR_MS.to_bytes(16)] * len(numbers)
+    records = [record_of(1, KeyValue(b"", bytes(128), 1, 1, 1, lease)) for lease in numbers]
+    singles = names(b"n", limits.RESTORE_BLOCK_SLICES_MAXIMUM)
+    return [
+        r.RestoreBlock(1, 0, (RecordsSlice(keys, records),)),
+        r.RestoreBlock(1, 1, (LeasesSlice(0, keys, times),)),
+        r.RestoreBlock(1, 2, (SharedLeasesSlice([*map(lease_name, numbers)], times),)),
+        r.RestoreBlock(1, 3, tuple(RecordsSlice([one], records[:1]) for one in singles)),
+    ]
+
+
+@row(*r.RESTORE_OPERATIONS)
+def test_a_restore(start: Start) -> None:
+    """One is given up. The next one replaces a million keys, and keeps many locks."""
+    blocks = largest_blocks()
+    cluster = start(len(blocks))
+    cluster.add_keys(locks := names(limits.LOCK_PREFIX, MANY // 10))
+    cluster.administer(w.RaiseLevel(LEVEL_SUPPORTED))
+    begin = r.BeginRestore(1, "", r.Source.SAME_CLUSTER, 0, 0, False)
+    for end in (r.CancelRestore(), r.SwitchRestore(1, len(blocks), 1, 1, 0)):
+        results = cluster.execute([begin]) + cluster.execute(blocks) + cluster.execute([end])
+        assert outcomes(results) == {Outcome.DONE}
+    assert len(cluster.store) == len(locks) + blocks[0].records + blocks[-1].records
 
 
 # ---- the replica's own work

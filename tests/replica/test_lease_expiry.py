@@ -8,6 +8,7 @@ import pytest
 
 from raftudp.consensus.inputs import CommandsProposed, Input
 from raftudp.consensus.state import NEVER
+from raftudp.limits import SYSTEM_PREFIX
 from raftudp.replica import lease_expiry
 from raftudp.replica.log_work import LogWork
 from raftudp.store.commands import (
@@ -225,3 +226,15 @@ def test_a_new_key_that_is_deleted_with_a_large_range_does_not_expire() -> None:
     expiry.note_renewals(0)
     expired = [lease_expiry.leader_command(ExpireLease(b"other", 6))]
     assert proposals(expiry, LATEST_US) == [CommandsProposed(lease_expiry.PROPOSAL, expired)]
+
+
+def test_the_leader_tells_how_far_no_key_has_a_time_to_live(
+    client: InMemoryClient, leader: Node
+) -> None:
+    """It names no key of the system, and only the beginning of a long key."""
+    for key in (b"k", SYSTEM_PREFIX + b"secret", b"x" * 1_000):
+        client.result(LEASED._replace(key=key))
+    bounds = {b"a": b"k", b"k": b"", b"l": SYSTEM_PREFIX, b"s": b"x" * 256, b"y": b"\xff" * 256}
+    for key, bound in bounds.items():
+        (life,) = client.send(leader, LifetimeRequest(client.request(), key))
+        assert isinstance(life, LifetimeAnswer) and life.no_ttl_before == bound

@@ -9,6 +9,7 @@ from raftudp.limits import TOKEN_MARK_PREFIX, TOKEN_RECORD_PREFIX
 from raftudp.store.commands import CompareAndSet, Delete, Operation, Put, PutLeased, Transaction
 from raftudp.store.keys import commands as k
 from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.restores.commands import SwitchRestore
 from raftudp.wire import client_messages as w
 from tests.replica.in_memory_cluster import ELECTION_US, InMemoryClient, only
 from tests.replica.test_budget import KEYS, begin, set_all, small_shares, state_of
@@ -101,6 +102,7 @@ def test_the_read_of_a_token_does_not_wait_for_other_keys(busy: BusyLeader) -> N
         (Transaction((), ((TOKEN, b"new"),), ()), b"new"),
         (Transaction((), (), (TOKEN,)), None),
         (Delete(TOKEN), None),
+        (SwitchRestore(1, 0, 1, 1, 0), b"old"),  # it counts although it will fail
     ],
 )
 def test_the_read_of_a_token_waits_for_its_change(

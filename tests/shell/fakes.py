@@ -166,6 +166,10 @@ class FakeCluster:
         """The same for many keys."""
         return ((key, self.lifetime(key)) for key in keys)
 
+    def keys_with_ttl(self, keys: Iterable[bytes]) -> set[bytes]:
+        """Those that have a time to live."""
+        return self.times_to_live.keys() & keys
+
     def leases(self) -> Sequence[int]:
         """There is always one."""
         return [0x1F]

@@ -68,7 +68,7 @@ def test_a_repeated_key_is_found_in_an_earlier_batch(monkeypatch: pytest.MonkeyP
     text = f"a=\nb=1\n{text_in('env', KEYS)}a=2\nb=1\n"
     with staged_keys.staged_keys(b"") as staged:
         (warning,) = read_keys([text], staged).warnings
-        assert dict(staged.wanted()) == {b"a": b"2", b"b": b"1", **KEYS}
+        assert dict(row[:2] for row in staged.wanted()) == {b"a": b"2", b"b": b"1", **KEYS}
     assert warning.startswith("Warning: 'a': the file has different values")
 
 

@@ -21,6 +21,7 @@ SLOW = {
     "test_out_of_memory.py",
     "test_own_machine.py",
     "test_planted_bugs.py",
+    "test_restores.py",
 }
 
 

@@ -14,6 +14,7 @@ from raftudp.simulation.checks.membership_rules import MembershipChecks
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs, find_planted_bug
 from raftudp.simulation.planted_bugs.planting import Caught, PlantedBug, planted, run_planted_bug
+from raftudp.simulation.schedules import restore_schedules
 from raftudp.simulation.schedules.scenes import BUG_SCENES, SCENES
 from raftudp.simulation.schedules.script import SCRIPTS, SEPARATOR, Script, schedule
 
@@ -21,7 +22,12 @@ SCENARIOS = Path(__file__).resolve().parent.parent / "scenarios"
 WITH_OUTPUT = sorted(
     [*SCENARIOS.iterdir(), *(p for p in SCRIPTS.iterdir() if SEPARATOR in p.read_text())]
 )
-SCHEDULED_BUGS = [bug for bug in all_planted_bugs() if bug.script]
+SCHEDULED_BUGS = [
+    bug
+    for bug in all_planted_bugs()
+    if bug.script and bug.script.__module__ != restore_schedules.__name__
+]
+"""Those of restores take long, so `test_restores.py` runs them with fewer seeds."""
 SCHEDULES: dict[str, Callable[[int], object]] = {
     **{path.stem: schedule(path.stem) for path in sorted(SCRIPTS.iterdir())},
     **{scene.script: scene.play for scene in (*SCENES.values(), *BUG_SCENES.values())},

@@ -299,10 +299,12 @@ actions = st.one_of(
     st.builds(w.Transfer, st.just("") | names),
     st.builds(w.CreateCluster, clusters, memberships),
     st.builds(w.OpenCluster, clusters),
+    st.builds(w.OpenForRestore, clusters),
     st.builds(w.RecoverEpoch, clusters),
     st.builds(w.RemoveMember, names),
     st.builds(w.AddMember, names),
     st.just(w.StartMachine()),
+    st.builds(w.ForceLevel, st.integers(1, 2**63 - 1)),
     st.builds(w.ForceSkip, st.integers(1, 2**63 - 1)),
     st.builds(w.SkipCommand, st.integers(1, 2**63 - 1)),
 )
@@ -513,7 +515,7 @@ answers = st.one_of(
     st.builds(w.DigestAnswer, integers, integers, st.booleans(), st.binary(max_size=32), integers),
     st.builds(w.Called, identifiers, integers, integers, statuses, values),
     st.builds(w.AskAnswer, integers, integers, statuses, values),
-    st.builds(w.LifetimeAnswer, integers, st.none() | integers),
+    st.builds(w.LifetimeAnswer, integers, st.none() | integers, keys),
     st.builds(w.RequestRefused, tuples_of(integers), reasons, hints, st.none() | hints),
     st.builds(
         w.StatusAnswer,

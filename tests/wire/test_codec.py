@@ -432,6 +432,7 @@ def test_the_encoding_does_not_change_between_versions():
         (9, w.StartMachine()),
         (10, w.SkipCommand(4)),
         (11, w.ForceSkip(4)),
+        (12, w.ForceLevel(4)),
     ],
 )
 def test_actions_with_equal_fields_keep_their_codes_and_types(code: int, action: w.Action):

@@ -16,6 +16,33 @@ groups:
           summary: "{{ $labels.job }} has no leader, and refuses reads and writes."
           description: Run `raftudp why`. It names the cause, and the command that helps.
 
+      # Only the leader counts. A member that is cut off does not learn that a restore has ended.
+      - alert: RaftudpRestoreInterrupted
+        expr: |
+          group by (namespace, job) (
+            raftudp_restore_interrupted{job=~".+"} == 1
+            and ignoring (role) raftudp_role{role="leader"} == 1
+          )
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "A restore of {{ $labels.job }} was interrupted, so it refuses writes."
+          description: Run the same `raftudp restore` again, or give it up with `raftudp restore --cancel`. `raftudp why` shows both commands.
+
+      - alert: RaftudpRestoreStuck
+        expr: |
+          group by (namespace, job) (
+            raftudp_restore_running{job=~".+"} == 1
+            and ignoring (role) raftudp_role{role="leader"} == 1
+          )
+        for: 15m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} has refused writes for 15 minutes, because a restore is running."
+          description: Run `raftudp why` to see its progress, and `raftudp locks` to see where the command runs. If it hangs, end it and run it again.
+
       - alert: RaftudpNoFailureTolerated
         expr: max by (namespace, job) (raftudp_failures_tolerated{job=~".+"}) == 0
         for: 5m

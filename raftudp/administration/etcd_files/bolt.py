@@ -17,7 +17,7 @@ from __future__ import annotations
 import os
 import struct
 from collections.abc import Iterator
-from typing import IO, Final, NamedTuple
+from typing import IO, Final, NamedTuple, TypeAlias
 
 from raftudp.errors import DecodeError
 from raftudp.limits import ETCD_RECORD_BYTES_MAXIMUM, KIB
@@ -29,6 +29,7 @@ _META: Final = struct.Struct("<4sII4xQ16xQQQ")
 """Magic, version, page size, root, number of pages, transaction and checksum."""
 _BRANCH_ELEMENT: Final = struct.Struct("<IIQ")
 _LEAF_ELEMENT: Final = struct.Struct("<IIII")
+_ELEMENT_BYTES: Final = _LEAF_ELEMENT.size
 _BUCKET: Final = struct.Struct("<Q8x")
 _BRANCH, _LEAF = 1, 2
 _IS_BUCKET: Final = 1
@@ -45,11 +46,8 @@ def is_bolt(first_bytes: bytes) -> bool:
     return any(first_bytes.startswith(_MAGIC, at + _PAGE.size) for at in (0, _USUAL_PAGE_BYTES))
 
 
-class Extent(NamedTuple):
-    """Some bytes of the file."""
-
-    offset: int
-    size_bytes: int
+Element: TypeAlias = tuple[bytes, bytes, int]
+"""A key, its value, and the offset of that value in the file."""
 
 
 class _Meta(NamedTuple):
@@ -65,6 +63,9 @@ class BoltFile:
     def __init__(self, file: IO[bytes]) -> None:
         self._file = file
         self.size_bytes: Final = file.seek(0, os.SEEK_END)
+        # A buffered file would fill its whole buffer for each small read at another place.
+        self._descriptor = None if getattr(file, "name", None) is None else file.fileno()
+        """None if the file is in memory."""
         self._meta: Final = self._newer_meta()
         needed_bytes = self._meta.pages * self._meta.page_bytes
         if self.size_bytes < needed_bytes:
@@ -76,8 +77,11 @@ class BoltFile:
         """Exactly these bytes."""
         if size_bytes > ETCD_RECORD_BYTES_MAXIMUM:
             raise DecodeError(f"the record at byte {offset} has {size_bytes} bytes")
-        self._file.seek(offset)
-        data = self._file.read(size_bytes)
+        if self._descriptor is None:
+            self._file.seek(offset)
+            data = self._file.read(size_bytes)
+        else:
+            data = os.pread(self._descriptor, size_bytes, offset)
         if len(data) < size_bytes:
             raise DecodeError("its end is missing")
         return data
@@ -103,31 +107,33 @@ class BoltFile:
             raise DecodeError(f"the meta page at byte {offset} has an unknown format")
         return _Meta(transaction, page_bytes, root, pages)
 
-    def bucket(self, name: bytes) -> Extent | None:
-        """Where a bucket of the top level is; None if there is none with this name."""
-        leaves = _Walk(self, self._meta).leaves(self._meta.root)
-        found = [value for key, value, flags in leaves if key == name and flags == _IS_BUCKET]
+    def bucket(self, name: bytes) -> Element | None:
+        """A bucket of the top level; None if there is none with this name."""
+        buckets = _Walk(self, self._meta, _IS_BUCKET).leaves(self._meta.root)
+        found = [bucket for bucket in buckets if bucket[0] == name]
         return found[0] if found else None
 
-    def items(self, name: bytes) -> Iterator[tuple[bytes, Extent]]:
-        """The keys of a bucket in order, each with the place of its value."""
+    def items(self, name: bytes) -> Iterator[Element]:
+        """The elements of a bucket in order."""
         if (bucket := self.bucket(name)) is None:
-            return
-        offset, size_bytes = bucket
-        if size_bytes < _BUCKET.size:
-            raise DecodeError(f"the bucket at byte {offset} is too short")
-        (root,) = _BUCKET.unpack(self.read(offset, _BUCKET.size))
-        walk, inline = _Walk(self, self._meta), (offset + _BUCKET.size, offset + size_bytes)
-        for key, value, flags in walk.leaves(root) if root else walk.elements(*inline):
-            if flags:
-                raise DecodeError(f"the record at byte {value.offset} has unknown flags")
-            yield key, value
+            return iter(())
+        _, value, offset = bucket
+        if len(value) >= _BUCKET.size:
+            (root,) = _BUCKET.unpack_from(value)
+            walk, inline = _Walk(self, self._meta, 0), value[_BUCKET.size :]
+            if root:
+                return walk.leaves(root)
+            if len(inline) >= _PAGE.size:
+                return walk.elements(inline, offset + _BUCKET.size, len(inline), 0)
+        raise DecodeError(f"the bucket at byte {offset} is too short")
 
 
 class _Walk:
     """Visits one tree in the order of its keys. It ends also if pages refer to each other."""
 
-    def __init__(self, file: BoltFile, meta: _Meta) -> None:
+    def __init__(self, file: BoltFile, meta: _Meta, flags: int) -> None:
+        """Each element of a leaf must have these `flags`."""
+        self._flags = flags
         self._read = file.read
         self._meta = meta
         self._pages_left = meta.pages
@@ -135,46 +141,59 @@ class _Walk:
         self._key_minimum = b""
         """The key by which the latest branch names its child."""
 
-    def leaves(self, page: int, depth: int = 0) -> Iterator[tuple[bytes, Extent, int]]:
-        """The key, the value and the flags of each element below a page."""
+    def leaves(self, page: int, depth: int = 0) -> Iterator[Element]:
+        """The elements of all leaves below a page."""
         _, page_bytes, _, pages = self._meta
         if not 2 <= page < pages:
             raise DecodeError(f"it refers to page {page}, which does not exist")
         start = page * page_bytes
-        own_id, _, _, further = _PAGE.unpack(self._read(start, _PAGE.size))
+        data = self._read(start, page_bytes)
+        own_id, _, _, further = _PAGE.unpack_from(data)
         if own_id != page or page + further >= pages:
             raise DecodeError(f"page {page} has a wrong header")
         self._pages_left -= 1 + further
         if self._pages_left < 0 or depth > _DEPTH_MAXIMUM:
             raise DecodeError(f"its pages form a loop at page {page}")
-        return self.elements(start, start + (1 + further) * page_bytes, depth)
+        return self.elements(data, start, (1 + further) * page_bytes, depth)
 
-    def elements(self, start: int, end: int, depth: int = 0) -> Iterator[tuple[bytes, Extent, int]]:
-        """The same for the page between two offsets."""
-        _, kind, count, _ = _PAGE.unpack(self._read(start, _PAGE.size))
-        at, table_bytes = start + _PAGE.size, count * _LEAF_ELEMENT.size
-        invalid = DecodeError(f"the page at byte {start} is invalid")
-        free = at + table_bytes
-        if kind not in (_BRANCH, _LEAF) or free > end or (depth and not count):
-            raise invalid
-        form = _LEAF_ELEMENT if kind == _LEAF else _BRANCH_ELEMENT
-        for fields in form.iter_unpack(self._read(at, table_bytes)):
-            flags, distance, key_bytes, value_bytes = (
-                fields if kind == _LEAF else (0, *fields[:2], 0)
-            )
+    def elements(self, data: bytes, start: int, size_bytes: int, depth: int) -> Iterator[Element]:
+        """The same for the page at the offset `start`, which begins with `data`.
+
+        The rest of a long page is read element by element, because a damaged one can have any size.
+        """
+        _, kind, count, _ = _PAGE.unpack_from(data)
+        at, free = _PAGE.size, _PAGE.size + count * _ELEMENT_BYTES
+        if kind not in (_BRANCH, _LEAF) or free > size_bytes or (depth and not count):
+            raise _invalid_page(start)
+        is_leaf, read_bytes = kind == _LEAF, len(data)
+        table = data[at:free] if free <= read_bytes else self._read(start + at, free - at)
+        for fields in (_LEAF_ELEMENT if is_leaf else _BRANCH_ELEMENT).iter_unpack(table):
+            flags, distance, key_bytes, value_bytes = fields if is_leaf else (0, *fields[:2], 0)
             # Keys and values follow the elements without gaps. So a wrong count or size shows.
-            key_at, free = free, free + key_bytes + value_bytes
-            if at + distance != key_at or free > end or key_bytes > _KEY_BYTES_MAXIMUM:
-                raise invalid
-            key, at = self._read(key_at, key_bytes), at + form.size
+            key_at, value_at = free, free + key_bytes
+            free = value_at + value_bytes
+            if at + distance != key_at or free > size_bytes or key_bytes > _KEY_BYTES_MAXIMUM:
+                raise _invalid_page(start)
+            at += _ELEMENT_BYTES
+            if free <= read_bytes:
+                key, value = data[key_at:value_at], data[value_at:free]
+            else:
+                key = self._read(start + key_at, key_bytes)
+                value = self._read(start + value_at, value_bytes)
             if key <= self._last_key or key < self._key_minimum:
                 raise DecodeError(f"the keys of the page at byte {start} are out of order")
-            if kind == _LEAF:
-                self._last_key = key
-                yield key, Extent(key_at + key_bytes, value_bytes), flags
-            else:
+            if not is_leaf:
                 self._key_minimum = key
                 yield from self.leaves(fields[2], depth + 1)
+            elif flags == self._flags:
+                self._last_key = key
+                yield key, value, start + value_at
+            else:
+                raise DecodeError(f"the record at byte {start + value_at} has unknown flags")
+
+
+def _invalid_page(start: int) -> DecodeError:
+    return DecodeError(f"the page at byte {start} is invalid")
 
 
 def fnv_1a(data: bytes) -> int:

@@ -5,19 +5,24 @@ The package `protobuf` belongs to the extra `etcd`, and a restore must work with
 
 from __future__ import annotations
 
-import struct
+import re
+from functools import lru_cache
 from typing import Any, Final, TypeAlias
 
 from raftudp.errors import DecodeError
 from raftudp.limits import SHARED_LEASE_MS_MAXIMUM
-from raftudp.store.keys.records import KeyValue
 
 Fields: TypeAlias = list[Any]
 _NUMBER, _BYTES = 0, 2
 """The wire types of protobuf that etcd's records have."""
-_REVISION: Final = struct.Struct(">Q9x")
-"""The main revision, an underscore, and the number of the change in that revision."""
-_DELETION_MARK: Final = b"t"
+_REVISION: Final = re.compile(rb"(.{8})_.{8}(t?)", re.DOTALL)
+"""The main revision, the number of the change in that revision, and the mark of a deletion."""
+_VARINT: Final = rb"([\x80-\xff]{0,8}[\x00-\x7f])"
+_AFTER_KEY: Final = re.compile(rb"\x10%b\x18%b\x20%b\x2a%b" % ((_VARINT,) * 4))
+"""The fields between a key and its value: both revisions, the version and the value's size."""
+_AFTER_VALUE: Final = re.compile(rb"\x30" + _VARINT)
+"""The lease."""
+_KEY_TAG: Final = 0x0A
 _LEASE_S_MINIMUM: Final = 2
 """etcd raises a shorter time to live to this when it starts with its default settings."""
 _ALARMS: Final = {1: "NOSPACE", 2: "CORRUPT"}
@@ -25,18 +30,47 @@ _ALARMS: Final = {1: "NOSPACE", 2: "CORRUPT"}
 
 def revision_from(name: bytes) -> tuple[int, bool]:
     """The revision that a record is stored under, and whether the record is a deletion."""
-    mark = name[_REVISION.size :]
-    if len(name) < _REVISION.size or name[8:9] != b"_" or mark not in (b"", _DELETION_MARK):
+    if (found := _REVISION.fullmatch(name)) is None:
         raise DecodeError(f"{name[:32].hex()} is not a revision")
-    return _REVISION.unpack_from(name)[0], bool(mark)
+    return int.from_bytes(found[1]), found[2] == b"t"
 
 
-def key_value_from(record: bytes) -> KeyValue:
-    """A record of the bucket `key`. That of a deletion has only the key."""
-    key, created, modified, version, value, lease = _fields(record, [b"", 0, 0, 0, b"", 0])
-    if not key:
+def change_from(record: bytes) -> Fields:
+    """A record of the bucket `key`: key, create revision, revision, version, value, lease, and the
+    position of the value in the record. That of a deletion has only the key.
+    """
+    if (fields := _usual_change(record)) is None:
+        fields = _fields(record, [b"", 0, 0, 0, b"", 0])
+        fields.append(record.rindex(fields[4]))  # any place with the same bytes will do
+    if not fields[0]:
         raise DecodeError("it is not a key with a value")
-    return KeyValue(key, value, created, modified, version, lease)
+    return fields
+
+
+def _usual_change(record: bytes) -> Fields | None:
+    """A fast path for a short key with a value. None if `_fields` must decide."""
+    if len(record) < 2 or record[0] != _KEY_TAG or record[1] >= 0x80:
+        return None
+    key_end = 2 + record[1]
+    if (numbers := _AFTER_KEY.match(record, key_end)) is None:
+        return None
+    created, modified, version, value_bytes = map(_number, numbers.groups())
+    value_at, lease = numbers.end(), 0
+    if (value_end := value_at + value_bytes) != len(record):
+        if (rest := _AFTER_VALUE.fullmatch(record[value_end:])) is None:
+            return None
+        lease = _number(rest[1])
+    key, value = record[2:key_end], record[value_at:value_end]
+    return [key, created, modified, version, value, lease, value_at]
+
+
+@lru_cache(maxsize=4_096)
+def _number(varint: bytes) -> int:
+    """Sizes, versions and leases repeat often, and a new key has the same revision twice."""
+    number = 0
+    for byte in varint[::-1]:
+        number = number << 7 | byte & 0x7F
+    return number
 
 
 def lease_from(name: bytes, record: bytes) -> tuple[int, int]:

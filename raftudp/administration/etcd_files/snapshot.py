@@ -8,16 +8,18 @@ from __future__ import annotations
 
 import sqlite3
 import zlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from hashlib import sha256
 from itertools import islice
-from typing import IO, Final
+from operator import itemgetter
+from typing import IO, Final, TypeAlias
 
-from raftudp.administration.backup_file import BackupFacts, EtcdFacts, SavedKey, shown_key
+from raftudp.administration.backup_file import BackupFacts, EtcdFacts, shown_key
 from raftudp.administration.etcd_files import records
-from raftudp.administration.etcd_files.bolt import BoltFile, Extent
+from raftudp.administration.etcd_files.bolt import BoltFile
 from raftudp.common.sizes import size_text
+from raftudp.common.sqlite import replace_rows
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import BackupError, DecodeError
 from raftudp.feature_level import FLOOR
@@ -30,23 +32,38 @@ from raftudp.limits import (
     KEY_MEMORY_BYTES,
     KIB,
     RESERVED_PREFIX,
+    REVISION_BYTES,
     SECTOR_BYTES,
+    SNAPSHOT_SLICE_BYTES,
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp.store.keys.intervals import prefix_end
-from raftudp.store.keys.items import Item
+from raftudp.store.keys.records import KeyValue, record_of
+from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.keys.slices import RecordsSlice
+from raftudp.store.slices import SharedLeasesSlice
 
 NAMES_MAXIMUM: Final = 20
 """So many keys are named for each reason to refuse them."""
 _LARGEST_KEYS: Final = 5
 _TEXT_BYTES_MAXIMUM: Final = 64
 _NO_CLUSTER: Final = Cluster(b"", 0, b"")
+_LOG_INDEX: Final = 1
+"""Each record of the store has one. It is from before the restore, so it means nothing."""
+_SLICE_LEASES: Final = 2_048
+_ROW_BYTES: Final = 350
+"""The memory of a row that waits for the index, without its key."""
 _SCHEMA: Final = f"""
+    PRAGMA page_size = {16 * KIB};
     PRAGMA journal_mode = OFF;
     PRAGMA cache_size = -{ETCD_INDEX_CACHE_BYTES // KIB};
-    CREATE TABLE keys (key BLOB PRIMARY KEY, value_bytes, lease, at, size, crc) WITHOUT ROWID;
+    CREATE TABLE keys (
+        key BLOB PRIMARY KEY, created, modified, version, lease, value_at, value_bytes, crc
+    ) WITHOUT ROWID;
     CREATE TABLE leases (id INTEGER PRIMARY KEY, ttl_ms);
 """
+_Row: TypeAlias = tuple[bytes, int, int, int, int, int, int, int]
+"""Of the table `keys`."""
 _REFUSED: Final = (
     (f"longer than {size_text(KEY_BYTES_MAXIMUM)}", f"length(key) > {KEY_BYTES_MAXIMUM}"),
     (
@@ -89,23 +106,16 @@ def _explaining(name: str) -> Iterator[None]:
         ) from None
 
 
-class _Leases(Mapping[int, int]):
-    """The time to live of each lease in milliseconds, by its ID. There may be millions."""
-
-    def __init__(self, index: sqlite3.Connection) -> None:
-        self._index = index
-        self._count: int = index.execute("SELECT count(*) FROM leases").fetchone()[0]
-
-    def __len__(self) -> int:
-        return self._count
-
-    def __iter__(self) -> Iterator[int]:
-        return (lease for (lease,) in self._index.execute("SELECT id FROM leases"))
-
-    def __getitem__(self, lease: int) -> int:
-        for (ttl_ms,) in self._index.execute("SELECT ttl_ms FROM leases WHERE id = ?", (lease,)):
-            return int(ttl_ms)
-        raise KeyError(lease)
+def _row_from(
+    record: bytes, offset: int, revision: int, *, is_deletion: bool
+) -> tuple[bytes, _Row | None]:
+    """The key that a record changes, and its row after that."""
+    key, created, modified, version, value, lease, at = records.change_from(record)
+    if is_deletion:
+        return key, None
+    if not (1 <= created <= modified == revision and 1 <= version <= ETCD_REVISION_MAXIMUM):
+        raise DecodeError(f"the key {shown_key(key)} has impossible numbers")
+    return key, (key, created, modified, version, lease, offset + at, len(value), zlib.crc32(value))
 
 
 class EtcdSnapshot:
@@ -120,9 +130,14 @@ class EtcdSnapshot:
             raise DecodeError("it is a file of bbolt, but etcd's buckets are missing")
         index.executescript(_SCHEMA)
         revision, changes = self._index_keys()
-        for lease, record in self._bolt.items(b"lease"):
-            row = records.lease_from(lease, self._bolt.read(*record))
-            index.execute("INSERT INTO leases VALUES (?, ?)", row)
+        leases = (
+            records.lease_from(name, record) for name, record, _ in self._bolt.items(b"lease")
+        )
+        index.executemany("INSERT INTO leases VALUES (?, ?)", leases)
+        # etcd keeps a key whose lease is missing, and it never expires.
+        self._keys_with_missing_lease = index.execute(
+            "UPDATE keys SET lease = 0 WHERE lease AND lease NOT IN (SELECT id FROM leases)"
+        ).rowcount
         index.commit()
         self.facts: Final = self._facts(revision, changes, has_checksum=has_checksum)
         self._bolt.require_unchanged()
@@ -130,25 +145,42 @@ class EtcdSnapshot:
     def __str__(self) -> str:
         return self._name
 
-    def restored_keys(self) -> Iterator[SavedKey]:
-        """The keys in order. Raises BackupError if the file has changed."""
-        query = "SELECT at, size, crc, id FROM keys LEFT JOIN leases ON id = lease ORDER BY key"
+    def slices(self) -> Iterator[RecordsSlice | SharedLeasesSlice]:
+        """The keys and then the leases, in order. Raises BackupError if the file has changed."""
         with _explaining(self._name):
-            for offset, size_bytes, crc, lease in self._index.execute(query):
-                record = self._bolt.read(offset, size_bytes)
-                if zlib.crc32(record) != crc:
-                    raise DecodeError("it has changed while it was read")
-                item = records.key_value_from(record)
-                # etcd keeps a key whose lease is missing, and it never expires.
-                yield SavedKey(item._replace(lease=0) if item.lease and not lease else item)
+            yield from self._key_slices()
+            yield from self._lease_slices()
 
-    def items(self) -> Iterator[Item]:
-        """The same keys, as clients get them."""
-        for (key, value, created, modified, version, lease), _ in self.restored_keys():
-            yield Item(key, value, modified).with_numbers((created, version, lease))
+    def _key_slices(self) -> Iterator[RecordsSlice]:
+        keys, stored, size_bytes = list[bytes](), list[bytes](), 0
+        rows = self._index.execute("SELECT * FROM keys ORDER BY key")
+        for key, created, modified, version, lease, value_at, value_bytes, crc in rows:
+            value = self._bolt.read(value_at, value_bytes)
+            if zlib.crc32(value) != crc:
+                raise DecodeError("it has changed while it was read")
+            record = record_of(_LOG_INDEX, KeyValue(key, value, created, modified, version, lease))
+            size_bytes += len(key) + len(record)
+            if size_bytes > SNAPSHOT_SLICE_BYTES and keys:
+                yield RecordsSlice(keys, stored)
+                keys, stored, size_bytes = [], [], len(key) + len(record)
+            keys.append(key)
+            stored.append(record)
+        if keys:
+            yield RecordsSlice(keys, stored)
 
-    def machine(self) -> None:
-        """etcd has no state machines of users."""
+    def _lease_slices(self) -> Iterator[SharedLeasesSlice]:
+        granted_at = _LOG_INDEX.to_bytes(REVISION_BYTES)
+        for half in ("id > 0", "id < 0"):  # as names, negative IDs come last
+            rows = self._index.execute(f"SELECT * FROM leases WHERE {half} ORDER BY id")  # noqa: S608  # only constants
+            while leases := rows.fetchmany(_SLICE_LEASES):
+                yield SharedLeasesSlice(
+                    [lease_name(lease) for lease, _ in leases],
+                    [granted_at + ttl_ms.to_bytes(8) for _, ttl_ms in leases],
+                )
+
+    def leased_keys(self) -> Iterator[bytes]:
+        """In etcd, no key has a time to live of its own."""
+        return iter(())
 
     def _verify_checksum(self) -> bool:
         """Returns whether the file has one. Pages fill whole sectors, and the SHA-256 follows."""
@@ -167,27 +199,30 @@ class EtcdSnapshot:
 
     def _index_keys(self) -> tuple[int, int]:
         """Replay the changes in the index. Returns the latest revision, and their number."""
-        revision = changes = 0
-        for name, place in self._bolt.items(b"key"):
+        revision = changes = size_bytes = 0
+        latest: dict[bytes, _Row | None] = {}
+        for name, record, offset in self._bolt.items(b"key"):
             revision, is_deletion = records.revision_from(name)
-            if place.size_bytes:  # `etcdutl snapshot restore --bump-revision` adds an empty record
-                changes += 1
-                try:
-                    self._index_change(revision, place, is_deletion=is_deletion)
-                except DecodeError as error:
-                    raise DecodeError(f"in the record of revision {revision}, {error}") from None
+            if not record:  # `etcdutl snapshot restore --bump-revision` adds an empty one
+                continue
+            try:
+                key, row = _row_from(record, offset, revision, is_deletion=is_deletion)
+            except DecodeError as error:
+                raise DecodeError(f"in the record of revision {revision}, {error}") from None
+            latest[key] = row
+            changes += 1
+            size_bytes += _ROW_BYTES + len(key)
+            if size_bytes > ETCD_INDEX_CACHE_BYTES:
+                self._update_index(latest)
+                latest, size_bytes = {}, 0
+        self._update_index(latest)
         return revision, changes
 
-    def _index_change(self, revision: int, place: Extent, *, is_deletion: bool) -> None:
-        record = self._bolt.read(*place)
-        key, value, created, modified, version, lease = records.key_value_from(record)
-        if is_deletion:
-            self._index.execute("DELETE FROM keys WHERE key = ?", (key,))
-        elif 1 <= created <= modified == revision and 1 <= version <= ETCD_REVISION_MAXIMUM:
-            row = (key, len(value), lease, *place, zlib.crc32(record))
-            self._index.execute("REPLACE INTO keys VALUES (?, ?, ?, ?, ?, ?)", row)
-        else:
-            raise DecodeError(f"the key {shown_key(key)} has impossible numbers")
+    def _update_index(self, latest: dict[bytes, _Row | None]) -> None:
+        """None deletes a key. In sorted order, each page of the index is needed only once."""
+        deleted = sorted(key for key, row in latest.items() if row is None)
+        self._index.executemany("DELETE FROM keys WHERE key = ?", zip(deleted))
+        replace_rows(self._index, "keys", sorted(filter(None, latest.values()), key=itemgetter(0)))
 
     def _facts(self, latest: int, changes: int, *, has_checksum: bool) -> BackupFacts:
         # A compaction may have removed the latest change, if that was a deletion.
@@ -203,17 +238,16 @@ class EtcdSnapshot:
             )
         totals = "SELECT count(*), total(length(key) + value_bytes) FROM keys"
         keys, data_bytes = self._index.execute(totals).fetchone()
-        leases = _Leases(self._index)
+        (leases,) = self._index.execute("SELECT count(*) FROM leases").fetchone()
         largest = "SELECT key FROM keys ORDER BY value_bytes DESC LIMIT ?"
-        alarms = {records.alarm_from(name) for name, _ in self._bolt.items(b"alarm")}
+        alarms = {records.alarm_from(name) for name, _, _ in self._bolt.items(b"alarm")}
         etcd = EtcdFacts(
             has_checksum=has_checksum,
-            memory_bytes=int(data_bytes) + KEY_MEMORY_BYTES * (keys + len(leases)),
             largest_keys=[
                 shown_key(key) for (key,) in self._index.execute(largest, (_LARGEST_KEYS,))
             ],
-            keys_with_lease=self._count("lease IN (SELECT id FROM leases)"),
-            keys_with_missing_lease=self._count("lease AND lease NOT IN (SELECT id FROM leases)"),
+            keys_with_lease=self._count("lease"),
+            keys_with_missing_lease=self._keys_with_missing_lease,
             earlier_changes=changes - keys,
             is_auth_enabled=self._value(b"auth", b"authEnabled") == b"\1",
             users=self._names(b"authUsers"),
@@ -233,25 +267,27 @@ class EtcdSnapshot:
             level=FLOOR,
             revision=revision,
             leases=leases,
+            memory_bytes=int(data_bytes) + KEY_MEMORY_BYTES * (keys + leases),
             etcd=etcd,
         )
 
     def _value(self, bucket: bytes, name: bytes) -> bytes:
         """A short value; empty if there is none."""
-        for key, (offset, size_bytes) in self._bolt.items(bucket):
+        for key, value, _ in self._bolt.items(bucket):
             if key == name:
-                return self._bolt.read(offset, min(size_bytes, _TEXT_BYTES_MAXIMUM))
+                return value[:_TEXT_BYTES_MAXIMUM]
         return b""
 
     def _names(self, bucket: bytes) -> list[str]:
-        return [shown_key(name) for name, _ in self._bolt.items(bucket)]
+        return [shown_key(name) for name, _, _ in self._bolt.items(bucket)]
 
     def _keys_where(self, condition: str) -> Iterator[bytes]:
         query = f"SELECT key FROM keys WHERE {condition} ORDER BY key"  # noqa: S608  # only constants
         return (key for (key,) in self._index.execute(query))
 
     def _count(self, condition: str) -> int:
-        return sum(1 for _ in self._keys_where(condition))
+        query = f"SELECT count(*) FROM keys WHERE {condition}"  # noqa: S608  # only constants
+        return int(self._index.execute(query).fetchone()[0])
 
     def _refusal(self) -> str:
         lines = []

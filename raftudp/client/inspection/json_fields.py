@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 from raftudp.client.inspection.data_use import DataUse, data_use
 from raftudp.diagnosis.path_figures import datagram_bytes, follower_losses
+from raftudp.diagnosis.restore_report import restore_report
 from raftudp.wire.client_messages import DiagnosisAnswer, Follower, StatusAnswer
 
 if TYPE_CHECKING:
@@ -134,6 +135,13 @@ def _status(answer: StatusAnswer, diagnosis: DiagnosisAnswer | None) -> JsonObje
         fields["removed"] = True  # it can't join before `member add`
     if (size_bytes := datagram_bytes(diagnosis)) is not None:
         fields["datagram_bytes"] = size_bytes
+    if (restore := restore_report(diagnosis)) is not None:
+        fields["restore"] = {
+            "state": "interrupted" if restore.is_interrupted else "running",
+            "file": restore.file,
+            "percent": restore.percent,
+            "reads_refused": restore.is_closed,
+        }
     if answer.role == "leader":
         losses = follower_losses(diagnosis, len(answer.followers))
         fields["followers"] = [*map(_follower, answer.followers, losses)]

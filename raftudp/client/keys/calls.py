@@ -28,7 +28,7 @@ from raftudp.client.keys.types import (
     StepResult,
     TxnResult,
 )
-from raftudp.client.keys.watches import Position, WatchProgress
+from raftudp.client.keys.watches import NO_HISTORY, Position, WatchProgress
 from raftudp.client.requests import (
     Get,
     KnownLevel,
@@ -60,6 +60,7 @@ from raftudp.errors import (
     InvalidRequest,
     NoAnswer,
     NotDone,
+    RestoreInProgress,
 )
 from raftudp.feature_level import FLOOR
 from raftudp.limits import (
@@ -148,6 +149,18 @@ class Keyspace:
     async def revision(self, *, stale: bool = False, timeout: float | None = None) -> int:
         """The current revision."""
         return (await self._read_range(ReadRange(_NO_KEYS, stale=stale), timeout)).current
+
+    async def was_replaced(self, since: int, *, timeout: float | None = None) -> bool:
+        """Whether the cluster was restored or recovered after this revision."""
+        found = await self.call(ReadRange(NO_HISTORY, since, entries=0), RangeKeys, timeout)
+        return bool(found.failure)
+
+    async def _require_same_data(self, since: int, timeout: float | None) -> None:
+        """Leases have no history, so their pages can't be read at one revision."""
+        if since and await self.was_replaced(since, timeout=timeout):
+            raise RestoreInProgress(
+                "not done: the cluster was restored or recovered during the list. Try again"
+            )
 
     # ---- keys
 
@@ -487,17 +500,20 @@ class Keyspace:
         info, more = await self.lease_page(lease, b"" if with_keys else None, timeout=timeout)
         keys = list(info.keys)
         while more:
-            info, more = await self.lease_page(lease, keys[-1] + b"\0", timeout=timeout)
+            first = keys[-1] + b"\0"
+            info, more = await self.lease_page(lease, first, since=info.revision, timeout=timeout)
             keys += info.keys
         return info._replace(keys=tuple(keys))
 
     async def lease_page(
-        self, lease: int, first: bytes | None, *, timeout: float | None = None
+        self, lease: int, first: bytes | None, *, since: int = 0, timeout: float | None = None
     ) -> tuple[LeaseInfo, bool]:
         """A lease with one page of its keys from `first` on, and whether more follow. With None it
-        has no keys.
+        has no keys. `since` is the revision of the previous page.
         """
-        return await self._lease_page(wire.LeaseRequest(0, lease, first), timeout)
+        page = await self._lease_page(wire.LeaseRequest(0, lease, first), timeout)
+        await self._require_same_data(since, timeout)
+        return page
 
     async def _lease_page(
         self, request: wire.LeaseRequest | wire.LeaseCheck, timeout: float | None
@@ -511,18 +527,19 @@ class Keyspace:
 
     async def leases(self, *, timeout: float | None = None) -> LeaseList:
         """The IDs of all leases."""
-        leases: list[int] = []
-        while True:
-            page, more = await self.leases_page(leases[-1] if leases else None, timeout=timeout)
+        page, more = await self.leases_page(None, timeout=timeout)
+        leases = [*page.leases]
+        while more:
+            page, more = await self.leases_page(leases[-1], since=page.revision, timeout=timeout)
             leases += page.leases
-            if not more:
-                return LeaseList(page.revision, tuple(leases))
+        return LeaseList(page.revision, tuple(leases))
 
     async def leases_page(
-        self, after: int | None, *, timeout: float | None = None
+        self, after: int | None, *, since: int = 0, timeout: float | None = None
     ) -> tuple[LeaseList, bool]:
-        """One page of IDs, and whether more follow."""
+        """One page of IDs, and whether more follow. `since` is as for `lease_page`."""
         answer = await self.call(Question(wire.LeasesRequest(0, after)), wire.LeasesAnswer, timeout)
+        await self._require_same_data(since, timeout)
         return LeaseList(answer.revision, answer.leases), answer.more
 
     # ---- requests

@@ -35,7 +35,7 @@ BUSY_WAIT_MS: Final = 100
 """Replaces `WAIT_MS` after a change, so that a lost answer does not delay the next ones long."""
 
 _POSITION: Final = re.compile(r"([0-9a-f]{32})-([0-9]{1,19})-([0-9a-f]{32})-([0-9]{1,19})")
-_NO_KEYS: Final = Range(RESERVED_PREFIX, b"", 0, False)
+NO_HISTORY: Final = Range(RESERVED_PREFIX, b"", 0, False)
 """It can be read at any revision, without the history. But the read refuses a revision from before
 a recovery or restore, and tells the cluster. So it turns a revision into a position.
 """
@@ -86,7 +86,7 @@ class WatchProgress:
         if isinstance(watched, bytes) and after is None:
             self._start = ListKeys(watched, watch=self.key)
         elif isinstance(watched, bytes) and isinstance(after, int):
-            self._start = ReadRange(_NO_KEYS, after, entries=0)
+            self._start = ReadRange(NO_HISTORY, after, entries=0)
         self._contents: deque[Item] = deque()
         self._changes: deque[KeyChange] = deque()
         """These were read, and not taken yet. The changes follow the contents."""

@@ -22,7 +22,7 @@ from typing import Final
 from raftudp.client.requests import START_AGAIN, ReadChanges
 from raftudp.client.results import Changes
 from raftudp.client.session.pending import PendingRequest, PendingRequests, Submission
-from raftudp.client.session.refusals import PERMANENT, overloaded, refusal_text
+from raftudp.client.session.refusals import PERMANENT, overloaded, refusal_text, restore_in_progress
 from raftudp.client.session.request_table import REQUESTS
 from raftudp.client.session.roster import KnownServer, Source
 from raftudp.client.session.timers import Deadlines
@@ -69,6 +69,7 @@ CAUSES: Final = {
     Loss.NOT_APPLIED: "a replica has no changes from before its last start or resync",
     Loss.DELETED_RANGE: "the replicas' history has no room for the keys of a deleted range"
     " (`--history-bytes-maximum`)",
+    Loss.RESTORED: "the cluster was restored from a backup",
     Loss.NONE: "replicas keep only the latest changes and none from before their last start",
 }
 
@@ -357,6 +358,8 @@ class PendingChanges(PendingRequest):
         is_other_epoch = answer.reason is RefusalReason.OTHER_EPOCH
         if answer.reason in PERMANENT:
             self.finish(NotDone(refusal_text(server, answer.reason)))
+        elif answer.reason is RefusalReason.RESTORING:
+            self.finish(restore_in_progress())
         elif is_other_epoch and theirs is not None and not _is_later(self.wanted.cluster, theirs):
             self._lose(theirs)
         elif self._is_asking(server):

@@ -18,6 +18,7 @@ from raftudp.client.session.pending import PendingRequests, Submission
 from raftudp.errors import ClientError, NoAnswer, NotDone
 from raftudp.feature_level import FLOOR
 from raftudp.store.commands import Call, Operation, RestoreMachine, level_of
+from raftudp.store.restores.commands import BeginRestore
 from raftudp.wire.client_messages import (
     Action,
     RaiseLevel,
@@ -52,7 +53,10 @@ class FeatureGate:
                 return request
         if (level := level_of(operation)) > FLOOR and level > self.level:
             return self.ask(FeatureRequest, RaiseLevel(level), submitted_us)
-        if not self.has_machine and isinstance(operation, Call | RestoreMachine):
+        if not self.has_machine and (
+            isinstance(operation, Call | RestoreMachine)
+            or (type(operation) is BeginRestore and operation.machine)
+        ):
             return self.ask(FeatureRequest, StartMachine(), submitted_us)
         return None
 

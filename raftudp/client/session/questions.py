@@ -18,6 +18,7 @@ from raftudp.client.session.refusals import (
     RETRY_LATER,
     TEXTS,
     refusal_text,
+    restore_in_progress,
 )
 from raftudp.client.session.request_table import REQUESTS, Scope
 from raftudp.client.session.request_transport import Delivery
@@ -133,6 +134,8 @@ class PendingQuestion(PendingRequest):
             self._pause(now_us)
         elif is_on_store and reason in DATA_LOST:
             self.finish(roster.explain_server(server))
+        elif reason is RefusalReason.RESTORING:
+            self.finish(restore_in_progress())
         elif reason is RefusalReason.NO_BACKUP:
             self.finish(BackupGone(TEXTS[reason]))
         elif reason is RefusalReason.NO_MACHINE:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from raftudp.client.session.roster import KnownServer
-from raftudp.errors import NoAnswer
+from raftudp.errors import NoAnswer, RestoreInProgress
 from raftudp.wire.client_messages import RefusalReason
 
 RETRY_LATER: Final = frozenset(
@@ -101,6 +101,10 @@ TEXTS: Final = {
         " the replicas with more memory or a higher --data-bytes-maximum ('status' shows how much"
         " is used)"
     ),
+    RefusalReason.RESTORING: (
+        "the cluster is being restored from a backup. Try again when the restore has ended."
+        " `raftudp why` shows its progress, and what to do if it was interrupted"
+    ),
     RefusalReason.VERSION_UNKNOWN: (
         "{member} has not answered the leader yet, so it is not known whether its version supports"
         " this: start it, or remove it from the cluster"
@@ -134,6 +138,11 @@ def overloaded(server: KnownServer) -> NoAnswer:
     """The error of a call that was refused as overload until its time ended."""
     name = server.name or server.address
     return NoAnswer(f"{name} {OVERLOAD}, and refused the request. {_SEND_LESS}", "slow")
+
+
+def restore_in_progress() -> RestoreInProgress:
+    """The error of each call that a restore prevents. It names no server and no file."""
+    return RestoreInProgress(f"not done: {TEXTS[RefusalReason.RESTORING]}")
 
 
 def refusal_text(server: KnownServer, reason: RefusalReason, member: str = "") -> str:

@@ -22,6 +22,7 @@ from raftudp.client.results import (
     Executed,
     Renewed,
     Replied,
+    RestoreResult,
     Swapped,
     Transacted,
     Value,
@@ -29,7 +30,13 @@ from raftudp.client.results import (
 )
 from raftudp.client.session.feature_gate import FeatureGate, FeatureRequest
 from raftudp.client.session.pending import PendingOperation, PendingRequests
-from raftudp.client.session.refusals import PERMANENT, TEXTS, not_sent, overloaded
+from raftudp.client.session.refusals import (
+    PERMANENT,
+    TEXTS,
+    not_sent,
+    overloaded,
+    restore_in_progress,
+)
 from raftudp.client.session.request_transport import Delivery
 from raftudp.client.session.response_timer import ResponseTimer, SentRequest
 from raftudp.client.session.roster import KnownServer, Source
@@ -69,6 +76,7 @@ from raftudp.store.keys.commands import (
     Txn,
     is_keyspace_operation,
 )
+from raftudp.store.restores.commands import BeginRestore, CancelRestore, RestoreBlock, SwitchRestore
 from raftudp.wire import client_messages as messages
 from raftudp.wire.client_messages import Called, RefusalReason, WriteRefused, WriteResult
 from raftudp.wire.part_sender import SHORT_BYTES
@@ -100,7 +108,9 @@ RECOVERED: Final = (
     " the key again"
 )
 
-_RETRY_LATER: Final = frozenset({RefusalReason.OVERLOADED, RefusalReason.NOT_READY})
+_RETRY_LATER: Final = frozenset(
+    {RefusalReason.OVERLOADED, RefusalReason.NOT_READY, RefusalReason.RESTORING}
+)
 _PERMANENT: Final = PERMANENT | {RefusalReason.STORE_FULL}
 
 _REASONS_WITH_LEADER: Final = frozenset({"slow", "closed"})
@@ -166,6 +176,8 @@ class PendingWrite(PendingOperation):
             case RenewLease():
                 done = result.outcome is not Outcome.DIFFERENT
                 return Renewed(done, result.revision, self.request_id)
+            case BeginRestore() | RestoreBlock() | SwitchRestore() | CancelRestore():
+                return RestoreResult(result.outcome, result.revision)
             case Call() | RestoreMachine():
                 raise AssertionError("a Called answers it")
             case OpenSession() | UseMachine() | CompareMachines() | ExpireLease():
@@ -646,10 +658,12 @@ class Writes:
             self.finish(write, write.value_of(result))
             return
         match result.outcome:
-            case Outcome.ABSENT | Outcome.DIFFERENT:
+            case Outcome.ABSENT | Outcome.DIFFERENT | Outcome.WRONG_MACHINE:
                 self.finish(write, write.value_of(result))
             case Outcome.ANSWERED:
                 pass  # a Called has the answer
+            case Outcome.RESTORING:
+                self.finish(write, restore_in_progress())
             case Outcome.INVALID:
                 # Every copy has the same bytes, so no other one was applied either.
                 self.finish(write, NotDone("not done: the replicas rejected the command"))
@@ -742,6 +756,12 @@ class Writes:
                 if write.handle is not None:
                     self.finish(write, self._failed(write, "was refused", None))
             return
+        if answer.reason is RefusalReason.RESTORING:
+            for write in writes:
+                if write.handle is not None and not write.may_have_arrived:
+                    self.finish(write, restore_in_progress())
+            # The others have another copy, so their outcome is not known yet.
+            writes = [write for write in writes if not write.is_ended]
         is_latest = attempt is not None and any(write.latest is attempt for write in writes)
         if not is_latest and answer.reason is not RefusalReason.PENDING_LOST:
             return
@@ -768,6 +788,10 @@ class Writes:
             return self._failed(write, "can't be completed", why)
         if write in self._held:
             return NotDone("not done: ").because(self._held[write].explain())
+        if write.refusal is RefusalReason.RESTORING:
+            return self._failed(
+                write, "has an unanswered copy, and a restore refused another", None
+            )
         leader = self._search.serving
         if leader is not None and write.refusal is RefusalReason.OVERLOADED:
             why = overloaded(leader)

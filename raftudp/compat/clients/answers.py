@@ -17,7 +17,7 @@ from raftudp.encoding.changes import decode_page
 from raftudp.limits import INTEGER_MAXIMUM
 from raftudp.replica.response_batcher import ANSWER_OVERHEAD_BYTES
 from raftudp.store.commands import Outcome
-from raftudp.store.keys.changes import Place
+from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.commands import Failure, Page
 from raftudp.store.keys.intervals import range_after
 from raftudp.store.keys.items import Item
@@ -117,11 +117,34 @@ def _session(opened: wire.SessionOpened) -> wire.WriteAnswer:
     return wire.WriteAnswer(opened.client_id, tuple(results))
 
 
+def _known(reason: RefusalReason) -> RefusalReason:
+    """After NOT_READY, all versions ask again with growing pauses until their time is over."""
+    return RefusalReason.NOT_READY if reason is RefusalReason.RESTORING else reason
+
+
+def _request_refusal(refused: wire.RequestRefused) -> wire.RequestRefused:
+    requests, reason, leader, member = refused
+    return wire.RequestRefused(requests, _known(reason), member or leader)
+
+
 def _write_refusal(refused: wire.WriteRefused) -> wire.WriteRefused:
     if refused.reason is not RefusalReason.STORE_FULL:
-        return refused
+        return refused._replace(reason=_known(refused.reason))
     sequences = (*refused.sequences, old.FULL_SEQUENCE)
     return refused._replace(reason=RefusalReason.TOO_LARGE, sequences=sequences)
+
+
+def _results(answer: wire.WriteAnswer) -> wire.WriteAnswer:
+    """INVALID is the only old outcome that says "not done" for every kind of write."""
+    results = [
+        one._replace(outcome=Outcome.INVALID) if one.outcome is Outcome.RESTORING else one
+        for one in answer.results
+    ]
+    return wire.WriteAnswer(answer.client_id, tuple(results))
+
+
+def _page(page: wire.WatchPage) -> wire.WatchPage:
+    return page._replace(loss=Loss.NOT_APPLIED) if page.loss is Loss.RESTORED else page
 
 
 def _values(answer: wire.ReadAnswer) -> wire.Answer:
@@ -143,9 +166,12 @@ def _lease(answer: wire.LeaseAnswer) -> wire.Answer:
 
 BY_TYPE: Final[dict[type, Callable[[Any], wire.Answer]]] = {
     wire.HelloAnswer: lambda answer: answer._replace(protocol=0),
+    wire.LifetimeAnswer: lambda answer: answer._replace(no_ttl_before=b""),
     wire.SessionOpened: _session,
     wire.WriteRefused: _write_refusal,
-    wire.RequestRefused: lambda one: one._replace(leader=one.member or one.leader, member=None),
+    wire.RequestRefused: _request_refusal,
+    wire.WriteAnswer: _results,
+    wire.WatchPage: _page,
     wire.ReadAnswer: _values,
     wire.LeaseAnswer: _lease,
     wire.BackupNoted: lambda answer: _refusal(answer.request, RefusalReason.NO_BACKUP),

@@ -58,6 +58,8 @@ class Checks:
         self._may_be_created: set[bytes] = set()
         self.newest: EpochRecord | None = None
         """The newest epoch that is open to clients."""
+        self.is_level_forced = False
+        """Whether a restore asks for its feature level in the present step."""
         self.clock_jumped_us = -1
         """When the clock of a server last jumped ahead. A leader may then let keys expire early."""
         self.membership_checks = MembershipChecks(self._durable_index, now_us, rules=rules)
@@ -445,6 +447,7 @@ class Checks:
     def _check_level(self, state: State, outputs: Outputs) -> None:
         """A leader raises the feature level only if every member has supported it. A member that
         does not support it gets no data. A recovery does not wait for members that are not heard.
+        Nor does a restore, if the others are a quorum.
 
         No leader's log is below its floor.
         """
@@ -455,14 +458,24 @@ class Checks:
             if entry.kind is not EntryKind.LEVEL:
                 continue
             assert isinstance(entry.data, int)
+            supporters = 0
             for identity in state.membership.identities():
                 progress = state.progress.get(identity)
-                if is_recovering and progress is not None and progress.level is None:
+                is_unheard = progress is not None and progress.level is None
+                if is_unheard and (is_recovering or self.is_level_forced):
                     continue
+                supporters += 1
                 if self._instances[identity].level < entry.data:
                     raise Violation(
                         "feature level", f"{identity} never supported level {entry.data} of the log"
                     )
+            is_majority = 2 * supporters > len(state.membership.members)
+            if (
+                entry.data > state.configuration.floor
+                and self.is_level_forced
+                and not (is_majority or is_recovering)
+            ):
+                raise Violation("feature level", f"no quorum supports level {entry.data}")
 
     def _check_quorum_holds(
         self, state: State, index: Index, entry: Entry, outputs: Outputs

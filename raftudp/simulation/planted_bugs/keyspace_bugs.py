@@ -56,9 +56,9 @@ def _without_ranges(*_: object) -> None:
     settings=QUIET._replace(seconds=10, rate=10, faults=("amnesia", "compaction")),
 )
 @replaces(KeyValueStore, "load")
-def _load_without_index(self: KeyValueStore, loaded: RecordsSlice) -> None:
+def _load_without_index(self: KeyValueStore, loaded: RecordsSlice, **options: bool) -> None:
     """A replica that loaded a snapshot does not know which keys a lease has, and keeps them."""
-    _load(self, loaded)
+    _load(self, loaded, **options)
     self.shared_leases.index.cut(b"", ABOVE_ALL_KEYS)
 
 

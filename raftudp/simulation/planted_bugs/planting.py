@@ -20,7 +20,7 @@ from raftudp.consensus.server import Server
 from raftudp.consensus.state import State
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.schedules.script import schedule
-from raftudp.simulation.settings import WITHOUT_PIECES, Settings
+from raftudp.simulation.settings import BASIC_FAULTS, Settings
 from raftudp.simulation.world import World
 
 SEEDS_MAXIMUM: Final = 400
@@ -30,9 +30,9 @@ STUCK: Final = "stuck"
 CRASH: Final = "crash"
 """Any other exception. No bug may be caught by it."""
 
-SHORT: Final = Settings(seconds=5, faults=WITHOUT_PIECES, is_exhaustive=False)
-"""The default. Many short runs find more than a few long ones. The faults of pieces would only make
-them slower: the bugs that need these have scripts.
+SHORT: Final = Settings(seconds=5, faults=BASIC_FAULTS, is_exhaustive=False)
+"""The default. Many short runs find more than a few long ones. Restores and the faults of pieces
+would only make them slower: the bugs that need these have scripts or settings of their own.
 """
 
 

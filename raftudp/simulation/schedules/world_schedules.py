@@ -133,7 +133,7 @@ class ScriptedWorld(World):
         return self
 
     def __exit__(self, *_exception: object) -> None:
-        self.administrators.end_all()
+        self.end_all()
 
     @property
     def leader(self) -> Process:
@@ -150,13 +150,13 @@ class ScriptedWorld(World):
         """Let simulated time pass."""
         self.schedule.run_until(self.schedule.now_us + seconds * MILLION)
 
-    def run_until(self, is_so: Callable[[], bool]) -> None:
-        """Let time pass until the condition holds, in steps shorter than the delay of a message."""
+    def run_until(self, is_so: Callable[[], bool], *, step_us: int = 50) -> None:
+        """Let time pass until the condition holds. The usual step is less than a message takes."""
         deadline_us = self.schedule.now_us + 30 * MILLION
         while not is_so():
             if self.schedule.now_us > deadline_us:
                 raise Stuck("the expected state was not reached")
-            self.schedule.run_until(self.schedule.now_us + 50)
+            self.schedule.run_until(self.schedule.now_us + step_us)
 
     def forget(self, *names: str) -> None:
         """Crash these replicas at the same time. They lose their data."""

@@ -43,6 +43,8 @@ class Loss(IntEnum):
     """It was started after them, or has got them as part of a snapshot."""
     DELETED_RANGE = 3
     """Its history has no room for the keys of a deleted range."""
+    RESTORED = 4
+    """A restore has replaced the data."""
 
 
 def change_of(event: StoredEvent) -> KeyChange:

@@ -191,7 +191,8 @@ class KeyspaceExecutor:
     """
 
     def __init__(self, store: KeyValueStore) -> None:
-        self.store: Final = store
+        self.store = store
+        """A restore replaces it. The receipts stay."""
         self._receipts: dict[int, Receipt] = {}
         """By log index."""
         self._older_receipts: dict[int, Receipt] = {}

@@ -17,8 +17,10 @@ from raftudp.store.keys.records import (
     LONG_FLAG,
     LONG_HEAD_BYTES,
     KeyValue,
+    count_long,
     head_bytes,
     lease_of,
+    leased_keys,
     next_record,
     record_of,
 )
@@ -51,12 +53,10 @@ class KeyValueStore:
         """The log index of the current revision. No key has changed since."""
         self.long_heads_bytes = 0
         """How much larger all heads of records are than those of short records."""
+        self._history_limits = history_limits
         self._single_deletions = history_limits.single_deletions
         self._leftovers = Leftovers()
         self._frozen: FrozenKeys | None = None
-        self.unfrozen_records: OrderedRecords | None = self.records
-        """The records while nothing is frozen, otherwise None. They can then be changed directly.
-        """
 
     def __len__(self) -> int:
         return self.records.key_count
@@ -254,22 +254,36 @@ class KeyValueStore:
         """
         assert self._frozen is None, "only one freeze at a time"
         self._frozen = FrozenKeys(self.records)
-        self.unfrozen_records = None
         return self._frozen
 
     def release(self) -> None:
         """End the freeze."""
         self._frozen = None
-        self.unfrozen_records = self.records
         self.leases.release()
         self.shared_leases.times.release()
 
-    def load(self, loaded: RecordsSlice) -> None:
+    def load(self, loaded: RecordsSlice, *, may_have_leases: bool = True) -> None:
         """Append loaded keys. They must follow all keys that are already stored."""
         self.records.append(loaded.keys, loaded.records)
-        for key, record in zip(loaded.keys, loaded.records, strict=True):
-            if record[0] & LONG_FLAG:
-                self._count(key, lease_of(record))
+        if long_count := count_long(loaded.records):
+            self.long_heads_bytes += (LONG_HEAD_BYTES - REVISION_BYTES) * long_count
+            for key, lease in leased_keys(*loaded) if may_have_leases else ():
+                self.shared_leases.attach(lease, key)
+
+    def adopt(self, key: bytes, record: bytes) -> None:
+        """Load one key in any place. It replaces a loaded one."""
+        previous = self.records.put(key, record)
+        if previous is not None and previous[0] & LONG_FLAG:
+            self._uncount(key, previous)
+        if record[0] & LONG_FLAG:
+            self._count(key, lease_of(record))
+
+    def successor(self, index: int) -> KeyValueStore:
+        """An empty store that replaces this one at a log index. Its history begins there."""
+        new = KeyValueStore(self._history_limits)
+        new.counts_versions = True
+        new.finish_loading(index)
+        return new
 
     def finish_loading(self, revision: int) -> None:
         """All keys are loaded, as they were at `revision`. Earlier changes are not known."""

@@ -10,10 +10,10 @@ from __future__ import annotations
 
 import struct
 import zlib
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 
-from raftudp.limits import REVISION_BYTES
+from raftudp.limits import REVISION_BYTES, VALUE_BYTES_MAXIMUM
 
 LONG_FLAG: Final = 0x40
 """In the first byte. The history of changes uses the bit above it."""
@@ -27,6 +27,11 @@ NUMBERS_AT: Final = LONG_HEAD_BYTES - NUMBERS.size
 _CHECKED: Final = struct.Struct(">IIQQQq")
 _LONG_BIT: Final = LONG_FLAG << 8 * (REVISION_BYTES - 1)
 _INDEX_MASK: Final = _LONG_BIT - 1
+_VERSION_AT: Final = NUMBERS_AT + REVISION_BYTES
+_LEASE_AT: Final = _VERSION_AT + REVISION_BYTES
+_NO_LEASE: Final = bytes(LONG_HEAD_BYTES - _LEASE_AT)
+_SHORT_NUMBERS: Final = _NUMBER.pack(1) + _NO_LEASE
+"""The version and the lease that a short record stands for."""
 
 
 class KeyValue(NamedTuple):
@@ -120,3 +125,73 @@ def lease_of(record: bytes) -> int:
     """The ID of the key's shared lease; 0 if it has none."""
     lease: int = _LONG_HEAD.unpack_from(record)[4] if record[0] & LONG_FLAG else 0
     return lease
+
+
+# ---- many records at once, without a call for each
+
+
+def leased_keys(keys: Sequence[bytes], records: Sequence[bytes]) -> list[tuple[bytes, int]]:
+    """The keys that have a shared lease, each with its ID."""
+    return [
+        (key, lease_of(record))
+        for key, record in zip(keys, records, strict=True)
+        if record[0] & LONG_FLAG and record[_LEASE_AT:LONG_HEAD_BYTES] != _NO_LEASE
+    ]
+
+
+def count_long(records: Sequence[bytes]) -> int:
+    """How many of the records are long."""
+    return sum([record[0] & LONG_FLAG for record in records]) // LONG_FLAG
+
+
+def highest_revision(records: Sequence[bytes]) -> int:
+    """The latest revision of a change; 0 without records."""
+    revisions = [
+        record[REVISION_BYTES:NUMBERS_AT] if record[0] & LONG_FLAG else record[:REVISION_BYTES]
+        for record in records
+    ]
+    return int.from_bytes(max(revisions, default=b""))
+
+
+def are_valid(records: Sequence[bytes]) -> bool:
+    """Whether these strings, none of them empty, are records. The first byte of each number must
+    be 0, so that counting on from it can't overflow.
+    """
+    return all(
+        (
+            0 <= len(record) - LONG_HEAD_BYTES <= VALUE_BYTES_MAXIMUM
+            and not (record[REVISION_BYTES] or record[NUMBERS_AT] or record[_VERSION_AT])
+        )
+        if record[0] == LONG_FLAG
+        else (0 <= len(record) - REVISION_BYTES <= VALUE_BYTES_MAXIMUM and not record[0])
+        for record in records
+    )
+
+
+def restamped(records: Sequence[bytes], index: int, revision: int | None) -> list[bytes]:
+    """Long records with this log index and revision. With None each keeps its revision. Values,
+    create revisions, versions and leases stay.
+    """
+    head = _NUMBER.pack(index | _LONG_BIT) + (b"" if revision is None else _NUMBER.pack(revision))
+    head_end, kept_revisions = len(head), 2 if revision is None else 1
+    return [
+        head + record[head_end:]
+        if record[0] & LONG_FLAG
+        else head
+        + record[:REVISION_BYTES] * kept_revisions
+        + _SHORT_NUMBERS
+        + record[REVISION_BYTES:]
+        for record in records
+    ]
+
+
+def earlier_if_same(earlier: Iterable[bytes | None], long_records: Sequence[bytes]) -> list[bytes]:
+    """For each long record, the earlier one if that has the same lease and value."""
+    return [
+        old
+        if old is not None
+        and new[_LEASE_AT:]
+        == (old[_LEASE_AT:] if old[0] & LONG_FLAG else _NO_LEASE + old[REVISION_BYTES:])
+        else new
+        for old, new in zip(earlier, long_records, strict=True)
+    ]

@@ -18,6 +18,10 @@ from raftudp.store.keys.records import index_of, revision_of
 
 STEP: Final = 1 << 20
 """Revisions advance by at least this much for each event, also if the leader's clock is wrong."""
+ETCD_LEAD: Final = 1 << 32
+"""etcd may have gone on after its snapshot. Revisions continue at least so far above it, even if
+the leader's clock is wrong. That is more than a month of 1,000 writes a second.
+"""
 _CLOCK_START_US: Final = 1_735_689_600_000_000
 """The beginning of 2025. Revisions then stay below 10^14 for 30 years. Lua, which APISIX uses,
 prints larger numbers in another form.

@@ -22,3 +22,11 @@ class LeasesSlice(NamedTuple):
     keys: Sequence[bytes]
     records: Sequence[bytes]
     """The log index of the latest renewal and the time to live in milliseconds, 8 bytes each."""
+
+
+class SharedLeasesSlice(NamedTuple):
+    """The next shared leases, in order."""
+
+    names: Sequence[bytes]
+    records: Sequence[bytes]
+    """As in `LeasesSlice`."""

@@ -134,6 +134,21 @@ class OwnMachine:
         self._saved = None
         return self._running().replace(self.in_use, data, piece.expected)
 
+    def is_new(self) -> bool:
+        """Whether no command has changed the state. Raises MachineOutOfMemory."""
+        return self.in_use is None or self._running().is_new(self.in_use)
+
+    def loaded(self, saved_by: UseMachine, pieces: list[bytes]) -> MachineRunner | None:
+        """The state of a backup, for `continue_with`. None if it can't be loaded. Raises
+        MachineOutOfMemory.
+        """
+        return self._running().loaded(saved_by, pieces) if saved_by == self.in_use else None
+
+    def continue_with(self, loaded: MachineRunner) -> None:
+        """Replace the state."""
+        self._saved, self._restored, self._savable_after = None, [], 0
+        self._running().continue_with(loaded)
+
     def read(self, query: bytes) -> CallAnswer | None:
         """Answer a query. None if there is no machine."""
         return None if self._runner is None else self._runner.read(query)

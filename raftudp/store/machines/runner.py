@@ -10,7 +10,8 @@ command is undone, by creating the object again from a journal.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from traceback import clear_frames
 from typing import Final
 
@@ -161,6 +162,37 @@ class MachineRunner:
             return CallAnswer(CallStatus.FAILED, b"MachineError")
         self._object, self._journal = new._object, new._journal
         return CallAnswer(CallStatus.DONE, RESTORED)
+
+    def is_new(self, version: UseMachine) -> bool:
+        """Whether the state is that of a new object. Raises MachineOutOfMemory."""
+        with self._attempt():
+            new = self._new()
+            new.use(version)
+            return self.save() == new.save()
+        return False
+
+    def loaded(self, version: UseMachine, pieces: list[bytes]) -> MachineRunner | None:
+        """A new object with this state; None if the class fails. Raises MachineOutOfMemory."""
+        with self._attempt():
+            new = self._new()
+            new.use(version)
+            new.load(pieces)
+            return new
+        return None
+
+    def continue_with(self, new: MachineRunner) -> None:
+        """Replace the object by one of `loaded`."""
+        self._object, self._journal = new._object, new._journal
+
+    @contextmanager
+    def _attempt(self) -> Iterator[None]:
+        """Report a failure of the class, and go on after the block."""
+        try:
+            yield
+        except MachineError as error:
+            if isinstance(error.__cause__, MemoryError):  # as in `_answer`
+                raise MachineOutOfMemory(self.latest.name) from error.__cause__
+            self._report("load", error)
 
     def _new(self) -> MachineRunner:
         """Another object of the class, in its first state. Raises MachineError if that fails."""

@@ -5,13 +5,11 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from raftudp.administration.backup_file import FIRST_BYTES
-from raftudp.administration.replacement import EXAMPLES
 from raftudp.client.inspection.data_use import DataUse, data_use
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.common.sizes import size_text
@@ -21,44 +19,24 @@ from raftudp.errors import ClientError, NotDone, TextError
 from raftudp.limits import (
     IMPORT_BYTES_MAXIMUM,
     KEY_BYTES_MAXIMUM,
-    LONG_PAGE_BYTES,
-    LONG_PAGE_ITEMS,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.store.keys.items import Item
 from raftudp_shell.arguments import CommandCall, WrongUsage
 from raftudp_shell.command_results import DONE, NOT_DONE, CommandResult, FailedCommand
 from raftudp_shell.context import CommandContext
-from raftudp_shell.key_files.file_warnings import shown_name
+from raftudp_shell.import_plan import ImportPlan
 from raftudp_shell.key_files.formats import KeyFile, check_format, read_keys
 from raftudp_shell.many_changes import make_changes, summary_of_counts
-from raftudp_shell.reserved_keys import is_protected
-from raftudp_shell.texts import bytes_of, counted, text_of
+from raftudp_shell.texts import bytes_of, counted
 from raftudp_shell.value_files import ENCODING_ADVICE, STANDARD_INPUT, read_chunks
 from raftudp_shell.words import quoted
 
 if TYPE_CHECKING:
-    from raftudp.client.udp_client import Client
     from raftudp_shell.staged_keys import StagedKeys
 
 FIGURES_AGE_S: Final = 1.0
 """After this time, a replica has updated the figures that it tells."""
 _COUNTS: Final = ("added", "changed", "unchanged")
-
-
-@dataclass(slots=True)
-class _Comparison:
-    """What was counted while the file was compared with the cluster."""
-
-    keys: int = 0
-    """Those of the file that are not left out."""
-    expiring: int = 0
-    """Those that lose a lease or a time to live."""
-    first_expiring: bytes = b""
-
-    def add_expiring(self, key: bytes) -> None:
-        self.expiring += 1
-        self.first_expiring = min(self.first_expiring or key, key)
 
 
 def run(
@@ -87,9 +65,8 @@ def run(
         try:
             staged = stack.enter_context(staged_keys(start))
             found = _read(context, file, encoding, format, staged)
-            comparison = _compare(
-                context, staged, has_system=bool(system), is_deciding=bool(dry_run) or not yes
-            )
+            plan = ImportPlan(context.client, staged)
+            plan.compare(has_system=bool(system), dry_run=bool(dry_run), yes=bool(yes))
         except sqlite3.Error as error:
             raise NotDone(
                 f"nothing was imported from {source}: its keys can't be kept in a temporary file"
@@ -101,8 +78,11 @@ def run(
                 f"nothing was imported from {source}: this process has too little memory for it."
                 " Set TMPDIR to a directory that can be written, or raise the limit (ulimit -v)"
             ) from None
-        _check_values_exist(context, source, found, staged)
-        return _import(context, file, staged, comparison, yes=bool(yes), dry_run=bool(dry_run))
+        if plan.left_out:
+            left_out = counted(plan.left_out)
+            context.say(f"Left out: {left_out} of locks or tokens. --system imports them too.")
+        _check_values_exist(context, source, found, plan)
+        return _import(context, file, staged, plan, yes=bool(yes), dry_run=bool(dry_run))
 
 
 def _source(file: str) -> str:
@@ -113,14 +93,14 @@ def _import(
     context: CommandContext,
     file: str,
     staged: StagedKeys,
-    comparison: _Comparison,
+    plan: ImportPlan,
     *,
     yes: bool,
     dry_run: bool,
 ) -> CommandResult:
-    source, keys = _source(file), comparison.keys
-    steps = _steps_that_fit(context, source, staged)
-    added, changed = (staged.count(is_new=is_new) for is_new in (True, False))
+    source, keys = _source(file), plan.keys
+    steps = _steps_that_fit(context, source, plan)
+    added, changed = plan.added.keys, plan.changed.keys
     counts = dict(zip(_COUNTS, (added, changed, keys - added - changed), strict=True))
     objects = [
         {"operation": "import", "file": file, **counts, "outcome": NOT_DONE if dry_run else DONE}
@@ -129,21 +109,16 @@ def _import(
         known = ", which the cluster has already" if keys else ""
         return CommandResult(f"nothing to import: {source} has {counted(keys)}{known}", objects)
     head = f"Importing {source} {'would' if dry_run else 'will'} change this cluster:"
-    plan = summary_of_counts(
-        head,
-        (added, staged.first_keys(min(added, EXAMPLES), is_new=True)),
-        (changed, staged.first_keys(min(changed, EXAMPLES), is_new=False)),
-    )
-    if comparison.expiring:
-        plan += (
-            f"\n  The lease or time to live is removed from {counted(comparison.expiring)}, such"
-            f" as {shown_name(text_of(comparison.first_expiring))}. Imported keys stay."
+    preview = summary_of_counts(head, plan.added, plan.changed)
+    if plan.expiring.count:
+        preview += (
+            f"\n  The lease or time to live is removed from {plan.expiring}. Imported keys stay."
         )
     if dry_run:
-        return CommandResult(plan, objects)
+        return CommandResult(preview, objects)
     if yes:
-        context.say(plan)
-    context.confirm(plan, None, is_given=yes)
+        context.say(preview)
+    context.confirm(preview, None, is_given=yes)
     for is_growing in steps:
         count = staged.count(is_growing=is_growing)
         make_changes(context, staged.changes(is_growing=is_growing), count)
@@ -206,60 +181,26 @@ def _check_sizes(prefix: bytes, key: bytes, value: bytes) -> None:
         )
 
 
-def _compare(
-    context: CommandContext, staged: StagedKeys, *, has_system: bool, is_deciding: bool
-) -> _Comparison:
-    """Note the writes in `staged`. Imported keys stay, so one with a lease or a time to live is
-    written also if its value is equal. Locks and sign-ins keep their time: they must end.
-    """
-    comparison, left_out = _Comparison(), 0
-    present = _PresentItems(context.client)
-    for key, value in staged.wanted():
-        if is_protected(key, b"") and not has_system:
-            left_out += 1
-            continue
-        comparison.keys += 1
-        item = present.get(key)
-        if item is None or item.lease or item.value != value:
-            staged.add_change(key, None if item is None else item.value, value)
-        if item is not None and item.lease:
-            comparison.add_expiring(key)
-        # A key that changes is written anyway. Its time matters only to someone who decides.
-        elif item is not None and (is_deciding or item.value == value):
-            staged.add_question(key)
-    if left_out:
-        context.say(f"Left out: {counted(left_out)} of locks or tokens. --system imports them too.")
-    asked = (key for key in staged.questions() if not is_protected(key, b""))
-    for key, left_s in context.client.lifetimes(asked):
-        if left_s is not None:
-            comparison.add_expiring(key)
-            staged.add_rewrite(key)
-    return comparison
-
-
 def _check_values_exist(
-    context: CommandContext, source: str, found: KeyFile, staged: StagedKeys
+    context: CommandContext, source: str, found: KeyFile, plan: ImportPlan
 ) -> None:
     """A warning alone would come too late for a script with --yes."""
     if not found.lacks_values:
         return
     cause = "no key in it has a value, as after `etcdctl get --keys-only`"
-    emptied = (change.key for change in staged.changes() if change.before)
-    if first := next(emptied, None):
-        count = 1 + sum(1 for _ in emptied)
+    if plan.emptied.count:
         raise NotDone(
             f"nothing was imported from {source}: {cause}. The import would empty"
-            f" {counted(count)}, such as {shown_name(text_of(first))}. Run `etcdctl"
-            " get` without --keys-only"
+            f" {plan.emptied}. Run `etcdctl get` without --keys-only"
         )
     context.say(f"Warning: {source}: {cause}. The keys get empty values.")
 
 
-def _steps_that_fit(context: CommandContext, source: str, staged: StagedKeys) -> list[bool | None]:
+def _steps_that_fit(context: CommandContext, source: str, plan: ImportPlan) -> list[bool | None]:
     """The groups of changes that must be made one after the other, as `is_growing`. Raises NotDone
     if the store has too little room for them.
     """
-    added_bytes, needed = staged.growth_bytes()
+    added_bytes, needed = plan.added_bytes, plan.added_bytes - plan.freed_bytes
     use = _data_use(context) if added_bytes else None
     if use is not None and added_bytes > min(_room(use), use.data_bytes_maximum // 100):
         # The figures may be from before the user's previous command. Small imports don't wait.
@@ -289,28 +230,6 @@ def _data_use(context: CommandContext) -> DataUse | None:
     except ClientError:
         return None
     return data_use(next(iter(answers.values()), None))
-
-
-class _PresentItems:
-    """Reads the cluster's items for keys that come sorted. Pages between them are skipped."""
-
-    def __init__(self, client: Client) -> None:
-        self._client = client
-        self._items: dict[bytes, Item] = {}
-        self._last, self._has_more, self._wanted_count = b"", True, 0
-
-    def get(self, key: bytes) -> Item | None:
-        while self._has_more and (key > self._last or not self._items):
-            # If most keys of a page were wanted, those after it probably are too.
-            size_bytes = LONG_PAGE_BYTES if 2 * self._wanted_count > len(self._items) > 0 else 0
-            after, self._wanted_count = max(self._last, key[:-1]) or None, 0
-            self._items.clear()
-            page = self._client.read_page(b"", after, limit=LONG_PAGE_ITEMS, size_bytes=size_bytes)
-            self._items = {item.key: item for item in page.items}
-            self._last, self._has_more = max(self._items, default=self._last), page.more
-        item = self._items.get(key)
-        self._wanted_count += item is not None
-        return item
 
 
 def command_to_check(call: CommandCall) -> str:

@@ -226,7 +226,7 @@ def _response_class(request_class: type) -> Proto:
     return getattr(pb, request_class.__name__.replace("Request", "Response"))
 
 
-async def connect(ports: Sequence[int]) -> Connection:
+async def connect(ports: Sequence[int], retry_s: float = RETRY_S) -> Connection:
     """Connect to the only server, or to the leader of several. Tries until it is cancelled."""
     loop = asyncio.get_running_loop()
     while True:
@@ -241,7 +241,7 @@ async def connect(ports: Sequence[int]) -> Connection:
                         connection.close()
                 if is_wanted:
                     return connection
-        await asyncio.sleep(RETRY_S)
+        await asyncio.sleep(retry_s)
 
 
 async def _is_leader(connection: Connection) -> bool:

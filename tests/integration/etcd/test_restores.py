@@ -10,7 +10,6 @@ import pytest
 
 from raftudp import Client
 from raftudp.administration import backup_file
-from raftudp.administration.restore import LOCK
 from raftudp.limits import LOCK_PREFIX
 from tests.integration.commands import raftudp, shell
 from tests.integration.etcd.clients import Grpc
@@ -49,13 +48,13 @@ def restore(cluster: RealCluster, file: Path, *words: str) -> str:
 def check_restored(client: Client, file: Path) -> None:
     """The cluster has the keys of the backup, with higher revisions and their whole time."""
     facts, items = backup_file.verify(file), client.list()
-    items = [item for item in items if not item.key.startswith(LOCK_PREFIX + b"restore ")]
+    saved = [item for item in backup_file.items(file) if not item.key.startswith(LOCK_PREFIX)]
     assert [(*item[:2], item.create_revision, item.version, item.lease) for item in items] == [
-        (*item[:3], item.version, item.lease) for item, _ in backup_file.restored_keys(file, facts)
+        (*item[:2], item.create_revision, item.version, item.lease) for item in saved
     ]
     assert all(item.revision > facts.revision for item in items)
     assert (client.lifetime("expiring") or 0) > HOUR_S
-    assert client.leases() == [*facts.leases]
+    assert client.leases() == [7] * facts.leases
 
 
 def test_one_write_has_one_revision_above_those_of_version_0_5(tmp_path: Path) -> None:
@@ -76,21 +75,20 @@ def test_one_write_has_one_revision_above_those_of_version_0_5(tmp_path: Path) -
 
 @pytest.mark.parametrize("number", [1, 2, 3])
 def test_each_format_is_restored_by_one_rule(tmp_path: Path, number: int) -> None:
-    """Into an empty cluster, whose first write is the restore's lock. A second run finds a part."""
+    """Into an empty cluster. A second run changes nothing, and a third one finds a part."""
     file = FORMATS / str(number)
     with RealCluster(tmp_path, 1) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
         restore(cluster, file)
         check_restored(client, file)
         plain = client.get("plain")
-        lock = client.get(LOCK_PREFIX + LOCK.encode(), revision=plain.revision)
-        assert lock.revision > backup_file.verify(file).revision
+        assert "already has exactly the data" in restore(cluster, file)
+        assert client.get("plain") == plain
         with client.lock("job") as held:
             assert held.token > backup_file.verify(file).latest_token
         client.delete("large")
         assert client.renew("expiring", client.get("expiring").revision, 60)
-        assert "keys are already restored; continuing" in restore(cluster, file)
+        restore(cluster, file)
         check_restored(client, file)
-        assert client.get("plain") == plain
 
 
 def test_running_processes_keep_their_keys_when_data_is_replaced(tmp_path: Path) -> None:

@@ -1,0 +1,48 @@
+"""Packs the slices of a backup into the blocks of a restore."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from raftudp.limits import MIB, RESTORE_BLOCK_RECORDS_MAXIMUM, RESTORE_BLOCK_SLICES_MAXIMUM
+from raftudp.store.restores.commands import BeginRestore, DataSlice, RestoreBlock
+from raftudp.store.slices import MachineSlice, SharedLeasesSlice, Slice
+
+BLOCK_BYTES: Final = 1 * MIB
+
+
+def blocks_of(
+    begin: BeginRestore, slices: Iterable[Slice], block_bytes: int = BLOCK_BYTES
+) -> Iterator[RestoreBlock]:
+    """The blocks in order. A slice of more than `block_bytes` is a block by itself."""
+    block, size_bytes = RestoreBlock(begin.restore_id, 0, ()), 0
+    for taken in slices:
+        if not isinstance(taken, DataSlice):
+            continue
+        if isinstance(taken, MachineSlice) and not (begin.machine and taken.version):
+            continue
+        longer, taken_bytes = block._replace(slices=(*block.slices, taken)), _size_bytes(taken)
+        size_bytes += taken_bytes
+        is_too_large = (
+            size_bytes > block_bytes
+            or longer.records > RESTORE_BLOCK_RECORDS_MAXIMUM
+            or len(longer.slices) > RESTORE_BLOCK_SLICES_MAXIMUM
+        )
+        if block.slices and is_too_large:
+            yield block
+            block, size_bytes = (
+                block._replace(number=block.number + 1, slices=(taken,)),
+                taken_bytes,
+            )
+        else:
+            block = longer
+    if block.slices:
+        yield block
+
+
+def _size_bytes(taken: DataSlice) -> int:
+    if isinstance(taken, MachineSlice):
+        return len(taken.data)
+    names = taken.names if isinstance(taken, SharedLeasesSlice) else taken.keys
+    return sum(map(len, names)) + sum(map(len, taken.records))

@@ -1,0 +1,247 @@
+"""The order of the steps of a restore, without I/O. The command and the simulator both use it.
+
+See raftudp/administration/README.md#restore.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Iterator, Sequence
+from enum import Enum, auto
+from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
+
+from raftudp.administration.backup_file import Backup
+from raftudp.administration.comparison import Comparison, has_keys, source_of
+from raftudp.administration.restore_blocks import BLOCK_BYTES, blocks_of
+from raftudp.errors import BackupError, ClientError, InvalidRequest, NotDone, StoreFull
+from raftudp.limits import RESTORE_NAME_BYTES_MAXIMUM
+from raftudp.store.commands import Outcome
+from raftudp.store.restores.commands import (
+    BeginRestore,
+    CancelRestore,
+    RestoreBlock,
+    Source,
+    SwitchRestore,
+)
+
+KEYS_ONLY: Final = "To restore only the keys, add this to the same command:\n--keys-only"
+
+
+class FetchPresent(NamedTuple):
+    """Make a temporary backup. The result is that `Backup`; None if the cluster refuses reads."""
+
+
+class AskToReplace(NamedTuple):
+    """Show the preview. Raise an error unless the administrator confirms it."""
+
+    present: Backup
+    lines: Sequence[str]
+
+
+class SavePresent(NamedTuple):
+    """Make a backup, and keep it for the administrator."""
+
+
+class SendBlocks(NamedTuple):
+    """Execute these commands. The result is the first `Outcome` that is not DONE, or else DONE."""
+
+    blocks: Iterator[RestoreBlock]
+
+
+Command: TypeAlias = BeginRestore | SwitchRestore | CancelRestore
+"""Execute it. The result is its `Outcome`."""
+Step: TypeAlias = Command | FetchPresent | AskToReplace | SavePresent | SendBlocks
+T = TypeVar("T")
+Steps: TypeAlias = Generator[Step, Any, T]
+"""The caller sends the result of each step, or throws its `ClientError`."""
+
+
+class Stage(Enum):
+    """The state of the cluster, as far as the command knows."""
+
+    UNCHANGED = auto()
+    BEGINNING = auto()
+    """The cluster may have executed `BeginRestore`."""
+    READ_ONLY = auto()
+    CLOSED = auto()
+    """Reads are refused too."""
+    SWITCHING = auto()
+    """The cluster may have executed `SwitchRestore`."""
+    CANCELLED = auto()
+    """By this command. The cluster has its earlier data, and accepts writes."""
+    TAKEN_OVER = auto()
+    """Another command has cancelled or replaced this restore."""
+    RESTORED = auto()
+
+
+class RestoreSteps:
+    """One run. The caller holds the lock of restores."""
+
+    def __init__(
+        self,
+        backup: Backup,
+        cluster_id: bytes,
+        restore_id: int,
+        *,
+        keys_only: bool = False,
+        block_bytes: int = BLOCK_BYTES,
+    ) -> None:
+        facts = backup.facts
+        self._backup = backup
+        self._keys_only = keys_only
+        self._block_bytes = block_bytes
+        self._blocks_count = 0
+        name = str(backup).encode(errors="replace")[-RESTORE_NAME_BYTES_MAXIMUM:]
+        self._command = BeginRestore(
+            restore_id,
+            name.decode(errors="ignore"),
+            source_of(facts, cluster_id),
+            facts.keys,
+            facts.memory_bytes,
+            expects_empty=False,
+            machine="" if keys_only else facts.machine,
+            machine_version=0 if keys_only else facts.machine_version,
+        )
+        self.stage = Stage.UNCHANGED
+
+    def run(self, *, is_new: bool = False, is_pending: bool = False) -> Steps[bool]:
+        """Returns False if there was nothing to change. Raises ClientError.
+
+        `is_new`: the cluster was created just now. `is_pending`: it has an interrupted restore.
+        """
+        if is_pending:
+            self.stage = Stage.READ_ONLY
+        if not (is_new and (yield from self._begin(expects_empty=True))):
+            present = yield FetchPresent()
+            if not (yield from self._begin_if_empty(present)):
+                return (yield from self._replace(present))
+        yield from self._load()
+        return True
+
+    def _begin_if_empty(self, present: Backup | None) -> Steps[bool]:
+        """It looks first, because even a refused Begin raises the feature level for good."""
+        source = self._command.source
+        if present is None:
+            self.stage = Stage.CLOSED
+        elif source is Source.SAME_CLUSTER or has_keys(present, source):
+            return False
+        return (yield from self._begin(expects_empty=True))
+
+    def _replace(self, present: Backup | None) -> Steps[bool]:
+        """Restore into a cluster that has data."""
+        if present is None:
+            raise BackupError(
+                f"{self._backup} would replace data that the interrupted restore of another file"
+                " keeps, such as tokens. Finish or cancel that restore first."
+            )
+        changes = Comparison(present, self._backup, keys_only=self._keys_only)
+        if self.stage is Stage.UNCHANGED and changes.is_restored():
+            return False
+        if not changes.needs_confirmation:
+            yield from self._begin(expects_empty=False)
+            present, changes = yield from self._cancel_if_failed(self._compare_again())
+            if changes.needs_confirmation:  # writes must go on while the administrator thinks
+                yield from self._cancel()
+        if changes.needs_confirmation:
+            yield AskToReplace(present, [self._heading(), *changes.lines])
+            yield from self._begin(expects_empty=False)
+            yield from self._cancel_if_failed(self._save())
+        yield from self._cancel_if_failed(self._load())
+        return True
+
+    def _compare_again(self) -> Steps[tuple[Backup, Comparison]]:
+        """Clients may have written between the first comparison and Begin."""
+        if (present := (yield FetchPresent())) is None:
+            raise self._taken_over()
+        return present, Comparison(present, self._backup, keys_only=self._keys_only)
+
+    def _save(self) -> Steps[None]:
+        """After Begin, so that it has every write that the switch replaces."""
+        yield SavePresent()
+
+    def _begin(self, *, expects_empty: bool) -> Steps[bool]:
+        """False if the cluster should be empty, and is not."""
+        before = self.stage
+        if before not in (Stage.READ_ONLY, Stage.CLOSED):
+            self.stage = Stage.BEGINNING
+        try:
+            outcome = yield self._command._replace(expects_empty=expects_empty)
+        except (NotDone, BackupError):
+            self.stage = before
+            raise
+        if outcome is Outcome.DONE:
+            self.stage = Stage.CLOSED if expects_empty else Stage.READ_ONLY
+            return True
+        self.stage = before
+        if outcome is Outcome.WRONG_MACHINE:
+            raise self._wrong_machine("the cluster uses another class or version")
+        return False
+
+    def _load(self) -> Steps[None]:
+        """Send the blocks, and switch to them."""
+        self._require_done((yield SendBlocks(self._blocks())))
+        facts, restore_id = self._backup.facts, self._command.restore_id
+        numbers = facts.revision, facts.cluster.epoch, facts.latest_token
+        before, self.stage = self.stage, Stage.SWITCHING
+        try:
+            outcome = yield SwitchRestore(restore_id, self._blocks_count, *numbers)
+        except NotDone:
+            self.stage = before
+            raise
+        self.stage = Stage.RESTORED if outcome is Outcome.DONE else before
+        self._require_done(outcome)
+
+    def _blocks(self) -> Iterator[RestoreBlock]:
+        for block in blocks_of(self._command, self._backup.slices(), self._block_bytes):
+            self._blocks_count += 1
+            yield block
+
+    def _cancel_if_failed(self, steps: Steps[T]) -> Steps[T]:
+        """A failure that would happen again must not leave a cluster in use read-only."""
+        try:
+            return (yield from steps)
+        except (BackupError, InvalidRequest, StoreFull) as error:
+            try:
+                yield from self._cancel()
+            except ClientError:
+                raise error from None
+            raise
+
+    def _cancel(self) -> Steps[None]:
+        outcome = yield CancelRestore(self._command.restore_id)
+        self.stage = Stage.CANCELLED if outcome is Outcome.DONE else Stage.TAKEN_OVER
+
+    def _require_done(self, outcome: Outcome) -> None:
+        if outcome is Outcome.ABSENT:
+            raise self._taken_over()
+        if outcome is Outcome.WRONG_MACHINE:
+            raise self._wrong_machine("the replicas can't load its state")
+        if outcome is not Outcome.DONE:
+            raise BackupError(
+                f"The replicas refused {self._backup}: its keys are incomplete or out of order."
+                " Check it with `raftudp inspect`."
+            )
+
+    def _taken_over(self) -> BackupError:
+        self.stage = Stage.TAKEN_OVER
+        return BackupError(
+            f"{self._backup} was not restored: another command has cancelled or replaced this"
+            " restore."
+        )
+
+    def _wrong_machine(self, why: str) -> BackupError:
+        name, version = self._command.machine, self._command.machine_version
+        return BackupError(
+            f"The state machine {name}, version {version}, was not restored: {why}. Restore it into"
+            f" replicas with the same version. {KEYS_ONLY}"
+        )
+
+    def _heading(self) -> str:
+        facts = self._backup.facts
+        origin = {
+            Source.ETCD: f"etcd's revision {facts.revision}",
+            Source.SAME_CLUSTER: f"made {facts.made_at}",
+            Source.OTHER_CLUSTER: (
+                f"made {facts.made_at} from the cluster {facts.cluster.cluster_id.hex()}"
+            ),
+        }[self._command.source]
+        return f"Restoring {self._backup} ({origin}) will change this cluster:"

@@ -1,0 +1,82 @@
+"""Shows long work on standard error: a progress bar at a terminal, and else a few lines."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from raftudp.administration.administrative_command import Confirm
+from raftudp.common.clock import monotonic_s
+from raftudp_shell.output import Output
+
+if TYPE_CHECKING:
+    from rich.progress import Progress
+
+LINE_INTERVAL_S: Final = 2.0
+LINE_SHARE: Final = 0.2
+"""A pipe gets the next line when both this share of the work and that time have passed."""
+
+
+class WorkDisplay:
+    """A terminal or pipe that is gone does not stop the work."""
+
+    def __init__(self, output: Output, clock: Callable[[], float] = monotonic_s) -> None:
+        self._output = output
+        self._clock = clock
+        self._is_terminal = sys.stderr.isatty()
+        self._bar: Progress | None = None
+        self._work = ""
+        self._told_share = self._told_s = 0.0
+
+    def show(self, work: str, share: float | None) -> None:
+        """`share` of the `work` is done; None if that is not known."""
+        if work != self._work:
+            self.close()
+            self._work, self._told_share, self._told_s = work, 0.0, self._clock()
+        with suppress(OSError):
+            if self._is_terminal:
+                bar = self._bar = self._bar or _start_bar(work)
+                if share is not None:
+                    bar.update(bar.task_ids[0], completed=share, total=1)
+            elif share is not None and self._is_line_due(share):
+                self._told_share, self._told_s = share, self._clock()
+                self._output.note(f"{work}: {share:.0%}")
+
+    def _is_line_due(self, share: float) -> bool:
+        has_advanced = share >= self._told_share + LINE_SHARE
+        return has_advanced and self._clock() >= self._told_s + LINE_INTERVAL_S
+
+    def note(self, line: str) -> None:
+        """Print a line that stays."""
+        self.close()
+        with suppress(OSError):
+            self._output.note(line)
+
+    def hidden_for(self, confirm: Confirm) -> Confirm:
+        """The same question, without a bar over it."""
+
+        def ask(cluster_id: bytes, lines: Sequence[str]) -> None:
+            self.close()
+            confirm(cluster_id, lines)
+
+        return ask
+
+    def close(self) -> None:
+        """Remove the bar, until the next `show`."""
+        bar, self._bar = self._bar, None
+        if bar is not None:
+            with suppress(OSError):
+                bar.stop()
+
+
+def _start_bar(work: str) -> Progress:
+    from rich.console import Console  # noqa: PLC0415  # slow to load, and only for a terminal
+    from rich.progress import Progress  # noqa: PLC0415  # the same
+
+    # Standard output may get a backup, so rich must leave it alone.
+    bar = Progress(console=Console(stderr=True), transient=True, redirect_stdout=False)
+    bar.add_task(work, total=None)
+    bar.start()
+    return bar

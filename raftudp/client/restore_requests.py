@@ -1,0 +1,56 @@
+"""Sends the commands of a restore. It is for `raftudp restore`, not for applications."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from itertools import islice
+from typing import Final
+
+from raftudp.client.calls import value_or_raise
+from raftudp.client.requests import Administer
+from raftudp.client.results import Administered, RestoreResult, Value
+from raftudp.client.udp_client import Client
+from raftudp.consensus.vocabulary import Cluster
+from raftudp.errors import ClientError
+from raftudp.feature_level import RESTORES
+from raftudp.store.restores.commands import BeginRestore, RestoreBlock, RestoreOperation
+from raftudp.wire.client_messages import ForceLevel, OpenForRestore
+
+BLOCKS_AT_A_TIME: Final = 4
+"""While one block is sent, others are replicated, written and applied."""
+
+
+class RestoreRequests:
+    """Methods raise ClientError, like the writes of a client."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+
+    def open_cluster(self, cluster: Cluster, *, timeout: float) -> Administered:
+        """Open a new cluster so that it refuses reads and writes until a restore has ended."""
+        return self._client._call(Administer(None, OpenForRestore(cluster)), Administered, timeout)
+
+    def execute(self, command: RestoreOperation, *, timeout: float) -> RestoreResult:
+        """Send one command. The first one raises the cluster's feature level."""
+        if isinstance(command, BeginRestore):  # the session would wait for members that are down
+            self._client._call(Administer(None, ForceLevel(RESTORES)), Administered, timeout)
+        return self._client._call(command, RestoreResult, timeout)
+
+    def send_blocks(
+        self, blocks: Iterable[RestoreBlock], *, timeout: float
+    ) -> Iterator[tuple[RestoreBlock, RestoreResult]]:
+        """Send several blocks at a time. Yields each with its result, in order. `timeout` is for
+        each block.
+        """
+        client, unsent = self._client, iter(blocks)
+        under_way: deque[tuple[RestoreBlock, Callable[[], Value | ClientError]]] = deque()
+        while True:
+            for block in islice(unsent, BLOCKS_AT_A_TIME - len(under_way)):
+                begun = client._begin(block, timeout)
+                under_way.append((block, partial(client._thread.wait, block, timeout, begun)))
+            if not under_way:
+                return
+            oldest, wait = under_way.popleft()
+            yield oldest, value_or_raise(wait(), RestoreResult)

@@ -1,0 +1,53 @@
+"""What a replica tells about a restore that has begun and not ended."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from raftudp.limits import STATUS_TEXT_BYTES_MAXIMUM
+
+if TYPE_CHECKING:
+    from raftudp.wire.client_messages import DiagnosisAnswer
+
+_FILE: Final = "restore:"
+"""The name of the file follows. The value is the progress in percent."""
+_FLAGS: Final = "restore"
+_INTERRUPTED: Final = 1
+_CLOSED: Final = 2
+
+
+class RestoreReport(NamedTuple):
+    """A running or interrupted restore."""
+
+    file: str
+    percent: int
+    """How much of the backup the replica has."""
+    is_interrupted: bool
+    """Whether its command has ended."""
+    is_closed: bool
+    """Whether reads are refused too, because the cluster had no data before."""
+
+    def figures(self) -> dict[str, int]:
+        """The form in which a replica reports it. Of a long name, only the end fits."""
+        file = "".join(each if each.isprintable() else "?" for each in self.file)
+        if len(file.encode()) > (room := STATUS_TEXT_BYTES_MAXIMUM - len(_FILE)):
+            file = "..." + file.encode()[len("...") - room :].decode(errors="ignore")
+        flags = _INTERRUPTED * self.is_interrupted | _CLOSED * self.is_closed
+        return {_FLAGS: flags, _FILE + file: self.percent}
+
+    @property
+    def effect(self) -> str:
+        """What clients notice, as the beginning of a sentence."""
+        if self.is_closed:
+            return "Reads and writes are refused"
+        return "Reads get the earlier data, and writes are refused"
+
+
+def restore_report(diagnosis: DiagnosisAnswer | None) -> RestoreReport | None:
+    """What a replica has reported. None if there is no restore."""
+    figures = dict(diagnosis.figures) if diagnosis else {}
+    name = next((name for name in figures if name.startswith(_FILE)), None)
+    if name is None:
+        return None
+    file, flags = name.removeprefix(_FILE), figures.get(_FLAGS, 0)
+    return RestoreReport(file, figures[name], bool(flags & _INTERRUPTED), bool(flags & _CLOSED))

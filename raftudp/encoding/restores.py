@@ -1,0 +1,158 @@
+"""Encodes the commands of a restore, for the log and for snapshots.
+
+A command is a CBOR array of its fields. In a block, the slices follow the number directly. Each is
+an array of its kind and its fields, like a record of a snapshot (`encoding.snapshots`).
+
+Replicas check thousands of keys for each block, so the checks work on whole arrays.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from operator import lt
+from typing import Any, Final
+
+from raftudp.encoding.fields import array, array_up_to, boolean, integer, octets
+from raftudp.errors import DecodeError
+from raftudp.limits import (
+    KEY_BYTES_MAXIMUM,
+    LEASE_ID_BYTES,
+    LEASE_MS_MAXIMUM,
+    LEASE_MS_MINIMUM,
+    MACHINE_NAME_BYTES_MAXIMUM,
+    MACHINE_VERSION_MAXIMUM,
+    RESTORE_BLOCK_RECORDS_MAXIMUM,
+    RESTORE_BLOCK_SLICES_MAXIMUM,
+    RESTORE_NAME_BYTES_MAXIMUM,
+    REVISION_BYTES,
+    SHARED_LEASE_MS_MAXIMUM,
+    TOKEN_MINIMUM_MAXIMUM,
+    VALUE_BYTES_MAXIMUM,
+)
+from raftudp.store.keys.records import LONG_HEAD_BYTES, are_valid
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
+from raftudp.store.machine_slice import MachineSlice
+from raftudp.store.restores.commands import (
+    BeginRestore,
+    CancelRestore,
+    DataSlice,
+    RestoreBlock,
+    RestoreOperation,
+    Source,
+    SwitchRestore,
+)
+
+_KINDS: Final = {RecordsSlice: 2, LeasesSlice: 5, MachineSlice: 6, SharedLeasesSlice: 8}
+_RECORD_BYTES_MAXIMUM: Final = LONG_HEAD_BYTES + VALUE_BYTES_MAXIMUM
+_TOKEN_MAXIMUM: Final = TOKEN_MINIMUM_MAXIMUM + TOKEN_MINIMUM_MAXIMUM // 2
+"""A cluster may have counted on from the highest minimum. There must be room for later ones."""
+
+
+def fields_of(operation: RestoreOperation) -> tuple[object, ...]:
+    """The array of a command."""
+    if isinstance(operation, RestoreBlock):
+        slices = [(_KINDS[type(one)], *one) for one in operation.slices]
+        return operation.restore_id, operation.number, *slices
+    return operation
+
+
+def begin_from(fields: object) -> BeginRestore:
+    """Raises DecodeError."""
+    restore_id, name, source, keys, memory_bytes, expects_empty, machine, version = array(fields, 8)
+    return BeginRestore(
+        integer(restore_id, minimum=1),
+        _any_text(name, RESTORE_NAME_BYTES_MAXIMUM),
+        Source(integer(source, len(Source) - 1)),
+        integer(keys),
+        integer(memory_bytes),
+        boolean(expects_empty),
+        _any_text(machine, MACHINE_NAME_BYTES_MAXIMUM),
+        integer(version, MACHINE_VERSION_MAXIMUM),
+    )
+
+
+def block_from(value: object) -> RestoreBlock:
+    """Raises DecodeError."""
+    fields = array_up_to(value, 2 + RESTORE_BLOCK_SLICES_MAXIMUM)
+    restore_id, number = array(fields[:2], 2)
+    slices = tuple(map(_slice_from, fields[2:]))
+    block = RestoreBlock(integer(restore_id, minimum=1), integer(number), slices)
+    if block.records > RESTORE_BLOCK_RECORDS_MAXIMUM:
+        raise DecodeError("a block has too many records")
+    return block
+
+
+def _switch_from(fields: object) -> SwitchRestore:
+    switch = SwitchRestore(*map(integer, array(fields, 6)))
+    integer(switch.restore_id, minimum=1)
+    integer(switch.latest_token, _TOKEN_MAXIMUM)
+    return switch
+
+
+DECODERS: Final[dict[type, Callable[[object], RestoreOperation]]] = {
+    BeginRestore: begin_from,
+    RestoreBlock: block_from,
+    SwitchRestore: _switch_from,
+    CancelRestore: lambda fields: CancelRestore(*map(integer, array(fields, 1))),
+}
+"""They take the array of a command."""
+
+
+def _any_text(value: object, bytes_maximum: int) -> str:
+    """It need not be printable: replicas with different versions of Python would disagree."""
+    if type(value) is not str or len(value.encode()) > bytes_maximum:
+        raise DecodeError(f"not a text of up to {bytes_maximum} bytes")
+    return value
+
+
+def _slice_from(value: object) -> DataSlice:
+    (kind,) = map(integer, array(array_up_to(value, 4)[:1], 1))
+    if kind == _KINDS[RecordsSlice]:
+        _, keys, records = array(value, 3)
+        _check_keys(keys, 0, KEY_BYTES_MAXIMUM)
+        _check_sizes(array(records, len(keys)), REVISION_BYTES, _RECORD_BYTES_MAXIMUM)
+        if not are_valid(records):
+            raise DecodeError("not the record of a key")
+        return RecordsSlice(keys, records)
+    if kind == _KINDS[LeasesSlice]:
+        _, latest_token, keys, records = array(value, 4)
+        _check_keys(keys, 0, KEY_BYTES_MAXIMUM)
+        _check_times(array(records, len(keys)), LEASE_MS_MAXIMUM)
+        return LeasesSlice(integer(latest_token), keys, records)
+    if kind == _KINDS[SharedLeasesSlice]:
+        _, names, records = array(value, 3)
+        _check_keys(names, LEASE_ID_BYTES, LEASE_ID_BYTES)
+        _check_times(array(records, len(names)), SHARED_LEASE_MS_MAXIMUM)
+        if bytes(LEASE_ID_BYTES) in names[:1]:
+            raise DecodeError("0 is not the ID of a lease")
+        return SharedLeasesSlice(names, records)
+    if kind == _KINDS[MachineSlice]:
+        _, name, version, data = array(value, 4)
+        return MachineSlice(
+            _any_text(name, MACHINE_NAME_BYTES_MAXIMUM),
+            integer(version, MACHINE_VERSION_MAXIMUM, minimum=1),
+            octets(data, VALUE_BYTES_MAXIMUM),
+        )
+    raise DecodeError("not a slice of a backup")
+
+
+def _check_keys(value: object, bytes_minimum: int, bytes_maximum: int) -> None:
+    keys = array_up_to(value, RESTORE_BLOCK_RECORDS_MAXIMUM)
+    _check_sizes(keys, bytes_minimum, bytes_maximum)
+    if not all(map(lt, keys, keys[1:])):
+        raise DecodeError("the keys of a block are out of order")
+
+
+def _check_times(records: tuple[Any, ...], ttl_ms_maximum: int) -> None:
+    _check_sizes(records, 2 * REVISION_BYTES, 2 * REVISION_BYTES)
+    ttls_ms = [int.from_bytes(record[REVISION_BYTES:]) for record in records]
+    if ttls_ms and not LEASE_MS_MINIMUM <= min(ttls_ms) <= max(ttls_ms) <= ttl_ms_maximum:
+        raise DecodeError("not a time to live")
+
+
+def _check_sizes(values: tuple[Any, ...], minimum: int, maximum: int) -> None:
+    if not {*map(type, values)} <= {bytes}:
+        raise DecodeError("not an array of byte strings")
+    sizes = {*map(len, values)}
+    if sizes and not minimum <= min(sizes) <= max(sizes) <= maximum:
+        raise DecodeError(f"not byte strings of {minimum} to {maximum} bytes")

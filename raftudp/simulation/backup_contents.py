@@ -1,0 +1,38 @@
+"""The data in the slices of a backup, as plain dictionaries."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+from raftudp.store.keys.records import KeyValue, key_value_of
+from raftudp.store.keys.shared_leases import lease_id
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
+from raftudp.store.machine_slice import MachineSlice
+
+
+@dataclass
+class Contents:
+    """What a backup has, or what the blocks of a restore have."""
+
+    keys: dict[bytes, KeyValue] = field(default_factory=dict)
+    timed: set[bytes] = field(default_factory=set)
+    """The keys that have a time to live of their own."""
+    leases: list[int] = field(default_factory=list)
+    machine: bytes | None = None
+    """The state of the user's own state machine."""
+
+
+def contents_of(slices: Iterable[object]) -> Contents:
+    """Slices without data are ignored."""
+    contents = Contents()
+    for one in slices:
+        if isinstance(one, RecordsSlice):
+            contents.keys.update(zip(one.keys, map(key_value_of, *one), strict=True))
+        elif isinstance(one, LeasesSlice):
+            contents.timed.update(one.keys)
+        elif isinstance(one, SharedLeasesSlice):
+            contents.leases += map(lease_id, one.names)
+        elif isinstance(one, MachineSlice) and one.version:
+            contents.machine = (contents.machine or b"") + one.data
+    return contents

@@ -1,0 +1,275 @@
+"""Planted bugs in restores."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any, Final
+
+from raftudp.administration import restore_steps
+from raftudp.administration.restore_blocks import blocks_of
+from raftudp.administration.restore_steps import RestoreSteps, SavePresent
+from raftudp.consensus import levels
+from raftudp.limits import ACCESS_PREFIX, LOCK_PREFIX
+from raftudp.replica import read_requests
+from raftudp.replica.lease_expiry import LeaseExpiry
+from raftudp.simulation.planted_bugs.planting import (
+    SHORT,
+    STUCK,
+    Patch,
+    PlantedBug,
+    also,
+    bug,
+    replaces,
+)
+from raftudp.simulation.schedules import restore_schedules as schedules
+from raftudp.store.commands import Outcome
+from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.leases import Lease
+from raftudp.store.keys.records import restamped
+from raftudp.store.keys.revisions import Revisions
+from raftudp.store.keys.slices import RecordsSlice
+from raftudp.store.restores import kept_keys, switch
+from raftudp.store.restores.commands import BeginRestore, RestoreBlock, Source, SwitchRestore
+from raftudp.store.restores.pending import PendingRestore
+from raftudp.store.restores.switch import Switch
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import Steps
+from raftudp.wire.client_messages import RangePages
+
+WRONG_DATA: Final = ("backup", "one moment", "stale read", "store")
+"""The checks that compare keys with the model."""
+EACH_KIND: Final = schedules.restore_of_each_kind
+_apply = ReplicatedState._apply_for_restore
+_begin = RestoreSteps._begin
+_new_switch = Switch.__init__
+_refuses = ReplicatedState.refuses
+_restore_slices = ReplicatedState._restore_slices
+_successor = KeyValueStore.successor
+_wait_us = LeaseExpiry._wait_us
+
+# ---- the feature level
+
+
+@bug("restore-waits-for-all-members", [STUCK], script=schedules.member_down)
+@replaces(levels, "obstacle_for_quorum")
+def _as_for_all(*arguments: Any) -> object:
+    """A cluster with a quorum can't be restored."""
+    return levels.obstacle(*arguments)
+
+
+@bug(
+    "restore-shuts-out-old-member",
+    ["feature level"],
+    settings=SHORT._replace(rate=10, faults=("restores", "updates")),
+)
+@replaces(levels, "obstacle_for_quorum")
+def _no_obstacle(*_: object) -> None:
+    """A restore raises the level although a member is known to run the previous release."""
+
+
+# ---- a pending restore
+
+
+@bug(
+    "write-during-restore", ["lost write", "watch", *WRONG_DATA], script=schedules.cancelled_restore
+)
+@replaces(ReplicatedState, "refuses")
+def _refuse_nothing(*_: object) -> bool:
+    """Writes are acknowledged after the present data was saved."""
+    return False
+
+
+@bug("restore-refuses-sign-out", ["restore refusal"], script=schedules.overtaken_restore)
+@replaces(ReplicatedState, "refuses")
+def _refuse_endings(self: ReplicatedState, operation: Any) -> bool:
+    """Access can't be ended during a restore."""
+    return _refuses(self, operation) or getattr(operation, "key", b"").startswith(ACCESS_PREFIX)
+
+
+@bug("closed-store-is-read", ["closed store"], script=schedules.restart_of_closed_store)
+@replaces(read_requests, "refuses_read")
+def _answer_reads(*_: object) -> bool:
+    """A reader is told that an empty cluster has no keys, while they are being restored."""
+    return False
+
+
+@bug("store-in-use-is-closed", ["restore refusal"], script=schedules.cancelled_restore)
+@replaces(read_requests, "refuses_read")
+def _refuse_lists(_state: object, read: object) -> bool:
+    """Lists are refused although the cluster has its earlier data."""
+    return isinstance(read, RangePages)
+
+
+@bug(
+    "restore-lost-in-snapshot",
+    ["equal states", "restore outcome"],
+    script=schedules.restart_during_restore,
+)
+@replaces(ReplicatedState, "_restore_slices")
+def _without_blocks(self: ReplicatedState) -> Sequence[object]:
+    """A snapshot lacks the blocks that have arrived."""
+    return _restore_slices(self)[:1]
+
+
+@bug("snapshot-opens-closed-store", ["closed store"], script=schedules.restart_of_closed_store)
+@replaces(ReplicatedState, "_restore_slices")
+def _without_flag(self: ReplicatedState) -> Sequence[object]:
+    """A snapshot does not say that reads are refused."""
+    return [
+        one if isinstance(one, RestoreBlock) else one._replace(is_closed=False)
+        for one in _restore_slices(self)
+    ]
+
+
+@bug("block-of-another-restore", ["restore outcome"], script=schedules.overtaken_restore)
+@replaces(ReplicatedState, "_apply_for_restore")
+def _of_any_restore(self: ReplicatedState, operation: Any, index: int) -> Steps[Outcome]:
+    """The blocks of a command that has lost its lock are mixed with those of another file."""
+    if isinstance(operation, RestoreBlock) and self.restore is not None:
+        operation = operation._replace(restore_id=self.restore.begin.restore_id)
+    return _apply(self, operation, index)
+
+
+@bug("begin-keeps-earlier-blocks", ["restore outcome"], script=schedules.overtaken_restore)
+@replaces(ReplicatedState, "_apply_for_restore")
+def _keep_blocks(self: ReplicatedState, operation: Any, index: int) -> Steps[Outcome]:
+    """A restore continues with the blocks of the one that it replaces."""
+    earlier = dict(self.restore.blocks) if self.restore else {}
+    outcome = yield from _apply(self, operation, index)
+    if isinstance(operation, BeginRestore) and self.restore is not None:
+        for block in earlier.values():
+            self.restore.add(block._replace(restore_id=operation.restore_id))
+    return outcome
+
+
+@bug("cancel-keeps-restore", ["restore outcome"], script=schedules.cancelled_restore)
+@replaces(ReplicatedState, "_drop_restore")
+def _drop_nothing(_: object) -> None:
+    """A command can finish a restore that was given up."""
+
+
+# ---- the switch
+
+
+@bug("switch-with-missing-block", ["restore outcome"], script=schedules.missing_block)
+@replaces(PendingRestore, "is_complete")
+def _close_gaps(self: PendingRestore, count: int) -> Steps[bool]:
+    """The switch takes the blocks that are there."""
+    self.blocks = dict(enumerate(block for _, block in sorted(self.blocks.items())))
+    yield 1
+    return True
+
+
+def _keeping_all_but(prefix: bytes) -> Callable[..., bool]:
+    def is_kept(key: bytes, source: Source, *, has_ttl: bool) -> bool:
+        return kept_keys.is_kept(key, source, has_ttl=has_ttl) and not key.startswith(prefix)
+
+    return is_kept
+
+
+_LOCKS = PlantedBug(
+    "restore-releases-locks",
+    ("lock",),
+    (Patch(switch, "is_kept", _keeping_all_but(LOCK_PREFIX)),),
+    script=EACH_KIND,
+)
+"""A second client gets a lock on which the first one still relies."""
+_ACCESS = PlantedBug(
+    "restore-gives-access-back",
+    WRONG_DATA,
+    (Patch(switch, "is_kept", _keeping_all_but(ACCESS_PREFIX)),),
+    script=EACH_KIND,
+)
+"""The records of ended access are replaced like data."""
+
+
+@bug("restore-drops-saved-sign-outs", WRONG_DATA, script=EACH_KIND)
+@replaces(switch, "merged_access")
+def _only_present(key: bytes, present: bytes, saved: bytes) -> bytes:
+    """Logins that had ended in the backup's cluster are valid again."""
+    return present
+
+
+@bug("restore-brings-locks-back", WRONG_DATA, script=EACH_KIND)
+@replaces(Switch, "_without_ended")
+def _with_locks(self: Switch, saved: RecordsSlice, *_: object) -> RecordsSlice:
+    """The locks of the backup are restored, although their holders are gone."""
+    return saved
+
+
+@bug("token-falls-after-restore", ["token"], script=schedules.falling_tokens)
+@replaces(Switch, "__init__")
+def _token_of_backup(
+    self: Switch,
+    present: KeyValueStore,
+    restore: PendingRestore,
+    command: SwitchRestore,
+    index: int,
+) -> None:
+    """Fencing tokens continue at that of the backup, also if the cluster is ahead."""
+    _new_switch(self, present, restore, command, index)
+    self._new.leases.latest_token = command.latest_token
+
+
+@bug("revisions-below-the-backup", WRONG_DATA, script=EACH_KIND)
+@replaces(switch, "revisions_after")
+def _without_advance(
+    present: Revisions, _restore: object, _switch: object, index: int
+) -> Revisions:
+    """The clients of the backup's cluster see revisions fall."""
+    return present.after_restore(index, 0)
+
+
+@bug("restored-key-keeps-old-revision", WRONG_DATA, script=EACH_KIND)
+@replaces(switch, "restamped")
+def _as_in_backup(records: Sequence[bytes], index: int, revision: int | None) -> list[bytes]:
+    """The revision of a key falls, so an old condition on it holds again."""
+    return restamped(records, index, None)
+
+
+@bug("unchanged-key-gets-new-revision", WRONG_DATA, script=EACH_KIND)
+@replaces(Switch, "_with_unchanged")
+def _always_written(self: Switch, keys: Sequence[bytes], written: list[bytes]) -> list[bytes]:
+    """Conditions on keys fail that the restore has not changed."""
+    return written
+
+
+@bug("watch-passes-restore", ["watch"], script=EACH_KIND)
+@replaces(KeyValueStore, "successor")
+def _with_earlier_history(self: KeyValueStore, index: int) -> KeyValueStore:
+    """A watch goes on as if no key had changed, so its mirror keeps the earlier data."""
+    new = _successor(self, index)
+    new.history.changes.begins_after = self.history.begins_after
+    return new
+
+
+@bug("restored-lease-never-expires", [STUCK], script=EACH_KIND)
+@replaces(LeaseExpiry, "reload")
+def _keep_timers(_: object) -> None:
+    """The leader has no timers for the restored times to live."""
+
+
+@bug("restored-lease-ends-early", ["lease"], script=EACH_KIND)
+@replaces(LeaseExpiry, "_wait_us")
+def _without_time(self: LeaseExpiry, lease: Lease) -> int:
+    """A restored key does not get its whole time to live, so its owner can't renew it."""
+    return 0 if lease.renewed_at == self._state_machine.switched_at else _wait_us(self, lease)
+
+
+# ---- the command
+
+
+@bug("saved-before-writes-end", ["saved data"], script=EACH_KIND)
+@also(Patch(RestoreSteps, "_save", lambda _: iter(())))
+@replaces(RestoreSteps, "_begin")
+def _save_first(self: RestoreSteps, *, expects_empty: bool) -> restore_steps.Steps[bool]:
+    """The present data is saved while clients still write."""
+    yield SavePresent()
+    return (yield from _begin(self, expects_empty=expects_empty))
+
+
+@bug("last-block-not-sent", ["whole file"], script=EACH_KIND)
+@replaces(restore_steps, "blocks_of")
+def _without_last(*arguments: Any) -> list[RestoreBlock]:
+    """The command forgets the block that is not full."""
+    return [*blocks_of(*arguments)][:-1]

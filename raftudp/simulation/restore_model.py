@@ -1,0 +1,208 @@
+"""A model of restores, for the witness. It shares no rule with the store."""
+
+from __future__ import annotations
+
+import json
+from bisect import bisect_right
+from collections.abc import Callable, Container
+from dataclasses import dataclass
+from operator import itemgetter
+from typing import Final
+
+from raftudp.simulation.backup_contents import Contents, contents_of
+from raftudp.simulation.checks.violations import Violation
+from raftudp.store import commands
+from raftudp.store.commands import Outcome
+from raftudp.store.keys import commands as keyspace
+from raftudp.store.keys.records import KeyValue
+from raftudp.store.restores.commands import (
+    BeginRestore,
+    RestoreBlock,
+    RestoreOperation,
+    Source,
+    SwitchRestore,
+)
+
+RESERVED: Final = b"raftudp/"
+LOGINS: Final = b"raftudp/system/access/logins/"
+TOKENS: Final = b"raftudp/system/tokens/"
+NO_DATA: Final = (b"raftudp/lock/", b"raftudp/system/access/", b"raftudp/system/etcd-servers/")
+"""Locks, ended access, and the records of processes that simulated clients write."""
+
+
+@dataclass
+class Switched:
+    """A finished restore."""
+
+    index: int
+    begin: BeginRestore
+    command: SwitchRestore
+    contents: Contents
+    earlier: dict[bytes, KeyValue]
+    """The keys just before the switch."""
+    earlier_timed: frozenset[bytes]
+    """Those of them that had a time to live of their own."""
+    was_closed: bool
+    revoked: frozenset[bytes]
+    """The tokens that were deleted during the restore."""
+
+    def keeps(self, key: bytes) -> bool:
+        """Whether an earlier key outlasts the restore."""
+        keeps_reserved = self.begin.source is Source.ETCD or key in self.earlier_timed
+        return key in self.earlier and key.startswith(RESERVED if keeps_reserved else NO_DATA)
+
+    def revision_minimum(self, next_revision: int) -> int | None:
+        """The least revision of the switch. None if revisions simply go on."""
+        saved, source = self.command.revision, self.begin.source
+        if source is Source.SAME_CLUSTER and saved < next_revision:
+            return None
+        ahead = saved + (2**32 if source is Source.ETCD else 2**20)
+        return max(ahead, self.command.clock_revision) + 2**20 * (self.command.epoch + 1)
+
+    def changes(self, revision: int) -> dict[bytes, KeyValue | None]:
+        """The keys that the switch writes at this revision. None for those that it deletes."""
+        changes: dict[bytes, KeyValue | None] = {
+            key: None for key in self.earlier if not self.keeps(key)
+        }
+        for key, saved in self.contents.keys.items():
+            if key.startswith(RESERVED) and key in self.contents.timed:
+                continue  # its process belongs to the past
+            if key in self.revoked:
+                continue
+            if self.keeps(key):
+                if key.startswith(LOGINS):
+                    changes |= _with_sign_outs(self.earlier[key], saved, revision)
+            elif self.begin.source is Source.ETCD:
+                changes[key] = saved
+            elif self.begin.source is Source.SAME_CLUSTER and self._is_unchanged(saved):
+                del changes[key]
+            else:
+                changes[key] = saved._replace(mod_revision=revision)
+        return changes
+
+    def _is_unchanged(self, saved: KeyValue) -> bool:
+        earlier = self.earlier.get(saved.key)
+        if earlier is None or (earlier.value, earlier.lease) != (saved.value, saved.lease):
+            return False
+        return (saved.key in self.earlier_timed) == (saved.key in self.contents.timed)
+
+
+def logins_value(signed_out: list[int]) -> bytes:
+    """A record of logins in which these sessions have ended."""
+    return json.dumps({"counters": [], "signed_out": sorted({*signed_out})}).encode()
+
+
+def _with_sign_outs(earlier: KeyValue, saved: KeyValue, revision: int) -> dict[bytes, KeyValue]:
+    ours, theirs = (json.loads(one.value)["signed_out"] for one in (earlier, saved))
+    value = logins_value(ours + theirs)
+    merged = earlier._replace(value=value, mod_revision=revision, version=earlier.version + 1)
+    return {} if value == earlier.value else {earlier.key: merged}
+
+
+class RestoreModel:
+    """Executes the four commands of a restore, and knows what is refused meanwhile."""
+
+    def __init__(
+        self,
+        keys: dict[bytes, KeyValue],
+        timed: Container[bytes],
+        switch: Callable[[Switched], None],
+    ) -> None:
+        """`keys` and `timed` always have the present keys. `switch` replaces them."""
+        self._keys, self._timed, self._switch = keys, timed, switch
+        self._pending: BeginRestore | None = None
+        self._blocks: dict[int, RestoreBlock] = {}
+        self._revoked: frozenset[bytes] = frozenset()
+        self._closings = [(0, False)]
+        """Whether reads are refused, with the log index from which that holds. They alternate."""
+        self.has_machine = False
+        self.switches: list[Switched] = []
+        self.outcomes: list[tuple[int, RestoreOperation, Outcome]] = []
+        """Each executed command with its log index."""
+
+    @property
+    def _is_closed(self) -> bool:
+        return self._closings[-1][1]
+
+    def refuses(self, operation: commands.Operation) -> bool:
+        """Whether a pending restore refuses the next command of the log. Notes revoked tokens."""
+        if self._pending is None:
+            return False
+        match operation:
+            case commands.RenewLease() | keyspace.KeepLease() if not self._is_closed:
+                return False
+            case commands.Delete(key) if key.startswith(TOKENS):
+                self._revoked |= {key}
+                return False
+            case keyspace.Txn():
+                return self._is_closed or _has_write(operation)
+            case commands.Transaction(_, puts, deletes):
+                return not all(key.startswith(NO_DATA) for key in (*dict(puts), *deletes))
+            case _:
+                return not getattr(operation, "key", b"").startswith(NO_DATA)
+
+    def execute(self, index: int, operation: RestoreOperation) -> None:
+        """Execute a command that is not a repetition."""
+        self.outcomes.append((index, operation, self._run(index, operation)))
+
+    def _run(self, index: int, operation: RestoreOperation) -> Outcome:
+        if isinstance(operation, BeginRestore):
+            return self._begin(index, operation)
+        begin = self._pending
+        if begin is None or operation.restore_id not in (0, begin.restore_id):
+            return Outcome.ABSENT
+        if isinstance(operation, RestoreBlock):
+            if operation.number in self._blocks:
+                return Outcome.DIFFERENT
+            self._blocks[operation.number] = operation
+            return Outcome.DONE
+        if isinstance(operation, SwitchRestore):
+            numbers = sorted(self._blocks)
+            if numbers != [*range(operation.blocks)]:
+                return Outcome.DIFFERENT
+            contents = contents_of(one for number in numbers for one in self._blocks[number].slices)
+            earlier = dict(self._keys), frozenset(key for key in self._keys if key in self._timed)
+            self.switches.append(
+                Switched(
+                    index, begin, operation, contents, *earlier, self._is_closed, self._revoked
+                )
+            )
+            self._switch(self.switches[-1])
+        self._revoked = frozenset()
+        self._continue_with(None, index, is_closed=False)
+        return Outcome.DONE
+
+    def _begin(self, index: int, begin: BeginRestore) -> Outcome:
+        if begin.machine and not self.has_machine:
+            return Outcome.WRONG_MACHINE
+        kept = RESERVED if begin.source is Source.ETCD else NO_DATA
+        is_empty = all(key.startswith(kept) for key in self._keys)
+        if begin.expects_empty and not is_empty:
+            return Outcome.DIFFERENT
+        is_closed = is_empty and (begin.expects_empty or self._is_closed)
+        self._continue_with(begin, index, is_closed=is_closed)
+        return Outcome.DONE
+
+    def _continue_with(self, begin: BeginRestore | None, index: int, *, is_closed: bool) -> None:
+        self._pending, self._blocks = begin, {}
+        if is_closed != self._is_closed:
+            self._closings.append((index, is_closed))
+
+    def was_ever_closed(self, up_to: int) -> bool:
+        """Whether reads were refused at some log index up to this one."""
+        return any(is_closed and index <= up_to for index, is_closed in self._closings)
+
+    def check_open(self, first: int, last: int, read: object) -> None:
+        """Data was read at some log index from `first` to `last`. Raises Violation if the store was
+        closed at all of them.
+        """
+        start, end = (bisect_right(self._closings, at, key=itemgetter(0)) for at in (first, last))
+        since, is_closed = self._closings[start - 1]
+        if is_closed and start == end:
+            raise Violation("closed store", f"{read} was answered during the restore from {since}")
+
+
+def _has_write(step: object) -> bool:
+    if isinstance(step, keyspace.Txn):
+        return any(map(_has_write, (*step.success, *step.failure)))
+    return isinstance(step, keyspace.PutKey | keyspace.DeleteRange)

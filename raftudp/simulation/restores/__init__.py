@@ -1,0 +1,1 @@
+"""The fault `restores`: its files, commands, clients and checks."""

@@ -1,0 +1,125 @@
+"""Compares what the commands have sent, saved and been told with the committed logs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from raftudp.administration.restore_steps import Stage
+from raftudp.consensus.vocabulary import Cluster
+from raftudp.simulation.checks.history import KnownEffect, OperationKind, Recorded
+from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.restore_model import Switched
+from raftudp.simulation.restores.commands import RestoreCommand, Sent, SimulatedCommand
+from raftudp.simulation.restores.files import ETCD_NAME, SimulatedFile
+from raftudp.simulation.witness import Model
+from raftudp.store.commands import Outcome
+from raftudp.store.restores.commands import SwitchRestore
+
+
+def check_commands(commands: Sequence[SimulatedCommand], models: Mapping[Cluster, Model]) -> None:
+    """Raise Violation unless the logs explain all that the commands have recorded."""
+    for command in commands:
+        for sent in command.sent:
+            if sent.outcome is not None and sent.cluster is not None:
+                _check_outcome(sent, models[sent.cluster])
+    by_id = {one.restore_id: one for one in commands if isinstance(one, RestoreCommand)}
+    for model in models.values():
+        for switched in model.restores.switches:
+            _check_whole_file(by_id[switched.begin.restore_id], switched)
+    for command in commands:
+        for file in command.fetched:
+            _check_backup(file, models[file.facts.cluster])
+    finished = set()
+    for cluster, model in models.items():
+        for switched in model.restores.switches:
+            finished.add(switched.begin.restore_id)
+            command = by_id[switched.begin.restore_id]
+            _check_saved(command, switched, cluster)
+            moment, expired_at = command.before_expiry, model.first_expiries.get(switched.index)
+            if (
+                moment
+                and moment.cluster == cluster
+                and expired_at
+                and expired_at <= moment.committed
+            ):
+                raise Violation("lease", f"a time to live of {command.file} has ended early")
+    for restore_id, command in by_id.items():
+        stage, is_finished = command.stage, restore_id in finished
+        if stage is not Stage.SWITCHING and is_finished != (stage is Stage.RESTORED):
+            raise Violation("restore outcome", f"{command.name} wrongly reports {stage.name}")
+
+
+def _check_outcome(sent: Sent, model: Model) -> None:
+    # The first two fields identify a command. The leader may change others.
+    outcomes = [
+        outcome
+        for _, executed, outcome in model.restores.outcomes
+        if type(executed) is type(sent.operation) and executed[:2] == sent.operation[:2]
+    ]
+    if sent.outcome not in outcomes:
+        raise Violation("restore outcome", f"{sent}: the log has {outcomes}")
+
+
+def _check_backup(file: SimulatedFile, model: Model) -> None:
+    index = file.facts.index
+    model.restores.check_open(index, index, file)
+    keys = model.keyspace.between(index, index)[0].keys
+    if file.contents.keys != keys:
+        raise Violation("backup", f"the {file} has {file.contents.keys} at {index}, not {keys}")
+
+
+def _check_whole_file(command: RestoreCommand, switched: Switched) -> None:
+    wanted, facts = command.file.contents, command.file.facts
+    if command.options.keys_only:
+        wanted = replace(wanted, machine=None)
+    numbers = switched.command.revision, switched.command.latest_token
+    if switched.contents != wanted or numbers != (facts.revision, facts.latest_token):
+        raise Violation("whole file", f"{command.name} has restored {switched}, and not {wanted}")
+
+
+def _check_saved(command: RestoreCommand, switched: Switched, cluster: Cluster) -> None:
+    """Each value that the switch replaces is in the saved data."""
+    files = [command.file] if command.saved is None else [command.file, command.saved]
+    safe = {(item.key, item.value) for file in files for item in file.contents.keys.values()}
+    is_recovered = any(file.facts.cluster != cluster for file in command.fetched)
+    for key, item in switched.earlier.items():
+        if is_recovered and (item.lease or key in switched.earlier_timed):
+            continue  # the recovery may have lost its expiry
+        if not switched.keeps(key) and (key, item.value) not in safe:
+            raise Violation("saved data", f"{command.name} has replaced {item} without saving it")
+
+
+def with_restores(history: list[Recorded], commands: Iterable[SimulatedCommand]) -> list[Recorded]:
+    """The history for the linearizability search, in which a switch writes or deletes each key."""
+    keys = sorted({one.key for one in history})
+    joined = [*map(_without_revision_of_etcd, history)]
+    first_process = 1 + max((one.process for one in history), default=0)
+    for process, command in enumerate(commands, first_process):
+        if isinstance(command, RestoreCommand):
+            joined += _switch_of(command, process, keys)
+    return joined
+
+
+def _without_revision_of_etcd(one: Recorded) -> Recorded:
+    """A key from etcd keeps its old revision. The witness checks that."""
+    is_of_etcd = isinstance(one.result, bytes) and one.result.startswith(ETCD_NAME.encode())
+    return one._replace(revision=None) if is_of_etcd else one
+
+
+def _switch_of(command: RestoreCommand, process: int, keys: list[bytes]) -> Iterator[Recorded]:
+    for sent in command.sent:
+        is_done = sent.outcome is Outcome.DONE
+        if isinstance(sent.operation, SwitchRestore) and (is_done or sent.returned_us is None):
+            end = (
+                sent.invoked_us,
+                sent.returned_us,
+                KnownEffect.DONE if is_done else KnownEffect.UNKNOWN,
+            )
+            for key in keys:
+                if (item := command.file.contents.keys.get(key)) is None:
+                    yield Recorded(process, OperationKind.DELETE, key, None, None, *end)
+                else:
+                    yield Recorded(
+                        process, OperationKind.WRITE, key, item.value, is_done or None, *end
+                    )

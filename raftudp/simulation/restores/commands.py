@@ -1,0 +1,312 @@
+"""The commands `backup`, `restore` and `restore --cancel` as simulated processes.
+
+A restore runs the real `RestoreSteps`. Each command records what it was told, for `checks`.
+"""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from raftudp.administration import restore_steps
+from raftudp.administration.backup_file import BackupWriter, OwnBackup
+from raftudp.administration.backup_places import InMemory
+from raftudp.client.locks.lock_progress import LockProgress
+from raftudp.client.requests import Administer, Operation, Question
+from raftudp.client.results import Fetched, RestoreResult, Value
+from raftudp.consensus.vocabulary import Cluster
+from raftudp.errors import BackupError, ClientError, NotDone, RestoreInProgress
+from raftudp.feature_level import RESTORES
+from raftudp.limits import LEASE_MS_MINIMUM
+from raftudp.simulation.checks.between_servers import Checks
+from raftudp.simulation.checks.instance_state import Moment
+from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment
+from raftudp.simulation.coroutine_caller import CoroutineCaller, suspend
+from raftudp.simulation.keyspace_users import SECOND_US_MINIMUM
+from raftudp.simulation.restores.files import SimulatedFile
+from raftudp.store.commands import Outcome, RenewLease
+from raftudp.store.keys.visibility import RESTORE_LOCK
+from raftudp.store.restores.commands import (
+    CancelRestore,
+    RestoreBlock,
+    RestoreOperation,
+    SwitchRestore,
+)
+from raftudp.wire.client_messages import Backup, ForceLevel
+
+BLOCK_BYTES: Final = 300
+POLL_US: Final = 10_000
+RENEWAL_US: Final = 400_000
+THINKING_US: Final = 300_000
+"""The longest time until the administrator confirms the preview."""
+
+
+@dataclass
+class Sent:
+    """One of the four commands of the log, as its sender knows it."""
+
+    operation: RestoreOperation
+    invoked_us: int
+    returned_us: int | None = None
+    """None if the outcome is unknown."""
+    outcome: Outcome | None = None
+    """None also if it was not executed."""
+    cluster: Cluster | None = None
+    """The epoch that answered."""
+
+
+class SimulatedCommand(CoroutineCaller):
+    """One process. It can be killed or paused at each step."""
+
+    def __init__(self, name: str, environment: CallerEnvironment, checks: Checks) -> None:
+        super().__init__(name, environment)
+        self._checks = checks
+        self.steps = 0
+        """There is one before each request, and one while the request is on its way."""
+        self.at_step: dict[int, Callable[[], None]] = {}
+        """What happens at these steps."""
+        self.sent: list[Sent] = []
+        self.fetched: list[SimulatedFile] = []
+        self._open: dict[int, Sent] = {}
+        self._paused_until_us = 0
+
+    @abstractmethod
+    async def _work(self) -> None:
+        """Raises ClientError if the command fails."""
+
+    async def _run(self) -> None:
+        with suppress(ClientError):
+            await self._work()
+
+    def pause(self, duration_us: int) -> None:
+        """Begin nothing new for this time."""
+        self._paused_until_us = self._schedule.now_us + duration_us
+
+    def _resume(self, value: object) -> None:
+        if self._schedule.now_us < self._paused_until_us:
+            self._schedule.at(self._paused_until_us, self._resume, value)
+        else:
+            super()._resume(value)
+
+    def _settle(self) -> None:
+        if not self.has_finished:  # a dead process repeats nothing
+            super()._settle()
+
+    def _pass_step(self, delay_us: int) -> None:
+        if (event := self.at_step.get(self.steps)) is not None:
+            self._schedule.after(delay_us, event)
+        self.steps += 1
+
+    async def _before_request(self) -> None:
+        self._pass_step(0)
+        await self._sleep(1)
+        self._pass_step(self._random.randrange(3_000))
+
+    async def _call(self, operation: Operation) -> Value:
+        result = await self._result_of(operation)
+        if isinstance(result, ClientError):
+            raise result
+        return result
+
+    async def _execute(self, *operations: RestoreOperation) -> Outcome:
+        """Send them at once. Returns the first outcome that is not DONE, or else DONE."""
+        await self._before_request()
+        now_us = self._schedule.now_us
+        for operation in operations:
+            self.sent.append(Sent(operation, now_us))
+            self._open[self._session.submit(operation, now_us, now_us + TIMEOUT_US)] = self.sent[-1]
+        self._settle()
+        results: list[RestoreResult | ClientError] = [await suspend() for _ in operations]
+        for result in results:
+            if isinstance(result, ClientError):
+                raise result
+            if result.outcome is not Outcome.DONE:
+                return result.outcome
+        return Outcome.DONE
+
+    def _complete(self, handle: int, value: Value | ClientError, cluster: Cluster | None) -> None:
+        sent = self._open.pop(handle, None)
+        if sent is not None and isinstance(value, RestoreResult | NotDone):
+            sent.returned_us, sent.cluster = self._schedule.now_us, cluster
+            sent.outcome = value.outcome if isinstance(value, RestoreResult) else None
+        super()._complete(handle, value, cluster)
+
+    async def _fetch(self) -> SimulatedFile:
+        """Make a backup."""
+        await self._before_request()
+        place, token = InMemory(f"backup of {self.name}"), self._random.randbytes(16)
+        writer, number, server = BackupWriter(place), 0, None
+        while not writer.is_complete:
+            fetched = await self._call(Question(Backup(0, token, number), server))
+            assert isinstance(fetched, Fetched)
+            server, block = fetched
+            if block.data:
+                writer.write(block.data)
+                number += 1
+            else:
+                await self._sleep(POLL_US)
+        backup = OwnBackup(place, writer.finish())
+        self.fetched.append(SimulatedFile(str(place), backup.facts, backup.slices()))
+        return self.fetched[-1]
+
+
+class BackupCommand(SimulatedCommand):
+    """`raftudp backup`."""
+
+    async def _work(self) -> None:
+        await self._fetch()
+
+
+class CancelCommand(SimulatedCommand):
+    """`raftudp restore --cancel`."""
+
+    async def _work(self) -> None:
+        await self._execute(CancelRestore())
+
+
+class RestoreOptions(NamedTuple):
+    """How a restore is run."""
+
+    is_new: bool = False
+    is_pending: bool = False
+    keys_only: bool = False
+    """These three are as in `RestoreSteps`."""
+    window: int = 1
+    """The number of blocks that are on their way at once."""
+    omits_block: bool = False
+    """A faulty command, whose switch the replicas must refuse."""
+
+
+class RestoreCommand(SimulatedCommand):
+    """`raftudp restore FILE`."""
+
+    def __init__(
+        self,
+        name: str,
+        environment: CallerEnvironment,
+        checks: Checks,
+        file: SimulatedFile,
+        options: RestoreOptions,
+    ) -> None:
+        super().__init__(name, environment, checks)
+        self.file, self.options = file, options
+        self.restore_id = 1 + self._random.getrandbits(62)
+        self.has_succeeded = False
+        self.saved: SimulatedFile | None = None
+        """The earlier data, which the administrator keeps."""
+        self.before_expiry: Moment | None = None
+        """A moment at which no restored time to live can be over."""
+        self._restore: restore_steps.RestoreSteps | None = None
+        self._lock = self._new_lock()
+        self._renewals: set[int] = set()
+        self._schedule.after(RENEWAL_US, self._renew_meanwhile)
+
+    @property
+    def stage(self) -> restore_steps.Stage:
+        """What the command tells its user if it ends now."""
+        return restore_steps.Stage.UNCHANGED if self._restore is None else self._restore.stage
+
+    async def _work(self) -> None:
+        await self._hold_lock()
+        with suppress(ClientError):
+            await self._do_steps()
+            self.has_succeeded = True
+        await self._before_request()
+        if release := self._lock.release(self._schedule.now_us, self.cluster):
+            await self._call(release)
+
+    def _new_lock(self) -> LockProgress:
+        return LockProgress(RESTORE_LOCK, self.name.encode(), LEASE_MS_MINIMUM, self._random)
+
+    async def _hold_lock(self) -> None:
+        """Take the lock, or renew it if that is due."""
+        schedule = self._schedule
+        deadline_us = schedule.now_us + TIMEOUT_US
+        while not self._lock.is_held or self._lock.due_us <= schedule.now_us:
+            if schedule.now_us > deadline_us:
+                raise BackupError("another restore is running")
+            if self._lock.is_lost:
+                self._lock = self._new_lock()
+            await self._sleep(max(0, self._lock.due_us - schedule.now_us))
+            result = await self._result_of(self._lock.next_request(schedule.now_us, self.cluster))
+            if isinstance(result, ClientError):
+                self._lock.fail(result, schedule.now_us)
+            else:
+                self._lock.receive(result, schedule.now_us, self.cluster)
+                if self._lock.is_held:
+                    return
+
+    def _renew_meanwhile(self) -> None:
+        """Keep the lock during a long request, as the thread of a real client does."""
+        if self.has_finished:
+            return
+        now_us = self._schedule.now_us
+        if self._lock.is_held and now_us >= self._paused_until_us:
+            renewal = RenewLease(RESTORE_LOCK, self._lock.value, LEASE_MS_MINIMUM)
+            self._renewals.add(self._session.submit(renewal, now_us, now_us + TIMEOUT_US))
+            self._settle()
+        self._schedule.after(RENEWAL_US, self._renew_meanwhile)
+
+    def _complete(self, handle: int, value: Value | ClientError, cluster: Cluster | None) -> None:
+        if handle not in self._renewals:
+            super()._complete(handle, value, cluster)
+
+    async def _do_steps(self) -> None:
+        assert self.cluster is not None, "it has given the lock"
+        options, cluster_id = self.options, self.cluster.cluster_id
+        self._restore = restore_steps.RestoreSteps(
+            self.file,
+            cluster_id,
+            self.restore_id,
+            keys_only=options.keys_only,
+            block_bytes=BLOCK_BYTES,
+        )
+        steps = self._restore.run(is_new=options.is_new, is_pending=options.is_pending)
+        with suppress(StopIteration):
+            step = next(steps)
+            while True:
+                try:
+                    result = await self._do(step)
+                except ClientError as error:
+                    step = steps.throw(error)
+                else:
+                    step = steps.send(result)
+
+    async def _do(self, step: restore_steps.Step) -> SimulatedFile | Outcome | None:
+        match step:
+            case restore_steps.FetchPresent():
+                with suppress(RestoreInProgress):
+                    return await self._fetch()
+            case restore_steps.AskToReplace():
+                await self._sleep(self._random.randrange(THINKING_US))
+            case restore_steps.SavePresent():
+                self.saved = await self._fetch()
+            case restore_steps.SendBlocks(blocks):
+                return await self._send_blocks([*blocks])
+            case SwitchRestore():
+                self._schedule.after(SECOND_US_MINIMUM, self._note_moment, self._schedule.now_us)
+                return await self._execute(step)
+            case CancelRestore():
+                return await self._execute(step)
+            case _:
+                await self._hold_lock()
+                await self._call(Administer(None, ForceLevel(RESTORES)))
+                return await self._execute(step)
+        return None
+
+    async def _send_blocks(self, blocks: Sequence[RestoreBlock]) -> Outcome:
+        """In any order, because replicas must not rely on one."""
+        blocks = self._random.sample(blocks, len(blocks))[self.options.omits_block :]
+        for at in range(0, len(blocks), self.options.window):
+            outcome = await self._execute(*blocks[at : at + self.options.window])
+            if outcome is not Outcome.DONE:
+                return outcome
+            await self._hold_lock()
+        return Outcome.DONE
+
+    def _note_moment(self, sent_us: int) -> None:
+        if self._checks.clock_jumped_us < sent_us:
+            self.before_expiry = self._checks.moment()

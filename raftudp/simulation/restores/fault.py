@@ -1,0 +1,226 @@
+"""Decides when backups are made and restored, and what happens to the commands."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from functools import partial
+from random import Random
+from typing import Any, Final, TypeVar
+
+from raftudp.consensus.vocabulary import Cluster
+from raftudp.simulation.checks.between_servers import Checks
+from raftudp.simulation.clients import CallerEnvironment, SimulatedCaller
+from raftudp.simulation.event_queue import EventQueue
+from raftudp.simulation.pods import Pods
+from raftudp.simulation.process import TIME_OF_DAY_US
+from raftudp.simulation.restores import files
+from raftudp.simulation.restores.checks import check_commands
+from raftudp.simulation.restores.commands import (
+    BackupCommand,
+    CancelCommand,
+    RestoreCommand,
+    RestoreOptions,
+    SimulatedCommand,
+)
+from raftudp.simulation.restores.users import AccessServer, Reader, RestoreUser
+from raftudp.simulation.witness import Model
+from raftudp.store.commands import Outcome
+from raftudp.store.restores.commands import CancelRestore, Source
+
+INTERVAL_US: Final = 1_500_000
+"""The longest time between two decisions."""
+PAUSE_US: Final = 3_000_000
+"""The longest pause of a command. Its lock ends earlier."""
+STEPS: Final = 18
+"""About as many as a restore has."""
+_COUNTED_AS: Final = {
+    Source.SAME_CLUSTER: "restores_of_same_cluster",
+    Source.OTHER_CLUSTER: "restores_of_other_cluster",
+    Source.ETCD: "restores_of_etcd",
+}
+
+_CommandT = TypeVar("_CommandT", bound=SimulatedCommand)
+
+
+class Restores:
+    """The backups and restores of one run. It does nothing until it is told to."""
+
+    def __init__(
+        self,
+        *,
+        schedule: EventQueue,
+        random: Random,
+        checks: Checks,
+        pods: Pods,
+        callers: dict[str, SimulatedCaller],
+        new_environment: Callable[[], CallerEnvironment],
+        has_room: bool,
+    ) -> None:
+        """It adds its processes to `callers`. Without `has_room`, it adds no keys of its own,
+        because they would leave no room for the last writes of the clients.
+        """
+        self._schedule, self._random, self._checks, self._pods = schedule, random, checks, pods
+        self._callers, self._new_environment = callers, new_environment
+        self._has_room = has_room
+        self._is_active = False
+        self._users: list[RestoreUser] = []
+        self._latest: RestoreCommand | None = None
+        self.commands: list[SimulatedCommand] = []
+        self.counts: Counter[str] = Counter()
+        """By the fields of `Counts`, after `check`."""
+
+    # ---- processes
+
+    def start_user(self, kind: type[RestoreUser]) -> None:
+        """Start a client that runs until `stop`."""
+        user = kind(f"user-{len(self._users)}", self._new_environment(), self._checks)
+        self._callers[user.name] = user
+        self._users.append(user)
+
+    def run(self, kind: Callable[[str, CallerEnvironment, Checks], _CommandT]) -> _CommandT:
+        """Start a command, always of the present version."""
+        environment = replace(self._new_environment(), runs_previous_release=False)
+        command = kind(f"command-{len(self.commands)}", environment, self._checks)
+        self._callers[command.name] = command
+        self.commands.append(command)
+        return command
+
+    def restore(self, file: files.SimulatedFile, **options: Any) -> RestoreCommand:
+        """Start a restore, with these fields of `RestoreOptions`."""
+        chosen = RestoreOptions(is_pending=self.is_pending, **options)
+        self._latest = self.run(partial(RestoreCommand, file=file, options=chosen))
+        return self._latest
+
+    def file_from(self, source: Source) -> files.SimulatedFile:
+        """An invented file, or one of the backups so far."""
+        if source is Source.ETCD:
+            return files.etcd_snapshot(self._random)
+        if source is Source.OTHER_CLUSTER:  # its clock was ahead
+            return files.other_backup(
+                self._random, TIME_OF_DAY_US + 10**9 * (1 + len(self.commands))
+            )
+        return self._random.choice([file for one in self.commands for file in one.fetched])
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether `raftudp status` would show a restore."""
+        return any(one.state_machine.restore is not None for one in self._pods.running())
+
+    @property
+    def is_running(self) -> bool:
+        """Whether a command has not ended."""
+        return not all(one.has_finished for one in self.commands)
+
+    # ---- random runs
+
+    def begin_in_new_cluster(self) -> None:
+        """In some runs, let a restore begin before any client writes."""
+        if self._has_room and self._random.random() < 0.5:
+            source = self._random.choice((Source.OTHER_CLUSTER, Source.ETCD))
+            self._disturb(self.restore(self.file_from(source), is_new=True))
+            while self.is_running and not self.is_pending:
+                self._schedule.run_until(self._schedule.now_us + 1_000)
+
+    def start(self) -> None:
+        """Make backups and restore them, until `stop`."""
+        self._is_active = True
+        self.start_user(Reader)
+        if self._has_room:
+            self.start_user(AccessServer)
+        self._schedule.after(self._random.randrange(INTERVAL_US), self._decide)
+
+    def _decide(self) -> None:
+        if not self._is_active:
+            return
+        self._schedule.after(self._random.randrange(INTERVAL_US), self._decide)
+        draw = self._random.random()
+        if self.is_running and self._random.random() < 0.6:
+            return
+        if self.is_pending and draw < 0.7:
+            self._end_pending()
+        elif draw > 0.85 or not any(one.fetched for one in self.commands):
+            self.run(BackupCommand)
+        else:
+            source = self._random.choice(tuple(Source)) if self._has_room else Source.SAME_CLUSTER
+            self._restore_somehow(self.file_from(source))
+
+    def _end_pending(self) -> None:
+        assert self._latest is not None, "it has begun the restore"
+        if self._random.random() < 0.3:
+            self.run(CancelCommand)
+        else:
+            self._restore_somehow(self._latest.file)
+
+    def _restore_somehow(self, file: files.SimulatedFile) -> None:
+        random, newest = self._random, self._checks.moment().cluster
+        # The model can't tell whether a user's machine is new, which only another cluster asks.
+        is_own = newest is not None and newest.cluster_id == file.facts.cluster.cluster_id
+        command = self.restore(
+            file,
+            is_new=not is_own and random.random() < 0.2,  # clients may have been faster
+            keys_only=not is_own or random.random() < 0.2,
+            window=random.choice((1, 1, 4)),
+            omits_block=self._is_active and random.random() < 0.08,
+        )
+        if self._is_active:
+            self._disturb(command)
+
+    def _disturb(self, command: RestoreCommand) -> None:
+        draw, step = self._random.random(), self._random.randrange(STEPS)
+        if draw < 0.25:
+            command.at_step[step] = command.end
+        elif draw < 0.5:
+            command.at_step[step] = partial(command.pause, self._random.randrange(PAUSE_US))
+
+    # ---- the end
+
+    def stop(self) -> None:
+        """Begin no further restore."""
+        self._is_active = False
+        for user in self._users:
+            user.end()
+
+    def repair(self) -> None:
+        """Finish or cancel an interrupted restore."""
+        if self.is_pending and not self.is_running:
+            self._end_pending()
+
+    @property
+    def unsettled(self) -> str:
+        """What the end of the run must wait for. Empty if there is nothing."""
+        if self.is_running or self.is_pending:
+            return "a restore has not ended"
+        stores = [one.state_machine for one in self._pods.running()]
+        if any(one.get(key) for one in stores for key in (files.LEASED_KEY, files.TIMED_KEY)):
+            return "a restored key has not expired"
+        return "replaced data was not freed" if any(one.dropped.parts for one in stores) else ""
+
+    def end_all(self) -> None:
+        """The run is over."""
+        for caller in (*self._users, *self.commands):
+            caller.end()
+
+    def check(self, models: Mapping[Cluster, Model]) -> None:
+        """Raise Violation unless the committed logs explain all answers. Counts the restores."""
+        check_commands(self.commands, models)
+        for user in self._users:
+            for cluster, check_answer in user.answer_checks:
+                check_answer(models[cluster])
+        # The log of a recovered cluster has the earlier restores too.
+        switches = {one.begin: one for each in models.values() for one in each.restores.switches}
+        resumed = {
+            one.restore_id
+            for one in self.commands
+            if isinstance(one, RestoreCommand) and one.options.is_pending
+        }
+        for begin, switched in switches.items():
+            self.counts[_COUNTED_AS[begin.source]] += 1
+            self.counts["restores_into_empty"] += switched.was_closed
+            self.counts["restores_resumed"] += begin.restore_id in resumed
+        self.counts["restores_cancelled"] = sum(
+            isinstance(sent.operation, CancelRestore) and sent.outcome is Outcome.DONE
+            for command in self.commands
+            for sent in command.sent
+        )

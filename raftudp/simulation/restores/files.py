@@ -1,0 +1,119 @@
+"""The files that are restored: backups from the run itself, and invented ones."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from random import Random
+from typing import Final
+
+from raftudp.administration.backup_file import BackupFacts, EtcdFacts
+from raftudp.consensus.vocabulary import FIRST_EPOCH, Cluster
+from raftudp.limits import KEY_MEMORY_BYTES, LEASE_MS_MINIMUM
+from raftudp.simulation.backup_contents import contents_of
+from raftudp.simulation.clients import KEYS, LARGE_VALUE_BYTES, enlarged
+from raftudp.simulation.lockers import LOCK
+from raftudp.simulation.restore_model import LOGINS, TOKENS, logins_value
+from raftudp.store.keys.records import KeyValue, record_of
+from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
+from raftudp.store.slices import Slice
+
+SLICE_KEYS: Final = 4
+"""Slices are short, so that even a small store needs several blocks."""
+LEASED_KEY: Final = b"x-leased"
+TIMED_KEY: Final = b"x-timed"
+"""No client writes or renews these two, so they must expire."""
+LEASE: Final = 2**41
+"""Above the leases of clients."""
+LOGINS_KEY: Final = LOGINS + b"user"
+TOKEN_KEY: Final = TOKENS + b"token"
+ETCD_NAME: Final = "snapshot"
+"""The values in etcd's snapshots begin with it."""
+_CLIENT_KEYS: Final = (*(b"k%d" % number for number in range(KEYS)), b"c1", b"c4", b"e1", b"e2")
+_REVISIONS: Final = (400_000, 900_000)
+"""Above the log indexes of a run, and below its revisions after an advance."""
+_TIME_TO_LIVE: Final = (1).to_bytes(8) + LEASE_MS_MINIMUM.to_bytes(8)
+
+
+class SimulatedFile:
+    """A `Backup` in memory."""
+
+    def __init__(self, name: str, facts: BackupFacts, slices: Iterable[Slice]) -> None:
+        self._name = name
+        self.facts: Final = facts
+        self._slices = [part for one in slices for part in _shortened(one)]
+        self.contents: Final = contents_of(self._slices)
+
+    def __str__(self) -> str:
+        return self._name
+
+    def slices(self) -> Iterator[Slice]:
+        """See `Backup`."""
+        return iter(self._slices)
+
+    def leased_keys(self) -> Iterator[bytes]:
+        """See `Backup`."""
+        return iter(sorted(self.contents.timed))
+
+
+def _shortened(one: Slice) -> Iterator[Slice]:
+    if not isinstance(one, RecordsSlice):
+        yield one
+        return
+    for at in range(0, len(one.keys), SLICE_KEYS):
+        yield RecordsSlice(one.keys[at : at + SLICE_KEYS], one.records[at : at + SLICE_KEYS])
+
+
+def etcd_snapshot(random: Random) -> SimulatedFile:
+    """A snapshot of etcd, as its reader gives it."""
+    facts = _facts(random)._replace(etcd=EtcdFacts(True, (), 1, 0, 0, False, (), (), 3, (), ""))
+    return _invented(f"{ETCD_NAME}-{facts.revision}", facts, {}, random)
+
+
+def other_backup(random: Random, latest_token: int) -> SimulatedFile:
+    """The backup of another cluster, in which a client held the lock."""
+    facts = _facts(random)._replace(latest_token=latest_token, leased_keys=2, dropped_keys=1)
+    values = {
+        LOCK: b"%d stranger" % latest_token,
+        LOGINS_KEY: logins_value([facts.revision]),
+        TOKEN_KEY: b"other token",
+        TIMED_KEY: b"timed",
+    }
+    return _invented(f"backup-{facts.revision}", facts, values, random)
+
+
+def empty_backup(random: Random) -> SimulatedFile:
+    """The backup of another cluster without keys."""
+    return SimulatedFile("empty", _facts(random), ())
+
+
+def _facts(random: Random) -> BackupFacts:
+    cluster, revision = (
+        Cluster(random.randbytes(16), FIRST_EPOCH, bytes(16)),
+        random.randint(*_REVISIONS),
+    )
+    return BackupFacts("", "", cluster, revision, 1, 0, 0, revision=revision)
+
+
+def _invented(
+    name: str, facts: BackupFacts, values: dict[bytes, bytes], random: Random
+) -> SimulatedFile:
+    """A file with these values, and with some keys that the clients of the run use."""
+    for key in (*random.sample(_CLIENT_KEYS, 8), LEASED_KEY):
+        value = b"%b-%b" % (name.encode(), key)
+        values[key] = enlarged(value, LARGE_VALUE_BYTES) if random.random() < 0.1 else value
+    keys, records = sorted(values), []
+    for key in keys:
+        # Low revisions are also those of other changes in this cluster.
+        modified = random.randint(2, random.choice((200, facts.revision)))
+        created, version = random.choice(((modified, 1), (modified - 1, 2)))
+        item = KeyValue(key, values[key], created, modified, version, LEASE * (key == LEASED_KEY))
+        records.append(record_of(1 if facts.etcd else modified, item))
+    slices: list[Slice] = [RecordsSlice(keys, records)]
+    if facts.leased_keys:
+        slices.append(LeasesSlice(facts.latest_token, [LOCK, TIMED_KEY], [_TIME_TO_LIVE] * 2))
+    slices.append(SharedLeasesSlice([lease_name(LEASE)], [_TIME_TO_LIVE]))
+    size_bytes = sum(map(len, (*keys, *values.values()))) + KEY_MEMORY_BYTES * (len(keys) + 1)
+    return SimulatedFile(
+        name, facts._replace(keys=len(keys), leases=1, memory_bytes=size_bytes), slices
+    )

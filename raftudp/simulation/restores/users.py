@@ -1,0 +1,115 @@
+"""The clients that only runs with restores have. They leave a check for each answer."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+from raftudp.client.requests import Get, ListKeys, Operation, ReadRange
+from raftudp.client.results import Found, Listing, RangeKeys, Value
+from raftudp.consensus.vocabulary import Cluster
+from raftudp.errors import ClientError, RestoreInProgress
+from raftudp.limits import ETCD_SERVER_PREFIX, LEASE_MS_MINIMUM, TOKEN_MARK_PREFIX
+from raftudp.simulation.checks.between_servers import Checks
+from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.clients import KEYS, CallerEnvironment
+from raftudp.simulation.coroutine_caller import CoroutineCaller
+from raftudp.simulation.keyspace_model import select
+from raftudp.simulation.restore_model import logins_value
+from raftudp.simulation.restores.files import LOGINS_KEY, TOKEN_KEY
+from raftudp.simulation.witness import Model
+from raftudp.store.commands import Delete, Put, PutLeased
+from raftudp.store.keys.commands import Failure, Range
+
+_ALL: Final = (b"\0", b"\0")
+
+
+class RestoreUser(CoroutineCaller):
+    """Makes one call after the other, until `end`."""
+
+    _pause_us: int
+
+    def __init__(self, name: str, environment: CallerEnvironment, checks: Checks) -> None:
+        super().__init__(name, environment)
+        self._checks = checks
+        self._answered_by: Cluster | None = None
+        self.answer_checks: list[tuple[Cluster, Callable[[Model], None]]] = []
+
+    @abstractmethod
+    async def _act(self) -> None:
+        """One call."""
+
+    async def _run(self) -> None:
+        while True:
+            newest = self._checks.moment().cluster
+            if newest is not None and self._session.cluster_id not in (None, newest.cluster_id):
+                self._start_process()  # a session stays with its cluster
+            await self._act()
+            await self._sleep(self._random.randrange(self._pause_us))
+
+    def _complete(self, handle: int, value: Value | ClientError, cluster: Cluster | None) -> None:
+        self._answered_by = cluster
+        super()._complete(handle, value, cluster)
+
+
+class Reader(RestoreUser):
+    """Reads all keys in several pages, or one key. Most of its reads are stale."""
+
+    _pause_us = 100_000
+
+    async def _act(self) -> None:
+        server = self._random.choice((None, *self._servers))
+        reads: tuple[Operation, ...] = (
+            Get(b"k%d" % self._random.randrange(KEYS), stale=True),
+            ListKeys(stale=server is not None, server=server),
+            ReadRange(Range(*_ALL), stale=server is not None, server=server),
+        )
+        read = self._random.choice(reads)
+        result = await self._result_of(read)
+        if (record := self._checks.epoch_record(self._answered_by)) is not None:
+            check = partial(_check_read, read, result, len(record.committed))
+            self.answer_checks.append((record.cluster, check))
+
+
+def _check_read(read: Operation, result: Value | ClientError, committed: int, model: Model) -> None:
+    """It shows the keys of one moment, at which the store was open."""
+    match result:
+        case RestoreInProgress() if not model.restores.was_ever_closed(committed):
+            raise Violation("restore refusal", f"{read} was refused by a store that has data")
+        case Found(item, revision):
+            found = [] if item is None else [(item.key, item.value, item.revision)]
+        case Listing(items, revision):
+            found = [(one.key, one.value, one.revision) for one in items]
+        case RangeKeys(Failure.NONE, revision):
+            found = [(one.key, one.value, one.mod_revision) for one in result.items]
+        case _:
+            return
+    moment = model.keyspace.at_revision(revision)
+    model.restores.check_open(moment.since, committed, read)
+    selected = select(moment.keys, *((read.key, b"") if isinstance(read, Get) else _ALL))
+    wanted = [(one.key, one.value, one.mod_revision) for one in selected]
+    if [one for one in found if not one[0].startswith(b"raftudp/")] != wanted:
+        raise Violation("one moment", f"{read} gave {found} at {revision}, and not {wanted}")
+
+
+class AccessServer(RestoreUser):
+    """Writes what the gateway and the server for etcd's API write for themselves."""
+
+    _pause_us = 400_000
+
+    async def _act(self) -> None:
+        now_us = self._schedule.now_us
+        value = b"%b-%d" % (self.name.encode(), now_us)
+        new_token = Put(TOKEN_KEY, value)
+        writes: tuple[Operation, ...] = (
+            new_token,
+            Delete(TOKEN_KEY),
+            Put(TOKEN_MARK_PREFIX + b"token", value),
+            Put(LOGINS_KEY, logins_value([now_us])),
+            PutLeased(ETCD_SERVER_PREFIX + b"server", value, LEASE_MS_MINIMUM, None, None),
+        )
+        write = self._random.choice(writes)
+        if isinstance(await self._result_of(write), RestoreInProgress) and write is not new_token:
+            raise Violation("restore refusal", f"{write} must work during a restore")

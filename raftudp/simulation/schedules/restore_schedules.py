@@ -1,0 +1,182 @@
+"""Schedules of restores. They end with all checks of a random run."""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+from functools import partial
+from itertools import count
+from random import Random
+
+from raftudp.administration.restore_steps import Stage
+from raftudp.consensus.vocabulary import Role
+from raftudp.replica.compaction import Compaction
+from raftudp.simulation.checks.violations import Stuck
+from raftudp.simulation.restores.commands import BackupCommand, CancelCommand, RestoreCommand
+from raftudp.simulation.restores.files import SimulatedFile, empty_backup
+from raftudp.simulation.restores.users import AccessServer, Reader
+from raftudp.simulation.schedules.world_schedules import ScriptedWorld
+from raftudp.simulation.settings import DrawnFaults
+from raftudp.simulation.simulated_clock import MILLION
+from raftudp.simulation.world import Counts
+from raftudp.store.restores.commands import Source
+
+
+class Victim(Enum):
+    """What is killed."""
+
+    COMMAND = auto()
+    LEADER = auto()
+    ALL_REPLICAS = auto()
+
+
+class RestoreWorld(ScriptedWorld):
+    """Three replicas with disks and short logs, and a client that keeps reading."""
+
+    def __init__(self, seed: int, *, is_in_use: bool = True, rate: int = 50) -> None:
+        """`is_in_use`: whether there are clients that write, at this `rate`."""
+        super().__init__(3, seed)
+        self.settings = self.settings._replace(rate=rate)
+        self.create_cluster()
+        self.restores.start_user(Reader)
+        if is_in_use:
+            self.start_clients()
+            self.restores.start_user(AccessServer)
+            self.run_s(1)
+            self.restores.run(BackupCommand)
+            self.run_s(1)
+
+    def _draw_faults(self, random: Random) -> DrawnFaults:
+        drawn, short = super()._draw_faults(random), Compaction(4, 20_000)
+        return drawn._replace(disks=1.0, compaction=short, return_us=100_000, wants_search=True)
+
+    def wait_for_commands(self) -> None:
+        """Let time pass until all commands have ended."""
+        self.run_until(lambda: not self.restores.is_running, step_us=10_000)
+
+    def wait_for_next_holder(self) -> None:
+        """Let time pass until a client gets the lock."""
+        token = self._resource.highest_granted
+        self.run_until(lambda: self._resource.highest_granted > token, step_us=10_000)
+
+    def restore(self, file: SimulatedFile) -> None:
+        """Run a restore that nothing disturbs. It must succeed."""
+        command = self.restores.restore(file)
+        self.wait_for_commands()
+        if not command.has_succeeded:
+            raise Stuck(f"the restore of {file} has ended as {command.stage.name}")
+
+    def begin(self, source: Source) -> RestoreCommand:
+        """Run a restore until its first block is executed."""
+        command = self.restores.restore(self.restores.file_from(source))
+        self.run_until(lambda: len(command.sent) > 2)
+        return command
+
+    def kill(self, victim: Victim, command: RestoreCommand) -> None:
+        """Replicas come back with their disks."""
+        if victim is Victim.COMMAND:
+            command.end()
+            return
+        for process in self.pods.running():
+            if victim is Victim.ALL_REPLICAS or process.state.role is Role.LEADER:
+                process.crash()
+
+    def finish(self) -> Counts:
+        """Let the cluster settle, and check all answers."""
+        self._heal()
+        return self._judge().counts
+
+
+def kill_at_every_step(seed: int, victim: Victim, source: Source, *, is_in_use: bool) -> Counts:
+    """One restore for each step, with a kill at that step. If it fails, it is run again."""
+    with RestoreWorld(seed, is_in_use=is_in_use, rate=10) as world:
+        restores, empty = world.restores, empty_backup(Random(seed))
+        file = restores.file_from(source)
+        for step in count():
+            # Otherwise the cluster may have the data of the file, and there is nothing to do.
+            world.restore(restores.file_from(Source.ETCD) if is_in_use else empty)
+            command = restores.restore(file)
+            command.at_step[step] = partial(world.kill, victim, command)
+            world.wait_for_commands()
+            if command.stage is not Stage.RESTORED:
+                world.restore(file)
+            if step >= command.steps:
+                break
+        return world.finish()
+
+
+def restore_of_each_kind(seed: int) -> None:
+    """Each kind of file is restored into a cluster in use."""
+    with RestoreWorld(seed) as world:
+        for source in Source:
+            world.restore(world.restores.file_from(source))
+            world.run_s(1)
+        world.finish()
+
+
+def falling_tokens(seed: int) -> None:
+    """A file with high fencing tokens is restored, and then one without any. The lock goes to
+    another holder after each.
+    """
+    with RestoreWorld(seed, rate=4) as world:
+        for source in (Source.OTHER_CLUSTER, Source.ETCD):
+            world.restore(world.restores.file_from(source))
+            world.wait_for_next_holder()
+        world.finish()
+
+
+def restart_during_restore(seed: int, *, is_in_use: bool = True) -> None:
+    """The command stands still. A follower loses its data and gets a snapshot, and then all
+    replicas restart. The command continues.
+    """
+    with RestoreWorld(seed, is_in_use=is_in_use) as world:
+        command = world.begin(Source.ETCD)
+        command.pause(4 * MILLION)
+        if not is_in_use:
+            world.start_clients()
+        world.run_s(1)
+        next(one for one in world.pods.running() if one is not world.leader).wipe()
+        world.run_s(2)
+        world.kill(Victim.ALL_REPLICAS, command)
+        world.wait_for_commands()
+        world.finish()
+
+
+def restart_of_closed_store(seed: int) -> None:
+    """The same in an empty cluster, whose clients start during the restore."""
+    restart_during_restore(seed, is_in_use=False)
+
+
+def overtaken_restore(seed: int) -> None:
+    """A command stands still and loses its lock. It continues while another file is restored."""
+    with RestoreWorld(seed) as world:
+        world.begin(Source.ETCD).pause(3 * MILLION)
+        world.begin(Source.OTHER_CLUSTER).pause(3 * MILLION)
+        world.wait_for_commands()
+        world.finish()
+
+
+def cancelled_restore(seed: int) -> None:
+    """A command stands still, and continues after an administrator has cancelled its restore."""
+    with RestoreWorld(seed) as world:
+        world.begin(Source.ETCD).pause(2 * MILLION)
+        world.run_s(1)
+        world.restores.run(CancelCommand)
+        world.wait_for_commands()
+        world.finish()
+
+
+def missing_block(seed: int) -> None:
+    """A faulty command asks for the switch without having sent all blocks."""
+    with RestoreWorld(seed) as world:
+        world.restores.restore(world.restores.file_from(Source.ETCD), omits_block=True)
+        world.wait_for_commands()
+        world.finish()
+
+
+def member_down(seed: int) -> None:
+    """The first restore of a cluster runs while a follower stands still."""
+    with RestoreWorld(seed, is_in_use=False) as world:
+        next(one for one in world.pods.running() if one is not world.leader).pause()
+        world.run_s(2)
+        world.restore(world.restores.file_from(Source.ETCD))
+        world.finish()

@@ -1,0 +1,100 @@
+"""The four commands of a restore. Their outcome is kept in the session, and so in snapshots."""
+
+from enum import IntEnum
+from typing import Final, NamedTuple, TypeAlias
+
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
+from raftudp.store.machine_slice import MachineSlice
+
+DataSlice: TypeAlias = MachineSlice | RecordsSlice | LeasesSlice | SharedLeasesSlice
+"""The slices of a backup that are restored."""
+
+
+class Source(IntEnum):
+    """Where a backup is from. That decides which revisions its keys get."""
+
+    SAME_CLUSTER = 0
+    """Keys that don't change keep their present revision. The others get that of the switch."""
+    OTHER_CLUSTER = 1
+    """Revisions advance, and all keys get that of the switch."""
+    ETCD = 2
+    """Revisions advance, and all keys keep the one that they had in etcd."""
+
+
+class BeginRestore(NamedTuple):
+    """Refuse writes of data from here on, and take blocks. It replaces a pending restore.
+
+    Outcomes: DONE, DIFFERENT (see `expects_empty`) and WRONG_MACHINE.
+    """
+
+    restore_id: int
+    """A random number above 0."""
+    name: str
+    """Of the file, for messages."""
+    source: Source
+    keys: int
+    """How many will come. It only serves to show the progress."""
+    memory_bytes: int
+    """What they count for the data limit."""
+    expects_empty: bool
+    """Begin only if the restore would replace no data. Reads are then refused too."""
+    machine: str = ""
+    """The class of the user's own state machine. Empty: the machine stays as it is."""
+    machine_version: int = 0
+
+
+PLACEHOLDER: Final = BeginRestore(1, "a backup", Source.OTHER_CLUSTER, 0, 0, expects_empty=True)
+"""A leader appends this before it opens a cluster for a restore. The real Begin replaces it."""
+
+
+class RestoreBlock(NamedTuple):
+    """Add slices of the backup, as the file has them. Blocks may arrive in any order.
+
+    Outcomes: DONE, ABSENT if this restore is not pending, and DIFFERENT if it has this number.
+    """
+
+    restore_id: int
+    number: int
+    """The position of the block, from 0."""
+    slices: tuple[DataSlice, ...]
+
+    @property
+    def records(self) -> int:
+        """The number of its keys and leases."""
+        return sum(len(one.records) for one in self.slices if not isinstance(one, MachineSlice))
+
+    @property
+    def work(self) -> int:
+        """To decode it, or to count its keys (`store.work`), without its bytes."""
+        return 4 * len(self.slices) + self.records // 4
+
+
+class SwitchRestore(NamedTuple):
+    """Replace the data by that of the blocks.
+
+    Outcomes: DONE, and ABSENT if this restore is not pending. It stays pending after WRONG_MACHINE,
+    and after DIFFERENT: a block is missing, or the keys are not in order.
+    """
+
+    restore_id: int
+    blocks: int
+    """How many were sent."""
+    revision: int
+    """The revision of the backup."""
+    epoch: int
+    """Its recovery epoch."""
+    latest_token: int
+    """Its latest fencing token."""
+    clock_revision: int = 0
+    """The leader sets it to `revision_by_clock`."""
+
+
+class CancelRestore(NamedTuple):
+    """Drop the pending restore. Outcomes: DONE, and ABSENT if this restore is not pending."""
+
+    restore_id: int = 0
+    """0: any restore."""
+
+
+RestoreOperation: TypeAlias = BeginRestore | RestoreBlock | SwitchRestore | CancelRestore
+RESTORE_OPERATIONS: Final = (BeginRestore, RestoreBlock, SwitchRestore, CancelRestore)

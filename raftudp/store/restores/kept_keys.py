@@ -1,0 +1,43 @@
+"""Which keys a restore leaves alone.
+
+Commands depend on these rules, so a change here changes what a log means.
+"""
+
+from __future__ import annotations
+
+from itertools import starmap
+from typing import Final
+
+from raftudp.common.login_record import decode_logins, encode_logins
+from raftudp.limits import (
+    ACCESS_PREFIX,
+    LOCK_PREFIX,
+    LOGIN_RECORD_PREFIX,
+    PROCESS_RECORD_PREFIXES,
+    RESERVED_PREFIX,
+)
+from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.visibility import USER_KEYS, View
+from raftudp.store.restores.commands import Source
+
+OPEN_PREFIXES: Final = (LOCK_PREFIX, ACCESS_PREFIX, *PROCESS_RECORD_PREFIXES)
+"""These keys are not data. They can be written during a restore, and the switch keeps them."""
+_DATA_KEYS: Final = View(*OPEN_PREFIXES)
+
+
+def is_kept(key: bytes, source: Source, *, has_ttl: bool) -> bool:
+    """Whether a present key outlasts the switch. etcd has no keys of raftudp, so all these stay."""
+    return key.startswith(RESERVED_PREFIX if has_ttl or source is Source.ETCD else OPEN_PREFIXES)
+
+
+def has_data(store: KeyValueStore, source: Source) -> bool:
+    """Whether the store has keys that a restore may replace."""
+    view = USER_KEYS if source is Source.ETCD else _DATA_KEYS
+    return any(key is not None for key in starmap(store.records.first_between, view.of_prefix(b"")))
+
+
+def merged_access(key: bytes, present: bytes, saved: bytes) -> bytes:
+    """A record of ended access with the endings of both. Either alone could give rights back."""
+    if not key.startswith(LOGIN_RECORD_PREFIX):
+        return present
+    return encode_logins(decode_logins(present).merged(decode_logins(saved)))

@@ -1,0 +1,106 @@
+"""A restore between its beginning and the switch: the blocks that wait beside the live keys."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import Final, TypeVar
+
+from raftudp.limits import KEY_MEMORY_BYTES, RESTORE_REVOKED_BYTES_MAXIMUM
+from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.records import highest_revision, page_bytes
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
+from raftudp.store.machine_slice import MachineSlice
+from raftudp.store.restores.commands import BeginRestore, DataSlice, RestoreBlock
+from raftudp.store.work import PASSED_PER_KEY, Steps
+
+_SliceT = TypeVar("_SliceT", bound=DataSlice)
+
+
+def memory_of(block: RestoreBlock) -> int:
+    """What the keys and leases of a block count for the data limit."""
+    size_bytes = 0
+    for one in block.slices:
+        if isinstance(one, RecordsSlice):
+            size_bytes += page_bytes(*one)
+        if isinstance(one, RecordsSlice | SharedLeasesSlice):
+            size_bytes += KEY_MEMORY_BYTES * len(one.records)
+    return size_bytes
+
+
+class PendingRestore:
+    """It is part of the replicated state. Blocks never change, so a freeze copies none."""
+
+    def __init__(
+        self, begin: BeginRestore, begun_at: int, is_closed: bool, revoked: Iterable[bytes]
+    ) -> None:
+        self.begin: Final = begin
+        self.begun_at: Final = begun_at
+        """The log index of `begin`."""
+        self.is_closed: Final = is_closed
+        """Whether the store had no data then. Readers must not take that for the truth."""
+        self.revoked: Final = dict.fromkeys(revoked)
+        """The keys of the tokens that were revoked meanwhile. The switch does not restore them."""
+        self._revoked_bytes = sum(map(len, self.revoked))
+        self.blocks: dict[int, RestoreBlock] = {}
+        """By number, in the order of the log."""
+        self.keys = 0
+        """How many have arrived."""
+        self.memory_bytes = 0
+        """What they count for the data limit."""
+        self.highest_revision = 0
+        self.new_store: KeyValueStore | None = None
+        """What the switch has built so far. It is freed with the blocks if a snapshot arrives."""
+
+    def add(self, block: RestoreBlock) -> None:
+        """Keep a block with a new number."""
+        self.blocks[block.number] = block
+        self.memory_bytes += memory_of(block)
+        for one in block.slices:
+            if isinstance(one, RecordsSlice):
+                self.keys += len(one.keys)
+                self.highest_revision = max(self.highest_revision, highest_revision(one.records))
+
+    def can_revoke(self, key: bytes) -> bool:
+        """Whether `revoked` has room for this key."""
+        return self._revoked_bytes + len(key) <= RESTORE_REVOKED_BYTES_MAXIMUM
+
+    def revoke(self, key: bytes) -> None:
+        """Add a key to `revoked`."""
+        if key not in self.revoked:
+            self.revoked[key] = None
+            self._revoked_bytes += len(key)
+
+    def is_complete(self, count: int) -> Steps[bool]:
+        """Whether it has exactly the blocks below `count`, with each kind of slice in order."""
+        if len(self.blocks) != count or max(self.blocks, default=-1) >= count:
+            return False
+        last: dict[type, bytes] = {}
+        for number in range(count):
+            for one in self.blocks[number].slices:
+                if not isinstance(one, MachineSlice) and one.records:
+                    keys = one.keys if isinstance(one, RecordsSlice | LeasesSlice) else one.names
+                    if type(one) in last and keys[0] <= last[type(one)]:
+                        return False
+                    last[type(one)] = keys[-1]
+            yield 1 + len(self.blocks[number].slices)
+        return True
+
+    def slices_of(self, kind: type[_SliceT]) -> Steps[list[_SliceT]]:
+        """The slices of one kind, in order. It must be complete."""
+        found: list[_SliceT] = []
+        for number in range(len(self.blocks)):
+            slices = self.blocks[number].slices
+            found += [one for one in slices if isinstance(one, kind)]
+            yield 1 + len(slices) // PASSED_PER_KEY
+        return found
+
+    def take_slices(self) -> Iterator[DataSlice]:
+        """All slices in order. Each block is dropped, so that the data is not in memory twice."""
+        for number in range(len(self.blocks)):
+            yield from self.blocks.pop(number).slices
+
+    def free_some(self) -> int:
+        """Free a part of a restore that has ended. Returns the work; 0 if nothing is left."""
+        if self.blocks:
+            return 1 + self.blocks.popitem()[1].records // PASSED_PER_KEY
+        return 0 if self.new_store is None else self.new_store.free_some()

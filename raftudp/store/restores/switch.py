@@ -1,0 +1,169 @@
+"""Builds the store that takes the place of the present one, from the blocks of a restore.
+
+The present store is only read. So readers see it unchanged until the caller replaces it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from raftudp.limits import (
+    LOGIN_RECORD_PREFIX,
+    RESERVED_PREFIX,
+    REVISION_BYTES,
+    REVISION_MINIMUM_MAXIMUM,
+    VALUE_BYTES_MAXIMUM,
+)
+from raftudp.store.keys.intervals import prefix_end
+from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.range_reads import SEEK_WORK
+from raftudp.store.keys.records import (
+    earlier_if_same,
+    head_bytes,
+    leased_keys,
+    next_record,
+    restamped,
+)
+from raftudp.store.keys.revisions import ETCD_LEAD, STEP, Revisions
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
+from raftudp.store.restores.commands import Source, SwitchRestore
+from raftudp.store.restores.kept_keys import is_kept, merged_access
+from raftudp.store.restores.pending import PendingRestore
+from raftudp.store.work import CHANGE_WORK, Steps, work_of
+
+KEYS_PER_STEP: Final = 512
+_RESERVED_END: Final = prefix_end(RESERVED_PREFIX)
+_MERGED_BYTES_PER_KEY: Final = 128
+"""So many bytes of a record of logins count as one key."""
+
+
+def revisions_after(
+    present: Revisions, restore: PendingRestore, switch: SwitchRestore, index: int
+) -> Revisions:
+    """The revisions from the switch on. All earlier ones are compacted."""
+    source, saved = restore.begin.source, max(switch.revision, restore.highest_revision)
+    # The same cluster is behind its backup if it was started from older copies of its disks.
+    if source is not Source.SAME_CLUSTER or saved >= index + present.offset:
+        lead = ETCD_LEAD if source is Source.ETCD else STEP
+        # The backup's cluster may have been recovered later. That puts revisions ahead of the time
+        # of day, by one step for each recovery epoch.
+        minimum = max(saved + lead, switch.clock_revision) + STEP * (switch.epoch + 1)
+        present = present.advanced(index, min(minimum, REVISION_MINIMUM_MAXIMUM), present.epoch)
+    return present.after_restore(index, switch.revision if source is Source.ETCD else 0)
+
+
+class Switch:
+    """One switch of a complete restore, at the log index `index`. It can't fail."""
+
+    def __init__(
+        self, present: KeyValueStore, restore: PendingRestore, command: SwitchRestore, index: int
+    ) -> None:
+        self._present, self._restore, self._index = present, restore, index
+        self._source = restore.begin.source
+        new = self._new = restore.new_store = present.successor(index)
+        new.revisions = revisions_after(present.revisions, restore, command, index)
+        new.leases.latest_token = max(present.leases.latest_token, command.latest_token)
+
+    def build(self) -> Steps[KeyValueStore]:
+        """Returns the new store. The restore has no blocks afterwards."""
+        new, restore = self._new, self._restore
+        for shared in (yield from restore.slices_of(SharedLeasesSlice)):
+            new.shared_leases.times.records.append(shared.names, self._renewed(shared.records))
+            yield 1 + len(shared.names) // 2
+        times_to_live = yield from restore.slices_of(LeasesSlice)
+        for own in times_to_live:
+            new.leases.records.append(own.keys, self._renewed(own.records))
+            yield 1 + len(own.keys) // 2
+        for one in restore.take_slices():
+            if isinstance(one, RecordsSlice):
+                yield from map(self._load, _in_steps(one))
+            yield 1
+        while times_to_live:
+            yield from self._end_unused(times_to_live.pop().keys)
+        yield from self._carry_over()
+        restore.new_store = None
+        return new
+
+    def _renewed(self, records: Sequence[bytes]) -> list[bytes]:
+        """Times to live that begin now. So an expiry that was proposed earlier ends none."""
+        renewed_at = self._index.to_bytes(REVISION_BYTES)
+        return [renewed_at + record[REVISION_BYTES:] for record in records]
+
+    def _load(self, saved: RecordsSlice) -> int:
+        """Add keys of the backup. Returns the work."""
+        leased = leased_keys(*saved)
+        keys, records = self._without_ended(saved, leased)
+        revision = None if self._source is Source.ETCD else self._new.revision
+        written = restamped(records, self._index, revision)
+        if self._source is Source.SAME_CLUSTER and keys:
+            written = self._with_unchanged(keys, written)
+        self._new.load(RecordsSlice(keys, written), may_have_leases=bool(leased))
+        return work_of(SEEK_WORK + len(saved.keys) + 2 * len(leased), sum(map(len, records)))
+
+    def _without_ended(self, saved: RecordsSlice, leased: list[tuple[bytes, int]]) -> RecordsSlice:
+        """Leave out locks, records of processes, revoked tokens, and keys without their lease."""
+        new, keys = self._new, saved.keys
+        ended = {key for key, lease in leased if new.shared_leases.get(lease) is None}
+        if ended:  # so the keys are not exactly those of etcd's revision
+            new.revisions = new.revisions._replace(restored=0)
+        if keys[0] < _RESERVED_END and keys[-1] >= RESERVED_PREFIX:
+            ended |= {key for key in keys if key.startswith(RESERVED_PREFIX) and _has_ttl(new, key)}
+            ended.update(filter(self._restore.revoked.__contains__, keys))
+        if not ended:
+            return saved
+        left = {key: record for key, record in zip(*saved, strict=True) if key not in ended}
+        return RecordsSlice([*left], [*left.values()])
+
+    def _with_unchanged(self, keys: Sequence[bytes], written: list[bytes]) -> list[bytes]:
+        """A key that does not change keeps its record, because clients may hold its revision."""
+        present, new = self._present, self._new
+        chosen = earlier_if_same(map(present.records.get, keys), written)
+        interval = keys[0], keys[-1] + b"\0"
+        if all(one.leases.records.first_between(*interval) is None for one in (present, new)):
+            return chosen
+        return [
+            record if _has_ttl(present, key) == _has_ttl(new, key) else changed
+            for key, record, changed in zip(keys, chosen, written, strict=True)
+        ]
+
+    def _end_unused(self, keys: Sequence[bytes]) -> Steps[None]:
+        """Drop the times to live of keys that were left out."""
+        for key in keys:
+            if self._new.records.get(key) is None:
+                self._new.leases.end(key)
+            yield 1
+
+    def _carry_over(self) -> Steps[None]:
+        """Add the present keys that outlast a restore, with their revisions and renewals."""
+        present, new = self._present, self._new
+        for key, record in present.records.items_between(RESERVED_PREFIX, _RESERVED_END):
+            time_to_live = present.leases.records.get(key)
+            is_revoked = key in self._restore.revoked  # in a full store, its record is emptied
+            if is_revoked or is_kept(key, self._source, has_ttl=time_to_live is not None):
+                new.adopt(key, (yield from self._with_saved_endings(key, record)))
+                if time_to_live is not None:
+                    new.leases.records.put(key, time_to_live)
+            yield CHANGE_WORK
+
+    def _with_saved_endings(self, key: bytes, present: bytes) -> Steps[bytes]:
+        """The record of a kept key. That of logins gets the endings of the backup too."""
+        saved = self._new.get(key) if key.startswith(LOGIN_RECORD_PREFIX) else None
+        if saved is None:
+            return present
+        value = present[head_bytes(present) :]
+        merged = merged_access(key, value, saved.value)
+        yield 2 * CHANGE_WORK + max(len(value), len(saved.value)) // _MERGED_BYTES_PER_KEY
+        if merged == value or len(merged) > VALUE_BYTES_MAXIMUM:
+            return present
+        return next_record(present, merged, self._index, self._new.revisions.offset, 0)
+
+
+def _in_steps(saved: RecordsSlice) -> Iterator[RecordsSlice]:
+    for start in range(0, len(saved.keys), KEYS_PER_STEP):
+        end = start + KEYS_PER_STEP
+        yield RecordsSlice(saved.keys[start:end], saved.records[start:end])
+
+
+def _has_ttl(store: KeyValueStore, key: bytes) -> bool:
+    return store.leases.records.get(key) is not None

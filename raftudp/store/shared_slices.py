@@ -1,0 +1,29 @@
+"""Lets an arriving snapshot share its memory with the state that it will replace.
+
+The data limit leaves room for the data twice. A pending restore takes that room.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+
+from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.slices import RecordsSlice
+from raftudp.store.restores.commands import RestoreBlock
+from raftudp.store.restores.pending import PendingRestore
+from raftudp.store.slices import Slice
+
+
+def shared(arrived: Slice, store: KeyValueStore, restore: PendingRestore | None) -> Slice:
+    """An equal slice, made of the objects of `store` and `restore` as far as they have them."""
+    if isinstance(arrived, RestoreBlock) and restore is not None:
+        known = restore.blocks.get(arrived.number, arrived)
+        return known if known == arrived else arrived
+    if not (isinstance(arrived, RecordsSlice) and arrived.keys and len(store)):
+        return arrived
+    items = store.records.items_between(arrived.keys[0], arrived.keys[-1] + b"\0")
+    own = {item[0]: item for item in islice(items, 2 * len(arrived.keys))}
+    chosen = [
+        own[item[0]] if own.get(item[0]) == item else item for item in zip(*arrived, strict=True)
+    ]
+    return RecordsSlice(*zip(*chosen, strict=True))

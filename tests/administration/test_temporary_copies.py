@@ -1,0 +1,71 @@
+"""A backup from a pipe is kept in a file, and its progress takes few lines."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import tracemalloc
+from itertools import count
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from raftudp.administration import backup_places
+from raftudp.administration.backup_places import ReadOnce
+from raftudp.cli.work_display import WorkDisplay
+from raftudp.errors import BackupError
+from raftudp.limits import KIB, MIB
+from raftudp_shell.output import Output
+from tests.administration.test_backup import Pipe
+
+DATA = os.urandom(8 * MIB)
+
+
+@pytest.fixture
+def in_a_pod(monkeypatch: pytest.MonkeyPatch) -> None:
+    """No directory of the system is writable."""
+    monkeypatch.delenv("TMPDIR", raising=False)
+    monkeypatch.setattr(backup_places, "_SYSTEM_DIRECTORIES", ())
+    monkeypatch.setattr(backup_places, "BACKUP_COPY_MEMORY_BYTES", 300 * KIB)
+
+
+def read_twice() -> None:
+    source = ReadOnce("input", Pipe(DATA))
+    with source.open() as first, source.open() as second:
+        for at in range(0, len(DATA), 100_000):
+            assert first.read(100_000) == second.read(100_000) == DATA[at : at + 100_000]
+
+
+@pytest.mark.usefixtures("in_a_pod")
+@pytest.mark.parametrize("variable", ["TMPDIR", "RAFTUDP_DATA_DIRECTORY"])
+def test_a_pipe_needs_little_memory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, variable: str
+) -> None:
+    """Its copy has no name."""
+    monkeypatch.setenv(variable, str(tmp_path))
+    tracemalloc.start()
+    try:
+        read_twice()
+        assert tracemalloc.get_traced_memory()[1] < len(DATA) / 2
+    finally:
+        tracemalloc.stop()
+    assert not any(tmp_path.iterdir())
+
+
+@pytest.mark.usefixtures("in_a_pod")
+def test_a_copy_does_not_fill_a_volume(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The replica needs it. Without any directory, the copy is in memory."""
+    read_twice()
+    monkeypatch.setenv("RAFTUDP_DATA_DIRECTORY", str(tmp_path))
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=len(DATA)))
+    with pytest.raises(BackupError, match=r"the replica needs the remaining room.*shell's pod"):
+        read_twice()
+
+
+def test_a_pipe_gets_few_lines_of_progress(capsys: pytest.CaptureFixture[str]) -> None:
+    """However long the work takes."""
+    display = WorkDisplay(Output(), count(step=60).__next__)
+    for done in range(1_000):
+        display.show("restoring", done / 1_000)
+    assert capsys.readouterr().err.splitlines() == [f"restoring: {n}%" for n in (20, 40, 60, 80)]

@@ -1,0 +1,64 @@
+"""Restores are all or nothing in simulated clusters, and the simulator would notice otherwise."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from raftudp.simulation.planted_bugs import restore_bugs
+from raftudp.simulation.planted_bugs.all_bugs import find_planted_bug
+from raftudp.simulation.planted_bugs.planting import Caught, PlantedBug, run_planted_bug
+from raftudp.simulation.runner import Report
+from raftudp.simulation.schedules.restore_schedules import Victim, kill_at_every_step
+from raftudp.simulation.settings import Settings
+from raftudp.simulation.world import Counts, World
+from raftudp.store.restores.commands import Source
+
+SCHEDULES = {
+    bug.script: None
+    for bug in vars(restore_bugs).values()
+    if isinstance(bug, PlantedBug) and bug.script
+}
+KINDS = [name for name in Counts._fields if name.startswith("restores_")]
+
+
+def test_random_runs_finish_restores_of_each_kind() -> None:
+    """Runs in which every restore fails would pass all checks, and prove nothing."""
+    report = Report()
+    faults = ("amnesia", "compaction", "disks", "restores")
+    for seed in range(60):
+        world = World(Settings(3, 8, 10, faults, is_exhaustive=False), seed)
+        if "restores" in world.drawn_faults.faults:
+            report.add(world.run())
+        if all(getattr(report.total, kind) for kind in KINDS):
+            return
+    pytest.fail(f"a kind is missing in {report.total}")
+
+
+@pytest.mark.parametrize("victim", Victim)
+def test_a_kill_at_every_step_in_an_empty_cluster(victim: Victim) -> None:
+    """Nobody reads the cluster before it has all keys, and the same command finishes it."""
+    counts = kill_at_every_step(0, victim, Source.ETCD, is_in_use=False)
+    assert counts.restores_of_etcd >= 12 and counts.restores_into_empty >= 12
+    assert (counts.restores_resumed if victim is Victim.COMMAND else counts.crashes) >= 6
+
+
+@pytest.mark.parametrize("victim", Victim)
+def test_a_kill_at_every_step_in_a_cluster_in_use(victim: Victim) -> None:
+    """Clients see the earlier or the restored data, and each replaced write is saved."""
+    counts = kill_at_every_step(0, victim, Source.SAME_CLUSTER, is_in_use=True)
+    assert counts.restores_of_same_cluster >= 12 and counts.searched
+    assert (counts.restores_resumed if victim is Victim.COMMAND else counts.crashes) >= 6
+
+
+@pytest.mark.parametrize("schedule", SCHEDULES)
+def test_schedules_pass_with_the_current_rules(schedule: Callable[[int], None]) -> None:
+    """Otherwise their planted bugs would count as caught for another reason."""
+    schedule(0)
+
+
+@pytest.mark.parametrize("name", ["closed-store-is-read", "switch-with-missing-block"])
+def test_schedules_find_their_planted_bugs(name: str) -> None:
+    """`raftudp simulate --plant all` runs the others."""
+    assert isinstance(run_planted_bug(find_planted_bug(name), 0, 1), Caught)
