@@ -27,14 +27,14 @@ from raftudp.client.inspection.comparison import PAUSE_S as COMPARISON_PAUSE_S
 from raftudp.client.inspection.comparison import Comparison, ComparisonProgress
 from raftudp.client.keys import Keyspace, LeaseInfo
 from raftudp.client.keys.calls import Receiver
-from raftudp.client.keys.leases import AsyncLease, TaskKeeper
+from raftudp.client.keys.leases import AsyncLease, LeaseJob
 from raftudp.client.keys.watches import new_watch
+from raftudp.client.locks.async_leader import run_as_leader_async
 from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock
-from raftudp.client.locks.leader_loop import run_as_leader_async
-from raftudp.client.locks.lock_attempt import LockWanted
+from raftudp.client.locks.jobs import Job
 from raftudp.client.locks.lock_progress import Holder, holder_of, key_of
-from raftudp.client.locks.new_lock import new_lock
-from raftudp.client.locks.presence import Presence, present_async
+from raftudp.client.locks.presence import PresenceJob
+from raftudp.client.locks.task_keeper import TaskKeeper
 from raftudp.client.requests import Operation, Release, TimedQuestions
 from raftudp.client.results import (
     Administered,
@@ -414,7 +414,7 @@ class AsyncClient(ClientBase):
     ) -> AbstractAsyncContextManager[None]:
         """Keep a key during an `async with` block. See `Client.present`."""
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        return present_async(self._result_of, Presence(key, value, ttl), timeout_s)
+        return self._keeper.keep(PresenceJob(key, value, ttl, timeout_s), None)
 
     async def run_as_leader(
         self,
@@ -439,9 +439,9 @@ class AsyncClient(ClientBase):
     ) -> AsyncLock:
         """A lock that only one client can hold at a time, for `async with`. See `Client.lock`."""
         timeout_s, waits = calls.lock_timeout(timeout, self._timeout_s, wait=wait)
-        start = partial(new_lock, name, ttl, owner, hold)
-        wanted = LockWanted(name, start, self._cluster, timeout_s, self._own_locks, waits)
-        return AsyncLock(self._ask_for_lock, wanted)
+        return AsyncLock(
+            self._keeper, name, timeout_s, waits=waits, ttl=ttl, owner=owner, hold=hold
+        )
 
     def _cluster(self) -> Cluster | None:
         return self._link.cluster
@@ -457,11 +457,19 @@ class AsyncClient(ClientBase):
     ) -> AbstractAsyncContextManager[AsyncLease]:
         """A lease that is kept alive during an `async with` block. See `Client.lease`."""
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        return self._keeper.keep(calls.lease_seconds(ttl), timeout_s)
+        lease = AsyncLease(calls.lease_seconds(ttl))
+        return self._keeper.keep(LeaseJob(lease, timeout_s, self._own_locks), lease)
 
     @cached_property
     def _keeper(self) -> TaskKeeper:
-        return TaskKeeper(self.keys, self._own_locks)
+        return TaskKeeper(
+            self._loop,
+            self._begin_for,
+            self._own_locks,
+            self._cluster,
+            require_open=self._require_open,
+            settle=self._settle,
+        )
 
     async def grant_lease(self, ttl: int, *, timeout: float | None = None) -> LeaseInfo:
         """Create a lease that nothing renews. See `Client.grant_lease`."""
@@ -670,26 +678,10 @@ class AsyncClient(ClientBase):
         if self._next_turn is None and not self._loop.is_closed():
             self._next_turn = self._loop.call_soon(self._turn)
 
-    async def _ask_for_lock(
-        self,
-        operation: Operation,
-        timeout_s: float,
-        receive_late: Callable[[Value | ClientError], None],
-    ) -> Value | ClientError:
-        """As `_result_of`. If the caller is cancelled at the moment at which the answer comes,
-        `receive_late` gets it. A write that may take a lock goes on, and the lock is released.
-        """
-        handle = self._begin(operation, timeout_s)
-        outcome = self._outcomes[handle]
-        try:
-            return await asyncio.shield(outcome)
-        except asyncio.CancelledError:
-            if outcome.done():
-                receive_late(outcome.result())
-            else:
-                self._cancel(handle)
-                await self._wait_while(lambda: self._link.session.is_ending_locks, SETTLE_S)
-            raise
+    async def _settle(self, job: Job) -> None:
+        """Wait for the job of a cancelled caller, and for the writes that it has given up."""
+        session = self._link.session
+        await self._wait_while(lambda: not job.has_ended or session.is_ending_locks, SETTLE_S)
 
     @property
     def _is_ending_locks(self) -> bool:

@@ -110,8 +110,9 @@ if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from raftudp.client.connection.link import Link
     from raftudp.client.inspection.comparison import Comparison
     from raftudp.client.keys import Keyspace, LeaseInfo
-    from raftudp.client.keys.leases import Lease, ThreadKeeper
+    from raftudp.client.keys.leases import Lease
     from raftudp.client.locks.held_lock import Held, Lock
+    from raftudp.client.locks.thread_keeper import ThreadKeeper
     from raftudp.client.watches.mirror import Mirror
     from raftudp.client.watches.watch_iterator import Watch
     from raftudp.store.slices import MachineSlice
@@ -499,10 +500,10 @@ class Client(ClientBase):
         """Keep a key during a `with` block, and delete it then. If this client fails, the key
         expires. `timeout` is for the first write.
         """
-        from raftudp.client.locks import presence
+        from raftudp.client.locks.presence import PresenceJob
 
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        return presence.present(self._result_of, presence.Presence(key, value, ttl), timeout_s)
+        return self._keeper.keep(PresenceJob(key, value, ttl, timeout_s), None)
 
     def run_as_leader(
         self,
@@ -547,13 +548,9 @@ class Client(ClientBase):
         the block, also if the block ends before or this client fails.
         """
         from raftudp.client.locks.held_lock import Lock
-        from raftudp.client.locks.lock_attempt import LockWanted
-        from raftudp.client.locks.new_lock import new_lock
 
         timeout_s, waits = calls.lock_timeout(timeout, self._timeout_s, wait=wait)
-        start = partial(new_lock, name, ttl, owner, hold)
-        wanted = LockWanted(name, start, self._cluster, timeout_s, self._own_locks, waits)
-        return Lock(self._result_of, wanted)
+        return Lock(self._keeper, name, timeout_s, waits=waits, ttl=ttl, owner=owner, hold=hold)
 
     def _cluster(self) -> Cluster | None:
         return self._thread.link.cluster
@@ -602,14 +599,23 @@ class Client(ClientBase):
         `ttl` is in whole seconds. If this client fails, the lease expires after that time, and its
         keys are deleted. `close` revokes it too. `timeout` is for granting it. See `Lease`.
         """
+        from raftudp.client.keys.leases import Lease, LeaseJob
+
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        return self._keeper.keep(calls.lease_seconds(ttl), timeout_s)
+        lease = Lease(calls.lease_seconds(ttl))
+        return self._keeper.keep(LeaseJob(lease, timeout_s, self._own_locks), lease)
 
     @cached_property
     def _keeper(self) -> ThreadKeeper:
-        from raftudp.client.keys.leases import ThreadKeeper
+        from raftudp.client.locks.thread_keeper import ThreadKeeper
 
-        return ThreadKeeper(self.keys, self._own_locks)
+        return ThreadKeeper(
+            self._thread.submit_for,
+            self._own_locks,
+            self._cluster,
+            require_open=self._thread.require_thread,
+            wait=self._thread.wait_for_job,
+        )
 
     def grant_lease(self, ttl: int, *, timeout: float | None = None) -> LeaseInfo:
         """Create a lease. It expires after `ttl` whole seconds, unless `renew_lease` is called."""

@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from functools import wraps
 from typing import Any
 
 import pytest
 
-from raftudp import AsyncLease, ClientError, InvalidRequest, LeaseNotFound, NoAnswer
+from raftudp import AsyncClient, AsyncLease, ClientError, InvalidRequest, LeaseNotFound, NoAnswer
 from raftudp.client.keys import leases
+from raftudp.client.locks import held_lock, keeper, lock_attempt, presence
 from raftudp.client.requests import Question
 from raftudp.store.keys.commands import GrantLease
 from raftudp.wire.client_messages import RENEWALS_MAXIMUM
-from tests.gateway.memory_store import MemoryClient, MemoryStore
+from tests.gateway.memory_store import MemoryClient, MemoryStore, no_fault
 
 pytestmark = pytest.mark.timeout(120)
 TTL_S = 300
@@ -32,15 +33,16 @@ class Holder(MemoryClient):
         self.is_cut_off = False
         self.answer_delay_s = 0
 
-    async def _results_of(self, operations: Sequence[Any], timeout_s: float) -> list[Any]:
-        if not operations or not isinstance(operations[0], Question):
-            return await super()._results_of(operations, timeout_s)
-        self.renewals += len(operations)
+    def _begin_for(self, operation: Any, timeout_s: float, receive: Any) -> Any:
+        if not isinstance(operation, Question):
+            # Faults need a task, and a cancelled task would lose an answer that has arrived.
+            kind = AsyncClient if self.before is self.after is no_fault else MemoryClient
+            return kind._begin_for(self, operation, timeout_s, receive)
+        self.renewals += 1
         if self.is_cut_off:
-            return [NoAnswer("no answer", "silent")] * len(operations)
-        results = await super()._results_of(operations, timeout_s)
+            return receive(NoAnswer("no answer", "silent"))
         self.now_us += self.answer_delay_s * 1_000_000
-        return results
+        return super()._begin_for(operation, timeout_s, receive)
 
     async def pass_time(self, seconds: int) -> None:
         """Move the clock, and let the keeper do what is due."""
@@ -54,7 +56,8 @@ def with_holder(test: Callable[[Holder], Awaitable[None]]) -> Callable[[], None]
     async def main() -> None:
         async with Holder(MemoryStore()) as client:
             with pytest.MonkeyPatch.context() as patch:
-                patch.setattr(leases, "boot_us", lambda: client.now_us)
+                for module in (held_lock, keeper, leases, lock_attempt, presence):
+                    patch.setattr(module, "boot_us", lambda: client.now_us)
                 await test(client)
 
     @wraps(test, assigned=("__name__", "__doc__"))

@@ -4,12 +4,14 @@ lock is lost.
 
 from __future__ import annotations
 
+from functools import partial
 from random import Random
 
 import pytest
 
+from raftudp import Client
 from raftudp.client import calls
-from raftudp.client.locks.held_lock import Held, Lock
+from raftudp.client.locks.held_lock import Held
 from raftudp.client.locks.lock_attempt import ATTEMPT_S, CLOCK_TOLERANCE_S, LockAttempt, LockWanted
 from raftudp.client.locks.lock_progress import (
     SPREAD_US_MAXIMUM,
@@ -31,6 +33,7 @@ from raftudp.store.commands import Delete, PutLeased, RenewLease, Transaction
 from raftudp.store.keys.changes import KeyChange
 from raftudp.store.keys.items import Item
 from tests.client.world import CLUSTER, RECOVERED, SECOND, World, expect
+from tests.integration import scripted_servers
 
 TTL_MS = 9_000
 TTL_US = TTL_MS * 1_000
@@ -315,30 +318,23 @@ def wanted(own_locks: OwnLocks, *, waits: bool, timeout_s: float = 10) -> LockWa
     return LockWanted("nightly", start, lambda: CLUSTER, timeout_s, own_locks, waits)
 
 
-def lock_of(world: World, own_locks: OwnLocks, *, waits: bool) -> Lock:
-    return Lock(lambda request, _: world.ask(request), wanted(own_locks, waits=waits))
-
-
 def attempt_at(lock: LockProgress, timeout_s: float = 10) -> LockAttempt:
     return LockAttempt(wanted(OwnLocks(), waits=True, timeout_s=timeout_s), lock)
 
 
-def test_an_error_says_who_holds_the_lock() -> None:
+def test_an_error_says_who_holds_the_lock(servers: scripted_servers.ScriptedServers) -> None:
     """This client itself, or another one."""
-    world, own_locks = World(), OwnLocks()
-    with lock_of(world, own_locks, waits=False):
-        with (
-            pytest.raises(LockHeld, match="this client itself holds the lock 'nightly'"),
-            lock_of(world, own_locks, waits=False),
-        ):
-            pass
-        with (
-            pytest.raises(LockHeld, match="another client holds the lock 'nightly'"),
-            lock_of(world, OwnLocks(), waits=False),
-        ):
-            pass
-    with lock_of(world, own_locks, waits=False) as held:
-        assert held.left_s > 0
+    connect = partial(Client, servers.addresses, key=scripted_servers.KEY, timeout=60)
+    with connect() as client, connect() as other:
+        with client.lock("nightly", ttl=600, wait=False):
+            for each, who in ((client, "this client itself"), (other, "another client")):
+                with (
+                    pytest.raises(LockHeld, match=f"{who} holds the lock 'nightly'"),
+                    each.lock("nightly", wait=False),
+                ):
+                    pass
+        with client.lock("nightly", wait=False) as held:
+            assert held.left_s > 0
 
 
 def test_an_error_counts_the_missed_releases() -> None:

@@ -14,7 +14,7 @@ from raftudp.client.session.roster import Source
 from raftudp.common.clock import monotonic_us
 from raftudp.congestion.runs import Run
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.errors import ClientError
+from raftudp.errors import ClientError, OutcomeUnknown
 from raftudp.limits import DATAGRAM_BYTES_LOOPBACK, KIB
 from raftudp.replica.received import Origin, ReceivedRequest
 from raftudp.store.state_machine import ReplicatedState
@@ -165,10 +165,9 @@ class MemoryClient(AsyncClient):
             except Exception as bug:
                 receive(bug)
 
-        return self._loop.create_task(run()).cancel
-
-    async def _ask_for_lock(self, operation: Any, timeout_s: float, *_: Any) -> Any:
-        return await self._result_of(operation, timeout_s)
+        task, given_up = self._loop.create_task(run()), OutcomeUnknown("it was cancelled", "")
+        task.add_done_callback(lambda _: task.cancelled() and receive(given_up))
+        return task.cancel
 
 
 class Pause:

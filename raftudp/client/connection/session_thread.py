@@ -58,12 +58,21 @@ interrupted, it may stay locked, and this thread would block for ever.
 """
 
 
+class _Callback(NamedTuple):
+    """Gets a result instead of a queue. It runs in this thread, so it must not block or fail."""
+
+    put: Callable[[Value | ClientError], None]
+
+
+_Outcome: TypeAlias = ResultQueue | _Callback
+
+
 class _Submission(NamedTuple):
     """An operation for the thread."""
 
     operation: Operation
     deadline_us: int
-    outcome: ResultQueue
+    outcome: _Outcome
 
 
 class _Renewal(NamedTuple):
@@ -99,9 +108,9 @@ class SessionThread:
             self._taken: deque[_Submission] = deque()
             """Submissions that the thread is passing to the session."""
             self._renewals: deque[_Renewal] = deque()
-            self._interrupted: deque[ResultQueue] = deque()
+            self._interrupted: deque[_Outcome] = deque()
             """Calls whose callers were interrupted."""
-            self._outcomes: dict[int, ResultQueue] = {}
+            self._outcomes: dict[int, _Outcome] = {}
             self._own_locks = own_locks
             self._is_closed = False
             self._why_closed = calls.CLOSED
@@ -121,12 +130,12 @@ class SessionThread:
 
     # -- from other threads -----------------------------------------------------------------------
 
-    def submit(self, operation: Operation, timeout_s: float, outcome: ResultQueue) -> None:
+    def submit(self, operation: Operation, timeout_s: float, outcome: _Outcome) -> None:
         """Pass an operation to the thread. Raises InvalidRequest, or ClientError if the thread has
         ended.
         """
         check_limits(operation)
-        self._require_thread(operation)
+        self.require_thread(operation)
         deadline_us = monotonic_us() + int(timeout_s * 1_000_000)
         try:
             if self._enqueue(_Submission(operation, deadline_us, outcome)):
@@ -134,6 +143,14 @@ class SessionThread:
         except BaseException:
             self.wake()  # it may have been interrupted just before that
             raise
+
+    def submit_for(
+        self, operation: Operation, timeout_s: float, receive: Callable[[Value | ClientError], None]
+    ) -> Callable[[], None]:
+        """As `submit`, for a caller that does not wait. Returns a function that ends the call."""
+        outcome = _Callback(receive)
+        self.submit(operation, timeout_s, outcome)
+        return lambda: self.interrupt(outcome)
 
     def _enqueue(self, submission: _Submission) -> bool:
         """Add a submission. Returns whether the thread must be woken: it is, if others are waiting
@@ -156,6 +173,14 @@ class SessionThread:
             return NoAnswer(f"no answer: {STANDS_STILL}", "slow")
         return OutcomeUnknown(f"outcome unknown: {STANDS_STILL}", "")
 
+    def wait_for_job(self, done: SimpleQueue[None], timeout_s: float) -> OutcomeUnknown | None:
+        """Wait for work of the keeper. Returns an error if this thread stands still."""
+        try:
+            self._take_while_running(done, timeout_s)
+        except Empty:
+            return OutcomeUnknown(f"outcome unknown: {STANDS_STILL}", "")
+        return None
+
     def _take_while_running(self, queue: SimpleQueue[T], timeout_s: float) -> T:
         """Wait for the thread's answer. Raises Empty if it stands still after `timeout_s`.
 
@@ -173,7 +198,7 @@ class SessionThread:
                     self.wake()
         raise Empty
 
-    def interrupt(self, outcome: ResultQueue) -> None:
+    def interrupt(self, outcome: _Outcome) -> None:
         """The caller was interrupted: end the call."""
         self._interrupted.append(outcome)
         self.wake()
@@ -183,7 +208,7 @@ class SessionThread:
         renewal = _Renewal(link, SimpleQueue())
         with ExitStack() as opened:
             opened.callback(link.close)
-            self._require_thread(None)
+            self.require_thread()
             with self._lock:
                 self._require_open(None)
                 self._renewals.append(renewal)
@@ -242,7 +267,7 @@ class SessionThread:
         if self._is_closed and not (isinstance(operation, Release) and self._accepts_releases):
             raise ClientError(self._why_closed)
 
-    def _require_thread(self, operation: Operation | None) -> None:
+    def require_thread(self, operation: Operation | None = None) -> None:
         """Raise ClientError if the thread can't answer.
 
         A forked child has no thread, and perhaps a lock that is never released. While Python shuts

@@ -3,7 +3,8 @@
 Other parts of raftudp use these calls. They are not for applications, and can change.
 """
 
-from raftudp.client.keys.calls import Keyspace, RangeWatch, blocking
+from raftudp.client.coroutines import blocking
+from raftudp.client.keys.calls import Keyspace, RangeWatch
 from raftudp.client.keys.failures import (
     LeaseExists,
     LeaseForbidden,

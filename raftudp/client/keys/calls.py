@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Final, TypeAlias, TypeVar
 
 from raftudp.client import calls
 from raftudp.client.calls import (
@@ -99,16 +99,6 @@ T = TypeVar("T")
 def new_lease_id() -> int:
     """A random ID for a lease."""
     return 1 + secrets.randbelow(INTEGER_MAXIMUM)
-
-
-def blocking(call: Coroutine[Any, Any, T]) -> T:
-    """Make a call of `Client.keys`. Its requests block, so the coroutine never suspends."""
-    try:
-        call.send(None)
-    except StopIteration as end:
-        result: T = end.value
-        return result
-    raise AssertionError("only the calls of an `AsyncClient` suspend")
 
 
 class Keyspace:

@@ -1,38 +1,34 @@
 """`client.lease`: leases that are renewed during a `with` block, and revoked at its end.
 
-One keeper renews all leases of a client, with one thread or task. As for a lock, the time to live
-is counted from before the request was sent. So the holder knows that its lease may have ended
-before the leader deletes the keys.
+As for a lock, the time to live is counted from before the request was sent. So the holder knows
+that its lease may have ended before the leader deletes the keys.
 """
 
 from __future__ import annotations
 
-import _thread
-import asyncio
 import threading
-from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator
-from contextlib import asynccontextmanager, contextmanager, suppress
-from functools import partial
 from math import inf
-from queue import Empty, SimpleQueue
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from raftudp.client.calls import CLOSED
-from raftudp.client.keys.calls import Keyspace, blocking, new_lease_id
-from raftudp.client.locks.held_lock import GIVEN_UP_S, RELEASE_TIMEOUT_S
+from raftudp.client.calls import CLOSED, value_or_raise
+from raftudp.client.keys.calls import new_lease_id
+from raftudp.client.keys.failures import error_of
+from raftudp.client.locks.jobs import GIVEN_UP_S, RELEASE_TIMEOUT_S, Ask, Job, Pause, Renew, Steps
 from raftudp.client.locks.lock_progress import RENEWALS_PER_TTL, RETRY_US
-from raftudp.client.locks.lost_events import AsyncLostEvent, LostEvent
 from raftudp.client.locks.own_locks import OwnLocks
+from raftudp.client.locks.thread_keeper import LostEvent
 from raftudp.client.not_copied import NotCopied
 from raftudp.client.requests import Release
+from raftudp.client.results import Executed, Value
 from raftudp.common.clock import boot_us
 from raftudp.errors import ClientError, InvalidRequest, LeaseNotFound, NotDone
-from raftudp.store.keys.commands import RevokeLease
+from raftudp.store.keys.commands import GrantLease, KeepLease, Receipt, RevokeLease
 from raftudp.wire.forks import fork_count
 
-PAUSE_S_MAXIMUM: Final = 60.0
-"""The keeper looks at the clock so often, because timers stand still in a suspended machine."""
+if TYPE_CHECKING:  # a blocking program does not load it
+    import asyncio
+
+RENEWAL_TIMEOUT_S_MAXIMUM: Final = 60.0
 _GONE: Final = "it was revoked, or has expired"
 _LATE: Final = (
     "no renewal was confirmed within its `ttl`. The cluster did not answer, or this process or its"
@@ -53,8 +49,6 @@ class _Kept(NotCopied):
         self.ttl: Final[int] = ttl_s
         """The time to live, in seconds."""
         self._until_us = 0
-        self._due_us = 0
-        """When it must be renewed."""
         self._why_lost = ""
         self._fork_count = fork_count()
 
@@ -75,15 +69,6 @@ class _Kept(NotCopied):
         """Raise `LeaseNotFound`, with the reason, if the lease is lost. Nothing is sent."""
         if not self.left_s:
             raise LeaseNotFound(f"the lease {self.id:016x} is lost: {self._why_lost}")
-
-    def _confirm(self, sent_us: int) -> None:
-        """A request of this time has granted or renewed the lease."""
-        self._until_us = sent_us + self.ttl * 1_000_000
-        self._due_us = sent_us + self._interval_us
-
-    @property
-    def _interval_us(self) -> int:
-        return self.ttl * 1_000_000 // RENEWALS_PER_TTL
 
     def _lose(self, why: str) -> None:
         self._why_lost = self._why_lost or why
@@ -106,6 +91,8 @@ class AsyncLease(_Kept):
     """As `Lease`, for asyncio."""
 
     def __init__(self, ttl_s: int) -> None:
+        from raftudp.client.locks.task_keeper import AsyncLostEvent
+
         super().__init__(ttl_s)
         self.lost: asyncio.Event = AsyncLostEvent(lambda: self.left_s)
         """As `Lease.lost`."""
@@ -116,216 +103,94 @@ def confirmed_until_us(lease: Lease) -> int:
     return lease._until_us
 
 
-class _Use:
-    """For the client, a lease is like a lock that is about to end: `close` waits until it has."""
+class LeaseJob(Job):
+    """Grants, renews and revokes the lease of one block."""
 
-    is_held: Final = False
-    is_ending: Final = True
+    def __init__(self, lease: _Kept, timeout_s: float, own_locks: OwnLocks) -> None:
+        super().__init__(timeout_s)
+        self._lease = lease
+        self._own_locks = own_locks
+        self._due_us = 0
+        """When the lease must be renewed."""
+        self._must_revoke = False
 
-    def __init__(self, on_close: Callable[[], None]) -> None:
-        self._on_close = on_close
+    @property
+    def is_ending(self) -> bool:
+        """`close` revokes the lease, also if its block still runs."""
+        return True
+
+    @property
+    def end_s(self) -> float:
+        """There is no use in waiting for longer than the lease lives."""
+        left_s = (self._lease._until_us - boot_us()) / 1_000_000
+        return min(max(left_s, GIVEN_UP_S), RELEASE_TIMEOUT_S)
+
+    @property
+    def _interval_us(self) -> int:
+        return self._lease.ttl * 1_000_000 // RENEWALS_PER_TTL
 
     def client_closed(self) -> None:
-        """Tell the block, and revoke its lease."""
-        self._on_close()
+        """Tell the block."""
+        self._lease._lose("the client was closed")
+        super().client_closed()
 
-
-class _Keeper(ABC):
-    """Renews the leases of one client. It runs while there are any."""
-
-    def __init__(self, keys: Keyspace, own_locks: OwnLocks) -> None:
-        self._keys = keys
-        self._own_locks = own_locks
-        self._lock = threading.RLock()
-        self._leases: dict[int, _Kept] = {}
-        """Those whose blocks run, also if they are lost."""
-        self._uses: dict[int, _Use] = {}
-        """The leases that may exist, until someone begins to revoke them."""
-        self._is_running = False
-        self._due_us: float = inf
-        """No lease must be renewed earlier."""
-
-    @abstractmethod
-    def _start(self) -> None:
-        """Call `_run` in a new thread or task."""
-
-    @abstractmethod
-    def _wake(self) -> None:
-        """End the current pause, or the next one."""
-
-    @abstractmethod
-    async def _pause(self, seconds: float) -> None:
-        """Wait for so long, or for `_wake`."""
-
-    async def _begin(self, lease: _Kept, timeout_s: float) -> None:
-        """Grant a lease, and renew it from now on."""
-        lease._confirm(boot_us())
+    def begin(self) -> Steps:
+        """Grant the lease."""
+        if not self._own_locks.is_closed:
+            yield from self._grant()
         if self._own_locks.is_closed:
             raise ClientError(CLOSED)
-        use = self._uses[lease.id] = _Use(partial(self._client_closed, lease))
-        self._own_locks.add(use)
+
+    def _grant(self) -> Steps:
+        lease, sent_us = self._lease, boot_us()
+        self._must_revoke = True
         try:
-            await self._keys.grant(lease.ttl, lease.id, timeout=timeout_s)
+            _receipt((yield Ask(GrantLease(lease.id, lease.ttl * 1_000), self.timeout_s)))
         except (NotDone, InvalidRequest):
-            self._forget(lease)
+            self._must_revoke = False
             raise
-        if (now_us := boot_us()) > lease._due_us:  # for example because of an election
-            await self._keys.keep_alive(lease.id, timeout=timeout_s)
-            lease._confirm(now_us)
-        with self._lock:
-            self._leases[lease.id] = lease
-            if lease._due_us < self._due_us or not self._is_running:
-                self._due_us = min(self._due_us, lease._due_us)
-                self._notify()
-        if self._own_locks.is_closed:  # perhaps before the keeper knew this lease
-            raise ClientError(CLOSED)
+        self._confirm(sent_us)
+        if (sent_us := boot_us()) > self._due_us and self.is_wanted:  # for example in an election
+            _receipt((yield Ask(KeepLease(lease.id), self.timeout_s)))
+            self._confirm(sent_us)
 
-    async def _end(self, lease: _Kept) -> None:
-        """The block has ended, or was not entered. Without an answer, the revocation goes on in the
-        background.
-        """
-        if lease._fork_count != fork_count():
-            return
-        with self._lock:
-            was_kept = self._leases.pop(lease.id, None) is not None
-            if not self._leases:
-                self._wake()
-        wait_s = min(lease.left_s, RELEASE_TIMEOUT_S) if was_kept else 0
-        lease._lose(_ENDED)
-        await self._revoke([lease], max(wait_s, GIVEN_UP_S))
+    def _confirm(self, sent_us: int) -> None:
+        """A request of this time has granted or renewed the lease."""
+        self._lease._until_us = sent_us + self._lease.ttl * 1_000_000
+        self._due_us = sent_us + self._interval_us
 
-    async def _revoke(self, leases: Iterable[_Kept], timeout_s: float) -> None:
-        uses = {one.id: use for one in leases if (use := self._uses.pop(one.id, None))}
-        try:
-            with suppress(ClientError):  # the client has ended, and the leases expire
-                releases = [Release(RevokeLease(lease_id), None) for lease_id in uses]
-                await self._keys.results_of(releases, timeout_s)
-        finally:
-            for use in uses.values():
-                self._own_locks.remove(use)
-
-    def _forget(self, lease: _Kept) -> None:
-        """The lease does not exist, so it needs no revocation."""
-        if use := self._uses.pop(lease.id, None):
-            self._own_locks.remove(use)
-
-    def _client_closed(self, lease: _Kept) -> None:
-        lease._lose("the client was closed")
-        with self._lock, suppress(ClientError):
-            self._notify()
-
-    def _notify(self) -> None:
-        if self._is_running:
-            self._wake()
-        else:
-            self._start()
-            self._is_running = True
-
-    async def _run(self) -> None:
-        while True:
-            with self._lock:
-                if not self._leases:
-                    self._is_running = False
-                    return
-            if self._own_locks.is_closed:
-                with self._lock:
-                    leases, self._leases = [*self._leases.values()], {}
-                await self._revoke(leases, RELEASE_TIMEOUT_S)
-            elif (wait_us := self._due_us - boot_us()) > 0:
-                await self._pause(min(wait_us / 1_000_000, PAUSE_S_MAXIMUM))
-            else:
-                await self._renew()
-
-    async def _renew(self) -> None:
-        """Renew the leases that are due, and those that are due soon. So they share requests."""
-        with self._lock:
-            alive = [lease for lease in self._leases.values() if lease.left_s]
-            self._due_us = inf
-        sent_us = boot_us()
-        due = {one.id: one for one in alive if one._due_us - one._interval_us // 2 <= sent_us}
-        # A request that hangs must not keep the other leases from their next renewal.
-        timeout_s = min([lease.ttl / 2 for lease in alive] + [PAUSE_S_MAXIMUM])
-        try:
-            results = await self._keys.renew([*due], timeout=timeout_s)
-        except ClientError as error:  # the client is closed
-            results = dict.fromkeys(due, error)
-        for lease_id, lease in due.items():
-            result = results.get(lease_id)
-            if result is None or isinstance(result, ClientError):
-                lease._due_us = boot_us() + RETRY_US
-            elif not result.ttl:
-                self._forget(lease)
+    def keep(self) -> Steps:
+        """Renew it. Leases that are due soon join those that are due, so they share requests."""
+        lease = self._lease
+        renewal = Renew(lease.id, min(lease.ttl / 2, RENEWAL_TIMEOUT_S_MAXIMUM))
+        while self.is_wanted:
+            yield Pause(self._due_us, self._interval_us // 2)
+            if not (lease.left_s and self.is_wanted):
+                break
+            sent_us = boot_us()
+            ttl_ms = yield renewal
+            if ttl_ms is None or isinstance(ttl_ms, ClientError):
+                self._due_us = boot_us() + RETRY_US
+            elif not ttl_ms:
+                self._must_revoke = False
                 lease._lose(_GONE)
+                return
             elif lease.left_s:
-                lease._confirm(sent_us)
-        with self._lock:
-            self._due_us = min([self._due_us, *(one._due_us for one in alive if one.left_s)])
+                self._confirm(sent_us)
+        while self.is_wanted:  # the keys may still exist, and the block may still use them
+            lease._lose(_LATE)
+            yield Pause(inf)
+
+    def end(self) -> Steps:
+        """Revoke it. Without an answer, that goes on in the background."""
+        self._lease._lose(_ENDED)
+        if self._must_revoke:
+            yield Ask(Release(RevokeLease(self._lease.id), None), self.end_s, is_cancellable=False)
 
 
-class ThreadKeeper(_Keeper):
-    """The keeper of a `Client`."""
-
-    def __init__(self, keys: Keyspace, own_locks: OwnLocks) -> None:
-        super().__init__(keys, own_locks)
-        self._woken: SimpleQueue[None] = SimpleQueue()
-
-    @contextmanager
-    def keep(self, ttl_s: int, timeout_s: float) -> Iterator[Lease]:
-        """See `Client.lease`."""
-        lease = Lease(ttl_s)
-        try:
-            blocking(self._begin(lease, timeout_s))
-            yield lease
-        finally:
-            blocking(self._end(lease))
-
-    def _start(self) -> None:
-        try:
-            # Ctrl-C in `Thread.start` can become a RuntimeError, or block the new thread for ever.
-            _thread.start_new_thread(lambda: blocking(self._run()), ())
-        except RuntimeError as error:  # for example while Python shuts down
-            raise ClientError(f"not done: a lease needs a thread: {error}") from None
-
-    def _wake(self) -> None:
-        if self._woken.empty():
-            self._woken.put(None)
-
-    async def _pause(self, seconds: float) -> None:
-        with suppress(Empty):
-            self._woken.get(timeout=seconds)
-
-
-class TaskKeeper(_Keeper):
-    """The keeper of an `AsyncClient`."""
-
-    def __init__(self, keys: Keyspace, own_locks: OwnLocks) -> None:
-        super().__init__(keys, own_locks)
-        self._woken = asyncio.Event()
-
-    @asynccontextmanager
-    async def keep(self, ttl_s: int, timeout_s: float) -> AsyncIterator[AsyncLease]:
-        """See `AsyncClient.lease`."""
-        lease = AsyncLease(ttl_s)
-        try:
-            await self._begin(lease, timeout_s)
-            yield lease
-        finally:
-            await self._end(lease)
-
-    def _start(self) -> None:
-        self._task = asyncio.create_task(self._run())
-        self._task.add_done_callback(self._task_ended)
-
-    def _task_ended(self, task: asyncio.Task[None]) -> None:
-        """`asyncio.run` cancels all tasks when it ends. Blocks and `close` may run after that."""
-        if task.cancelled():
-            self._is_running, self._due_us = False, 0
-
-    def _wake(self) -> None:
-        self._woken.set()
-
-    async def _pause(self, seconds: float) -> None:
-        with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await self._woken.wait()
-        self._woken.clear()
+def _receipt(answer: Value | ClientError) -> Receipt:
+    """The result of a command. Raises its error."""
+    receipt = value_or_raise(answer, Executed).receipt
+    if receipt.failure:
+        raise error_of(receipt.failure)
+    return receipt

@@ -2,34 +2,29 @@
 
 from __future__ import annotations
 
-import _thread
-import asyncio
 import threading
-from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
-from queue import Empty, SimpleQueue
-from typing import Final, Generic, TypeAlias, TypeVar
+from collections.abc import Mapping
+from functools import partial
+from math import inf
+from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
-from raftudp.client.locks.lock_attempt import (
-    CLOCK_TOLERANCE_S,
-    LockAttempt,
-    LockWanted,
-    next_renewal,
-    take_renewal,
-)
+from raftudp.client.locks.jobs import GIVEN_UP_S, RELEASE_TIMEOUT_S, Ask, Job, Pause, Steps
+from raftudp.client.locks.keeper import Keeper
+from raftudp.client.locks.lock_attempt import CLOCK_TOLERANCE_S, LockAttempt, LockWanted
 from raftudp.client.locks.lock_progress import LockProgress
-from raftudp.client.locks.lost_events import AsyncLostEvent, LostEvent
+from raftudp.client.locks.new_lock import new_lock
+from raftudp.client.locks.thread_keeper import LostEvent, ThreadKeeper
 from raftudp.client.not_copied import NotCopied
-from raftudp.client.requests import Operation
-from raftudp.client.results import Value
 from raftudp.common.clock import boot_us
-from raftudp.errors import ClientError, LockHeld, LockLost
+from raftudp.errors import ClientError, LockHeld, LockLost, OutcomeUnknown
 from raftudp.wire.forks import fork_count
 
-RELEASE_TIMEOUT_S: Final = 5.0
-"""How long a release waits for its answer. Without a release, the lock ends by itself."""
-GIVEN_UP_S: Final = 0.25
-"""The same if the attempt has failed or was cancelled. The release goes on in the background."""
+if TYPE_CHECKING:  # a blocking program does not load them
+    import asyncio
+
+    from raftudp.client.locks.task_keeper import TaskKeeper  # noqa: F401  # in a quoted type
+
+
 IN_USE: Final = (
     "this lock is already held by a `with` block: call `client.lock` for each block that runs at"
     " the same time"
@@ -39,12 +34,8 @@ STILL_INSIDE: Final = (
     "not done: another `with` block of this lock object has lost the lock, and has not ended. End"
     " a block when `held.lost` is set"
 )
-Ask: TypeAlias = Callable[[Operation, float], Value | ClientError]
-AskAsync: TypeAlias = Callable[
-    [Operation, float, Callable[[Value | ClientError], None]], Awaitable[Value | ClientError]
-]
-"""The function gets an answer that comes when the caller was cancelled."""
-BlockT = TypeVar("BlockT", "_Block", "_AsyncBlock")
+HeldT = TypeVar("HeldT", "Held", "AsyncHeld")
+KeeperT = TypeVar("KeeperT", bound=Keeper)
 
 
 class _Validity(NotCopied):
@@ -132,14 +123,9 @@ class Held(_Validity):
         set when the client is closed. Then end the block, so that the lock is released.
         """
 
-    def client_closed(self) -> None:
-        """The lock is not renewed any more."""
-        self._why_ending = "the client was closed"
-        self.lost.set()
-
-    def ask_to_stop(self) -> None:
-        """Tell the block to end. The lock is renewed until it does."""
-        self._why_ending = "the program stops"
+    def ask_to_stop(self, why: str) -> None:
+        """Tell the block to end, although it still has the lock."""
+        self._why_ending = why
         self.lost.set()
 
 
@@ -147,179 +133,177 @@ class AsyncHeld(_Validity):
     """As `Held`, for asyncio."""
 
     def __init__(self, name: str, progress: LockProgress) -> None:
+        from raftudp.client.locks.task_keeper import AsyncLostEvent
+
         super().__init__(name, progress)
         self.lost: Final[asyncio.Event] = AsyncLostEvent(lambda: self.left_s)
         """As `Held.lost`."""
 
-    def client_closed(self) -> None:
-        """Tell the block to end, because nothing renews the lock any more."""
-        self._why_ending = "the client was closed"
+    def ask_to_stop(self, why: str) -> None:
+        """As `Held.ask_to_stop`."""
+        self._why_ending = why
         self.lost.set()
 
 
-class _Blocks(NotCopied, Generic[BlockT]):
-    """The blocks that use one lock object. Each thread or task can have one."""
+class _LockJob(Job, Generic[HeldT]):
+    """Gets, renews and releases the lock of one block."""
 
-    def __init__(self) -> None:
-        self._blocks: dict[object, BlockT] = {}
-        """By the thread or task that entered it."""
-        self._inside: dict[int, object] = {}
-        """The one whose block runs, by `fork_count`: a forked process has no other threads."""
-
-    def enter(self, who: object, block: BlockT) -> None:
-        """A thread or task enters a block."""
-        if self._blocks.setdefault(who, block) is not block:
-            raise ClientError(IN_USE)
-
-    def begin(self, who: object) -> None:
-        """A block has got the lock. Only one may run, even if that has lost the lock. Otherwise
-        `find` could not know which one is meant.
-        """
-        if self._inside.setdefault(fork_count(), who) is not who:
-            raise LockHeld(STILL_INSIDE)
-
-    def find(self, who: object) -> tuple[object, BlockT]:
-        """Who entered the block that this thread or task leaves, and that block. It may have been
-        another one, for example with an ExitStack.
-        """
-        if who not in self._blocks:
-            who = self._inside.get(fork_count())
-            if who not in self._blocks:
-                raise ClientError(NOT_ENTERED)
-        return who, self._blocks[who]
-
-    def remove(self, who: object, block: BlockT) -> None:
-        """The block has ended, or was not entered. This can be repeated."""
-        if self._blocks.get(who) is block:
-            if self._inside.get(fork_count()) is who:
-                self._inside.pop(fork_count(), None)
-            del self._blocks[who]
-
-
-class _Block:
-    """A block that uses a lock. A thread gets, renews and releases the lock, because Ctrl-C can
-    interrupt the thread of the block between any two steps.
-    """
-
-    def __init__(self, wanted: LockWanted, ask: Ask) -> None:
-        self.held: Held | None = None
-        self._begun: SimpleQueue[Held | BaseException] = SimpleQueue()
-        """Gets the lock, or why there is none."""
+    def __init__(self, wanted: LockWanted, kind: type[HeldT]) -> None:
+        super().__init__(wanted.timeout_s)
+        self.held: HeldT | None = None
+        self._kind: type[HeldT] = kind
         self._wanted = wanted
-        self._ask = ask
-        self._attempt = LockAttempt(wanted, wanted.start())
-        self._left: SimpleQueue[None] = SimpleQueue()
-        """Tells the thread that the block has ended."""
-        self._has_left = False
-        self._released: SimpleQueue[None] = SimpleQueue()
-        self._is_client_closed = False
+        self._progress = wanted.start()
+        self.attempt: Final = LockAttempt(wanted, self._progress)
 
     @property
     def is_held(self) -> bool:
-        """Whether the block has the lock."""
-        return self.held is not None and not self._has_left and self.held.left_s > 0
+        return self.held is not None and not self.has_left and self.held.left_s > 0
 
     @property
     def is_ending(self) -> bool:
-        """Whether the lock is wanted or being released."""
-        return self.held is None or self._has_left
+        return self.held is None or self.has_left
+
+    @property
+    def end_s(self) -> float:
+        left_s = (self._progress.until_us - boot_us()) / 1_000_000
+        return min(max(left_s, CLOCK_TOLERANCE_S), RELEASE_TIMEOUT_S)
 
     def client_closed(self) -> None:
-        """Tell the block to end."""
-        self._is_client_closed = True
+        super().client_closed()
         if self.held is not None:
-            self.held.client_closed()
+            self.held.ask_to_stop("the client was closed")
 
-    def begin(self) -> Held:
-        """Get the lock. Raises ClientError."""
-        try:
-            # Ctrl-C in `Thread.start` can become a RuntimeError, or block the new thread for ever.
-            _thread.start_new_thread(self._run, ())
-        except RuntimeError as error:  # for example while Python shuts down
-            raise ClientError(f"not done: a lock needs a thread: {error}") from None
-        begun = self._begun.get()
-        if isinstance(begun, BaseException):
-            raise begun
-        return begun
+    def unanswered(self, _error: OutcomeUnknown, /) -> ClientError:
+        return self.attempt.too_late()
 
-    def leave(self) -> None:
-        """The block has ended, or was not entered: release the lock."""
-        self._has_left = True
-        self._left.put(None)
+    def begin(self) -> Steps:
+        while not (self._progress.is_held or self.has_left):
+            wait_s, request = self.attempt.next()
+            if request is None:
+                yield Pause(boot_us() + wait_s * 1_000_000)
+            else:
+                self.attempt.take((yield Ask(request, wait_s)))
+        if self._progress.is_held:
+            self._note_own()
+            self.held = self._kind(self._wanted.name, self._progress)
+            if self.is_client_closed:  # before there was a block to tell
+                self.client_closed()
 
-    def wait(self) -> None:
-        """Wait until the lock is released. Without an answer, it ends by itself."""
-        with suppress(Empty):
-            self._released.get(timeout=_release_s(self._attempt.progress))
+    def _note_own(self) -> None:
+        self._wanted.own_locks.begin(self._progress, boot_us())
 
-    # -- the thread -------------------------------------------------------------------------------
+    def keep(self) -> Steps:
+        held, progress = self.held, self._progress
+        assert held is not None, "the block has begun"
+        while (left_s := held.left_s) and self.is_wanted:
+            if progress.due_us > (now_us := boot_us()):
+                yield Pause(min(progress.due_us, progress.until_us))
+                continue
+            answer = yield Ask(progress.next_request(now_us, None), left_s)
+            if isinstance(answer, ClientError):
+                progress.fail(answer, boot_us())
+            else:
+                progress.receive(answer, boot_us())
+        # The release waits for the end of the block. The key may still exist, and releasing it now
+        # would let another client in sooner, while the block still works.
+        while not self.has_left:
+            held.lost.set()
+            yield Pause(inf)
 
-    def _run(self) -> None:
-        progress, own_locks = self._attempt.progress, self._wanted.own_locks
-        own_locks.add(self)
-        try:
-            self._get()
-        except BaseException as error:  # the caller raises it
-            self._begun.put(error)
-        else:
-            if progress.is_held:
-                own_locks.begin(progress, boot_us())
-                held = self.held = Held(self._wanted.name, progress)
-                # `client_closed` may have run before `self.held` was set.
-                if self._is_client_closed:
-                    held.client_closed()
-                self._begun.put(held)
-                self._keep(held)
-                # Before the release is sent: from then on another client can get the lock.
-                held.is_released = True
-                held.lost.set()
-        finally:
-            own_locks.end(progress, boot_us())
-            self._release()
-            own_locks.remove(self)
-            self._released.put(None)
-
-    def _pause(self, seconds: float | None) -> None:
-        """Wait, but not after the end of the block."""
-        with suppress(Empty):
-            self._left.get(timeout=seconds)
-
-    def _get(self) -> None:
-        """Get the lock, unless the caller was interrupted."""
-        while not (self._attempt.progress.is_held or self._has_left):
-            wait_s, request = self._attempt.next()
-            if request is not None:
-                self._attempt.take(self._ask(request, wait_s))
-                wait_s = 0
-            self._pause(wait_s)
-
-    def _keep(self, held: Held) -> None:
-        """Renew the lock until its block has ended."""
-        while held.left_s and not (self._is_client_closed or self._has_left):
-            wait_s, request = next_renewal(held.progress)
-            if request is not None:
-                try:
-                    value = self._ask(request, wait_s)
-                except ClientError as error:  # the client is closed
-                    value = error
-                take_renewal(held.progress, value)
-                wait_s = 0
-            self._pause(wait_s)
-        if not self._has_left:
-            held.lost.set()  # until now only the clock said so
-            # The release waits for the end of the block. The key may still exist, and releasing it
-            # now would let another client in sooner, while the block still works.
-            self._pause(None)
-
-    def _release(self) -> None:
-        progress = self._attempt.progress
-        request = progress.release(boot_us(), self._wanted.cluster())
-        if request is not None:
-            with suppress(ClientError):  # the lock ends by itself
-                self._ask(request, _release_s(progress))
+    def end(self) -> Steps:
+        if self.held is not None:
+            # Before the release is sent: from then on another client can get the lock.
+            self.held.is_released = True
+            self.held.lost.set()
+        self._wanted.own_locks.end(self._progress, boot_us())
+        if request := self._progress.release(boot_us(), self._wanted.cluster()):
+            yield Ask(request, self.end_s, is_cancellable=False)
 
 
-class Lock(NotCopied):
+class _HandoverJob(_LockJob[AsyncHeld]):
+    """Gets a lock for someone else. It is released only if the caller gives up."""
+
+    is_handed_over = False
+
+    def _note_own(self) -> None:
+        """The lock is not this client's own."""
+
+    def keep(self) -> Steps:
+        while not self.has_left:
+            yield Pause(inf)
+
+    def end(self) -> Steps:
+        if not self.is_handed_over:
+            yield from super().end()
+
+
+class _LockObject(NotCopied, Generic[KeeperT, HeldT]):
+    """The blocks that use one lock object. Each thread or task can have one."""
+
+    def __init__(
+        self,
+        keeper: KeeperT,
+        name: str,
+        timeout_s: float,
+        *,
+        waits: bool,
+        ttl: float,
+        owner: str | None,
+        hold: float,
+    ) -> None:
+        start = partial(new_lock, name, ttl, owner, hold)
+        self._wanted = LockWanted(name, start, keeper.cluster, timeout_s, keeper.own_locks, waits)
+        self._keeper = keeper
+        self._jobs: dict[object, _LockJob[HeldT]] = {}
+        """By the thread or task that entered the block."""
+        self._inside: dict[int, object] = {}
+        """The one whose block runs, by `fork_count`: a forked process has no other threads."""
+
+    @property
+    def is_client_closed(self) -> bool:
+        """Whether the client was closed, so that the lock can't be taken any more."""
+        return self._wanted.own_locks.is_closed
+
+    def _add(self, who: object, job: _LockJob[HeldT]) -> None:
+        """A thread or task enters a block."""
+        if self._jobs.setdefault(who, job) is not job:
+            raise ClientError(IN_USE)
+
+    def _begin(self, who: object, job: _LockJob[HeldT]) -> HeldT:
+        """A block has got the lock. Only one may run, even if that has lost the lock. Otherwise
+        `_find` could not know which one is meant.
+        """
+        if self._inside.setdefault(fork_count(), who) is not who:
+            raise LockHeld(STILL_INSIDE)
+        assert job.held is not None, "the job has begun"
+        return job.held
+
+    def _find(self, who: object) -> tuple[object, _LockJob[HeldT]]:
+        """Who entered the block that this thread or task leaves, and its job. It may have been
+        another one, for example with an ExitStack.
+        """
+        if who not in self._jobs:
+            who = self._inside.get(fork_count())
+            if who not in self._jobs:
+                raise ClientError(NOT_ENTERED)
+        return who, self._jobs[who]
+
+    def _remove(self, who: object, job: _LockJob[HeldT]) -> None:
+        """The block has ended, or was not entered. This can be repeated."""
+        if self._jobs.get(who) is job:
+            if self._inside.get(fork_count()) is who:
+                self._inside.pop(fork_count(), None)
+            del self._jobs[who]
+
+    def _end(self, who: object, job: _LockJob[HeldT], error: BaseException | None) -> None:
+        """The block has ended with this error. Raises LockLost."""
+        self._remove(who, job)
+        if error is None and job.held is not None and not job.is_forked:
+            job.held.check_time()
+
+
+class Lock(_LockObject[ThreadKeeper, Held]):
     """Holds a lock during a `with` block. `Client.lock` returns it.
 
     At the end of the block the lock is released. If it was lost before, this raises `LockLost`,
@@ -327,183 +311,69 @@ class Lock(NotCopied):
     the others have released the lock.
     """
 
-    def __init__(self, ask: Ask, wanted: LockWanted) -> None:
-        self._ask = ask
-        self._wanted = wanted
-        self._blocks: _Blocks[_Block] = _Blocks()
-
-    @property
-    def is_client_closed(self) -> bool:
-        """Whether the client was closed, so that the lock can't be taken any more."""
-        return self._wanted.own_locks.is_closed
-
     def __enter__(self) -> Held:
-        who, block = threading.current_thread(), _Block(self._wanted, self._ask)
+        who, job = threading.current_thread(), _LockJob(self._wanted, Held)
         try:
-            self._blocks.enter(who, block)
-            held = block.begin()
-            self._blocks.begin(who)
+            self._add(who, job)
+            self._keeper.enter(job)
+            return self._begin(who, job)
         except BaseException:
-            self._leave(who, block)
+            self._give_up(who, job)
             raise
-        return held
 
     def __exit__(self, _: object, error: BaseException | None, *__: object) -> None:
         # Ctrl-C can interrupt any step. The steps are then repeated, or the lock would stay taken.
         found = None
         try:
-            who, block = found = self._blocks.find(threading.current_thread())
-            held = block.held
-            assert held is not None, "the block was entered"
-            if held.is_forked:
-                self._blocks.remove(who, block)
-                return
+            who, job = found = self._find(threading.current_thread())
             try:
-                if error is None:
-                    held.check_time()
+                self._end(who, job, error)
             finally:
-                self._leave(who, block)
-                block.wait()
+                self._keeper.leave(job, job.end_s)
         except ClientError:
             raise
         except BaseException:
-            self._leave(*(found or self._blocks.find(threading.current_thread())))
+            self._give_up(*(found or self._find(threading.current_thread())))
             raise
 
-    def _leave(self, who: object, block: _Block) -> None:
-        self._blocks.remove(who, block)
-        block.leave()
+    def _give_up(self, who: object, job: _LockJob[Held]) -> None:
+        self._remove(who, job)
+        self._keeper.leave(job, 0)
 
 
-class _AsyncBlock:
-    """A block that uses a lock, for asyncio."""
-
-    def __init__(self, wanted: LockWanted) -> None:
-        self.attempt: Final = LockAttempt(wanted, wanted.start())
-        self.held: AsyncHeld | None = None
-        self.keeper: asyncio.Task[None] | None = None
-        """Renews the lock during the block."""
-        self.has_left = False
-
-    @property
-    def is_held(self) -> bool:
-        """Whether the block has the lock."""
-        return self.held is not None and not self.has_left and self.held.left_s > 0
-
-    @property
-    def is_ending(self) -> bool:
-        """Whether the lock is wanted or being released."""
-        return self.held is None or self.has_left
-
-    def client_closed(self) -> None:
-        """Tell the block to end."""
-        if self.held is not None:
-            self.held.client_closed()
-
-
-class AsyncLock(NotCopied):
+class AsyncLock(_LockObject["TaskKeeper", AsyncHeld]):
     """As `Lock`, for `async with`. Several tasks can use one object."""
 
-    def __init__(self, ask: AskAsync, wanted: LockWanted) -> None:
-        self._ask = ask
-        self._wanted = wanted
-        self._blocks: _Blocks[_AsyncBlock] = _Blocks()
-        self.may_be_taken = False
-        """Whether `take` has taken the lock, or may have. That is possible after an error too."""
-
-    @property
-    def is_client_closed(self) -> bool:
-        """Whether the client was closed, so that the lock can't be taken any more."""
-        return self._wanted.own_locks.is_closed
+    may_be_taken = False
+    """Whether `take` has taken the lock, or may have. That is possible after an error too."""
 
     async def __aenter__(self) -> AsyncHeld:
-        wanted, who, block = self._wanted, asyncio.current_task(), _AsyncBlock(self._wanted)
-        self._blocks.enter(who, block)
+        who, job = self._keeper.caller(), _LockJob(self._wanted, AsyncHeld)
         try:
-            held = block.held = await self._get(block)
-            self._blocks.begin(who)
+            self._add(who, job)
+            await self._keeper.enter(job)
+            return self._begin(who, job)
         except BaseException:
-            self._blocks.remove(who, block)
-            if block.held is not None:
-                await self._release(block, GIVEN_UP_S)
+            self._remove(who, job)
+            if not job.has_left:
+                await self._keeper.leave(job, GIVEN_UP_S)
             raise
-        wanted.own_locks.begin(held.progress, boot_us())
-        block.keeper = asyncio.create_task(self._keep(held.progress, held.lost))
-        return held
+
+    async def __aexit__(self, _: object, error: BaseException | None, *__: object) -> None:
+        who, job = self._find(self._keeper.caller())
+        try:
+            self._end(who, job, error)
+        finally:
+            await self._keeper.leave(job, job.end_s)
 
     async def take(self) -> AsyncHeld:
         """Get the lock for someone else, who renews and releases it. For the HTTP gateway."""
-        block = _AsyncBlock(self._wanted)
+        job = _HandoverJob(self._wanted, AsyncHeld)
         try:
-            held = await self._get(block)
+            await self._keeper.enter(job)
         finally:
-            self.may_be_taken = block.attempt.may_have_lock
-        self._wanted.own_locks.remove(block)
-        return held
-
-    async def _get(self, block: _AsyncBlock) -> AsyncHeld:
-        self._wanted.own_locks.add(block)
-        attempt, progress = block.attempt, block.attempt.progress
-        try:
-            while not progress.is_held:
-                wait_s, request = attempt.next()
-                if request is None:
-                    await asyncio.sleep(wait_s)
-                else:
-                    attempt.take(await self._ask(request, wait_s, attempt.take_late))
-        except BaseException:
-            await self._release(block, GIVEN_UP_S)
-            raise
-        return AsyncHeld(self._wanted.name, progress)
-
-    async def __aexit__(self, _: object, error: BaseException | None, *__: object) -> None:
-        who, block = self._blocks.find(asyncio.current_task())
-        self._blocks.remove(who, block)
-        held, keeper = block.held, block.keeper
-        assert held is not None and keeper is not None, "the block was entered"
-        if held.is_forked:
-            return
-        keeper.cancel()
-        try:
-            if error is None:
-                held.check_time()
-        finally:
-            held.is_released = True
-            held.lost.set()
-            self._wanted.own_locks.end(held.progress, boot_us())
-            await self._release(block, _release_s(held.progress))
-
-    async def _release(self, block: _AsyncBlock, timeout_s: float) -> None:
-        """Release the lock, if this client has it. That goes on if the task is cancelled."""
-        block.has_left = True
-        try:
-            request = block.attempt.progress.release(boot_us(), self._wanted.cluster())
-            if request is not None:
-                with suppress(ClientError):  # the lock ends by itself
-                    await self._ask(request, timeout_s, _ignore)
-        finally:
-            self._wanted.own_locks.remove(block)
-
-    async def _keep(self, progress: LockProgress, lost: asyncio.Event) -> None:
-        """Renew the lock until it is lost."""
-        while not lost.is_set():
-            wait_s, request = next_renewal(progress)
-            if request is None:
-                await asyncio.sleep(wait_s)
-                continue
-            try:
-                value = await self._ask(request, wait_s, _ignore)
-            except ClientError as error:  # the client is closed
-                value = error
-            take_renewal(progress, value)
-        lost.set()  # until now only the clock said so
-
-
-def _ignore(_value: Value | ClientError) -> None:
-    """The lock needs no answer any more."""
-
-
-def _release_s(progress: LockProgress) -> float:
-    """How long to wait for a release."""
-    left_s = (progress.until_us - boot_us()) / 1_000_000
-    return min(max(left_s, CLOCK_TOLERANCE_S), RELEASE_TIMEOUT_S)
+            self.may_be_taken = job.attempt.may_have_lock
+        job.is_handed_over = True
+        await self._keeper.leave(job, 0)
+        assert job.held is not None, "the job has begun"
+        return job.held

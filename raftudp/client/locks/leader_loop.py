@@ -1,17 +1,21 @@
-"""`run_as_leader`: wait for a lock, run a function, and wait again if the lock is lost."""
+"""`run_as_leader`: wait for a lock, run a function, and wait again if the lock is lost.
+
+`Candidate` has the loop. Its driver for asyncio is in `async_leader`.
+"""
 
 from __future__ import annotations
 
-import asyncio
 import inspect
 import logging
 import time
+from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
-from typing import Any, Final, TypeVar
+from typing import Final, Generic, TypeVar
 
-from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock, Held, Lock, why_lost
-from raftudp.client.locks.termination import Termination, until_terminated
+from raftudp.client.coroutines import blocking
+from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock, Held, HeldT, Lock, why_lost
+from raftudp.client.locks.termination import Termination
 from raftudp.errors import (
     ClientError,
     InvalidRequest,
@@ -37,65 +41,89 @@ _NEEDS_ASYNC: Final = "an `async def` function needs `AsyncClient.run_as_leader`
 _LOG: Final = logging.getLogger(__name__)
 
 T = TypeVar("T")
+LockT = TypeVar("LockT", bound=Lock | AsyncLock)
 
 
-def wait_for(lock: Lock, stack: ExitStack, warn: Callable[[str], None]) -> Held | None:
-    """Get the lock, however long that takes; `stack` releases it. None if the client was closed."""
-    while not lock.is_client_closed:
-        try:
-            held = lock.__enter__()
-        except ClientError as error:
-            time.sleep(_pause_after(error, lock, warn))
-        else:
-            stack.callback(_leave, lock)
-            return held
-    return None
+class WrongFunction(InvalidRequest):
+    """The function is for the other client. It is not started again, even after a loss."""
 
 
-def _leave(lock: Lock) -> None:
-    with suppress(LockLost):  # the caller has seen `held.lost`
-        lock.__exit__(None, None)
+class Candidate(ABC, Generic[LockT, HeldT]):
+    """Competes for a lock. The coroutines of the blocking driver never suspend."""
 
+    def __init__(self, lock: LockT, warn: Callable[[str], None] = _LOG.warning) -> None:
+        self._lock = lock
+        self._warn = warn
 
-def _pause_after(error: ClientError, lock: Lock | AsyncLock, warn: Callable[[str], None]) -> float:
-    """The seconds until the next attempt. Raises the error if waiting does not help."""
-    if isinstance(error, LockHeld) or lock.is_client_closed:
-        return 0.0
-    if not isinstance(error, NoAnswer | NotDone | OutcomeUnknown):
-        raise error
-    warn(f"can't ask for the lock, and will try again: {error}")
-    return RETRY_S
+    @abstractmethod
+    async def _enter(self) -> HeldT:
+        """Try to get the lock."""
 
+    @abstractmethod
+    async def _leave(self) -> None:
+        """Release it. Raises LockLost."""
 
-def run_as_leader(lock: Lock, function: Callable[[Held], T]) -> T | None:
-    """See `Client.run_as_leader`."""
-    _check_function(function)
-    if inspect.iscoroutinefunction(function):
-        raise InvalidRequest(_NEEDS_ASYNC)
-    with Termination() as termination:
-        while True:
-            with ExitStack() as stack:
-                held = termination.held = wait_for(lock, stack, _LOG.warning)
-                if held is None:
-                    return None
-                try:
-                    result = function(held)
-                    if inspect.iscoroutine(result):  # for example from a lambda
-                        result.close()
-                        raise InvalidRequest(_NEEDS_ASYNC)
-                    if not held.lost.is_set():
-                        return result
-                except ClientError:
-                    if not held.lost.is_set():
-                        raise
-            termination.held = None
-            if termination.is_requested or lock.is_client_closed:
-                return None
+    @abstractmethod
+    async def _sleep(self, seconds: float) -> None:
+        """Pause."""
+
+    async def wait(self) -> HeldT | None:
+        """Get the lock, however long that takes. None if the client was closed."""
+        while not self._lock.is_client_closed:
+            try:
+                return await self._enter()
+            except LockHeld:
+                await self._sleep(0)
+            except ClientError as error:
+                if self._lock.is_client_closed:
+                    break
+                if not isinstance(error, NoAnswer | NotDone | OutcomeUnknown):
+                    raise
+                self._warn(f"can't ask for the lock, and will try again: {error}")
+                await self._sleep(RETRY_S)
+        return None
+
+    async def leave(self) -> None:
+        """Release the lock."""
+        with suppress(LockLost):  # the caller has seen `held.lost`
+            await self._leave()
+
+    async def lead(
+        self, work: Callable[[HeldT], Awaitable[T]], stops: Callable[[], bool] = lambda: False
+    ) -> T | None:
+        """Run `work` with the lock, until it ends without a loss. After each loss, `stops` says
+        whether to give up.
+        """
+        blocked_runs = 0
+        while held := await self.wait():
+            first_end_us = held.progress.until_us
+            try:
+                result = await work(held)
+                if not held.lost.is_set():
+                    return result
+            except ClientError as error:  # it may be a consequence of the loss
+                if not held.lost.is_set() or isinstance(error, WrongFunction):
+                    raise
+            finally:
+                await self.leave()
+            if stops() or self._lock.is_client_closed:
+                break
+            blocked_runs = blocked_runs + 1 if _has_blocked_loop(held, first_end_us) else 0
+            if blocked_runs == BLOCKED_RUNS_MAXIMUM:
+                raise LockLost(
+                    f"the lock {held.name!r} was lost {blocked_runs} times in a row, so the"
+                    f" function is not started again: {why_lost(held)}"
+                )
             _LOG.warning(_LOST, held.name, why_lost(held))
-    return None  # after SIGTERM, if the program's own handler does not end it
+        return None
 
 
-def _check_function(function: Callable[..., object]) -> None:
+def _has_blocked_loop(held: Held | AsyncHeld, first_end_us: int) -> bool:
+    is_steady = held.progress.until_us - first_end_us >= STEADY_RUN_US
+    return isinstance(held, AsyncHeld) and held.progress.has_missed_renewal and not is_steady
+
+
+def check_function(function: Callable[..., object]) -> None:
     """Refuse a wrong function now. Otherwise a standby would fail only when it takes over."""
     try:
         with suppress(ValueError):  # some built-in functions have no signature
@@ -106,72 +134,53 @@ def _check_function(function: Callable[..., object]) -> None:
         ) from None
 
 
-# ---- asyncio
+class _CarriedStop(Exception):
+    """Has a StopIteration of the function, which a coroutine would turn into a RuntimeError."""
 
 
-async def run_as_leader_async(
-    lock: AsyncLock, function: Callable[[AsyncHeld], Awaitable[T]]
-) -> T | None:
-    """See `AsyncClient.run_as_leader`."""
-    _check_function(function)
-    return await until_terminated(lambda: _lead(lock, function))
+class _BlockingCandidate(Candidate[Lock, Held]):
+    async def _enter(self) -> Held:
+        return self._lock.__enter__()
+
+    async def _leave(self) -> None:
+        self._lock.__exit__(None, None)
+
+    async def _sleep(self, seconds: float) -> None:
+        time.sleep(seconds)  # there is no event loop
 
 
-async def _lead(lock: AsyncLock, function: Callable[[AsyncHeld], Awaitable[T]]) -> T | None:
-    blocked_runs = 0
-    while not lock.is_client_closed:
+def wait_for(lock: Lock, stack: ExitStack, warn: Callable[[str], None]) -> Held | None:
+    """Get the lock, however long that takes; `stack` releases it. None if the client was closed."""
+    candidate = _BlockingCandidate(lock, warn)
+    if held := blocking(candidate.wait()):
+        stack.callback(lambda: blocking(candidate.leave()))
+    return held
+
+
+def run_as_leader(lock: Lock, function: Callable[[Held], T]) -> T | None:
+    """See `Client.run_as_leader`."""
+    check_function(function)
+    if inspect.iscoroutinefunction(function):
+        raise WrongFunction(_NEEDS_ASYNC)
+
+    async def work(held: Held) -> T:
+        termination.held = held
         try:
-            held = await lock.__aenter__()
-        except ClientError as error:
-            await asyncio.sleep(_pause_after(error, lock, _LOG.warning))
-            continue
-        first_end_us = held.progress.until_us
+            result = function(held)
+        except StopIteration as stop:
+            raise _CarriedStop(stop) from None
+        if inspect.iscoroutine(result):  # for example from a lambda
+            result.close()
+            raise WrongFunction(_NEEDS_ASYNC)
+        return result
+
+    def stops() -> bool:
+        termination.held = None
+        return termination.is_requested
+
+    with Termination() as termination:
         try:
-            started = function(held)
-            if not inspect.isawaitable(started):
-                raise InvalidRequest(
-                    "the function has run, but it is no `async def` function; make it one, or use"
-                    " `Client.run_as_leader`"
-                )
-            work = asyncio.ensure_future(started)
-            await _run_until_lost(work, held)
-            if not held.lost.is_set():
-                return work.result()
-            with suppress(ClientError, asyncio.CancelledError):  # consequences of the loss
-                work.result()
-        finally:
-            with suppress(LockLost):
-                await lock.__aexit__(None, None)
-        if lock.is_client_closed:
-            break
-        is_steady = held.progress.until_us - first_end_us >= STEADY_RUN_US
-        is_blocked = held.progress.has_missed_renewal and not is_steady
-        blocked_runs = blocked_runs + 1 if is_blocked else 0
-        if blocked_runs == BLOCKED_RUNS_MAXIMUM:
-            raise LockLost(
-                f"the lock {held.name!r} was lost {blocked_runs} times in a row, so the function is"
-                f" not started again: {why_lost(held)}"
-            )
-        _LOG.warning(_LOST, held.name, why_lost(held))
-    return None
-
-
-async def _run_until_lost(work: asyncio.Future[Any], held: AsyncHeld) -> None:
-    """Cancel the work if the lock is lost or this task is cancelled. Always wait for its end,
-    because the lock is released next.
-    """
-    lost = asyncio.ensure_future(held.lost.wait())
-    try:
-        await asyncio.wait([work, lost], return_when=asyncio.FIRST_COMPLETED)
-    finally:
-        lost.cancel()
-        if not (isinstance(work, asyncio.Task) and work.cancelling()):
-            work.cancel()
-        cancellation = None
-        while not work.done():
-            try:
-                await asyncio.wait([work])
-            except asyncio.CancelledError as error:
-                cancellation = error
-        if cancellation is not None:
-            raise cancellation
+            return blocking(_BlockingCandidate(lock).lead(work, stops))
+        except _CarriedStop as carried:
+            raise carried.args[0] from None
+    return None  # after SIGTERM, if the program's own handler does not end it

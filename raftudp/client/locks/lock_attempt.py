@@ -1,4 +1,4 @@
-"""What both clients do to get a lock and to keep it. It has no I/O."""
+"""What both clients do to get a lock within a timeout. It has no I/O."""
 
 from __future__ import annotations
 
@@ -14,10 +14,6 @@ from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, ClientError, LockHeld, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.store.commands import PutLeased
 
-CHECK_S: Final = 1.0
-"""How often the clock is compared with the end of the lock. A machine that was suspended wakes up
-with timers that are too late.
-"""
 ATTEMPT_S: Final = 0.1
 """How long the last attempt of a client that waits may take at least. Otherwise it would often be
 given up while it is executed.
@@ -68,7 +64,7 @@ class LockAttempt:
         progress = self.progress
         now_us, left_s = boot_us(), self._left_s()
         if left_s <= 0:
-            raise self.not_free() if progress.has_waited else self._too_late()
+            raise self.not_free() if progress.has_waited else self.too_late()
         if progress.due_us > now_us:
             return min((progress.due_us - now_us) / 1_000_000, left_s), None
         request = progress.next_request(now_us, self._wanted.cluster())
@@ -102,16 +98,11 @@ class LockAttempt:
             and progress.revision
             and self._left_s() <= CLOCK_TOLERANCE_S
         ):
-            raise self._too_late() from value
+            raise self.too_late() from value
         else:
             raise value
 
-    def take_late(self, value: Value | ClientError) -> None:
-        """Handle an answer that came when the attempt had ended. Then the lock must be released."""
-        if not isinstance(value, ClientError):
-            self.progress.receive(value, boot_us(), self._wanted.cluster())
-
-    def _too_late(self) -> NotDone:
+    def too_late(self) -> NotDone:
         """The error if the servers did not answer in time."""
         wanted = self._wanted
         return NotDone(
@@ -136,20 +127,3 @@ class LockAttempt:
             f"not done: other clients held {lock} for {wanted.timeout_s:g} s. After each release"
             f" ({progress.releases_missed}) another one was faster"
         )
-
-
-def next_renewal(progress: LockProgress) -> tuple[float, Operation | None]:
-    """What to ask to keep the lock, and for how long. Without a request: how long to wait."""
-    now_us = boot_us()
-    left_s = max(progress.until_us - now_us, 1) / 1_000_000
-    if progress.due_us > now_us:
-        return min((progress.due_us - now_us) / 1_000_000, left_s, CHECK_S), None
-    return left_s, progress.next_request(now_us, None)
-
-
-def take_renewal(progress: LockProgress, value: Value | ClientError) -> None:
-    """Handle the answer to a renewal."""
-    if isinstance(value, ClientError):
-        progress.fail(value, boot_us())
-    else:
-        progress.receive(value, boot_us())

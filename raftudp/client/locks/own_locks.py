@@ -7,29 +7,17 @@ pauses once, for longer than the delay of a watch.
 
 import threading
 from collections.abc import Callable
-from typing import Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from raftudp.client.locks.lock_progress import LockProgress
+
+if TYPE_CHECKING:
+    from raftudp.client.locks.jobs import Job
 
 TURN_US: Final = 200_000
 """For how long a client may take the same lock again and again without a pause."""
 PAUSE_US: Final = 100_000
 """From a release to the next attempt, when the turn is over."""
-
-
-class LockUse(Protocol):
-    """One use of a lock, from the first attempt to the end of the release."""
-
-    @property
-    def is_held(self) -> bool:
-        """Whether a block has the lock, and its time is not over."""
-
-    @property
-    def is_ending(self) -> bool:
-        """Whether no block has the lock. Then this ends soon if the client is closed."""
-
-    def client_closed(self) -> None:
-        """Tell the block to end."""
 
 
 class _Turn(NamedTuple):
@@ -56,44 +44,44 @@ class OwnLocks:
         self._held: dict[bytes, _Held] = {}
         self._ended: dict[bytes, _Turn] = {}
         """Turns that ended a moment ago, in the order of their ends."""
-        self._uses: set[LockUse] = set()
+        self._jobs: dict[Job, Callable[[], None]] = {}
         """It is used without `_lock`, which may be locked for ever in a forked process."""
         self.is_closed = False
         self.on_end: Callable[[], None] = lambda: None
         """Called when a lock was released."""
 
-    def add(self, use: LockUse) -> None:
-        """A block wants a lock."""
-        self._uses.add(use)
+    def add(self, job: "Job", on_close: Callable[[], None]) -> None:
+        """The keeper starts a job."""
+        self._jobs[job] = on_close
 
-    def remove(self, use: LockUse) -> None:
-        """A block has ended, and its lock was released."""
-        self._uses.discard(use)
+    def remove(self, job: "Job") -> None:
+        """A job has ended."""
+        del self._jobs[job]
         self.on_end()
 
     def close(self) -> None:
         """Tell all blocks that the client was closed. Their locks are not renewed any more."""
         self.is_closed = True
-        for use in self._uses.copy():
-            use.client_closed()
+        for on_close in self._jobs.copy().values():
+            on_close()
 
     @property
     def are_held(self) -> bool:
         """Whether any block has a lock."""
-        return any(use.is_held for use in self._uses.copy())
+        return any(job.is_held for job in self._jobs.copy())
 
     @property
     def are_ending(self) -> bool:
-        """Whether any use is about to end. See `LockUse.is_ending`."""
-        return any(use.is_ending for use in self._uses.copy())
+        """Whether any job is about to end. See `Job.is_ending`."""
+        return any(job.is_ending for job in self._jobs.copy())
 
     @property
     def are_in_use(self) -> bool:
         """Whether any lock is wanted, held or being released.
 
-        A use that has lost its lock, and whose block still runs, does not count.
+        A job that has lost its lock, and whose block still runs, does not count.
         """
-        # Other threads move a use from wanted to held to being released while this runs. Checking
+        # Other threads move a job from wanted to held to being released while this runs. Checking
         # in the same order finds it in one of the three. With only two checks, it could be held
         # during the first one, and be released during the second.
         is_wanted = self.are_ending

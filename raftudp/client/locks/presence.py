@@ -9,21 +9,18 @@ value as its predecessor, which must not delete them when it ends.
 
 from __future__ import annotations
 
-import asyncio
 import logging
-import threading
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager, suppress
+from math import inf
 from typing import Final
 
 from raftudp.client import calls
-from raftudp.client.locks.held_lock import RELEASE_TIMEOUT_S, Ask
+from raftudp.client.locks.jobs import RELEASE_TIMEOUT_S, Ask, Job, Pause, Steps
 from raftudp.client.locks.lock_progress import RENEWALS_PER_TTL
 from raftudp.client.requests import Operation
 from raftudp.client.results import Swapped, Value, Written
+from raftudp.common.clock import boot_us
 from raftudp.errors import ClientError, OutcomeUnknown
 from raftudp.store.commands import RenewLease, Transaction
-from raftudp.wire.forks import fork_count
 
 RETRY_S: Final = 1.0
 """The longest pause after a failed request."""
@@ -59,12 +56,16 @@ class Presence:
         """Handle the answer to `first`. Raises it if it is an error."""
         self._revision = calls.value_or_raise(answer, Written).revision
 
-    def receive(self, answer: Value | ClientError) -> None:
-        """Handle the answer to `request`. A key that has expired is created again."""
+    def note_revision(self, answer: Value | ClientError) -> None:
+        """Learn from the answer to `request` what `last` must delete."""
         if isinstance(answer, Swapped) and answer:
             self._revision = answer.revision
         elif isinstance(answer, OutcomeUnknown) and self.request is self._create:
             self._revision = None
+
+    def receive(self, answer: Value | ClientError) -> None:
+        """Handle the answer to `request`. A key that has expired is created again."""
+        self.note_revision(answer)
         if isinstance(answer, ClientError):
             if not self._is_failing:
                 _LOG.warning("the key %r can't be renewed: %s", self._renew.key, answer)
@@ -76,48 +77,37 @@ class Presence:
         self._is_failing = isinstance(answer, ClientError)
 
 
-@contextmanager
-def present(ask: Ask, presence: Presence, timeout_s: float) -> Iterator[None]:
-    """See `Client.present`."""
-    has_left, forks = threading.Event(), fork_count()
+class PresenceJob(Job):
+    """Writes, renews and deletes the key of one block. If the client is closed, the key expires."""
 
-    def keep() -> None:
-        with suppress(ClientError):  # the client is closed; the key expires
-            while not has_left.wait(presence.pause_s):
-                presence.receive(ask(presence.request, presence.timeout_s))
-            ask(presence.last, presence.timeout_s)
+    def __init__(self, key: str | bytes, value: str | bytes, ttl: float, timeout_s: float) -> None:
+        super().__init__(timeout_s)
+        self._presence = Presence(key, value, ttl)
 
-    presence.begin(ask(presence.first, timeout_s))
-    keeper = threading.Thread(target=keep, name="raftudp present", daemon=True)
-    try:
-        keeper.start()
-        yield
-    finally:
-        if forks == fork_count() and keeper.ident is not None:
-            has_left.set()
-            keeper.join(presence.timeout_s)
+    @property
+    def end_s(self) -> float:
+        """The timeout of the deletion."""
+        return self._presence.timeout_s
 
+    def begin(self) -> Steps:
+        """Write the key."""
+        self._presence.begin((yield Ask(self._presence.first, self.timeout_s)))
 
-@asynccontextmanager
-async def present_async(
-    ask: Callable[[Operation, float], Awaitable[Value | ClientError]],
-    presence: Presence,
-    timeout_s: float,
-) -> AsyncIterator[None]:
-    """See `AsyncClient.present`."""
+    def keep(self) -> Steps:
+        """Renew it, or create it again."""
+        presence = self._presence
+        while self.is_wanted:
+            yield Pause(boot_us() + presence.pause_s * 1_000_000)
+            if self.is_wanted:
+                answer = yield Ask(presence.request, presence.timeout_s)
+                if self.is_wanted:
+                    presence.receive(answer)
+                else:  # a request that was given up needs no warning
+                    presence.note_revision(answer)
+        while not self.has_left:
+            yield Pause(inf)
 
-    async def keep() -> None:
-        with suppress(ClientError):  # the client is closed; the key expires
-            while True:
-                await asyncio.sleep(presence.pause_s)
-                presence.receive(await ask(presence.request, presence.timeout_s))
-
-    presence.begin(await ask(presence.first, timeout_s))
-    keeper = asyncio.create_task(keep())
-    try:
-        yield
-    finally:
-        keeper.cancel()
-        await asyncio.wait([keeper])  # from then on, its last write is not repeated
-        with suppress(ClientError):
-            await ask(presence.last, presence.timeout_s)
+    def end(self) -> Steps:
+        """Delete it, if it was written."""
+        if self.error is None:
+            yield Ask(self._presence.last, self.end_s, is_cancellable=False)

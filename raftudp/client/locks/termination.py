@@ -8,16 +8,14 @@ is called after the release.
 from __future__ import annotations
 
 import _thread
-import asyncio
 import signal
 import sys
 import threading
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from queue import Empty, SimpleQueue
 from types import FrameType
-from typing import Any, Final, TypeVar
+from typing import Final
 
 from raftudp.client.locks.held_lock import Held
 from raftudp.wire.forks import fork_count
@@ -27,10 +25,8 @@ EARLIER_HANDLER_S: Final = 5.0
 for example for a flag that it sets.
 """
 
-T = TypeVar("T")
 
-
-class _Handler(ABC):
+class Handler(ABC):
     """Takes the place of the program's handler for SIGTERM, and calls it later."""
 
     def __init__(self) -> None:
@@ -55,6 +51,7 @@ class _Handler(ABC):
             signal.signal(signal.SIGTERM, earlier)
 
     def __call__(self, _number: int, _frame: FrameType | None) -> None:
+        """Handle the signal."""
         if self._fork_count != fork_count():  # a child, for example of multiprocessing, has no lock
             self.remove()
             signal.raise_signal(signal.SIGTERM)
@@ -79,7 +76,7 @@ class _StopWaiting(SystemExit):
     """Ends the wait for a lock, which gives back a lock that arrives at this moment."""
 
 
-class Termination(_Handler):
+class Termination(Handler):
     """Handles SIGTERM during a `with` block of the blocking client."""
 
     def __init__(self) -> None:
@@ -112,71 +109,10 @@ class Termination(_Handler):
             _thread.start_new_thread(self._stop_function, (self.held,))
 
     def _stop_function(self, held: Held) -> None:
-        held.ask_to_stop()
+        held.ask_to_stop("the program stops")
         if callable(self._earlier):
             with suppress(Empty):
                 self._ended.get(timeout=EARLIER_HANDLER_S)
                 return
             if signal.getsignal(signal.SIGTERM) is self:  # handlers run in the main thread only
                 signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
-
-
-class _AsyncTermination(_Handler):
-    """Handles SIGTERM for all calls in the main thread: they are cancelled, and when all have
-    released their locks, the signal is passed on.
-    """
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.tasks: set[asyncio.Task[Any]] = set()
-        self.passed_on = asyncio.Event()
-        self._loop = asyncio.get_running_loop()
-
-    def install(self) -> bool:
-        """Also False after `loop.add_signal_handler`. The loop calls that handler in any case."""
-        is_of_asyncio = getattr(self._earlier, "__module__", "") == "asyncio.unix_events"
-        is_of_uvloop = getattr(self._earlier, "__self__", None) is self._loop
-        return not (is_of_asyncio or is_of_uvloop) and super().install()
-
-    def _stop(self) -> None:
-        self.remove()  # a second signal does not wait
-        self._loop.call_soon_threadsafe(self._cancel)
-
-    def _cancel(self) -> None:
-        self.is_requested = True
-        for task in self.tasks:
-            task.cancel()
-        asyncio.gather(*self.tasks, return_exceptions=True).add_done_callback(self._end)
-        if callable(self._earlier):
-            self._loop.call_later(EARLIER_HANDLER_S, self.pass_on)
-
-    def _end(self, _: object) -> None:
-        try:
-            self.pass_on()
-        finally:
-            if callable(self._earlier):  # otherwise the exit cancels the callers
-                self.passed_on.set()
-
-
-async def until_terminated(start: Callable[[], Coroutine[Any, Any, T]]) -> T | None:
-    """Run a coroutine that SIGTERM cancels. None if the program goes on after the signal."""
-    termination = signal.getsignal(signal.SIGTERM)
-    is_main = threading.current_thread() is threading.main_thread()
-    if not (is_main and isinstance(termination, _AsyncTermination)):
-        termination = _AsyncTermination()
-        if not termination.install():
-            return await start()
-    task = asyncio.create_task(start())
-    termination.tasks.add(task)
-    try:
-        return await task
-    except asyncio.CancelledError:
-        caller = asyncio.current_task()
-        if not termination.is_requested or (caller is not None and caller.cancelling()):
-            raise
-        await termination.passed_on.wait()
-        return None
-    finally:
-        termination.tasks.discard(task)
-        if not termination.tasks:
-            termination.remove()

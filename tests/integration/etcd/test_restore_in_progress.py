@@ -11,7 +11,7 @@ from typing import NamedTuple
 import pytest
 
 from raftudp import ChangesLost, Client, LocalCluster, RestoreInProgress
-from raftudp.client.keys.calls import blocking
+from raftudp.client.keys import blocking
 from raftudp.client.restore_requests import RestoreRequests
 from raftudp.limits import USER_MARK_PREFIX
 from raftudp.store.commands import Outcome

@@ -1,0 +1,129 @@
+"""`run_as_leader` for asyncio: the function is cancelled at a loss of the lock, and at SIGTERM."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import signal
+import threading
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any, TypeVar
+
+from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock
+from raftudp.client.locks.leader_loop import Candidate, WrongFunction, check_function
+from raftudp.client.locks.termination import EARLIER_HANDLER_S, Handler
+
+T = TypeVar("T")
+
+
+class _AsyncCandidate(Candidate[AsyncLock, AsyncHeld]):
+    async def _enter(self) -> AsyncHeld:
+        return await self._lock.__aenter__()
+
+    async def _leave(self) -> None:
+        await self._lock.__aexit__(None, None)
+
+    async def _sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+
+async def run_as_leader_async(
+    lock: AsyncLock, function: Callable[[AsyncHeld], Awaitable[T]]
+) -> T | None:
+    """See `AsyncClient.run_as_leader`."""
+    check_function(function)
+
+    async def work(held: AsyncHeld) -> T | None:
+        started = function(held)
+        if not inspect.isawaitable(started):
+            raise WrongFunction(
+                "the function has run, but it is no `async def` function; make it one, or use"
+                " `Client.run_as_leader`"
+            )
+        task = asyncio.ensure_future(started)
+        await _run_until_lost(task, held)
+        return None if task.cancelled() and held.lost.is_set() else task.result()
+
+    return await _until_terminated(lambda: _AsyncCandidate(lock).lead(work))
+
+
+async def _run_until_lost(work: asyncio.Future[Any], held: AsyncHeld) -> None:
+    """Cancel the work if the lock is lost or this task is cancelled. Always wait for its end,
+    because the lock is released next.
+    """
+    lost = asyncio.ensure_future(held.lost.wait())
+    try:
+        await asyncio.wait([work, lost], return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        lost.cancel()
+        if not (isinstance(work, asyncio.Task) and work.cancelling()):
+            work.cancel()
+        cancellation = None
+        while not work.done():
+            try:
+                await asyncio.wait([work])
+            except asyncio.CancelledError as error:
+                cancellation = error
+        if cancellation is not None:
+            raise cancellation
+
+
+class _AsyncTermination(Handler):
+    """Handles SIGTERM for all calls in the main thread: they are cancelled, and when all have
+    released their locks, the signal is passed on.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.tasks: set[asyncio.Task[Any]] = set()
+        self.passed_on = asyncio.Event()
+        self._loop = asyncio.get_running_loop()
+
+    def install(self) -> bool:
+        """Also False after `loop.add_signal_handler`. The loop calls that handler in any case."""
+        is_of_asyncio = getattr(self._earlier, "__module__", "") == "asyncio.unix_events"
+        is_of_uvloop = getattr(self._earlier, "__self__", None) is self._loop
+        return not (is_of_asyncio or is_of_uvloop) and super().install()
+
+    def _stop(self) -> None:
+        self.remove()  # a second signal does not wait
+        self._loop.call_soon_threadsafe(self._cancel)
+
+    def _cancel(self) -> None:
+        self.is_requested = True
+        for task in self.tasks:
+            task.cancel()
+        asyncio.gather(*self.tasks, return_exceptions=True).add_done_callback(self._end)
+        if callable(self._earlier):
+            self._loop.call_later(EARLIER_HANDLER_S, self.pass_on)
+
+    def _end(self, _: object) -> None:
+        try:
+            self.pass_on()
+        finally:
+            if callable(self._earlier):  # otherwise the exit cancels the callers
+                self.passed_on.set()
+
+
+async def _until_terminated(start: Callable[[], Coroutine[Any, Any, T]]) -> T | None:
+    """Run a coroutine that SIGTERM cancels. None if the program goes on after the signal."""
+    termination = signal.getsignal(signal.SIGTERM)
+    is_main = threading.current_thread() is threading.main_thread()
+    if not (is_main and isinstance(termination, _AsyncTermination)):
+        termination = _AsyncTermination()
+        if not termination.install():
+            return await start()
+    task = asyncio.create_task(start())
+    termination.tasks.add(task)
+    try:
+        return await task
+    except asyncio.CancelledError:
+        caller = asyncio.current_task()
+        if not termination.is_requested or (caller is not None and caller.cancelling()):
+            raise
+        await termination.passed_on.wait()
+        return None
+    finally:
+        termination.tasks.discard(task)
+        if not termination.tasks:
+            termination.remove()

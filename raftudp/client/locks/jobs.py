@@ -1,0 +1,124 @@
+"""What the keeper runs: one job for each `with` block of a lock, of `present` or of a lease.
+
+A job has no I/O. Its three parts are generators, which yield what the keeper must do for them.
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Generator
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from raftudp.client.requests import Operation
+from raftudp.errors import ClientError, OutcomeUnknown
+from raftudp.wire.forks import fork_count
+
+RELEASE_TIMEOUT_S: Final = 5.0
+"""How long a release waits for its answer. Without a release, the time to live ends by itself."""
+GIVEN_UP_S: Final = 0.25
+"""The same if the block was not entered. The release goes on in the background."""
+
+
+class Ask(NamedTuple):
+    """Send a request. The job gets its value, or a ClientError."""
+
+    operation: Operation
+    timeout_s: float
+    is_cancellable: bool = True
+    """Whether the request is given up when the caller leaves."""
+
+
+class Renew(NamedTuple):
+    """Renew a lease, with one request for many jobs. The job gets the time to live in milliseconds,
+    0 if the lease has ended, None if it must ask again, or a ClientError.
+    """
+
+    lease: int
+    timeout_s: float
+
+
+class Pause(NamedTuple):
+    """Wait until a time of the boot clock, or until the caller leaves or closes the client."""
+
+    until_us: float
+    slack_us: int = 0
+    """It may end so much earlier, together with another such pause. So jobs share requests."""
+
+
+Step: TypeAlias = Ask | Renew | Pause
+Steps: TypeAlias = Generator[Step, Any, None]
+
+
+class Job(ABC):
+    """The work for one block. The caller only starts it, sets `has_left`, and waits. So Ctrl-C and
+    cancellations, which can interrupt the caller anywhere, can't leave the work half done.
+    """
+
+    def __init__(self, timeout_s: float) -> None:
+        self.timeout_s: Final = timeout_s
+        """For `begin`."""
+        self.has_left = False
+        """Whether the block has ended, or its caller has given up before it."""
+        self.is_client_closed = False
+        self.has_ended = False
+        self.error: Exception | None = None
+        """Why the block can't begin."""
+        self.on_begin: Callable[[], None] = lambda: None
+        self.on_end: Callable[[], None] = lambda: None
+        self._fork_count = fork_count()
+
+    @abstractmethod
+    def begin(self) -> Steps:
+        """Get what the block needs. The caller raises the errors."""
+
+    @abstractmethod
+    def keep(self) -> Steps:
+        """Renew it during the block."""
+
+    @abstractmethod
+    def end(self) -> Steps:
+        """Release it. This also runs if `begin` has failed or was given up."""
+
+    @property
+    @abstractmethod
+    def end_s(self) -> float:
+        """How long the caller waits for `end` after its block."""
+
+    @property
+    def is_held(self) -> bool:
+        """Whether a block has a lock. A closed client keeps its socket for the release."""
+        return False
+
+    @property
+    def is_ending(self) -> bool:
+        """Whether `close` must wait for the end of this job."""
+        return False
+
+    @property
+    def is_wanted(self) -> bool:
+        """Whether the renewals go on."""
+        return not (self.has_left or self.is_client_closed)
+
+    @property
+    def is_forked(self) -> bool:
+        """Whether this is a copy in a forked process, which must leave the job to its parent."""
+        return self._fork_count != fork_count()
+
+    def client_closed(self) -> None:
+        """Tell the block to end. Any thread can call it."""
+        self.is_client_closed = True
+
+    def unanswered(self, error: OutcomeUnknown, /) -> ClientError:
+        """What the caller raises if it stops waiting for `begin` with this error."""
+        return error
+
+    def run(self) -> Steps:
+        """All steps, in order."""
+        if self.has_left:
+            return
+        try:
+            yield from self.begin()
+        except Exception as error:
+            self.error = error
+        self.on_begin()
+        if self.error is None and not self.has_left:
+            yield from self.keep()
+        yield from self.end()

@@ -1,0 +1,186 @@
+"""The keeper gets, renews and releases all locks, leases and keys of `present` of one client.
+
+It never waits for one request, so a request that hangs delays no other job. Safety does not depend
+on it: a holder learns of its loss from the clock. `thread_keeper` and `task_keeper` drive it.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections import deque
+from collections.abc import Callable
+from functools import partial
+from math import inf
+from typing import Final, TypeAlias
+
+from raftudp.client.locks.jobs import Ask, Job, Pause, Renew, Step, Steps
+from raftudp.client.locks.own_locks import OwnLocks
+from raftudp.client.requests import Operation, Question
+from raftudp.client.results import Value
+from raftudp.common.clock import boot_us
+from raftudp.consensus.vocabulary import Cluster
+from raftudp.errors import ClientError
+from raftudp.store.keys.shared_leases import lease_name
+from raftudp.wire.client_messages import RENEWALS_MAXIMUM, RenewalAnswer, renewal_of
+
+CHECK_S: Final = 1.0
+"""The keeper looks at the clock so often, because timers stand still in a suspended machine."""
+SEARCH_INTERVAL_US: Final = 25_000
+"""The least time between two searches of all pauses."""
+
+Receiver: TypeAlias = Callable[[Value | ClientError], None]
+Cancel: TypeAlias = Callable[[], None]
+Submit: TypeAlias = Callable[[Operation, float, Receiver], Cancel]
+"""Starts a request. The receiver gets an outcome also if the request is cancelled."""
+
+
+class _Pauses:
+    """Jobs that wait for a time."""
+
+    def __init__(self) -> None:
+        self.of: dict[Job, Pause] = {}
+        self.due_us = inf
+
+    def add(self, job: Job, pause: Pause) -> None:
+        """A job begins to wait."""
+        self.of[job] = pause
+        self.due_us = min(self.due_us, pause.until_us)
+
+    def take_due(self, now_us: int) -> list[tuple[Job, Pause]]:
+        """Remove and return the pauses that may end now."""
+        due = [job for job, one in self.of.items() if one.until_us - one.slack_us <= now_us]
+        taken = [(job, self.of.pop(job)) for job in due]
+        next_us = min([one.until_us for one in self.of.values()], default=inf)
+        self.due_us = max(next_us, now_us + SEARCH_INTERVAL_US)
+        return taken
+
+
+class Keeper(ABC):
+    """Its state belongs to one thread. Other threads, and the session, use `_post`."""
+
+    def __init__(
+        self, submit: Submit, own_locks: OwnLocks, cluster: Callable[[], Cluster | None]
+    ) -> None:
+        self.own_locks: Final = own_locks
+        self.cluster: Final = cluster
+        """Returns the cluster that answered last."""
+        self._submit = submit
+        self._posted: deque[Callable[[], None]] = deque()
+        self._jobs: dict[Job, Steps] = {}
+        self._current: dict[Job, Step] = {}
+        """What each job waits for."""
+        self._cancels: dict[Job, Cancel] = {}
+        self._exact, self._with_slack = _Pauses(), _Pauses()
+        self._renewals: list[tuple[Job, Renew]] = []
+        """They are sent at the end of the turn."""
+
+    @abstractmethod
+    def _wake(self) -> None:
+        """Call `_turn` soon."""
+
+    def _post(self, function: Callable[..., None], *arguments: object) -> None:
+        """Call a function in the next turn."""
+        self._posted.append(partial(function, *arguments))
+        self._wake()
+
+    def _leave(self, job: Job) -> bool:
+        """The block has ended, or was not entered. Returns whether the job still runs."""
+        job.has_left = True
+        if job.is_forked or job not in self._jobs:  # if it starts later, it does nothing
+            return False
+        self._post(self._interrupt, job)
+        return True
+
+    def _client_closed(self, job: Job) -> None:
+        job.client_closed()
+        self._post(self._interrupt, job)
+
+    def _turn(self) -> float | None:
+        """Do what is due. Returns the seconds until the next turn, or None if there is no work."""
+        for _ in range(len(self._posted)):
+            self._posted.popleft()()
+        now_us = boot_us()
+        for pauses in (self._exact, self._with_slack):
+            if pauses.due_us <= now_us:
+                for job, pause in pauses.take_due(now_us):
+                    self._resume(job, pause, None)
+        while self._renewals:
+            self._renew(self._renewals[:RENEWALS_MAXIMUM])
+            del self._renewals[:RENEWALS_MAXIMUM]
+        if not (self._jobs or self._posted):
+            return None
+        wait_us = min(self._exact.due_us, self._with_slack.due_us) - boot_us()
+        return min(max(wait_us / 1_000_000, 0), CHECK_S)
+
+    def _start(self, job: Job) -> None:
+        self._jobs[job] = job.run()
+        self.own_locks.add(job, partial(self._client_closed, job))
+        self._advance(job, None)
+
+    def _resume(self, job: Job, step: Step, result: object) -> None:
+        """A step has ended. The job may have stopped waiting for it."""
+        if self._current.get(job) is step:
+            del self._current[job]
+            self._cancels.pop(job, None)
+            self._advance(job, result)
+
+    def _advance(self, job: Job, result: object) -> None:
+        """Begin the next step of a job."""
+        try:
+            step = self._current[job] = self._jobs[job].send(result)
+            if isinstance(step, Pause):
+                self._pauses_for(step).add(job, step)
+            elif isinstance(step, Renew):
+                self._renewals.append((job, step))
+            else:
+                receive = partial(self._post, self._resume, job, step)
+                self._cancels[job] = self._ask(step.operation, step.timeout_s, receive)
+        except StopIteration:
+            self._finish(job)
+        except Exception as bug:  # it must not end the other jobs
+            import logging
+
+            logging.getLogger(__name__).exception("a lock, lease or key is not renewed any more")
+            job.error = bug
+            job.on_begin()
+            self._finish(job)
+
+    def _finish(self, job: Job) -> None:
+        del self._jobs[job]
+        self._current.pop(job, None)
+        self.own_locks.remove(job)
+        job.has_ended = True
+        job.on_end()
+
+    def _interrupt(self, job: Job) -> None:
+        """Let a job see that its caller has left, or that the client was closed."""
+        step = self._current.get(job)
+        if isinstance(step, Ask):
+            # The job still gets the outcome: a write may have taken a lock at this moment.
+            if job.has_left and step.is_cancellable:
+                self._cancels[job]()
+        elif step is not None:
+            if isinstance(step, Pause):
+                del self._pauses_for(step).of[job]
+            self._resume(job, step, None)
+
+    def _pauses_for(self, pause: Pause) -> _Pauses:
+        return self._with_slack if pause.slack_us else self._exact
+
+    def _ask(self, operation: Operation, timeout_s: float, receive: Receiver) -> Cancel:
+        try:
+            return self._submit(operation, timeout_s, receive)
+        except ClientError as error:  # the request is not valid, or the client is closed
+            receive(error)
+            return lambda: None
+
+    def _renew(self, batch: list[tuple[Job, Renew]]) -> None:
+        question = Question(renewal_of(b"".join([lease_name(step.lease) for _, step in batch])))
+        timeout_s = min([step.timeout_s for _, step in batch])
+        self._ask(question, timeout_s, partial(self._post, self._renewed, batch))
+
+    def _renewed(self, batch: list[tuple[Job, Renew]], answer: RenewalAnswer | ClientError) -> None:
+        for at, (job, step) in enumerate(batch):
+            self._resume(
+                job, step, answer if isinstance(answer, ClientError) else answer.ttls_ms[at]
+            )

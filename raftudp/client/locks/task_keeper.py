@@ -1,0 +1,116 @@
+"""Drives the keeper of an `AsyncClient`, with a task that runs while there are jobs."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, suppress
+from typing import Literal, TypeVar
+
+from raftudp.client.locks.jobs import GIVEN_UP_S, Job
+from raftudp.client.locks.keeper import Keeper, Submit
+from raftudp.client.locks.own_locks import OwnLocks
+from raftudp.consensus.vocabulary import Cluster
+
+T = TypeVar("T")
+
+
+class TaskKeeper(Keeper):
+    """A cancelled caller waits a moment for its release, because the event loop may end next."""
+
+    def __init__(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        submit: Submit,
+        own_locks: OwnLocks,
+        cluster: Callable[[], Cluster | None],
+        *,
+        require_open: Callable[[], None],
+        settle: Callable[[Job], Awaitable[None]],
+    ) -> None:
+        """`settle` does that wait."""
+        super().__init__(submit, own_locks, cluster)
+        self._require_open = require_open
+        self._settle = settle
+        self._loop = loop
+        self._task: asyncio.Task[None] | None = None
+        self._woken = asyncio.Event()
+
+    def caller(self) -> object:
+        """The task that runs now."""
+        return asyncio.current_task()
+
+    @asynccontextmanager
+    async def keep(self, job: Job, value: T) -> AsyncIterator[T]:
+        """Run a job during a block, which gets `value`."""
+        await self.enter(job)
+        try:
+            yield value
+        finally:
+            await self.leave(job, job.end_s)
+
+    async def enter(self, job: Job) -> None:
+        """Start a job, and wait until its block can begin."""
+        self._require_open()
+        begun = asyncio.Event()
+        job.on_begin = begun.set
+        self._start(job)
+        if self._task is None or self._task.done() or self._task.cancelling():
+            self._task = asyncio.create_task(self._run())
+            self._task.add_done_callback(lambda _: self._wake())
+        self._wake()
+        await self._wait(job, begun)
+        if job.error is not None:
+            await self.leave(job, GIVEN_UP_S)
+            raise job.error
+
+    async def leave(self, job: Job, wait_s: float) -> None:
+        """End a job, and wait for that for so long at most."""
+        ended = asyncio.Event()
+        job.on_end = ended.set
+        if self._leave(job) and wait_s:
+            timer = self._loop.call_later(wait_s, ended.set)
+            await self._wait(job, ended)
+            timer.cancel()
+
+    async def _wait(self, job: Job, event: asyncio.Event) -> None:
+        try:
+            await event.wait()
+        except asyncio.CancelledError:
+            self._leave(job)
+            await self._settle(job)
+            raise
+
+    def _wake(self) -> None:
+        if self._task is None or not self._task.done():
+            self._woken.set()
+        elif self._posted and not self._loop.is_closed():
+            # `asyncio.run` cancels all tasks when it ends. Blocks and `close` may run after that.
+            self._loop.call_soon(self._turn)
+
+    async def _run(self) -> None:
+        while (wait_s := self._turn()) is not None:
+            timer = self._loop.call_later(wait_s, self._woken.set)
+            await self._woken.wait()
+            self._woken.clear()
+            timer.cancel()
+
+
+class AsyncLostEvent(asyncio.Event):
+    """As `LostEvent`, for asyncio."""
+
+    def __init__(self, left_s: Callable[[], float]) -> None:
+        super().__init__()
+        self._left_s = left_s
+
+    def is_set(self) -> bool:
+        """Whether it is lost."""
+        return super().is_set() or not self._left_s()
+
+    async def wait(self) -> Literal[True]:
+        """Wait until it is lost."""
+        while not self.is_set():
+            with suppress(TimeoutError):
+                async with asyncio.timeout(self._left_s()):
+                    await super().wait()
+        return True

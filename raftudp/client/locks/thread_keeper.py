@@ -1,0 +1,110 @@
+"""Drives the keeper of a `Client`, with a thread that runs while there are jobs."""
+
+from __future__ import annotations
+
+import _thread
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
+from math import inf
+from queue import Empty, SimpleQueue
+from typing import TypeVar
+
+from raftudp.client.locks.jobs import GIVEN_UP_S, Job
+from raftudp.client.locks.keeper import Keeper, Submit
+from raftudp.client.locks.own_locks import OwnLocks
+from raftudp.common.clock import monotonic_s
+from raftudp.consensus.vocabulary import Cluster
+from raftudp.errors import ClientError, OutcomeUnknown
+
+T = TypeVar("T")
+
+
+class ThreadKeeper(Keeper):
+    """Callers take no lock and wait only in queues, so Ctrl-C can interrupt them anywhere."""
+
+    def __init__(
+        self,
+        submit: Submit,
+        own_locks: OwnLocks,
+        cluster: Callable[[], Cluster | None],
+        *,
+        require_open: Callable[[], None],
+        wait: Callable[[SimpleQueue[None], float], OutcomeUnknown | None],
+    ) -> None:
+        """`wait` is `SessionThread.wait_for_job`."""
+        super().__init__(submit, own_locks, cluster)
+        self._require_open = require_open
+        self._wait = wait
+        self._woken: SimpleQueue[None] = SimpleQueue()
+        self._running = threading.Lock()
+
+    @contextmanager
+    def keep(self, job: Job, value: T) -> Iterator[T]:
+        """Run a job during a block, which gets `value`."""
+        has_begun = False
+        try:
+            self.enter(job)
+            has_begun = True
+            yield value
+        finally:
+            self.leave(job, job.end_s if has_begun else GIVEN_UP_S)
+
+    def enter(self, job: Job) -> None:
+        """Start a job, and wait until its block can begin. Call `leave` also after an error."""
+        self._require_open()
+        begun: SimpleQueue[None] = SimpleQueue()
+        job.on_begin = partial(begun.put, None)
+        self._post(self._start, job)
+        if not self._running.locked():
+            try:
+                # Ctrl-C in `Thread.start` can become a RuntimeError, or block the thread for ever.
+                _thread.start_new_thread(self._run, ())
+            except RuntimeError as error:  # for example while Python shuts down
+                raise ClientError(f"not done: this call needs a thread: {error}") from None
+        if standstill := self._wait(begun, job.timeout_s):
+            raise job.unanswered(standstill)
+        if job.error is not None:
+            raise job.error
+
+    def leave(self, job: Job, wait_s: float) -> None:
+        """End a job, and wait for that for so long at most."""
+        ended: SimpleQueue[None] = SimpleQueue()
+        job.on_end = partial(ended.put, None)
+        if self._leave(job):
+            with suppress(Empty):
+                ended.get(timeout=wait_s)
+
+    def _wake(self) -> None:
+        if self._woken.empty():
+            self._woken.put(None)
+
+    def _run(self) -> None:
+        # A job that was posted just before the release has started no thread. So look again.
+        while self._posted and self._running.acquire(blocking=False):
+            try:
+                while (wait_s := self._turn()) is not None:
+                    with suppress(Empty):
+                        self._woken.get(timeout=wait_s)
+            finally:
+                self._running.release()
+
+
+class LostEvent(threading.Event):
+    """An event that is also set when no time is left, because the keeper may be late."""
+
+    def __init__(self, left_s: Callable[[], float]) -> None:
+        super().__init__()
+        self._left_s = left_s
+
+    def is_set(self) -> bool:
+        """Whether it is lost."""
+        return super().is_set() or not self._left_s()
+
+    def wait(self, timeout: float | None = None) -> bool:
+        """Wait until it is lost."""
+        end_s = inf if timeout is None else monotonic_s() + timeout
+        while not self.is_set() and (rest_s := end_s - monotonic_s()) > 0:
+            super().wait(min(rest_s, self._left_s()))
+        return self.is_set()
