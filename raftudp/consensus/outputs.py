@@ -225,3 +225,5 @@ class ServerStatus(NamedTuple):
     """The feature level of the log, with the entries that are not committed yet."""
     too_old_members: tuple[str, ...] = ()
     """See `levels.too_old_members`."""
+    opened_at: Index = 0
+    """See `State.opened_at`. The store may not have applied it yet, although `is_open`."""

@@ -273,6 +273,7 @@ class Server:
             long_round_trip=timeouts.long_round_trip(state),
             level=state.log.level,
             too_old_members=levels.too_old_members(state),
+            opened_at=state.opened_at,
         )
 
     @property
@@ -1062,7 +1063,7 @@ class Server:
             elif entry.kind is EntryKind.OPEN and entry.data == state.cluster:
                 # After a recovery the log also has the OPEN of earlier epochs, which must not open
                 # this one. So the entry is compared with the cluster and its epoch.
-                state.is_open = True
+                state.is_open, state.opened_at = True, index
                 state.note(Action.OPEN, index=index)
             elif type(entry.data) is Skip:
                 state.note(Action.SKIP, detail=str(entry.data.skipped), index=index)

@@ -221,6 +221,8 @@ class State:
     """Committed entries up to here were given to the runtime."""
     is_open: bool = False
     """Whether a committed OPEN entry names this epoch."""
+    opened_at: Index = 0
+    """The index of that entry. 0 if there is none, or if it came in a snapshot."""
     reported_commit_index: Index = 0
     """The highest index that a leader reported as committed. A server that has it knows the
     members.

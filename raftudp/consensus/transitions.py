@@ -101,7 +101,7 @@ def adopt_epoch(state: State, cluster: Cluster, member: Member, now_us: int) -> 
     state.current_term, state.voted_for = state.current_term + 1, None
     _renew_stop_request(state, now_us)
     state.leader = None
-    state.is_open = False
+    state.is_open, state.opened_at = False, 0
     state.incoming = None
     state.reorder_buffer.clear()
     state.incoming_entries.clear()

@@ -438,8 +438,9 @@ class ClientService:
 
     def _is_readable(self) -> bool:
         """A new cluster may open with a restore. Until then, its empty store is not the truth."""
-        state = self._state_machine
-        return state.level >= FLOOR and (self._status.is_open or state.keys_count > 0)
+        state, status = self._state_machine, self._status
+        has_opened = status.is_open and state.last_applied >= status.opened_at
+        return state.level >= FLOOR and (has_opened or state.keys_count > 0)
 
     def _refuse(
         self,
