@@ -100,6 +100,8 @@ class RestoreSteps:
             expects_empty=False,
             machine="" if keys_only else facts.machine,
             machine_version=0 if keys_only else facts.machine_version,
+            revision=facts.revision,
+            epoch=facts.cluster.epoch,
         )
         self.stage = Stage.UNCHANGED
 
@@ -180,10 +182,9 @@ class RestoreSteps:
         """Send the blocks, and switch to them."""
         self._require_done((yield SendBlocks(self._blocks())))
         facts, restore_id = self._backup.facts, self._command.restore_id
-        numbers = facts.revision, facts.cluster.epoch, facts.latest_token
         before, self.stage = self.stage, Stage.SWITCHING
         try:
-            outcome = yield SwitchRestore(restore_id, self._blocks_count, *numbers)
+            outcome = yield SwitchRestore(restore_id, self._blocks_count, facts.latest_token)
         except NotDone:
             self.stage = before
             raise

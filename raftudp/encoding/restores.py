@@ -58,7 +58,8 @@ def fields_of(operation: RestoreOperation) -> tuple[object, ...]:
 
 def begin_from(fields: object) -> BeginRestore:
     """Raises DecodeError."""
-    restore_id, name, source, keys, memory_bytes, expects_empty, machine, version = array(fields, 8)
+    restore_id, name, source, keys, memory_bytes, expects_empty, *rest = array(fields, 10)
+    machine, version, revision, epoch = rest
     return BeginRestore(
         integer(restore_id, minimum=1),
         _any_text(name, RESTORE_NAME_BYTES_MAXIMUM),
@@ -68,6 +69,8 @@ def begin_from(fields: object) -> BeginRestore:
         boolean(expects_empty),
         _any_text(machine, MACHINE_NAME_BYTES_MAXIMUM),
         integer(version, MACHINE_VERSION_MAXIMUM),
+        integer(revision),
+        integer(epoch),
     )
 
 
@@ -83,7 +86,7 @@ def block_from(value: object) -> RestoreBlock:
 
 
 def _switch_from(fields: object) -> SwitchRestore:
-    switch = SwitchRestore(*map(integer, array(fields, 6)))
+    switch = SwitchRestore(*map(integer, array(fields, 4)))
     integer(switch.restore_id, minimum=1)
     integer(switch.latest_token, _TOKEN_MAXIMUM)
     return switch

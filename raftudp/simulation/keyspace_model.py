@@ -65,8 +65,8 @@ class KeyspaceModel:
         self.offsets = [(0, 0)]
         """Each offset, with the log index from which it is added."""
         self._is_enabled = False
-        self._offset = 0
-        self._epoch = 1
+        self.offset = 0
+        self.epoch = 1
         self._leases: dict[int, int] = {}
         """The index of the latest renewal of each."""
         self._lease = 0
@@ -82,7 +82,7 @@ class KeyspaceModel:
 
     def note_change(self, key: bytes, index: int, value: bytes | None) -> None:
         """Any command has changed a key."""
-        revision, before = index + self._offset, self.keys.pop(key, None)
+        revision, before = index + self.offset, self.keys.pop(key, None)
         if value is not None:
             counted = before if self._is_enabled else None
             created, version = (
@@ -98,7 +98,7 @@ class KeyspaceModel:
         """This entry has the current revision from now on."""
         if self.moments[-1].since == index:
             self.moments.pop()
-        self.moments.append(Moment(index, index + self._offset, dict(self.keys)))
+        self.moments.append(Moment(index, index + self.offset, dict(self.keys)))
 
     def between(self, first_index: int, last_index: int) -> Sequence[Moment]:
         """The states that the keys had at these log indexes."""
@@ -130,9 +130,9 @@ class KeyspaceModel:
             case commands.ExpireSharedLease(lease, at) if self._leases.get(lease) == at:
                 self.expiries.setdefault(lease, []).append(index)
                 self._end_lease(lease, index)
-            case commands.AdvanceEpoch(minimum, epoch, confirmed) if epoch > self._epoch:
-                self._advance(index, minimum, epoch - self._epoch)
-                self._epoch = epoch
+            case commands.AdvanceEpoch(minimum, epoch, confirmed) if epoch > self.epoch:
+                self._advance(index, minimum, epoch - self.epoch)
+                self.epoch = epoch
                 if confirmed is not None:
                     self._write_again(confirmed, index)
             case commands.AdvanceRevision(minimum):
@@ -147,11 +147,11 @@ class KeyspaceModel:
     def switch(self, switched: Switched) -> dict[bytes, KeyValue | None]:
         """Replace the keys and leases by those of a restore. Returns the changed keys."""
         index, leases = switched.index, switched.contents.leases
-        if (minimum := switched.revision_minimum(index + self._offset)) is not None:
+        if (minimum := switched.revision_minimum(index + self.offset)) is not None:
             self._advance(index, minimum, 1)
-        changes = switched.changes(index + self._offset)
+        changes = switched.changes(index + self.offset)
         for key, item in changes.items():
-            self.events.append((index + self._offset, key, item, self.keys.pop(key, None)))
+            self.events.append((index + self.offset, key, item, self.keys.pop(key, None)))
             if item is not None:
                 self.keys[key], self._written_at[key] = item, index
         self.replaced_leases |= self._leases.keys() - leases
@@ -175,7 +175,7 @@ class KeyspaceModel:
 
     def _restore(self, operation: commands.RestoreKey, index: int) -> None:
         key, expected, value, created, version, lease, _, kept = operation
-        before, now = self.keys.get(key), index + self._offset
+        before, now = self.keys.get(key), index + self.offset
         if (before and before.value) != expected:
             return
         if lease and lease not in self._leases:
@@ -188,8 +188,8 @@ class KeyspaceModel:
         self.note_moment(index)
 
     def _advance(self, index: int, minimum: int, steps: int) -> None:
-        self._offset = max(self._offset + steps * 2**20, minimum - index)
-        self.offsets.append((index, self._offset))
+        self.offset = max(self.offset + steps * 2**20, minimum - index)
+        self.offsets.append((index, self.offset))
         self.note_moment(index)
 
     def _write_again(self, confirmed: int, index: int) -> None:

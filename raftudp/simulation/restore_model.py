@@ -53,11 +53,7 @@ class Switched:
 
     def revision_minimum(self, next_revision: int) -> int | None:
         """The least revision of the switch. None if revisions simply go on."""
-        saved, source = self.command.revision, self.begin.source
-        if source is Source.SAME_CLUSTER and saved < next_revision:
-            return None
-        ahead = saved + (2**32 if source is Source.ETCD else 2**20)
-        return max(ahead, self.command.clock_revision) + 2**20 * (self.command.epoch + 1)
+        return _revision_minimum(self.begin, next_revision, self.command.clock_revision)
 
     def changes(self, revision: int) -> dict[bytes, KeyValue | None]:
         """The keys that the switch writes at this revision. None for those that it deletes."""
@@ -141,6 +137,17 @@ class RestoreModel:
             case _:
                 return not getattr(operation, "key", b"").startswith(NO_DATA)
 
+    def raised(
+        self, advance: keyspace.AdvanceEpoch, next_revision: int, epoch: int
+    ) -> keyspace.AdvanceEpoch:
+        """A recovery from this epoch passes the revisions of a switch that it may have lost."""
+        begin, clock = self._pending, advance.minimum - 2**20 * advance.epoch
+        if begin is None or (least := _revision_minimum(begin, next_revision, 0)) is None:
+            return advance
+        stepped = max(least, next_revision + 2**20) + 2**20 * (advance.epoch - epoch)
+        by_clock = clock + 2**20 * (begin.epoch + 1)
+        return advance._replace(minimum=max(advance.minimum, stepped, by_clock))
+
     def execute(self, index: int, operation: RestoreOperation) -> None:
         """Execute a command that is not a repetition."""
         self.outcomes.append((index, operation, self._run(index, operation)))
@@ -200,6 +207,13 @@ class RestoreModel:
         since, is_closed = self._closings[start - 1]
         if is_closed and start == end:
             raise Violation("closed store", f"{read} was answered during the restore from {since}")
+
+
+def _revision_minimum(begin: BeginRestore, next_revision: int, clock: int) -> int | None:
+    if begin.source is Source.SAME_CLUSTER and begin.revision < next_revision:
+        return None
+    ahead = begin.revision + (2**32 if begin.source is Source.ETCD else 2**20)
+    return max(ahead, clock) + 2**20 * (begin.epoch + 1)
 
 
 def _has_write(step: object) -> bool:

@@ -130,6 +130,9 @@ class Model:
             return
         if isinstance(operation, ExpireLease | ExpireSharedLease):
             self.first_expiries.setdefault(operation.renewed_at, index)
+        if isinstance(operation, AdvanceEpoch):
+            next_revision = index + self.keyspace.offset
+            operation = self.restores.raised(operation, next_revision, self.keyspace.epoch)
         if isinstance(operation, ExpireSharedLease | AdvanceEpoch):
             timed = [*self._renewals] if isinstance(operation, AdvanceEpoch) else []
             self.keyspace.execute(index, operation)

@@ -42,7 +42,7 @@ from raftudp.store.commands import (
     level_of,
 )
 from raftudp.store.during_restore import is_executed, revoked_token
-from raftudp.store.keys.commands import PlainPut, is_keyspace_operation
+from raftudp.store.keys.commands import AdvanceEpoch, PlainPut, is_keyspace_operation
 from raftudp.store.keys.executor import KeyspaceExecutor
 from raftudp.store.keys.history import ChangeHistory, HistoryLimits
 from raftudp.store.keys.items import Item
@@ -63,7 +63,7 @@ from raftudp.store.restores.commands import (
 from raftudp.store.restores.dropped import DroppedData
 from raftudp.store.restores.kept_keys import has_data
 from raftudp.store.restores.pending import PendingRestore
-from raftudp.store.restores.switch import Switch
+from raftudp.store.restores.switch import Switch, beyond_lost_switch
 from raftudp.store.sessions import Sessions
 from raftudp.store.short_commands import is_short
 from raftudp.store.slices import (
@@ -490,6 +490,8 @@ class ReplicatedState:
             if self.restore is not None and (key := revoked_token(operation)):
                 self.restore.revoke(key)
         elif is_keyspace_operation(operation):
+            if self.restore is not None and type(operation) is AdvanceEpoch:
+                operation = beyond_lost_switch(operation, self.store.revisions, self.restore, index)
             yield from self.keyspace.execute(operation, index)
             outcome = Outcome.DONE  # the receipt has its outcome
         elif isinstance(operation, RESTORE_OPERATIONS):

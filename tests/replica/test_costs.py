@@ -719,7 +719,7 @@ def test_a_restore(start: Start) -> None:
     cluster.add_keys(locks := names(limits.LOCK_PREFIX, MANY // 10))
     cluster.administer(w.RaiseLevel(LEVEL_SUPPORTED))
     begin = r.BeginRestore(1, "", r.Source.SAME_CLUSTER, 0, 0, False)
-    for end in (r.CancelRestore(), r.SwitchRestore(1, len(blocks), 1, 1, 0)):
+    for end in (r.CancelRestore(), r.SwitchRestore(1, len(blocks), 0)):
         results = cluster.execute([begin]) + cluster.execute(blocks) + cluster.execute([end])
         assert outcomes(results) == {Outcome.DONE}
     assert len(cluster.store) == len(locks) + blocks[0].records + blocks[-1].records

@@ -43,7 +43,7 @@ RESTORING = w.RefusalReason.RESTORING
 BLOCK = RestoreBlock(
     1, 0, (RecordsSlice([b"a"], [record_of(1, KeyValue(b"a", b"saved", 2, 3, 2, 0))]),)
 )
-SWITCH = SwitchRestore(1, 1, 3, 1, 0)
+SWITCH = SwitchRestore(1, 1, 0)
 
 
 @pytest.fixture
@@ -59,7 +59,7 @@ def prepared(client: InMemoryClient, leader: Node) -> None:
 
 
 def beginning(*, is_closed: bool = False, source: Source = Source.SAME_CLUSTER) -> BeginRestore:
-    return BeginRestore(1, "monday", source, 1, 100, is_closed)
+    return BeginRestore(1, "monday", source, 1, 100, is_closed, revision=3)
 
 
 def pages(key: bytes, end: bytes, revision: int = 0, *, for_etcd: bool = False) -> w.RangePages:
@@ -226,6 +226,21 @@ def test_a_cluster_that_opens_for_a_restore_never_looks_empty() -> None:
             assert not lines
             log.update(new.leader().replica.state_machine)
     assert [line["event"] for line in lines] == ["restore_interrupted"]
+
+
+def test_a_replica_that_has_not_applied_the_opening_does_not_look_empty(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """It knows that the opening is committed, but its budget ends before the pending restore."""
+    new = InMemoryCluster(3).create_cluster(is_open=False)
+    client, follower = InMemoryClient(new), new.follower()
+    monkeypatch.setattr(follower.replica._applier, "apply", lambda *_: None)
+    client.command(new.leader(), w.OpenForRestore(CLUSTER))
+    while not follower.replica.latest_status.is_open:
+        new.now_us = new.leader().replica.next_deadline()
+        client.send(new.leader())
+    assert follower.replica.state_machine.restore is None
+    client.ask(follower, get(b"a", stale=True), w.RequestRefused)
 
 
 def test_opening_for_a_restore_leaves_an_open_cluster_alone(

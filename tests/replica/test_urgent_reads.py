@@ -102,7 +102,7 @@ def test_the_read_of_a_token_does_not_wait_for_other_keys(busy: BusyLeader) -> N
         (Transaction((), ((TOKEN, b"new"),), ()), b"new"),
         (Transaction((), (), (TOKEN,)), None),
         (Delete(TOKEN), None),
-        (SwitchRestore(1, 0, 1, 1, 0), b"old"),  # it counts although it will fail
+        (SwitchRestore(1, 0, 0), b"old"),  # it counts although it will fail
     ],
 )
 def test_the_read_of_a_token_waits_for_its_change(

@@ -25,7 +25,7 @@ from raftudp.store import commands as c
 from raftudp.store.commands import Operation, Outcome
 from raftudp.store.keys import commands as k
 from raftudp.store.keys.records import KeyValue, key_value_of, record_of
-from raftudp.store.keys.revisions import ETCD_LEAD
+from raftudp.store.keys.revisions import ETCD_LEAD, STEP
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
 from raftudp.store.machine_slice import MachineSlice
 from raftudp.store.machines.runner import MachineOutOfMemory, MachineRunner
@@ -43,9 +43,9 @@ from tests.store.applying import CLIENT, apply, opening, read_all, write
 from tests.store.test_keyspace import through_stream
 from tests.store.test_own_machine import Words
 
-BEGIN = BeginRestore(9, "monday", Source.OTHER_CLUSTER, 1, 200, False)
+BEGIN = BeginRestore(9, "monday", Source.OTHER_CLUSTER, 1, 200, False, revision=3)
 WITH_MACHINE = BEGIN._replace(machine="Words", machine_version=1)
-SWITCH = SwitchRestore(9, 1, 3, 1, 0)
+SWITCH = SwitchRestore(9, 1, 0)
 RECORD = (2).to_bytes(8) + b"saved"
 LOCK = LOCK_PREFIX + b"a"
 
@@ -203,8 +203,8 @@ def test_in_the_same_cluster_only_changed_keys_get_a_new_revision() -> None:
 def test_revisions_continue_above_those_of_the_backup(source: Source) -> None:
     """Only etcd's keys keep theirs, and only its snapshot leaves the tokens."""
     records = RecordsSlice([b"a"], [record_of(1, KeyValue(b"a", b"", 20, 50, 3, 0))])
-    state = state_with(c.Put(TOKEN_RECORD_PREFIX, b"1"), BEGIN._replace(source=source))
-    run(state, RestoreBlock(9, 0, (records,)), SWITCH._replace(revision=60))
+    state = state_with(c.Put(TOKEN_RECORD_PREFIX, b"1"), BEGIN._replace(source=source, revision=60))
+    run(state, RestoreBlock(9, 0, (records,)), SWITCH)
     is_etcd = source is Source.ETCD
     assert numbers(state, b"a") == (20, 50 if is_etcd else state.revision, 3, 0)
     assert state.revision > 60 + ETCD_LEAD * is_etcd and state.keys_count == 1 + is_etcd
@@ -314,3 +314,22 @@ def test_a_block_has_only_what_a_store_can_have(content: DataSlice) -> None:
     """The switch relies on it."""
     with pytest.raises(DecodeError):
         decode_command(encode_command(write(1, RestoreBlock(9, 0, (content,)))))
+
+
+@pytest.mark.parametrize("source", Source)
+@pytest.mark.parametrize(
+    ("present", "saved", "epoch"),
+    [(0, 3, 1), (0, 3, 5), (0, 10**13, 1), (10**13, 3, 1)],
+    ids=["usual", "backup after recoveries", "backup ahead of clock", "cluster ahead of clock"],
+)
+def test_a_recovery_that_loses_the_switch_passes_its_revisions(
+    source: Source, present: int, saved: int, epoch: int
+) -> None:
+    """The survivor has only the beginning of the restore. It is recovered a second later."""
+    clock = 10**12
+    common = k.AdvanceRevision(present), BEGIN._replace(source=source, revision=saved, epoch=epoch)
+    switch = SWITCH._replace(clock_revision=clock)
+    lost = state_with(*common, block(0, b"a"), switch, c.Put(b"a", b""))
+    survivor = state_with(*common)
+    apply(survivor, c.Command(bytes(16), 0, 0, 0, k.AdvanceEpoch(clock + 100_000 + 2 * STEP, 2)))
+    assert lost.revision < survivor.revision

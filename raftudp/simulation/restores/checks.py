@@ -73,7 +73,7 @@ def _check_whole_file(command: RestoreCommand, switched: Switched) -> None:
     wanted, facts = command.file.contents, command.file.facts
     if command.options.keys_only:
         wanted = replace(wanted, machine=None)
-    numbers = switched.command.revision, switched.command.latest_token
+    numbers = switched.begin.revision, switched.command.latest_token
     if switched.contents != wanted or numbers != (facts.revision, facts.latest_token):
         raise Violation("whole file", f"{command.name} has restored {switched}, and not {wanted}")
 

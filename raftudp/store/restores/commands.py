@@ -41,6 +41,10 @@ class BeginRestore(NamedTuple):
     machine: str = ""
     """The class of the user's own state machine. Empty: the machine stays as it is."""
     machine_version: int = 0
+    revision: int = 0
+    """The revision of the backup. A recovery that has lost the switch needs it too."""
+    epoch: int = 1
+    """Its recovery epoch."""
 
 
 PLACEHOLDER: Final = BeginRestore(1, "a backup", Source.OTHER_CLUSTER, 0, 0, expects_empty=True)
@@ -79,12 +83,8 @@ class SwitchRestore(NamedTuple):
     restore_id: int
     blocks: int
     """How many were sent."""
-    revision: int
-    """The revision of the backup."""
-    epoch: int
-    """Its recovery epoch."""
     latest_token: int
-    """Its latest fencing token."""
+    """The latest fencing token of the backup."""
     clock_revision: int = 0
     """The leader sets it to `revision_by_clock`."""
 

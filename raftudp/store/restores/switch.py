@@ -15,6 +15,7 @@ from raftudp.limits import (
     REVISION_MINIMUM_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
+from raftudp.store.keys.commands import AdvanceEpoch
 from raftudp.store.keys.intervals import prefix_end
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.range_reads import SEEK_WORK
@@ -39,18 +40,33 @@ _MERGED_BYTES_PER_KEY: Final = 128
 
 
 def revisions_after(
-    present: Revisions, restore: PendingRestore, switch: SwitchRestore, index: int
+    present: Revisions, restore: PendingRestore, clock_revision: int, index: int
 ) -> Revisions:
     """The revisions from the switch on. All earlier ones are compacted."""
-    source, saved = restore.begin.source, max(switch.revision, restore.highest_revision)
+    begin = restore.begin
+    source, saved = begin.source, max(begin.revision, restore.highest_revision)
     # The same cluster is behind its backup if it was started from older copies of its disks.
     if source is not Source.SAME_CLUSTER or saved >= index + present.offset:
         lead = ETCD_LEAD if source is Source.ETCD else STEP
         # The backup's cluster may have been recovered later. That puts revisions ahead of the time
         # of day, by one step for each recovery epoch.
-        minimum = max(saved + lead, switch.clock_revision) + STEP * (switch.epoch + 1)
+        minimum = max(saved + lead, clock_revision) + STEP * (begin.epoch + 1)
         present = present.advanced(index, min(minimum, REVISION_MINIMUM_MAXIMUM), present.epoch)
-    return present.after_restore(index, switch.revision if source is Source.ETCD else 0)
+    return present.after_restore(index, begin.revision if source is Source.ETCD else 0)
+
+
+def beyond_lost_switch(
+    advance: AdvanceEpoch, present: Revisions, restore: PendingRestore, index: int
+) -> AdvanceEpoch:
+    """The advance of a recovery during a restore. The lost log may have had the switch, which can
+    put revisions further ahead of the time of day than a recovery does.
+    """
+    clock_revision = advance.minimum - STEP * advance.epoch
+    by_clock = index + revisions_after(present, restore, clock_revision, index).offset
+    # Where the time of day has no say, steps leave room for the writes after the switch.
+    switched = revisions_after(present, restore, 0, index)
+    revision = index + switched.advanced(index, by_clock, advance.epoch).offset
+    return advance._replace(minimum=max(advance.minimum, revision))
 
 
 class Switch:
@@ -62,7 +78,7 @@ class Switch:
         self._present, self._restore, self._index = present, restore, index
         self._source = restore.begin.source
         new = self._new = restore.new_store = present.successor(index)
-        new.revisions = revisions_after(present.revisions, restore, command, index)
+        new.revisions = revisions_after(present.revisions, restore, command.clock_revision, index)
         new.leases.latest_token = max(present.leases.latest_token, command.latest_token)
 
     def build(self) -> Steps[KeyValueStore]:

@@ -38,7 +38,7 @@ class Interfaces(NamedTuple):
         self.execute(RestoreBlock(1, 0, (RecordsSlice([*keys], records),)))
 
     def switch(self) -> None:
-        self.execute(SwitchRestore(1, 1, 1, 1, 0))
+        self.execute(SwitchRestore(1, 1, 0))
 
     def check_refused(self, of_http: str, of_etcd: str) -> None:
         answer = self.http(of_http)
