@@ -10,7 +10,7 @@ from raftudp.client import calls
 from raftudp.client.inspection.levels import feature_level_of
 from raftudp.client.keys.calls import Keyspace
 from raftudp.client.keys.watches import new_watch
-from raftudp.client.requests import Get, ListKeys, Operation, Question, ReadChanges
+from raftudp.client.requests import Administer, Get, ListKeys, Operation, Question, ReadChanges
 from raftudp.client.results import Fetched, Found, Listing, RangeKeys, ServerReport, Written
 from raftudp.compat.data.commands import first_level_of
 from raftudp.compat.levels import MACHINES
@@ -101,6 +101,14 @@ def test_older_replicas_are_named_at_once(operation: Operation) -> None:
         replica.restart()
         replica.version = "0.6.0"
     assert not isinstance(world.ask(operation), ClientError)
+
+
+@pytest.mark.parametrize("action", [wire.ForceLevel(FLOOR + 1), wire.OpenForRestore(CLUSTER)])
+def test_older_replicas_are_named_to_a_restore(action: wire.Action) -> None:
+    """They can't decode its requests, so it would wait for its whole timeout."""
+    world = below_the_floor("0.5.0")
+    world.change(script=for_kind(wire.Admin, lambda _: []))
+    expect(world.ask(Administer(None, action), SECOND // 2), NotDone, "runs 0.5.0")
 
 
 def test_older_replicas_give_a_backup() -> None:

@@ -22,6 +22,7 @@ from raftudp.wire import client_messages as wire
 from raftudp.wire.replica_states import CATCHING_UP
 
 ASK_AGAIN_US: Final = 100_000
+_FOR_FEATURES: Final = (wire.RaiseLevel, wire.ForceLevel, wire.OpenForRestore, wire.StartMachine)
 
 
 class OldReplicas:
@@ -110,7 +111,7 @@ class OldReplicas:
 
 def _works_anywhere(request: PendingRequest) -> bool:
     if isinstance(request, PendingAction):
-        return not isinstance(request.action, wire.RaiseLevel | wire.StartMachine)
+        return not isinstance(request.action, _FOR_FEATURES)
     return request.kind.scope is not Scope.STORE or request.kind in (
         REQUESTS[wire.Backup],
         REQUESTS[wire.BackupSaved],
