@@ -30,6 +30,7 @@ from raftudp.wire.client_messages import (
     DiagnosisAnswer,
     DiagnosisRequest,
     OpenCluster,
+    OpenForRestore,
     RecoverEpoch,
     Status,
 )
@@ -107,6 +108,8 @@ class Operator(SimulatedCaller):
         """For schedules: the process ends before it gives the marker file this state."""
         self.pauses_after: MarkerState | None = None
         """Or it pauses for the longest time after that."""
+        self.opening: type[OpenCluster | OpenForRestore] = OpenCluster
+        """How it opens a cluster."""
         self._thread = Thread(target=self._run, name=name, daemon=True)
         self._thread.start()
         self._schedule.after(0, self._go_on)
@@ -246,7 +249,7 @@ class Operator(SimulatedCaller):
 
     def open_cluster(self, cluster: Cluster, *, timeout: float) -> Administered:
         """Tell the leader to open the cluster to clients."""
-        return self._administer(Administer(None, OpenCluster(cluster)), timeout)
+        return self._administer(Administer(None, self.opening(cluster)), timeout)
 
     def change_member(self, name: str, *, removes: bool) -> Administered:
         """Remove a member, or allow its name to join again."""

@@ -143,8 +143,15 @@ class Model:
             if self._renewals.get(operation.key) == operation.renewed_at:
                 self._change(operation.key, index, None)
             return
-        if self._sessions.get(client) != command.opened_at:
-            return
+        if isinstance(operation, RESTORE_OPERATIONS) and not command.sequence:
+            self.restores.execute(index, operation)  # a leader opens the cluster with it
+        elif self._sessions.get(client) == command.opened_at:
+            self._apply_in_session(index, command, operation)
+
+    def _apply_in_session(
+        self, index: int, command: Command, operation: WriteOperation | KeyspaceWrite
+    ) -> None:
+        client = command.client_id
         complete = max(self._first_incomplete.get(client, 1), command.first_incomplete)
         self._first_incomplete[client] = complete
         if isinstance(operation, Call) and any(skipped < index < at for skipped, at in self._skips):

@@ -10,7 +10,11 @@ from raftudp.simulation.planted_bugs import restore_bugs
 from raftudp.simulation.planted_bugs.all_bugs import find_planted_bug
 from raftudp.simulation.planted_bugs.planting import Caught, PlantedBug, run_planted_bug
 from raftudp.simulation.runner import Report
-from raftudp.simulation.schedules.restore_schedules import Victim, kill_at_every_step
+from raftudp.simulation.schedules.restore_schedules import (
+    Victim,
+    kill_at_every_step,
+    kill_at_every_step_of_opening,
+)
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.world import Counts, World
 from raftudp.store.restores.commands import Source
@@ -50,6 +54,12 @@ def test_a_kill_at_every_step_in_a_cluster_in_use(victim: Victim) -> None:
     counts = kill_at_every_step(0, victim, Source.SAME_CLUSTER, is_in_use=True)
     assert counts.restores_of_same_cluster >= 12 and counts.searched
     assert (counts.restores_resumed if victim is Victim.COMMAND else counts.crashes) >= 6
+
+
+@pytest.mark.parametrize("victim", [Victim.LEADER, Victim.ALL_REPLICAS])
+def test_a_kill_at_every_step_of_the_opening(victim: Victim) -> None:
+    """A new cluster never looks empty. The next test kills the command."""
+    assert kill_at_every_step_of_opening(0, victim) >= 5
 
 
 @pytest.mark.parametrize("schedule", SCHEDULES)

@@ -9,9 +9,13 @@ from raftudp.administration import restore_steps
 from raftudp.administration.restore_blocks import blocks_of
 from raftudp.administration.restore_steps import RestoreSteps, SavePresent
 from raftudp.consensus import levels
+from raftudp.consensus.inputs import OpenRequested
+from raftudp.consensus.server import Server
+from raftudp.feature_level import FLOOR
 from raftudp.limits import ACCESS_PREFIX, LOCK_PREFIX
 from raftudp.replica import read_requests
 from raftudp.replica.lease_expiry import LeaseExpiry
+from raftudp.replica.service import ClientService
 from raftudp.simulation.planted_bugs.planting import (
     SHORT,
     STUCK,
@@ -22,6 +26,7 @@ from raftudp.simulation.planted_bugs.planting import (
     replaces,
 )
 from raftudp.simulation.schedules import restore_schedules as schedules
+from raftudp.store import state_machine
 from raftudp.store.commands import Outcome
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.leases import Lease
@@ -42,6 +47,7 @@ EACH_KIND: Final = schedules.restore_of_each_kind
 _apply = ReplicatedState._apply_for_restore
 _begin = RestoreSteps._begin
 _new_switch = Switch.__init__
+_open = Server._open
 _refuses = ReplicatedState.refuses
 _restore_slices = ReplicatedState._restore_slices
 _successor = KeyValueStore.successor
@@ -68,6 +74,43 @@ def _no_obstacle(*_: object) -> None:
 
 
 # ---- a pending restore
+
+
+@bug("new-cluster-opens-empty", ["closed store"], script=schedules.kill_at_every_step_of_opening)
+@replaces(Server, "_open")
+def _without_placeholder(self: Server, request: OpenRequested, now_us: int) -> None:
+    """A cluster that a restore creates is an empty store until `BeginRestore`."""
+    _open(self, request._replace(first_command=b""), now_us)
+
+
+@bug("new-cluster-is-read-early", ["closed store"], script=schedules.kill_at_every_step_of_opening)
+@replaces(ClientService, "_is_readable")
+def _before_opening(self: ClientService) -> bool:
+    """It answers stale reads before it is open."""
+    return self._state_machine.level >= FLOOR
+
+
+@bug("restore-brings-token-back", WRONG_DATA, script=schedules.revoked_token)
+@replaces(PendingRestore, "revoke")
+def _note_nothing(*_: object) -> None:
+    """A token that was revoked during the restore is valid again."""
+
+
+@bug("snapshot-lacks-revoked-tokens", ["equal states", *WRONG_DATA], script=schedules.revoked_token)
+@replaces(ReplicatedState, "_restore_slices")
+def _without_revoked(self: ReplicatedState) -> Sequence[object]:
+    """The same, only at a replica that has loaded a snapshot."""
+    return [
+        one if isinstance(one, RestoreBlock) else one._replace(revoked=())
+        for one in _restore_slices(self)
+    ]
+
+
+@bug("recovery-ignores-lost-switch", ["revision"], script=schedules.lost_switch)
+@replaces(state_machine, "beyond_lost_switch")
+def _only_by_clock(advance: object, *_: object) -> object:
+    """Revisions fall, because the lost switch was ahead of the time of day."""
+    return advance
 
 
 @bug(
@@ -213,9 +256,7 @@ def _token_of_backup(
 
 @bug("revisions-below-the-backup", WRONG_DATA, script=EACH_KIND)
 @replaces(switch, "revisions_after")
-def _without_advance(
-    present: Revisions, _restore: object, _switch: object, index: int
-) -> Revisions:
+def _without_advance(present: Revisions, _restore: object, _clock: int, index: int) -> Revisions:
     """The clients of the backup's cluster see revisions fall."""
     return present.after_restore(index, 0)
 

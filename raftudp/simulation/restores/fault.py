@@ -42,6 +42,7 @@ _COUNTED_AS: Final = {
 }
 
 _CommandT = TypeVar("_CommandT", bound=SimulatedCommand)
+_UserT = TypeVar("_UserT", bound=RestoreUser)
 
 
 class Restores:
@@ -73,11 +74,12 @@ class Restores:
 
     # ---- processes
 
-    def start_user(self, kind: type[RestoreUser]) -> None:
+    def start_user(self, kind: type[_UserT]) -> _UserT:
         """Start a client that runs until `stop`."""
         user = kind(f"user-{len(self._users)}", self._new_environment(), self._checks)
         self._callers[user.name] = user
         self._users.append(user)
+        return user
 
     def run(self, kind: Callable[[str, CallerEnvironment, Checks], _CommandT]) -> _CommandT:
         """Start a command, always of the present version."""

@@ -58,6 +58,8 @@ class Reader(RestoreUser):
     """Reads all keys in several pages, or one key. Most of its reads are stale."""
 
     _pause_us = 100_000
+    has_read = False
+    """Whether a read was answered without an error."""
 
     async def _act(self) -> None:
         server = self._random.choice((None, *self._servers))
@@ -68,6 +70,7 @@ class Reader(RestoreUser):
         )
         read = self._random.choice(reads)
         result = await self._result_of(read)
+        self.has_read |= not isinstance(result, ClientError)
         if (record := self._checks.epoch_record(self._answered_by)) is not None:
             check = partial(_check_read, read, result, len(record.committed))
             self.answer_checks.append((record.cluster, check))
@@ -113,3 +116,12 @@ class AccessServer(RestoreUser):
         write = self._random.choice(writes)
         if isinstance(await self._result_of(write), RestoreInProgress) and write is not new_token:
             raise Violation("restore refusal", f"{write} must work during a restore")
+
+
+class TokenRevoker(RestoreUser):
+    """Revokes the token, and never adds it."""
+
+    _pause_us = 400_000
+
+    async def _act(self) -> None:
+        await self._result_of(Delete(TOKEN_KEY))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from enum import Enum, auto
 from functools import partial
 from itertools import count
@@ -9,16 +10,19 @@ from random import Random
 
 from raftudp.administration.restore_steps import Stage
 from raftudp.consensus.vocabulary import Role
+from raftudp.marker.content import MarkerState
 from raftudp.replica.compaction import Compaction
-from raftudp.simulation.checks.violations import Stuck
+from raftudp.simulation.checks.violations import Stuck, Violation
+from raftudp.simulation.operators import Operator, creation, recovery
 from raftudp.simulation.restores.commands import BackupCommand, CancelCommand, RestoreCommand
 from raftudp.simulation.restores.files import SimulatedFile, empty_backup
-from raftudp.simulation.restores.users import AccessServer, Reader
+from raftudp.simulation.restores.users import AccessServer, Reader, TokenRevoker
 from raftudp.simulation.schedules.world_schedules import ScriptedWorld
 from raftudp.simulation.settings import DrawnFaults
 from raftudp.simulation.simulated_clock import MILLION
 from raftudp.simulation.world import Counts
 from raftudp.store.restores.commands import Source
+from raftudp.wire.client_messages import OpenForRestore
 
 
 class Victim(Enum):
@@ -37,7 +41,7 @@ class RestoreWorld(ScriptedWorld):
         super().__init__(3, seed)
         self.settings = self.settings._replace(rate=rate)
         self.create_cluster()
-        self.restores.start_user(Reader)
+        self.reader = self.restores.start_user(Reader)
         if is_in_use:
             self.start_clients()
             self.restores.start_user(AccessServer)
@@ -71,10 +75,10 @@ class RestoreWorld(ScriptedWorld):
         self.run_until(lambda: len(command.sent) > 2)
         return command
 
-    def kill(self, victim: Victim, command: RestoreCommand) -> None:
+    def kill(self, victim: Victim, end_command: Callable[[], None]) -> None:
         """Replicas come back with their disks."""
         if victim is Victim.COMMAND:
-            command.end()
+            end_command()
             return
         for process in self.pods.running():
             if victim is Victim.ALL_REPLICAS or process.state.role is Role.LEADER:
@@ -86,6 +90,54 @@ class RestoreWorld(ScriptedWorld):
         return self._judge().counts
 
 
+class NewClusterWorld(RestoreWorld):
+    """The same, but the cluster is left for a restore to create."""
+
+    def create_cluster(self) -> None:
+        """Only start the replicas."""
+        self.pods.start_all()
+
+    def start_creation(self) -> Operator:
+        """Start the first part of `restore`."""
+        operator = self.start_operator(creation(self.names))
+        operator.opening = OpenForRestore
+        return operator
+
+    def run_step(self) -> None:
+        """Let time pass until a replica appends or commits entries."""
+        before = self._indexes()
+        self.run_until(lambda: self._indexes() != before)
+
+    def _indexes(self) -> list[tuple[int, int]]:
+        return [(one.state.log.last_index, one.state.commit_index) for one in self.pods.running()]
+
+
+def kill_at_every_step_of_opening(seed: int, victim: Victim = Victim.COMMAND) -> int:
+    """A restore creates one cluster for each step of the opening, with a kill at that step. Then it
+    is run again. Nothing may be read before its switch. Returns the number of steps.
+    """
+    steps, is_last = 0, False
+    while not is_last:
+        with NewClusterWorld(seed, is_in_use=False) as world:
+            operator = world.start_creation()
+            world.run_until(partial(world.is_marked, MarkerState.CREATED))
+            for _ in range(steps):
+                world.run_step()
+            is_last = all(one.state.is_open for one in world.pods.running())
+            world.kill(victim, operator.kill)
+            world.run_s(1)
+            world.start_creation()
+            world.run_until(lambda: not world.administrators.running, step_us=10_000)
+            world.run_s(1)
+            if world.reader.has_read:
+                raise Violation("closed store", "a new cluster was read before its restore")
+            world.restore(world.restores.file_from(Source.ETCD))
+            world.run_until(lambda: world.reader.has_read, step_us=10_000)
+            world.finish()
+        steps += 1
+    return steps
+
+
 def kill_at_every_step(seed: int, victim: Victim, source: Source, *, is_in_use: bool) -> Counts:
     """One restore for each step, with a kill at that step. If it fails, it is run again."""
     with RestoreWorld(seed, is_in_use=is_in_use, rate=10) as world:
@@ -95,7 +147,7 @@ def kill_at_every_step(seed: int, victim: Victim, source: Source, *, is_in_use: 
             # Otherwise the cluster may have the data of the file, and there is nothing to do.
             world.restore(restores.file_from(Source.ETCD) if is_in_use else empty)
             command = restores.restore(file)
-            command.at_step[step] = partial(world.kill, victim, command)
+            command.at_step[step] = partial(world.kill, victim, command.end)
             world.wait_for_commands()
             if command.stage is not Stage.RESTORED:
                 world.restore(file)
@@ -136,7 +188,7 @@ def restart_during_restore(seed: int, *, is_in_use: bool = True) -> None:
         world.run_s(1)
         next(one for one in world.pods.running() if one is not world.leader).wipe()
         world.run_s(2)
-        world.kill(Victim.ALL_REPLICAS, command)
+        world.kill(Victim.ALL_REPLICAS, command.end)
         world.wait_for_commands()
         world.finish()
 
@@ -179,4 +231,51 @@ def member_down(seed: int) -> None:
         next(one for one in world.pods.running() if one is not world.leader).pause()
         world.run_s(2)
         world.restore(world.restores.file_from(Source.ETCD))
+        world.finish()
+
+
+def revoked_token(seed: int) -> None:
+    """A token of the file is revoked during an interrupted restore. A follower gets a snapshot, and
+    then the restore is repeated.
+    """
+    with RestoreWorld(seed, is_in_use=False) as world:
+        command = world.begin(Source.OTHER_CLUSTER)
+        command.end()
+        revoker = world.restores.start_user(TokenRevoker)
+        world.run_s(1)
+        revoker.end()
+        world.start_clients()  # their locks push the revocation out of the log
+        world.run_s(2)
+        next(one for one in world.pods.running() if one is not world.leader).wipe()
+        world.run_s(2)
+        world.restore(command.file)
+        world.restores.run(BackupCommand)
+        world.wait_for_commands()
+        world.finish()
+
+
+def lost_switch(seed: int) -> None:
+    """Revisions are far ahead of the clock after a switch. Then only a replica survives that was
+    cut off during the restore.
+    """
+    with RestoreWorld(seed, is_in_use=False) as world:
+        file = world.restores.file_from(Source.ETCD)
+        file.facts = file.facts._replace(revision=2**46)
+        survivor = next(one for one in world.pods.running() if one is not world.leader)
+        others = [one for one in world.pods.running() if one is not survivor]
+        world.restores.restore(file)
+        world.run_until(lambda: survivor.state_machine.restore is not None)
+        for other in others:
+            world.network.cut(other.name, survivor.name)
+        world.wait_for_commands()
+        lost = world.leader.state_machine.revision
+        for other in others:
+            other.wipe()
+        world.run_s(1)
+        world.network.mend()
+        world.run_s(3)
+        world.start_operator(recovery(world.names, survivor.name, ()))
+        world.run_until(lambda: not world.administrators.running, step_us=10_000)
+        if (revision := survivor.state_machine.revision) <= lost:
+            raise Violation("revision", f"it has fallen from {lost} to {revision}")
         world.finish()
