@@ -145,3 +145,11 @@ def test_the_garbage_collector_does_not_visit_records():
     records.append([b"x"], [b"r"])
     gc.collect()
     assert not any(gc.is_tracked(block) for block in records.blocks)
+
+
+def test_sorted_keys_are_found_together() -> None:
+    """Also absent ones, the first of each block, and keys that are many blocks apart."""
+    records, keys = OrderedRecords(), [b"%05d" % number for number in range(5_000)]
+    records.append(keys[10:-10:2], keys[10:-10:2])
+    for wanted in ([], keys, keys[::1_500], records.lower_bounds):
+        assert records.get_sorted(wanted) == [*map(records.get, wanted)]

@@ -51,6 +51,16 @@ class OrderedRecords:
         """Return the record of `key`, or None if it is absent."""
         return self.blocks[bisect_right(self.lower_bounds, key) - 1].get(key)
 
+    def get_sorted(self, keys: Sequence[bytes]) -> list[bytes | None]:
+        """`get` for each of these keys, which are in order. It searches each block only once."""
+        found: list[bytes | None] = []
+        bounds = self.lower_bounds
+        while (start := len(found)) < len(keys):
+            following = bisect_right(bounds, keys[start])
+            end = bisect_left(keys, bounds[following]) if following < len(bounds) else len(keys)
+            found += map(self.blocks[following - 1].get, keys[start:end])
+        return found
+
     def __getitem__(self, key: bytes) -> bytes:
         return self.blocks[bisect_right(self.lower_bounds, key) - 1][key]
 

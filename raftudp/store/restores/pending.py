@@ -7,7 +7,7 @@ from typing import Final, TypeVar
 
 from raftudp.limits import KEY_MEMORY_BYTES, RESTORE_REVOKED_BYTES_MAXIMUM
 from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.records import highest_revision, page_bytes
+from raftudp.store.keys.records import highest_revision, leased_keys, page_bytes
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
 from raftudp.store.machine_slice import MachineSlice
 from raftudp.store.restores.commands import BeginRestore, DataSlice, RestoreBlock
@@ -48,6 +48,8 @@ class PendingRestore:
         self.memory_bytes = 0
         """What they count for the data limit."""
         self.highest_revision = 0
+        self._with_leases: set[bytes] = set()
+        """The first key of each slice in which a key has a shared lease."""
         self.new_store: KeyValueStore | None = None
         """What the switch has built so far. It is freed with the blocks if a snapshot arrives."""
 
@@ -59,6 +61,14 @@ class PendingRestore:
             if isinstance(one, RecordsSlice):
                 self.keys += len(one.keys)
                 self.highest_revision = max(self.highest_revision, highest_revision(one.records))
+                if leased_keys(*one):
+                    self._with_leases.add(one.keys[0])
+
+    def has_leases(self, one: RecordsSlice) -> bool:
+        """Whether a key of one of its slices has a shared lease. That is found out when the block
+        arrives, because other commands wait during the switch.
+        """
+        return not self._with_leases.isdisjoint(one.keys[:1])
 
     def can_revoke(self, key: bytes) -> bool:
         """Whether `revoked` has room for this key."""

@@ -93,7 +93,8 @@ class Switch:
             yield 1 + len(own.keys) // 2
         for one in restore.take_slices():
             if isinstance(one, RecordsSlice):
-                yield from map(self._load, _in_steps(one))
+                for part in _in_steps(one):
+                    yield self._load(part, leased_keys(*part) if restore.has_leases(one) else [])
             yield 1
         while times_to_live:
             yield from self._end_unused(times_to_live.pop().keys)
@@ -106,9 +107,8 @@ class Switch:
         renewed_at = self._index.to_bytes(REVISION_BYTES)
         return [renewed_at + record[REVISION_BYTES:] for record in records]
 
-    def _load(self, saved: RecordsSlice) -> int:
+    def _load(self, saved: RecordsSlice, leased: list[tuple[bytes, int]]) -> int:
         """Add keys of the backup. Returns the work."""
-        leased = leased_keys(*saved)
         keys, records = self._without_ended(saved, leased)
         revision = None if self._source is Source.ETCD else self._new.revision
         written = restamped(records, self._index, revision)
@@ -134,7 +134,7 @@ class Switch:
     def _with_unchanged(self, keys: Sequence[bytes], written: list[bytes]) -> list[bytes]:
         """A key that does not change keeps its record, because clients may hold its revision."""
         present, new = self._present, self._new
-        chosen = earlier_if_same(map(present.records.get, keys), written)
+        chosen = earlier_if_same(present.records.get_sorted(keys), written)
         interval = keys[0], keys[-1] + b"\0"
         if all(one.leases.records.first_between(*interval) is None for one in (present, new)):
             return chosen
