@@ -162,7 +162,8 @@ class StatusPublisher:
         rare = {"dropped_ago_us": dropped_ago_us} if dropped_ago_us < DROPS_TOLD_US else {}
         files = self._telemetry.refused_files
         rare |= {f"refused:{file}": 1 for file, is_refused in files.items() if is_refused}
-        if restore := report_of(replica.state_machine):
+        store = replica.state_machine
+        if restore := report_of(store):
             rare |= restore.figures()
         if replica.machine_differs_at:
             rare["machine_differs_at"] = replica.machine_differs_at
@@ -172,9 +173,9 @@ class StatusPublisher:
             "disk_write_us": 0 if self._disk is None else self._disk.latest_write_us,
             "reads_served": service.reads.served,
             "writes_served": service.writes.served,
-            "keys": replica.keys_count,
-            "data_bytes": replica.data_bytes,
-            "data_memory_bytes": replica.data_memory_bytes,
+            "keys": store.keys_count,
+            "data_bytes": store.size_bytes,
+            "data_memory_bytes": store.memory_bytes,
             "data_bytes_maximum": service.writes.data_limit.bytes_maximum,
             "data_full": int(self._telemetry.is_store_full),
             "request_wait_us": load.wait_us,
@@ -189,7 +190,8 @@ class StatusPublisher:
     def _gauges(self, status: ServerStatus) -> dict[str, float]:
         """The current values of the gauges, by the metric's name."""
         replica, service, load = self._replica, self._replica.service, self._replica.load
-        restore = report_of(replica.state_machine)
+        store = replica.state_machine
+        restore = report_of(store)
         return {
             "term": status.term,
             "commit_index": status.commit_index,
@@ -205,9 +207,9 @@ class StatusPublisher:
             "receive_buffer_bytes": self._socket.receive_buffer_bytes,
             "log_entries": replica.log_entries,
             "log_bytes": replica.log_bytes,
-            "keys": replica.keys_count,
-            "data_bytes": replica.data_bytes,
-            "data_memory_bytes": replica.data_memory_bytes,
+            "keys": store.keys_count,
+            "data_bytes": store.size_bytes,
+            "data_memory_bytes": store.memory_bytes,
             "data_bytes_maximum": service.writes.data_limit.bytes_maximum,
             "restore_running": int(restore is not None and not restore.is_interrupted),
             "restore_interrupted": int(restore is not None and restore.is_interrupted),
