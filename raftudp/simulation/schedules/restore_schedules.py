@@ -259,8 +259,8 @@ def lost_switch(seed: int) -> None:
     cut off during the restore.
     """
     with RestoreWorld(seed, is_in_use=False) as world:
-        file = world.restores.file_from(Source.ETCD)
-        file.facts = file.facts._replace(revision=2**46)
+        usual = world.restores.file_from(Source.ETCD)
+        file = SimulatedFile(str(usual), usual.facts._replace(revision=2**46), [*usual.slices()])
         survivor = next(one for one in world.pods.running() if one is not world.leader)
         others = [one for one in world.pods.running() if one is not survivor]
         world.restores.restore(file)
