@@ -165,6 +165,10 @@ class KeyNotFound(NotDone):
     """The write needs a key that exists, and the key is absent. It may have expired."""
 
 
+class LeaseExists(NotDone):
+    """Another lease has the ID that was chosen for a new one."""
+
+
 class LeaseNotFound(NotDone):
     """There is no such lease. It may have expired."""
 

@@ -27,7 +27,7 @@ from raftudp.client.inspection.comparison import PAUSE_S as COMPARISON_PAUSE_S
 from raftudp.client.inspection.comparison import Comparison, ComparisonProgress
 from raftudp.client.keys import Keyspace, LeaseInfo
 from raftudp.client.keys.calls import Receiver
-from raftudp.client.keys.leases import AsyncLease, LeaseJob
+from raftudp.client.keys.leases import AsyncLease, new_lease
 from raftudp.client.keys.watches import new_watch
 from raftudp.client.locks.async_leader import run_as_leader_async
 from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock
@@ -453,12 +453,11 @@ class AsyncClient(ClientBase):
     # -- leases -----------------------------------------------------------------------------------
 
     def lease(
-        self, ttl: int = 10, *, timeout: float | None = None
+        self, ttl: int = 10, *, lease_id: int = 0, timeout: float | None = None
     ) -> AbstractAsyncContextManager[AsyncLease]:
         """A lease that is kept alive during an `async with` block. See `Client.lease`."""
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        lease = AsyncLease(calls.lease_seconds(ttl))
-        return self._keeper.keep(LeaseJob(lease, timeout_s, self._own_locks), lease)
+        return self._keeper.keep(*new_lease(AsyncLease, ttl, lease_id, timeout_s, self._own_locks))
 
     @cached_property
     def _keeper(self) -> TaskKeeper:
@@ -471,9 +470,13 @@ class AsyncClient(ClientBase):
             settle=self._settle,
         )
 
-    async def grant_lease(self, ttl: int, *, timeout: float | None = None) -> LeaseInfo:
+    async def grant_lease(
+        self, ttl: int, *, lease_id: int = 0, timeout: float | None = None
+    ) -> LeaseInfo:
         """Create a lease that nothing renews. See `Client.grant_lease`."""
-        return await self.keys.grant(calls.lease_seconds(ttl), timeout=timeout)
+        return await self.keys.grant(
+            calls.lease_seconds(ttl), calls.lease_id(lease_id), timeout=timeout
+        )
 
     async def renew_lease(self, lease: LeaseOrId, *, timeout: float | None = None) -> LeaseInfo:
         """Start the time to live of a lease again. Raises LeaseNotFound if it has ended."""

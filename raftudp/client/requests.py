@@ -97,6 +97,8 @@ class Release(NamedTuple):
     """If it names a revision: the recovery epoch to which this belongs. The release is not executed
     in another one.
     """
+    outlives_timeout: bool = True
+    """False if it names something that can be another client's after the timeout."""
 
 
 class Get(NamedTuple):

@@ -589,7 +589,7 @@ class Client(ClientBase):
     # -- leases -----------------------------------------------------------------------------------
 
     def lease(
-        self, ttl: int = 10, *, timeout: float | None = None
+        self, ttl: int = 10, *, lease_id: int = 0, timeout: float | None = None
     ) -> AbstractContextManager[Lease]:
         """A new lease that is kept alive during a `with` block, and revoked at its end.
 
@@ -598,12 +598,13 @@ class Client(ClientBase):
 
         `ttl` is in whole seconds. If this client fails, the lease expires after that time, and its
         keys are deleted. `close` revokes it too. `timeout` is for granting it. See `Lease`.
+
+        `lease_id` chooses the ID; 0 means a random one. Raises LeaseExists if it is taken.
         """
-        from raftudp.client.keys.leases import Lease, LeaseJob
+        from raftudp.client.keys.leases import Lease, new_lease
 
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        lease = Lease(calls.lease_seconds(ttl))
-        return self._keeper.keep(LeaseJob(lease, timeout_s, self._own_locks), lease)
+        return self._keeper.keep(*new_lease(Lease, ttl, lease_id, timeout_s, self._own_locks))
 
     @cached_property
     def _keeper(self) -> ThreadKeeper:
@@ -617,9 +618,15 @@ class Client(ClientBase):
             wait=self._thread.wait_for_job,
         )
 
-    def grant_lease(self, ttl: int, *, timeout: float | None = None) -> LeaseInfo:
-        """Create a lease. It expires after `ttl` whole seconds, unless `renew_lease` is called."""
-        return self._run(self.keys.grant(calls.lease_seconds(ttl), timeout=timeout))
+    def grant_lease(
+        self, ttl: int, *, lease_id: int = 0, timeout: float | None = None
+    ) -> LeaseInfo:
+        """Create a lease. It expires after `ttl` whole seconds, unless `renew_lease` is called.
+        `lease_id` is as for `lease`.
+        """
+        return self._run(
+            self.keys.grant(calls.lease_seconds(ttl), calls.lease_id(lease_id), timeout=timeout)
+        )
 
     def renew_lease(self, lease: LeaseOrId, *, timeout: float | None = None) -> LeaseInfo:
         """Start the time to live of a lease again. Raises LeaseNotFound if it has ended."""

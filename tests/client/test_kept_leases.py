@@ -10,13 +10,22 @@ from typing import Any
 
 import pytest
 
-from raftudp import AsyncClient, AsyncLease, ClientError, InvalidRequest, LeaseNotFound, NoAnswer
+from raftudp import (
+    AsyncClient,
+    AsyncLease,
+    ClientError,
+    InvalidRequest,
+    LeaseExists,
+    LeaseNotFound,
+    NoAnswer,
+    OutcomeUnknown,
+)
 from raftudp.client.keys import leases
 from raftudp.client.locks import held_lock, keeper, lock_attempt, presence
 from raftudp.client.requests import Question
 from raftudp.store.keys.commands import GrantLease
 from raftudp.wire.client_messages import RENEWALS_MAXIMUM
-from tests.gateway.memory_store import MemoryClient, MemoryStore, no_fault
+from tests.gateway.memory_store import MemoryClient, MemoryStore, failing, no_fault
 
 pytestmark = pytest.mark.timeout(120)
 TTL_S = 300
@@ -213,3 +222,62 @@ async def test_closing_the_client_revokes_its_leases(client: Holder) -> None:
         assert lease.lost.is_set() and await other.leases() == [granted.id]
     with pytest.raises(ClientError, match="closed"):
         await client.lease().__aenter__()
+
+
+@with_holder
+async def test_a_lease_can_have_a_chosen_id(client: Holder) -> None:
+    """A second one with this ID is refused, and the first one stays. 0 means a random ID."""
+    async with client.lease(TTL_S, lease_id=7) as lease:
+        with pytest.raises(LeaseExists, match="Choose another ID"):
+            await client.lease(lease_id=7).__aenter__()
+        with pytest.raises(LeaseExists):
+            await client.grant_lease(5, lease_id=7)
+        assert await client.leases() == [lease.id] == [7]
+    assert (await client.grant_lease(5, lease_id=7)).id == 7
+    assert (await client.grant_lease(5, lease_id=0)).id
+    wrong: Any
+    for wrong in ("7", 2**63, True):
+        with pytest.raises(InvalidRequest):
+            client.lease(lease_id=wrong)
+    async with client.lease(TTL_S, lease_id=8), Holder(client.store) as other:
+        await client.close()
+        assert 8 not in await other.leases()
+
+
+@with_holder
+async def test_an_unconfirmed_grant_revokes_no_lease_of_another_client(client: Holder) -> None:
+    """It is cancelled at any moment, or its answer is lost. A confirmed one is revoked."""
+
+    async def hold(lease_id: int) -> None:
+        async with client.lease(TTL_S, lease_id=lease_id):
+            pass
+
+    await client.grant_lease(TTL_S, lease_id=7)
+    for turns in range(20):
+        tasks = [asyncio.create_task(hold(lease_id)) for lease_id in (7, 8)]
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+        await client.pass_time(0)
+        assert await client.leases() == [7], turns
+    client.after = failing(OutcomeUnknown("lost", ""), lambda one: isinstance(one, GrantLease))
+    with pytest.raises(OutcomeUnknown):
+        await hold(7)
+    assert await client.leases() == [7]
+
+
+@with_holder
+async def test_a_chosen_id_is_not_used_after_its_time(client: Holder) -> None:
+    """Another client may have it by then. That holds also if the grant was so slow."""
+
+    async def delay(_operation: Any) -> None:
+        client.now_us += TTL_S * 1_000_000
+
+    async with client.lease(TTL_S, lease_id=7):
+        await client.pass_time(TTL_S)
+    client.after = delay
+    with pytest.raises(LeaseNotFound, match="no renewal was confirmed"):
+        await client.lease(TTL_S, lease_id=8).__aenter__()
+    assert await client.leases() == [7, 8]

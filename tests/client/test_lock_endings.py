@@ -151,3 +151,16 @@ def test_closing_releases_locks_and_ends_the_rest() -> None:
     world.run_for(0)
     assert all(isinstance(world.completed[handle], ClientError) for handle in handles)
     assert ends_free(world)
+
+
+@pytest.mark.parametrize("is_closed", [False, True])
+def test_a_release_can_end_with_its_timeout(*, is_closed: bool) -> None:
+    """A chosen ID of a lease may be another client's after that."""
+    world = opened()
+    world.change(script=ignores(Write))
+    handle = start(world, Release(Transaction((), (), (KEY,)), None, outlives_timeout=False))
+    if is_closed:
+        world.session.abandon("closed", releases_locks=True)
+    assert world.session.is_ending_locks
+    world.run_for(60 * SECOND)
+    assert handle in world.completed and not world.session.is_ending_locks

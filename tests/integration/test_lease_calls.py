@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from raftudp import AsyncClient, Client, InvalidRequest, Lease, LeaseNotFound
+from raftudp import AsyncClient, Client, InvalidRequest, Lease, LeaseExists, LeaseNotFound
 from raftudp.client.keys import PutKey, ReservedKey, blocking
 from raftudp.wire.keys import application_key_text
 from tests.integration.replicas import TIMEOUT_S, RealCluster, clean_environment, wait_until
@@ -169,3 +169,13 @@ def test_the_application_key_reaches_no_key_of_raftudp_by_a_lease(
                     blocking(each.keys.put(PutKey(name, b"1", lease.id)))
         assert application.lease_info(lease, keys=True).keys == (b"k",)
         assert application.leases() == [application.renew_lease(lease).id]
+
+
+def test_the_blocking_client_can_choose_an_id(client: Client) -> None:
+    """A refused block leaves the existing lease alone."""
+    with client.lease(LONG_S, lease_id=7):
+        with pytest.raises(LeaseExists), client.lease(lease_id=7):
+            pass
+        with pytest.raises(LeaseExists):
+            client.grant_lease(LONG_S, lease_id=7)
+        assert client.leases() == [7]

@@ -14,12 +14,9 @@ from raftudp.errors import (
     NotDone,
     OutcomeUnknown,
 )
+from raftudp.errors import LeaseExists as LeaseExists  # noqa: PLC0414  # exported
 from raftudp.limits import RESERVED_PREFIX
 from raftudp.store.keys.commands import Failure
-
-
-class LeaseExists(NotDone):
-    """Another lease has this ID."""
 
 
 class LeaseForbidden(NotDone):
@@ -34,7 +31,7 @@ _ERRORS: Final[dict[Failure, tuple[type[NotDone], str]]] = {
     Failure.COMPACTED: (Compacted, "the revision was compacted"),
     Failure.FUTURE_REVISION: (FutureRevision, "the revision is in the future"),
     Failure.LEASE_NOT_FOUND: (LeaseNotFound, "there is no such lease. It may have expired"),
-    Failure.LEASE_EXISTS: (LeaseExists, "the lease exists already"),
+    Failure.LEASE_EXISTS: (LeaseExists, "the lease exists already. Choose another ID"),
     Failure.LEASE_FORBIDDEN: (LeaseForbidden, "the lease has keys that the caller may not use"),
     Failure.KEY_NOT_FOUND: (KeyNotFound, "the key is absent"),
     Failure.RESERVED_KEY: (ReservedKey, f"keys below {RESERVED_PREFIX.decode()} are reserved"),

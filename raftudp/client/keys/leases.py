@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import threading
 from math import inf
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
+from raftudp.client import calls
 from raftudp.client.calls import CLOSED, value_or_raise
 from raftudp.client.keys.calls import new_lease_id
 from raftudp.client.keys.failures import error_of
@@ -28,7 +29,7 @@ from raftudp.wire.forks import fork_count
 if TYPE_CHECKING:  # a blocking program does not load it
     import asyncio
 
-RENEWAL_TIMEOUT_S_MAXIMUM: Final = 60.0
+REQUEST_TIMEOUT_S_MAXIMUM: Final = 60.0
 _GONE: Final = "it was revoked, or has expired"
 _LATE: Final = (
     "no renewal was confirmed within its `ttl`. The cluster did not answer, or this process or its"
@@ -37,14 +38,16 @@ _LATE: Final = (
 _ENDED: Final = "its block has ended"
 _FORKED: Final = "it belongs to the parent process"
 
+LeaseT = TypeVar("LeaseT", "Lease", "AsyncLease")
+
 
 class _Kept(NotCopied):
     """Whether a lease still lives. It depends on the clock, and not on the keeper."""
 
     lost: threading.Event | asyncio.Event
 
-    def __init__(self, ttl_s: int) -> None:
-        self.id: Final[int] = new_lease_id()
+    def __init__(self, ttl_s: int, lease_id: int = 0) -> None:
+        self.id: Final[int] = lease_id or new_lease_id()
         """The ID, as etcd's API has it. The shell and `etcdctl` show it in hexadecimal."""
         self.ttl: Final[int] = ttl_s
         """The time to live, in seconds."""
@@ -78,8 +81,8 @@ class _Kept(NotCopied):
 class Lease(_Kept):
     """A lease that this client keeps alive. Pass it to `put`. See raftudp/docs/keys.md#leases."""
 
-    def __init__(self, ttl_s: int) -> None:
-        super().__init__(ttl_s)
+    def __init__(self, ttl_s: int, lease_id: int = 0) -> None:
+        super().__init__(ttl_s, lease_id)
         self.lost: threading.Event = LostEvent(lambda: self.left_s)
         """Set when no renewal was confirmed in time, which is before the keys expire. If another
         client revokes the lease, it is set at the next renewal. Also set when the client is closed.
@@ -90,10 +93,10 @@ class Lease(_Kept):
 class AsyncLease(_Kept):
     """As `Lease`, for asyncio."""
 
-    def __init__(self, ttl_s: int) -> None:
+    def __init__(self, ttl_s: int, lease_id: int = 0) -> None:
         from raftudp.client.locks.task_keeper import AsyncLostEvent
 
-        super().__init__(ttl_s)
+        super().__init__(ttl_s, lease_id)
         self.lost: asyncio.Event = AsyncLostEvent(lambda: self.left_s)
         """As `Lease.lost`."""
 
@@ -103,7 +106,7 @@ def confirmed_until_us(lease: Lease) -> int:
     return lease._until_us
 
 
-class LeaseJob(Job):
+class _LeaseJob(Job):
     """Grants, renews and revokes the lease of one block."""
 
     def __init__(self, lease: _Kept, timeout_s: float, own_locks: OwnLocks) -> None:
@@ -122,8 +125,11 @@ class LeaseJob(Job):
     @property
     def end_s(self) -> float:
         """There is no use in waiting for longer than the lease lives."""
-        left_s = (self._lease._until_us - boot_us()) / 1_000_000
-        return min(max(left_s, GIVEN_UP_S), RELEASE_TIMEOUT_S)
+        return min(max(self._confirmed_s, GIVEN_UP_S), RELEASE_TIMEOUT_S)
+
+    @property
+    def _confirmed_s(self) -> float:
+        return (self._lease._until_us - boot_us()) / 1_000_000
 
     @property
     def _interval_us(self) -> int:
@@ -162,7 +168,7 @@ class LeaseJob(Job):
     def keep(self) -> Steps:
         """Renew it. Leases that are due soon join those that are due, so they share requests."""
         lease = self._lease
-        renewal = Renew(lease.id, min(lease.ttl / 2, RENEWAL_TIMEOUT_S_MAXIMUM))
+        renewal = Renew(lease.id, min(lease.ttl / 2, REQUEST_TIMEOUT_S_MAXIMUM))
         while self.is_wanted:
             yield Pause(self._due_us, self._interval_us // 2)
             if not (lease.left_s and self.is_wanted):
@@ -185,7 +191,38 @@ class LeaseJob(Job):
         """Revoke it. Without an answer, that goes on in the background."""
         self._lease._lose(_ENDED)
         if self._must_revoke:
-            yield Ask(Release(RevokeLease(self._lease.id), None), self.end_s, is_cancellable=False)
+            yield from self._revoke()
+
+    def _revoke(self) -> Steps:
+        yield Ask(Release(RevokeLease(self._lease.id), None), self.end_s, is_cancellable=False)
+
+
+class _ChosenLeaseJob(_LeaseJob):
+    """Another client can have a chosen ID before the grant, and after the expiry. So this job uses
+    the ID only between a confirmed grant and the end of the confirmed time.
+    """
+
+    def _grant(self) -> Steps:
+        lease, sent_us = self._lease, boot_us()
+        grant = GrantLease(lease.id, lease.ttl * 1_000)
+        _receipt((yield Ask(grant, self.timeout_s, is_cancellable=False)))
+        self._must_revoke = True
+        self._confirm(sent_us)
+        lease.check()
+
+    def _revoke(self) -> Steps:
+        if (left_s := self._confirmed_s) > 0:
+            release = Release(RevokeLease(self._lease.id), None, outlives_timeout=False)
+            yield Ask(release, min(left_s, REQUEST_TIMEOUT_S_MAXIMUM), is_cancellable=False)
+
+
+def new_lease(
+    kind: type[LeaseT], ttl: int, lease_id: int, timeout_s: float, own_locks: OwnLocks
+) -> tuple[Job, LeaseT]:
+    """The job of `Client.lease`, and what its block gets. Raises InvalidRequest."""
+    chosen = calls.lease_id(lease_id)
+    lease = kind(calls.lease_seconds(ttl), chosen)
+    return (_ChosenLeaseJob if chosen else _LeaseJob)(lease, timeout_s, own_locks), lease
 
 
 def _receipt(answer: Value | ClientError) -> Receipt:

@@ -194,7 +194,7 @@ class Session:
             case Release(_, cluster) if cluster not in (None, self.roster.cluster):
                 self._complete(handle, NotDone(RECOVERED))
             case Release():
-                self._endings.releases.add(handle)
+                self._endings.releases[handle] = ENDING_US if operation.outlives_timeout else 0
                 self._writes.submit(handle, operation.write, now_us)
             case _ if isinstance(operation, RENEWALS) and self._writes.is_crowded:
                 self._spare_writes().submit(handle, operation, now_us)
@@ -450,7 +450,7 @@ class Session:
             return
         if handle in self._read_ahead.asked and not self._read_ahead.complete(handle, value):
             return
-        self._endings.releases.discard(handle)
+        self._endings.releases.pop(handle, None)
         self._completions.append((handle, value))
 
     def cancel(self, handle: int) -> None:
@@ -495,10 +495,13 @@ class Session:
         may_take_lock = wants_lock(write.operation) and write.may_have_arrived
         if not may_take_lock and handle not in self._endings.releases:
             return None
+        ending_us = self._endings.releases.get(handle, ENDING_US)
+        if why is None and not ending_us:
+            return None
         write.handle = successor = next(self._handles)
         self._requests.by_handle[successor] = self._requests.by_handle.pop(handle)
         self._endings.add(successor, write.operation)
-        self._deadlines.add(successor, self._deadlines.time_of(handle) + ENDING_US)
+        self._deadlines.add(successor, self._deadlines.time_of(handle) + ending_us)
         return write.writes.error_of(write, why)
 
     def _expire(self, handle: int) -> None:

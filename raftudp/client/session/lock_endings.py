@@ -31,8 +31,8 @@ class LockEndings:
     """The writes that go on without a caller, by handle."""
 
     def __init__(self) -> None:
-        self.releases: set[int] = set()
-        """Releases with a caller that waits."""
+        self.releases: dict[int, int] = {}
+        """Releases with a caller that waits, and for how long each goes on after its timeout."""
         self._writes: dict[int, PutLeased | None] = {}
         """None for a release."""
         self._next: list[Transaction] = []
