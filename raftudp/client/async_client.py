@@ -27,7 +27,7 @@ from raftudp.client.inspection.comparison import PAUSE_S as COMPARISON_PAUSE_S
 from raftudp.client.inspection.comparison import Comparison, ComparisonProgress
 from raftudp.client.keys import Keyspace, LeaseInfo
 from raftudp.client.keys.calls import Receiver
-from raftudp.client.keys.leases import AsyncLease, new_lease
+from raftudp.client.keys.leases import AsyncLease, existing_lease, new_lease
 from raftudp.client.keys.watches import new_watch
 from raftudp.client.locks.async_leader import run_as_leader_async
 from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock
@@ -458,6 +458,13 @@ class AsyncClient(ClientBase):
         """A lease that is kept alive during an `async with` block. See `Client.lease`."""
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
         return self._keeper.keep(*new_lease(AsyncLease, ttl, lease_id, timeout_s, self._own_locks))
+
+    def keep_lease_alive(
+        self, lease: LeaseOrId, *, timeout: float | None = None
+    ) -> AbstractAsyncContextManager[AsyncLease]:
+        """Renew an existing lease during an `async with` block. See `Client.keep_lease_alive`."""
+        timeout_s = calls.call_timeout(timeout, self._timeout_s)
+        return self._keeper.keep(*existing_lease(AsyncLease, lease, timeout_s, self._own_locks))
 
     @cached_property
     def _keeper(self) -> TaskKeeper:

@@ -606,6 +606,17 @@ class Client(ClientBase):
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
         return self._keeper.keep(*new_lease(Lease, ttl, lease_id, timeout_s, self._own_locks))
 
+    def keep_lease_alive(
+        self, lease: LeaseOrId, *, timeout: float | None = None
+    ) -> AbstractContextManager[Lease]:
+        """Renew an existing lease during a `with` block. It is not revoked at the end, or by
+        `close`. Raises LeaseNotFound. `timeout` is for the first renewal.
+        """
+        from raftudp.client.keys.leases import Lease, existing_lease
+
+        timeout_s = calls.call_timeout(timeout, self._timeout_s)
+        return self._keeper.keep(*existing_lease(Lease, lease, timeout_s, self._own_locks))
+
     @cached_property
     def _keeper(self) -> ThreadKeeper:
         from raftudp.client.locks.thread_keeper import ThreadKeeper

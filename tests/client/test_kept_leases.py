@@ -281,3 +281,40 @@ async def test_a_chosen_id_is_not_used_after_its_time(client: Holder) -> None:
     with pytest.raises(LeaseNotFound, match="no renewal was confirmed"):
         await client.lease(TTL_S, lease_id=8).__aenter__()
     assert await client.leases() == [7, 8]
+
+
+@with_holder
+async def test_an_existing_lease_can_be_kept_alive(client: Holder) -> None:
+    """Neither the end of the block nor `close` revokes it."""
+    granted = await client.grant_lease(TTL_S)
+    async with client.keep_lease_alive(granted) as lease:
+        assert (lease.id, lease.ttl, lease.left_s) == (granted.id, TTL_S, TTL_S)
+        for _ in range(4):
+            await client.pass_time(TTL_S // 3)
+        assert lease.left_s == TTL_S
+    assert lease.lost.is_set()
+    async with client.keep_lease_alive(granted.id) as lease, Holder(client.store) as other:
+        await client.close()
+        assert lease.lost.is_set() and await other.leases() == [granted.id]
+
+
+@with_holder
+async def test_keeping_a_lease_alive_notices_its_end(client: Holder) -> None:
+    """Within a minute, also if the lease is long. Or before the block."""
+    granted = await client.grant_lease(100 * TTL_S)
+    async with client.keep_lease_alive(granted) as lease:
+        await client.revoke_lease(lease)
+        await client.pass_time(60)
+        assert lease.lost.is_set()
+    with pytest.raises(LeaseNotFound):
+        await client.keep_lease_alive(granted).__aenter__()
+
+
+@with_holder
+async def test_a_lease_with_another_time_to_live_is_another_lease(client: Holder) -> None:
+    """Its ID was granted again. The holder must not rely on the earlier time."""
+    async with client.keep_lease_alive(await client.grant_lease(TTL_S)) as lease:
+        await client.revoke_lease(lease)
+        await client.grant_lease(TTL_S // 2, lease_id=lease.id)
+        await client.pass_time(60)
+        assert lease.lost.is_set()

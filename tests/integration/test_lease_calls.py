@@ -179,3 +179,13 @@ def test_the_blocking_client_can_choose_an_id(client: Client) -> None:
         with pytest.raises(LeaseExists):
             client.grant_lease(LONG_S, lease_id=7)
         assert client.leases() == [7]
+
+
+def test_the_blocking_client_can_keep_a_lease_alive(client: Client) -> None:
+    """The lease stays after the block."""
+    with client.keep_lease_alive(client.grant_lease(LONG_S).id) as lease:
+        assert lease.ttl == LONG_S and lease.left_s
+    client.revoke_lease(lease)
+    for absent in (lease, 0):
+        with pytest.raises(LeaseNotFound), client.keep_lease_alive(absent):
+            pass

@@ -1,4 +1,4 @@
-"""`client.lease`: leases that are renewed during a `with` block, and revoked at its end.
+"""`lease` and `keep_lease_alive`: leases that are renewed during a `with` block.
 
 As for a lock, the time to live is counted from before the request was sent. So the holder knows
 that its lease may have ended before the leader deletes the keys.
@@ -19,17 +19,21 @@ from raftudp.client.locks.lock_progress import RENEWALS_PER_TTL, RETRY_US
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.locks.thread_keeper import LostEvent
 from raftudp.client.not_copied import NotCopied
-from raftudp.client.requests import Release
+from raftudp.client.requests import Question, Release
 from raftudp.client.results import Executed, Value
 from raftudp.common.clock import boot_us
 from raftudp.errors import ClientError, InvalidRequest, LeaseNotFound, NotDone
-from raftudp.store.keys.commands import GrantLease, KeepLease, Receipt, RevokeLease
+from raftudp.store.keys.commands import Failure, GrantLease, KeepLease, Receipt, RevokeLease
+from raftudp.store.keys.shared_leases import lease_name
+from raftudp.wire.client_messages import RenewalAnswer, renewal_of
 from raftudp.wire.forks import fork_count
 
 if TYPE_CHECKING:  # a blocking program does not load it
     import asyncio
 
 REQUEST_TIMEOUT_S_MAXIMUM: Final = 60.0
+EXISTING_INTERVAL_US_MAXIMUM: Final = 60_000_000
+"""Between two renewals of another client's lease. So the revocation of a long one is noticed."""
 _GONE: Final = "it was revoked, or has expired"
 _LATE: Final = (
     "no renewal was confirmed within its `ttl`. The cluster did not answer, or this process or its"
@@ -46,10 +50,10 @@ class _Kept(NotCopied):
 
     lost: threading.Event | asyncio.Event
 
-    def __init__(self, ttl_s: int, lease_id: int = 0) -> None:
-        self.id: Final[int] = lease_id or new_lease_id()
+    def __init__(self, ttl_s: int, lease_id: int) -> None:
+        self.id: Final[int] = lease_id
         """The ID, as etcd's API has it. The shell and `etcdctl` show it in hexadecimal."""
-        self.ttl: Final[int] = ttl_s
+        self.ttl: int = ttl_s
         """The time to live, in seconds."""
         self._until_us = 0
         self._why_lost = ""
@@ -81,7 +85,7 @@ class _Kept(NotCopied):
 class Lease(_Kept):
     """A lease that this client keeps alive. Pass it to `put`. See raftudp/docs/keys.md#leases."""
 
-    def __init__(self, ttl_s: int, lease_id: int = 0) -> None:
+    def __init__(self, ttl_s: int, lease_id: int) -> None:
         super().__init__(ttl_s, lease_id)
         self.lost: threading.Event = LostEvent(lambda: self.left_s)
         """Set when no renewal was confirmed in time, which is before the keys expire. If another
@@ -93,7 +97,7 @@ class Lease(_Kept):
 class AsyncLease(_Kept):
     """As `Lease`, for asyncio."""
 
-    def __init__(self, ttl_s: int, lease_id: int = 0) -> None:
+    def __init__(self, ttl_s: int, lease_id: int) -> None:
         from raftudp.client.locks.task_keeper import AsyncLostEvent
 
         super().__init__(ttl_s, lease_id)
@@ -141,13 +145,13 @@ class _LeaseJob(Job):
         super().client_closed()
 
     def begin(self) -> Steps:
-        """Grant the lease."""
+        """Grant the lease, or find it."""
         if not self._own_locks.is_closed:
-            yield from self._grant()
+            yield from self._obtain()
         if self._own_locks.is_closed:
             raise ClientError(CLOSED)
 
-    def _grant(self) -> Steps:
+    def _obtain(self) -> Steps:
         lease, sent_us = self._lease, boot_us()
         self._must_revoke = True
         try:
@@ -155,9 +159,13 @@ class _LeaseJob(Job):
         except (NotDone, InvalidRequest):
             self._must_revoke = False
             raise
+        yield from self._confirm_first(sent_us)
+
+    def _confirm_first(self, sent_us: int) -> Steps:
+        """After a slow answer, renew the lease before the block begins."""
         self._confirm(sent_us)
         if (sent_us := boot_us()) > self._due_us and self.is_wanted:  # for example in an election
-            _receipt((yield Ask(KeepLease(lease.id), self.timeout_s)))
+            _receipt((yield Ask(KeepLease(self._lease.id), self.timeout_s)))
             self._confirm(sent_us)
 
     def _confirm(self, sent_us: int) -> None:
@@ -177,7 +185,7 @@ class _LeaseJob(Job):
             ttl_ms = yield renewal
             if ttl_ms is None or isinstance(ttl_ms, ClientError):
                 self._due_us = boot_us() + RETRY_US
-            elif not ttl_ms:
+            elif ttl_ms // 1_000 != lease.ttl:  # 0, or the ID was granted again
                 self._must_revoke = False
                 lease._lose(_GONE)
                 return
@@ -202,7 +210,7 @@ class _ChosenLeaseJob(_LeaseJob):
     the ID only between a confirmed grant and the end of the confirmed time.
     """
 
-    def _grant(self) -> Steps:
+    def _obtain(self) -> Steps:
         lease, sent_us = self._lease, boot_us()
         grant = GrantLease(lease.id, lease.ttl * 1_000)
         _receipt((yield Ask(grant, self.timeout_s, is_cancellable=False)))
@@ -216,13 +224,40 @@ class _ChosenLeaseJob(_LeaseJob):
             yield Ask(release, min(left_s, REQUEST_TIMEOUT_S_MAXIMUM), is_cancellable=False)
 
 
+class _ExistingLeaseJob(_LeaseJob):
+    """Renews a lease that it did not grant, and never revokes it."""
+
+    @property
+    def _interval_us(self) -> int:
+        return min(super()._interval_us, EXISTING_INTERVAL_US_MAXIMUM)
+
+    def _obtain(self) -> Steps:
+        lease, sent_us = self._lease, boot_us()
+        answer = yield Ask(Question(renewal_of(lease_name(lease.id))), self.timeout_s)
+        ttl_ms = value_or_raise(answer, RenewalAnswer).ttls_ms[0]
+        if ttl_ms is None:  # the leader has not applied its grant or its end yet
+            ttl_ms = _receipt((yield Ask(KeepLease(lease.id), self.timeout_s))).numbers[0]
+        if not ttl_ms:
+            raise error_of(Failure.LEASE_NOT_FOUND)
+        lease.ttl = ttl_ms // 1_000
+        yield from self._confirm_first(sent_us)
+
+
 def new_lease(
     kind: type[LeaseT], ttl: int, lease_id: int, timeout_s: float, own_locks: OwnLocks
 ) -> tuple[Job, LeaseT]:
     """The job of `Client.lease`, and what its block gets. Raises InvalidRequest."""
     chosen = calls.lease_id(lease_id)
-    lease = kind(calls.lease_seconds(ttl), chosen)
+    lease = kind(calls.lease_seconds(ttl), chosen or new_lease_id())
     return (_ChosenLeaseJob if chosen else _LeaseJob)(lease, timeout_s, own_locks), lease
+
+
+def existing_lease(
+    kind: type[LeaseT], existing: calls.LeaseOrId, timeout_s: float, own_locks: OwnLocks
+) -> tuple[Job, LeaseT]:
+    """The same for `Client.keep_lease_alive`. The first renewal tells the time to live."""
+    lease = kind(0, calls.lease_id(existing))
+    return _ExistingLeaseJob(lease, timeout_s, own_locks), lease
 
 
 def _receipt(answer: Value | ClientError) -> Receipt:
