@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import os
 import shlex
-import time
 from collections.abc import Iterable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from itertools import chain
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftudp.client.calls import lease_seconds
 from raftudp.client.inspection.json_fields import (
@@ -17,7 +16,7 @@ from raftudp.client.inspection.json_fields import (
     lease_text,
     text_or_base64,
 )
-from raftudp.client.locks.lock_progress import RENEWALS_PER_TTL, RETRY_US
+from raftudp.client.keys import LeaseInfo
 from raftudp.client.requests import ConditionalChange
 from raftudp.common.clock import boot_us
 from raftudp.common.durations import parse_duration
@@ -35,11 +34,9 @@ from raftudp_shell.lifetimes import naming_lease, time_left_text, typed_lease
 from raftudp_shell.long_results import joined, json_lines
 from raftudp_shell.texts import counted, text_of, visible
 
-if TYPE_CHECKING:
-    from raftudp.client.keys import LeaseInfo
-
-PAUSE_S_MAXIMUM: Final = 60.0
-"""Between two renewals. So the revocation of a long lease is noticed too."""
+PARENT_CHECK_S: Final = 1.0
+LAST_ATTEMPT_S: Final = 1.0
+"""After its confirmed time a lease may still exist, because a new leader starts the time again."""
 
 
 def run(context: CommandContext) -> CommandResult:
@@ -79,31 +76,31 @@ def renew(context: CommandContext, lease: str) -> CommandResult:
 
 
 def keep_alive(context: CommandContext, lease: str) -> CommandResult:
-    """`lease keep-alive ID`. As in the Python client, the time counts from before each request."""
-    parent = os.getppid()
-    with naming_lease(context, lease):
-        sent_us, info = boot_us(), context.client.renew_lease(typed_lease(lease))
-        text = f"keeping the lease {lease_text(info.id)} alive, until Ctrl-C"
-        context.show(_done("keep-alive", info, text))
-        pause_s = interval_s = min(info.ttl / RENEWALS_PER_TTL, PAUSE_S_MAXIMUM)
-        until_us = sent_us + info.ttl * 1_000_000
+    """`lease keep-alive ID`."""
+    from raftudp.client.keys.leases import confirmed_until_us
+
+    parent, client = os.getppid(), context.client
+    with naming_lease(context, lease), ExitStack() as block:
+        kept = block.enter_context(client.keep_lease_alive(typed_lease(lease)))
+        text = f"keeping the lease {lease_text(kept.id)} alive, until Ctrl-C"
+        context.show(_done("keep-alive", LeaseInfo(kept.id, kept.ttl, kept.ttl, (), 0), text))
         while True:
-            time.sleep(max(pause_s - (boot_us() - sent_us) / 1_000_000, 0))
+            is_lost = kept.lost.wait(PARENT_CHECK_S)
             if parent and parent != os.getppid():
                 parent = 0
-                _warn_of_ended_parent(info.id)
-            sent_us = boot_us()
+                _warn_of_ended_parent(kept.id)
+            if not is_lost:
+                continue
+            if boot_us() < confirmed_until_us(kept):  # it was revoked
+                kept.check()
+            block.close()
             try:
-                timeout_s = min(max((until_us - sent_us) / 1_000_000, 1), context.timeout_s)
-                context.client.renew_lease(info.id, timeout=timeout_s)
-                until_us, pause_s = sent_us + info.ttl * 1_000_000, interval_s
+                kept = block.enter_context(client.keep_lease_alive(kept, timeout=LAST_ATTEMPT_S))
             except LeaseNotFound:
                 raise
             except ClientError as error:
-                if boot_us() >= until_us:
-                    lost = f"the lease {lease_text(info.id)} was not renewed in time, and may end: "
-                    raise NotDone(lost).because(error) from error
-                pause_s = RETRY_US / 1_000_000
+                lost = f"the lease {lease_text(kept.id)} was not renewed in time, and may end: "
+                raise NotDone(lost).because(error) from error
 
 
 def _warn_of_ended_parent(lease: int) -> None:
