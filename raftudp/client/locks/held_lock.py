@@ -123,9 +123,14 @@ class Held(_Validity):
         set when the client is closed. Then end the block, so that the lock is released.
         """
 
-    def ask_to_stop(self, why: str) -> None:
-        """Tell the block to end, although it still has the lock."""
-        self._why_ending = why
+    def client_closed(self) -> None:
+        """The lock is not renewed any more."""
+        self._why_ending = "the client was closed"
+        self.lost.set()
+
+    def ask_to_stop(self) -> None:
+        """Tell the block to end. The lock is renewed until it does."""
+        self._why_ending = "the program stops"
         self.lost.set()
 
 
@@ -139,9 +144,9 @@ class AsyncHeld(_Validity):
         self.lost: Final[asyncio.Event] = AsyncLostEvent(lambda: self.left_s)
         """As `Held.lost`."""
 
-    def ask_to_stop(self, why: str) -> None:
-        """As `Held.ask_to_stop`."""
-        self._why_ending = why
+    def client_closed(self) -> None:
+        """As `Held.client_closed`."""
+        self._why_ending = "the client was closed"
         self.lost.set()
 
 
@@ -172,7 +177,7 @@ class _LockJob(Job, Generic[HeldT]):
     def client_closed(self) -> None:
         super().client_closed()
         if self.held is not None:
-            self.held.ask_to_stop("the client was closed")
+            self.held.client_closed()
 
     def unanswered(self, _error: OutcomeUnknown, /) -> ClientError:
         return self.attempt.too_late()

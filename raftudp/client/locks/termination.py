@@ -109,7 +109,7 @@ class Termination(Handler):
             _thread.start_new_thread(self._stop_function, (self.held,))
 
     def _stop_function(self, held: Held) -> None:
-        held.ask_to_stop("the program stops")
+        held.ask_to_stop()
         if callable(self._earlier):
             with suppress(Empty):
                 self._ended.get(timeout=EARLIER_HANDLER_S)
