@@ -38,8 +38,9 @@ if TYPE_CHECKING:
         Written,
     )
     from raftudp.client.udp_client import Client
-    from raftudp.client.watches.mirror import AsyncMirror, Mirror
-    from raftudp.client.watches.watch_iterator import AsyncWatch, Watch
+    from raftudp.client.watches.async_watches import AsyncMirror, AsyncWatch
+    from raftudp.client.watches.mirror import Mirror
+    from raftudp.client.watches.watch_iterator import Watch
     from raftudp.consensus.vocabulary import Cluster
     from raftudp.diagnosis.reports import Explanation, ServerExplanation
     from raftudp.errors import (
@@ -152,6 +153,7 @@ _HOMES = (
     "raftudp.client.watches.watch_iterator",
     "raftudp.client.watches.mirror",
     "raftudp.client.inspection.comparison",
+    "raftudp.client.watches.async_watches",
     "raftudp.client.async_client",
     "raftudp.version",
     "raftudp.local.local_cluster",

@@ -57,8 +57,7 @@ from raftudp.client.results import (
 )
 from raftudp.client.session.client_session import Completion
 from raftudp.client.slots import Slots
-from raftudp.client.watches.mirror import AsyncMirror
-from raftudp.client.watches.watch_iterator import AsyncWatch
+from raftudp.client.watches.async_watches import AsyncMirror, AsyncWatch
 from raftudp.common.clock import monotonic_us
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis.reports import Explanation

@@ -7,6 +7,8 @@ mirror asks again.
 from __future__ import annotations
 
 import asyncio
+import subprocess
+import sys
 import threading
 from collections.abc import Iterator
 from queue import SimpleQueue
@@ -129,3 +131,30 @@ def test_a_function_that_would_never_run_is_refused(
     """Otherwise the program would miss all changes without a sign."""
     with pytest.raises(InvalidRequest, match=text):
         client.mirror(on_change=on_change)
+
+
+@pytest.mark.usefixtures("client")
+def test_a_mirror_for_asyncio_can_be_used_twice(servers: ScriptedServers) -> None:
+    """The second block begins with the present contents, and ends too."""
+
+    async def run() -> None:
+        async with AsyncClient(servers.addresses, key=KEY, timeout=600) as client:
+            async with client.mirror() as mirror:
+                assert mirror == BEFORE
+            await client.transact(put=AFTER, delete=["a"])
+            async with mirror:
+                assert mirror == AFTER
+                await asyncio.sleep(0)
+
+    asyncio.run(run())
+
+
+def test_a_blocking_program_watches_without_asyncio(silent_server: str) -> None:
+    """Its import would take longer than that of the client."""
+    program = """
+import sys
+from raftudp import Client, Mirror, Watch
+with Client(sys.argv[1]) as client, client.watch(), client.mirror(wait=False):
+    assert "asyncio" not in sys.modules
+"""
+    subprocess.run([sys.executable, "-c", program, silent_server], check=True)

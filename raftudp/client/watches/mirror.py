@@ -1,18 +1,18 @@
-"""A copy of the keys under a prefix that updates itself."""
+"""A copy of the keys under a prefix that updates itself: the logic, and the blocking driver."""
 
 from __future__ import annotations
 
-import asyncio
 import inspect
 import logging
 import math
 import threading
-from collections.abc import Callable, Generator, ItemsView, Iterator, KeysView, Mapping, ValuesView
-from typing import Any, Final, TypeAlias, TypeVar, overload
+from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
+from typing import Final, Generic, TypeAlias, TypeVar, overload
 
 from raftudp.client import calls
+from raftudp.client.coroutines import blocking
 from raftudp.client.not_copied import NotCopied
-from raftudp.client.watches.watch_iterator import AsyncWatch, Watch, WatchState
+from raftudp.client.watches.watch_iterator import Watch, WatchState
 from raftudp.common.clock import monotonic_us
 from raftudp.errors import ChangesLost, ClientError, InvalidRequest, NoAnswer, NotDone
 from raftudp.wire.forks import fork_count
@@ -20,21 +20,23 @@ from raftudp.wire.forks import fork_count
 RETRY_S: Final = 1.0
 """How long to wait after a failure before the replicas are asked again."""
 
-_CALLBACK_FAILED: Final = "`on_change` of a mirror failed"
-
 T = TypeVar("T")
+W = TypeVar("W", bound=WatchState)
 OnChange: TypeAlias = Callable[[dict[bytes, bytes]], object]
 
 _LOG: Final = logging.getLogger(__name__)
 
 
-class _Contents(NotCopied, Mapping[bytes, bytes]):
-    """The mapping of both kinds of mirrors. It has no I/O."""
+class MirrorState(NotCopied, Mapping[bytes, bytes], Generic[W]):
+    """The logic of both kinds of mirrors. A driver runs `_follow` in a thread or a task."""
 
-    def __init__(self, on_change: OnChange | None) -> None:
+    def __init__(self, start_watch: Callable[[], W], on_change: OnChange | None) -> None:
         if not (on_change is None or callable(on_change)):
             raise InvalidRequest(f"on_change is a function, not {on_change!r}")
         self._on_change = on_change
+        self._start_watch = start_watch
+        self._watch = start_watch()
+        self._is_closed = threading.Event()
         self._lock = threading.Lock()
         self._fork_count = fork_count()
         self._items: dict[bytes, bytes] = {}
@@ -110,6 +112,38 @@ class _Contents(NotCopied, Mapping[bytes, bytes]):
 
     # ---- updating
 
+    async def _notify(self, on_change: OnChange) -> None:
+        """Call the user's function with the contents."""
+        raise NotImplementedError
+
+    async def _pause(self, seconds: float) -> None:
+        """Wait for this time, or until the mirror is closed."""
+        raise NotImplementedError
+
+    async def _read_contents(self) -> None:
+        while self._watch.is_starting:
+            await self._read()
+
+    async def _follow(self) -> None:
+        """Read changes until this mirror or the client is closed."""
+        while not self._is_closed.is_set():
+            try:
+                await self._read()
+            except ChangesLost:
+                self._watch = self._start_watch()
+            except (NoAnswer, NotDone) as error:
+                await self._pause(_pause_after(error))
+            except ClientError:
+                return  # the client is closed
+
+    async def _read(self) -> None:
+        await self._watch._read()
+        if self._update(self._watch) and self._on_change is not None:
+            try:
+                await self._notify(self._on_change)
+            except Exception:
+                _LOG.exception("`on_change` of a mirror failed")
+
     def _update(self, watch: WatchState) -> bool:
         """Apply what the watch has read. A new watch replaces the contents, once it has them all.
         Returns whether there was anything new.
@@ -138,7 +172,7 @@ def _pause_after(error: NoAnswer | NotDone) -> float:
     return RETRY_S
 
 
-class Mirror(_Contents):
+class Mirror(MirrorState[Watch]):
     """A read-only mapping from keys to values. Reading it needs no request.
 
         with client.mirror("settings/") as settings:
@@ -157,15 +191,12 @@ class Mirror(_Contents):
         wait: bool = True,
     ) -> None:
         """With `wait`, read the contents. Raises ClientError if that fails."""
-        super().__init__(on_change)
         if inspect.iscoroutinefunction(on_change):
             raise InvalidRequest("an `async def` function needs `AsyncClient.mirror`")
-        self._start_watch = start_watch
-        self._is_closed = threading.Event()
-        self._watch = start_watch()
-        while wait and self._watch.is_starting:
-            self._read()
-        threading.Thread(target=self._follow, name="raftudp mirror", daemon=True).start()
+        super().__init__(start_watch, on_change)
+        if wait:
+            blocking(self._read_contents())
+        threading.Thread(target=self._run, name="raftudp mirror", daemon=True).start()
 
     def close(self) -> None:
         """End the updates. The contents stay."""
@@ -180,76 +211,11 @@ class Mirror(_Contents):
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _read(self) -> None:
-        self._watch.read()
-        if self._update(self._watch) and self._on_change is not None:
-            try:
-                self._on_change(self.copy())
-            except Exception:
-                _LOG.exception(_CALLBACK_FAILED)
+    def _run(self) -> None:
+        blocking(self._follow())
 
-    def _follow(self) -> None:
-        """Read changes until this mirror or the client is closed."""
-        while not self._is_closed.is_set():
-            try:
-                self._read()
-            except ChangesLost:
-                self._watch = self._start_watch()
-            except (NoAnswer, NotDone) as error:
-                self._is_closed.wait(_pause_after(error))
-            except ClientError:
-                return  # the client is closed
+    async def _notify(self, on_change: OnChange) -> None:
+        on_change(self.copy())
 
-
-class AsyncMirror(_Contents):
-    """As `Mirror`. It starts with `async with` or `await`. Reading it needs no `await`."""
-
-    def __init__(
-        self, start_watch: Callable[[], AsyncWatch], on_change: OnChange | None, *, wait: bool
-    ) -> None:
-        super().__init__(on_change)
-        self._start_watch = start_watch
-        self._watch = start_watch()
-        self._waits = wait
-        self._task: asyncio.Task[None] | None = None
-
-    async def __aenter__(self) -> AsyncMirror:
-        if self._task is None:
-            while self._waits and self._watch.is_starting:
-                await self._read()
-            self._task = asyncio.create_task(self._follow())
-        return self
-
-    def __await__(self) -> Generator[Any, None, AsyncMirror]:
-        return self.__aenter__().__await__()
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
-
-    async def close(self) -> None:
-        """End the updates. The contents stay."""
-        task, self._task = self._task, None
-        if task is not None and not self._is_forked:
-            task.cancel()
-            await asyncio.wait([task])
-            await self._watch.close()
-
-    async def _read(self) -> None:
-        await self._watch.read()
-        if self._update(self._watch) and self._on_change is not None:
-            try:
-                if inspect.isawaitable(result := self._on_change(self.copy())):
-                    await result
-            except Exception:
-                _LOG.exception(_CALLBACK_FAILED)
-
-    async def _follow(self) -> None:
-        while True:
-            try:
-                await self._read()
-            except ChangesLost:
-                self._watch = self._start_watch()
-            except (NoAnswer, NotDone) as error:
-                await asyncio.sleep(_pause_after(error))
-            except ClientError:
-                return  # the client is closed
+    async def _pause(self, seconds: float) -> None:
+        self._is_closed.wait(seconds)

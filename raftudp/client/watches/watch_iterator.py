@@ -1,13 +1,12 @@
-"""The iterators that `watch` returns."""
+"""What `watch` returns: the logic of both clients, and the blocking driver."""
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Awaitable, Callable
 from queue import SimpleQueue
 
 from raftudp.client import calls
 from raftudp.client.connection.session_thread import ResultQueue, SessionThread
+from raftudp.client.coroutines import blocking
 from raftudp.client.keys.watches import WatchProgress, WatchStep
 from raftudp.client.not_copied import NotCopied
 from raftudp.client.results import Change, Value
@@ -15,21 +14,29 @@ from raftudp.errors import ClientError
 
 
 class WatchState(NotCopied):
-    """What both kinds of watches know without a request."""
+    """The logic of both kinds of watches. A driver adds `_ask` and `close`."""
 
     def __init__(self, progress: WatchProgress, timeout_s: float) -> None:
         self._progress = progress
         self._timeout_s = timeout_s
         self._key = progress.key
 
-    @property
-    def _is_closed(self) -> bool:
-        return self._key.is_closed
+    async def _ask(self, operation: WatchStep) -> Value | ClientError:
+        """Submit a request and wait for its result. `close` ends the wait with an error."""
+        raise NotImplementedError
 
-    def _receive(self, value: Value | ClientError) -> None:
-        if isinstance(value, ClientError):
+    async def _read(self) -> None:
+        value = await self._ask(self._progress.next_request(self._timeout_s))
+        if not isinstance(value, ClientError):
+            self._progress.receive(value)
+        elif not self._key.is_closed:
             raise value
-        self._progress.receive(value)
+
+    def _take(self, end: type[Exception]) -> Change | None:
+        """The next change, or None if more must be read. Raises `end` after `close`."""
+        if self._key.is_closed:
+            raise end
+        return self._progress.next_change()
 
     @property
     def position(self) -> str | None:
@@ -102,85 +109,28 @@ class Watch(WatchState):
         return self
 
     def __next__(self) -> Change:
-        while not self._is_closed:
-            change = self._progress.next_change()
-            if change is not None:
-                return change
+        while (change := self._take(StopIteration)) is None:
             self.read()
-        raise StopIteration
+        return change
 
     def read(self) -> None:
         """Ask once for more, and wait for the answer. There may be nothing new."""
-        try:
-            self._receive(self._ask(self._progress.next_request(self._timeout_s)))
-        except ClientError:
-            if not self._is_closed:
-                raise
+        blocking(self._read())
 
-    def _ask(self, operation: WatchStep) -> Value | ClientError:
+    async def _ask(self, operation: WatchStep) -> Value | ClientError:
         outcome: ResultQueue = SimpleQueue()
         self._outcome = outcome
         try:
-            if self._is_closed:
+            if self._key.is_closed:
                 outcome.put(ClientError(calls.CLOSED))
             else:
                 self._thread.submit(operation, self._timeout_s, outcome)
             value = self._thread.wait(operation, self._timeout_s, outcome)
-        except ClientError:
-            raise  # it was not taken
+        except ClientError as error:
+            return error  # it was not taken
         except BaseException:  # Ctrl-C, or what another signal's handler raises
             self._thread.interrupt(outcome)
             raise
         finally:
             self._outcome = None
         return value
-
-
-class AsyncWatch(WatchState):
-    """As `Watch`, for `async for` and `async with`."""
-
-    def __init__(
-        self,
-        ask: Callable[[WatchStep, float], Awaitable[Value | ClientError]],
-        progress: WatchProgress,
-        timeout_s: float,
-    ) -> None:
-        super().__init__(progress, timeout_s)
-        self._ask = ask
-        self._asked: asyncio.Future[Value | ClientError] | None = None
-        """What the iteration waits for."""
-
-    async def __aenter__(self) -> AsyncWatch:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
-
-    async def close(self) -> None:
-        """End the iteration, also one that waits in another task."""
-        self._key.is_closed = True
-        if self._asked is not None:
-            self._asked.cancel()
-
-    def __aiter__(self) -> AsyncWatch:
-        return self
-
-    async def __anext__(self) -> Change:
-        while not self._is_closed:
-            change = self._progress.next_change()
-            if change is not None:
-                return change
-            await self.read()
-        raise StopAsyncIteration
-
-    async def read(self) -> None:
-        """Ask once for more. There may be nothing new."""
-        operation = self._progress.next_request(self._timeout_s)
-        asked = self._asked = asyncio.ensure_future(self._ask(operation, self._timeout_s))
-        try:
-            self._receive(await asked)
-        except asyncio.CancelledError:
-            if not self._is_closed:
-                raise
-        finally:
-            self._asked = None
