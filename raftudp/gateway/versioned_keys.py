@@ -9,14 +9,15 @@ matches nothing, which is safe.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.calls import NO_CONDITION, Expected, NoCondition
 from raftudp.client.keys.watches import Position
+from raftudp.client.long_lists import ListCursor, read_with_restarts
 from raftudp.client.results import Swapped
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.errors import Compacted, NoAnswer
 from raftudp.limits import KEY_BYTES_MAXIMUM, LEASE_MS_MAXIMUM, LIST_BYTES_MAXIMUM
 from raftudp.replica.lease_expiry import MARGIN_DIVISOR
 from raftudp.serving.access.rights import KeySet
@@ -28,8 +29,6 @@ Expectation: TypeAlias = bytes | int | Position | None
 """A value, a revision, a version, or None: the key is absent."""
 _Read: TypeAlias = tuple[bytes, int | None, bool]
 """A key, a revision, and whether the value may be stale."""
-STARTS_MAXIMUM: Final = 3
-"""How often a page begins, if its revision is lost meanwhile."""
 _LAST_KEY: Final = b"\xff" * KEY_BYTES_MAXIMUM
 """No key is above it."""
 
@@ -95,13 +94,8 @@ class VersionedKeys:
         self, keys: KeySet, after: bytes | None, limit: int, revision: int | None
     ) -> Page:
         """The next keys of a set from `KeySet.below`, at this revision or the current one."""
-        for _ in range(STARTS_MAXIMUM):
-            try:
-                return await self._page(keys, after, limit, revision)
-            except Compacted:
-                if revision is not None:
-                    raise
-        raise NoAnswer("no answer: the keys change faster than they can be read", "slow")
+        read = partial(self._page, keys, after, limit, revision)
+        return await (read_with_restarts(read) if revision is None else read())
 
     async def _page(
         self, keys: KeySet, after: bytes | None, limit: int, revision: int | None
@@ -129,24 +123,20 @@ class VersionedKeys:
         All have the same revision. Raises Compacted if the history loses it, or if the cluster is
         recovered or replaced.
         """
-        cluster = None
+        cursor = ListCursor(after, revision)
         for prefix in keys.prefixes:
-            start, more = after, True
-            while more:
+            while cursor.more:
                 listing = await self._client.read_page(
-                    prefix, start, limit=limit, revision=revision
+                    prefix, cursor.after, limit=limit, revision=cursor.revision
                 )
                 assert listing.cluster is not None, "only a member of a cluster answers"
-                if cluster not in (None, listing.cluster):
-                    raise Compacted("not done: the cluster was recovered or replaced meanwhile")
-                items = [item for item in listing.items if item.key in keys]
+                cursor.advance(listing, limit)
+                items = [item for item in listing.items if not item.key.startswith(keys.excluded)]
                 yield items, Position(listing.cluster, listing.revision)
-                # With a key to start after, a read continues a list and is not a new one.
-                cluster, revision, after = listing.cluster, listing.revision, after or b""
-                more = bool(listing.items) and (listing.more or len(listing.items) == limit)
-                if more and (start := listing.items[-1].key) not in keys:
-                    last = (keys.excluded + _LAST_KEY)[:KEY_BYTES_MAXIMUM]
-                    start = max(listing.items[-1].key, last)  # skip them
+                if cursor.more and (last := listing.items[-1].key) not in keys:
+                    last_excluded = (keys.excluded + _LAST_KEY)[:KEY_BYTES_MAXIMUM]
+                    cursor.after = max(last, last_excluded)
+            cursor.next_prefix()
 
     async def put(self, key: bytes, value: bytes, lifetime: Lifetime, within: Prefixes) -> Position:
         """Write a key. Raises LeaseForbidden if its new lease has a key outside of `within`."""

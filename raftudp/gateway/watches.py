@@ -17,9 +17,10 @@ from weakref import WeakValueDictionary
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.inspection.json_fields import change_fields
 from raftudp.client.keys.watches import Position, as_change
+from raftudp.client.long_lists import read_with_restarts
 from raftudp.client.results import Changes
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.errors import ChangesLost, Compacted, NoAnswer
+from raftudp.errors import ChangesLost
 from raftudp.gateway.responses import encode_event
 from raftudp.gateway.versioned_keys import VersionedKeys
 from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_SMALL_BYTES, KIB
@@ -45,8 +46,6 @@ HEARTBEAT_S: Final = 10.0
 """A quiet stream gets its position this often. That also keeps proxies from closing it."""
 STARTS_MAXIMUM: Final = 4
 """How many watchers read their contents at the same time."""
-CONTENTS_ATTEMPTS_MAXIMUM: Final = 5
-"""How often the contents are read, if too many changes are made meanwhile."""
 INCOMPLETE: Final = "incomplete"
 """The id of a stream during its contents. A watcher that comes back with it gets `lost`."""
 LOST: Final = encode_event(
@@ -225,12 +224,7 @@ class SharedWatches:
         return position
 
     async def _encode_contents(self, keys: KeySet) -> tuple[bytes, Position]:
-        for _ in range(CONTENTS_ATTEMPTS_MAXIMUM):
-            with suppress(Compacted):
-                contents, position = await self._read_contents(keys)
-                break
-        else:
-            raise NoAnswer("no answer: the keys change faster than they can be read", "slow")
+        contents, position = await read_with_restarts(partial(self._read_contents, keys))
         events: list[bytes] = []
         share, count = Share(self._turns), len(contents)
         for piece, work in pieces(map(contents.pop, sorted(contents)), _work_of_change):

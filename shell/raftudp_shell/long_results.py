@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from raftudp.client.inspection.json_fields import JsonObject, item_fields, lease_text, number_fields
 from raftudp.client.locks.lock_progress import LOCK_PREFIX
+from raftudp.client.long_lists import ListCursor
 from raftudp.client.results import Change, Listing
 from raftudp.errors import Compacted
 from raftudp.limits import LONG_PAGE_BYTES, LONG_PAGE_ITEMS
@@ -49,23 +50,26 @@ class KeyPages:
         self.revision: Final = self._first.revision
 
     def __iter__(self) -> Iterator[Item]:
-        page = self._first
+        page, cursor = self._first, ListCursor(is_one_moment=self._is_one_moment)
+        cursor.advance(page)
         while True:
             yield from (item for item in page.items if not is_hidden(item.key, self._prefix))
-            if not page.more:
+            if not cursor.more:
                 return
-            page = self._page_after(page.items[-1].key)
+            page = self._next_page(cursor)
 
-    def _page_after(self, key: bytes) -> Listing:
+    def _next_page(self, cursor: ListCursor) -> Listing:
+        """The list can't begin again, because its first keys are printed already."""
         try:
-            return self._client.read_page(
+            page = self._client.read_page(
                 self._prefix,
-                key,
+                cursor.after,
                 limit=LONG_PAGE_ITEMS,
                 size_bytes=LONG_PAGE_BYTES,
-                revision=self.revision if self._is_one_moment else None,
+                revision=cursor.revision,
                 server=self._server,
             )
+            cursor.advance(page, LONG_PAGE_ITEMS)
         except Compacted as error:
             raise Compacted(
                 f"incomplete: so many keys have changed since revision {self.revision} that the"
@@ -73,6 +77,7 @@ class KeyPages:
                 " prefix if necessary, or write to a file and not to a slow program."
                 " `raftudp backup` needs no history"
             ) from error
+        return page
 
 
 def full_fields(item: Item | Change) -> JsonObject:

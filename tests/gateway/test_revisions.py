@@ -7,6 +7,8 @@ from typing import Any
 import pytest
 
 from raftudp.client.requests import ListKeys
+from raftudp.client.session.range_reads import STARTS_MAXIMUM
+from raftudp.errors import Compacted
 from raftudp.limits import KEY_BYTES_MAXIMUM
 from raftudp.store.commands import Put
 from tests.gateway.memory_store import MemoryStore, no_fault
@@ -106,6 +108,22 @@ def test_the_prefixes_of_a_page_show_one_moment(
     http.client.before = change
     page = http("GET /v1/keys", token=world.add_token("app", read=["a/", "c/"]))
     assert contents_of(page) == dict.fromkeys(["a/1", "c/1"], "new" if is_recovered else "old")
+
+
+@pytest.mark.parametrize(("losses", "status"), [(STARTS_MAXIMUM - 1, 200), (STARTS_MAXIMUM, 503)])
+def test_a_page_begins_as_often_as_a_list_of_the_client(
+    http: Served, world: World, losses: int, status: int
+) -> None:
+    """After that, the caller gets an error that it may retry."""
+    left = [Compacted("not done")] * losses
+
+    async def lose(operation: Any) -> None:
+        if isinstance(operation, ListKeys) and operation.prefix == b"c/" and left:
+            raise left.pop()
+
+    http.client.before = lose
+    answer = http("GET /v1/keys", token=world.add_token("app", read=["a/", "c/"]))
+    assert (answer.status, left) == (status, [])
 
 
 def test_the_page_after_the_longest_key(http: Served) -> None:

@@ -1,0 +1,60 @@
+"""The rules for callers that read a list with `read_page`, such as the gateway and the shell.
+
+They can't use `list`, because they keep only one page in memory, or read several prefixes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import TypeVar
+
+from raftudp.client.results import Listing
+from raftudp.client.session.range_reads import STARTS_MAXIMUM, too_many_changes
+from raftudp.consensus.vocabulary import Cluster
+from raftudp.errors import Compacted
+
+T = TypeVar("T")
+
+
+class ListCursor:
+    """The place in a list. It has no I/O: while `more` is true, call `read_page` with `after` and
+    `revision`, and give the page to `advance`.
+    """
+
+    def __init__(
+        self, after: bytes | None = None, revision: int | None = None, *, is_one_moment: bool = True
+    ) -> None:
+        """Without `is_one_moment`, each page has the present keys, so the list needs no history."""
+        self.after = self._start = after
+        self.revision = revision
+        self.more = True
+        self._is_one_moment = is_one_moment
+        self._cluster: Cluster | None = None
+
+    def advance(self, page: Listing, limit: int | None = None) -> None:
+        """Move past a page that was read with this limit. Raises Compacted if its revision belongs
+        to another cluster or recovery epoch than that of the earlier pages.
+        """
+        if self._is_one_moment:
+            if self._cluster not in (None, page.cluster):
+                raise Compacted("not done: the cluster was recovered or replaced meanwhile")
+            self._cluster, self.revision = page.cluster, page.revision
+        self.more = bool(page.items) and (page.more or len(page.items) == limit)
+        if self.more:
+            self.after = page.items[-1].key
+
+    def next_prefix(self) -> None:
+        """Continue with another prefix, at the same revision."""
+        # With a key to start after, a read continues a list, so a compaction does not refuse it.
+        self.after, self.more = self._start or b"", True
+
+
+async def read_with_restarts(read: Callable[[], Awaitable[T]]) -> T:
+    """Run `read` again if the history loses its revision, as often as `list` would begin again.
+    Then raise NoAnswer.
+    """
+    for _ in range(STARTS_MAXIMUM):
+        with suppress(Compacted):
+            return await read()
+    raise too_many_changes()
