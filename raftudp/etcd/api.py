@@ -105,7 +105,7 @@ class EtcdApi(Application):
         origin = Origin(
             address_of(request),
             public_url(request),
-            header(request, b"authorization") or header(request, b"grpc-metadata-token"),
+            header(request, b"grpc-metadata-token") or header(request, b"authorization"),
             scope[CONNECTION].certificate_name,
             header(request, b"grpc-metadata-hasleader") == "true",
             scope[CONNECTION],

@@ -30,8 +30,11 @@ from raftudp.store.keys.commands import Prefixes
 
 MEMBER_ID: Final = 1
 """Callers see the cluster as one member, which is always the leader."""
-_TOKEN_OF_ETCD: Final = re.compile(r"[A-Za-z]{16}\.[0-9]+|eyJ[\w-]*\.[\w-]+\.[\w-]+")
-"""A program that ran during the move from etcd still sends one: a simple token, or a JWT."""
+_OWN_TOKEN: Final = re.compile(r"raftudp_|raftudp-login\.")
+"""Marks our tokens and logins, also damaged ones. An open server ignores other credentials, as etcd
+does: those of a proxy, or a token from before the move. It refuses ours if they are not valid, so
+that a program does not get more rights when its token is removed.
+"""
 
 
 class Origin(NamedTuple):
@@ -156,8 +159,12 @@ class EtcdCaller:
         authenticator, token = self.server.authenticator, self.origin.token
         common_name = self.origin.certificate_name or ""
         default = self.shared.settings.default_name(has_users_file=authenticator.has_users_file)
-        if token and not (default and _TOKEN_OF_ETCD.fullmatch(token)):
-            return await authenticator.identify(token)
+        if token:
+            try:
+                return await authenticator.identify(token)
+            except HttpError as error:
+                if error.status != 401 or not default or _OWN_TOKEN.search(token):
+                    raise
         if common_name or default:
             try:
                 return await authenticator.identify_by_name(Names(common_name, default))

@@ -16,6 +16,11 @@ async def check(caller: EtcdCaller, request: Proto) -> Proto:
     return pb.HealthCheckResponse(status=_status(caller))
 
 
+async def list_all(caller: EtcdCaller, _request: Proto) -> Proto:
+    """Health.List."""
+    return pb.HealthListResponse(statuses=[{"key": "", "value": {"status": _status(caller)}}])
+
+
 async def watch(caller: EtcdCaller, stream: MessageStream) -> None:
     """Health.Watch."""
     is_known = not any(request.service for request in await stream.receive())

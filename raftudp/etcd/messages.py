@@ -115,6 +115,9 @@ _MESSAGES: Final = {
     # gRPC's Health
     "HealthCheckRequest": "1 string service",
     "HealthCheckResponse": "1 ServingStatus status",
+    "HealthListRequest": "",
+    "HealthListEntry": "1 string key, 2 HealthCheckResponse value",  # how protobuf encodes a map
+    "HealthListResponse": "1 repeated HealthListEntry statuses",
     # Auth
     "AuthStatusRequest": "",
     "AuthStatusResponse": f"{_HEADER}, 2 bool enabled, 3 uint64 authRevision",

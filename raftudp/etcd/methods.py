@@ -119,6 +119,7 @@ METHODS: Final = (
     Method("Election/Observe", "election/observe", pb.LeaderRequest, stream=lock_service.observe),
     Method("Election/Resign", "election/resign", pb.ResignRequest, lock_service.resign),
     Method("Health/Check", "", pb.HealthCheckRequest, health_service.check, needs_token=False),
+    Method("Health/List", "", pb.HealthListRequest, health_service.list_all, needs_token=False),
     Method(
         "Health/Watch", "", pb.HealthCheckRequest, stream=health_service.watch, needs_token=False
     ),

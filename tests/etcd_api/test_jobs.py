@@ -162,5 +162,7 @@ def test_health_follows_readiness_without_a_token(server: Served, client: RawCli
     client.world.skip(1)
     assert statuses(watch, 2) == [known.NOT_SERVING, known.SERVING]
     assert statuses(begin("Check"), 1) == [known.SERVING]
+    (listed,) = client.response(begin("List")).messages(pb.HealthListResponse)
+    assert [(one.key, one.value.status) for one in listed.statuses] == [("", known.SERVING)]
     server.server.stopping.set()
     assert client.response(watch).status == 14

@@ -13,13 +13,14 @@ import pytest
 from raftudp.client.connection import key_file
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.loading import etcd_api
+from raftudp.etcd.messages import pb
 from raftudp.serving import password_checks
 from raftudp.serving.access import passwords
 from raftudp.serving.access.tokens import new_token
 from raftudp.serving.settings import TokenLimits
 from raftudp.serving.users import LoginKeys
 from raftudp.serving.watched_files import CHECK_INTERVAL_S
-from tests.etcd_api.raw_http2 import RawClient, json_fields, serve
+from tests.etcd_api.raw_http2 import RawClient, grpc_fields, json_fields, message, serve
 from tests.etcd_api.test_watches import Watches
 from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
 
@@ -162,6 +163,29 @@ def test_a_leftover_password_at_an_open_server(world: World, users: Path) -> Non
     assert log_in(server, "app", "wrong") == log_in(server, "other", new_token("other")) == WRONG
     assert error_of_put(server, log_in(server, "other", token), "Yg==") is None
     assert error_of_put(serve(world), "AbCdEfGhIjKlMnOp.12") == INVALID
+
+
+@pytest.mark.parametrize("foreign", ["Bearer eyJa.b.c", "Basic YTpi", "x"])
+def test_an_open_server_ignores_foreign_credentials(
+    world: World, users: Path, foreign: str
+) -> None:
+    """As etcd does. They give no further rights, and do not hide a token in the other header."""
+    server = world.gateway(api=etcd_api(EtcdSettings(anonymous_token="app")), users_file=users)
+    assert error_of_put(server, foreign) is None
+    assert error_of_put(server, foreign, "Yg==") == "etcdserver: permission denied"
+    fields = grpc_fields("KV/Put", {"token": None, "authorization": foreign})
+    assert RawClient(world, server).call(fields, message(pb.PutRequest(key=b"a"))).status == 0
+    both = {"Authorization": foreign, "Grpc-Metadata-Token": ADMINISTRATOR_TOKEN}
+    assert server("POST /v3/kv/put", {"key": "Yg=="}, both).status == 200
+    assert error_of_put(serve(world), foreign) == INVALID
+
+
+def test_an_open_server_refuses_our_own_invalid_tokens(world: World, users: Path) -> None:
+    """Otherwise a program could get more rights when its token is removed or damaged."""
+    token = world.add_token("other", write=["b"])
+    server = world.gateway(api=etcd_api(EtcdSettings("administrator")), users_file=users)
+    for invalid in (new_token("other"), token[:-1], f"Bearer {token}", log_in(server)[:-1]):
+        assert error_of_put(server, invalid) == INVALID
 
 
 def test_the_gateway_does_not_advise_a_token_to_a_user(world: World, users: Path) -> None:
