@@ -12,8 +12,8 @@ from raftudp.cli.main import COMMANDS
 from raftudp.cli.serve import serve
 from raftudp.common.program import variable
 from raftudp.consensus.trace import Action
-from raftudp.runtime.health import DESCRIPTIONS
-from raftudp.runtime.telemetry import snake_case
+from raftudp.runtime.log.telemetry import snake_case
+from raftudp.runtime.status.health import DESCRIPTIONS
 from raftudp_shell.command_table import command_tree
 
 pytestmark = pytest.mark.thorough

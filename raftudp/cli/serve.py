@@ -24,9 +24,9 @@ from raftudp.runtime.configuration import (
     ON_STOP,
     configuration_from,
 )
-from raftudp.runtime.final_error import report
-from raftudp.runtime.parent_death_signal import kill_with_parent
+from raftudp.runtime.log.final_error import report
 from raftudp.runtime.replica_process import run_replica
+from raftudp.runtime.stopping.parent_death_signal import kill_with_parent
 
 _COMPLETED_AS: Final = {"FILE": "file", MARKER_METAVAR: "file", "DIR": "dir"}
 """What the user's shell completes a value with, by metavar."""

@@ -32,7 +32,7 @@ from typing import Final, NamedTuple, NoReturn
 
 from raftudp.cli.command_processes import CommandProcesses, adopt_orphans
 from raftudp.common.clock import boot_us
-from raftudp.runtime.parent_death_signal import kill_after
+from raftudp.runtime.stopping.parent_death_signal import kill_after
 
 FAILED: Final = 125
 """Exit status if the cluster does not answer, or the lock or lease was lost."""

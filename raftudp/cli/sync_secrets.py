@@ -12,7 +12,7 @@ from raftudp.errors import ConfigurationError
 from raftudp.kubernetes.api import KubernetesApi
 from raftudp.kubernetes.secret_fields import SecretName
 from raftudp.kubernetes.secret_sync import SecretSync
-from raftudp.runtime.telemetry import configure_logging
+from raftudp.runtime.log.telemetry import configure_logging
 
 INTERVAL_S: Final = 5.0
 _METAVAR: Final = "NAMESPACE/NAME"

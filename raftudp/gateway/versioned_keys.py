@@ -19,7 +19,7 @@ from raftudp.client.long_lists import ListCursor, read_with_restarts
 from raftudp.client.results import Swapped
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.limits import KEY_BYTES_MAXIMUM, LEASE_MS_MAXIMUM, LIST_BYTES_MAXIMUM
-from raftudp.replica.lease_expiry import MARGIN_DIVISOR
+from raftudp.replica.expiry.lease_expiry import MARGIN_DIVISOR
 from raftudp.serving.access.rights import KeySet
 from raftudp.serving.shared_reads import SharedReads
 from raftudp.store.keys.commands import Prefixes

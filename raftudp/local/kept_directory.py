@@ -24,7 +24,7 @@ from raftudp.disk.durability import make_directory, sync
 from raftudp.errors import ConfigurationError
 from raftudp.limits import KIB, VOTERS_MAXIMUM
 from raftudp.local.ports import HOST, consecutive
-from raftudp.runtime.key_creation import create_key_file
+from raftudp.runtime.key_files.key_creation import create_key_file
 
 FORMAT: Final = 1
 REPLICAS: Final = 3

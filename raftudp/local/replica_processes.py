@@ -20,9 +20,9 @@ from raftudp.local import kept_directory
 from raftudp.local.partition import Partition
 from raftudp.local.ports import HOST, require_free
 from raftudp.local.process_failure import ProcessFailure, end_of, last_error
-from raftudp.runtime.key_creation import create_key_file
+from raftudp.runtime.key_files.key_creation import create_key_file
 from raftudp.runtime.machine_memory import default_data_bytes_maximum, memory_maximum
-from raftudp.runtime.parent_death_signal import PARENT_VARIABLE
+from raftudp.runtime.stopping.parent_death_signal import PARENT_VARIABLE
 
 STOP_TIMEOUT_S = 0.5
 """How long a stopping replica waits for the others. It is short, because in the end all of them

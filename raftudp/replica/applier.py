@@ -11,8 +11,8 @@ from operator import itemgetter
 from typing import Final
 
 from raftudp.consensus.vocabulary import Entry, EntryKind, Index
-from raftudp.replica.snapshot_work import SnapshotWork
-from raftudp.replica.write_requests import WriteRequests
+from raftudp.replica.requests.write_requests import WriteRequests
+from raftudp.replica.snapshots.snapshot_work import SnapshotWork
 from raftudp.store.commands import Command, CommandKey, Result
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import COMMAND_WORK, Steps, work_of

@@ -10,9 +10,9 @@ from raftudp.consensus.inputs import EntriesApplied, Input, TransferRequested
 from raftudp.consensus.server import Server
 from raftudp.consensus.state import NEVER
 from raftudp.consensus.vocabulary import Index
+from raftudp.replica.admin.skip_requests import SkipRequests
 from raftudp.replica.applier import AT_ONCE, Applier
-from raftudp.replica.skip_requests import SkipRequests
-from raftudp.replica.write_requests import WriteRequests
+from raftudp.replica.requests.write_requests import WriteRequests
 from raftudp.store.machines.runner import MachineOutOfMemory
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import RefusalReason

@@ -36,17 +36,17 @@ from raftudp.consensus.server import Server
 from raftudp.consensus.trace import TraceEvent
 from raftudp.consensus.vocabulary import Entry, Index, Role, ServerId
 from raftudp.limits import ITERATION_SHARE_WORK
-from raftudp.replica.alarms import NOW, Alarm
 from raftudp.replica.applier import Applier
-from raftudp.replica.budget import Load, WorkBudget
-from raftudp.replica.compaction import Compaction
-from raftudp.replica.data_limit import UNLIMITED, DataLimit
 from raftudp.replica.event_history import EventHistory
+from raftudp.replica.guards.data_limit import UNLIMITED, DataLimit
 from raftudp.replica.machine_pacing import MachinePacing
 from raftudp.replica.received import AnswerTo, Observer, Origin, ReceivedRequest
+from raftudp.replica.scheduling.alarms import NOW, Alarm
+from raftudp.replica.scheduling.budget import Load, WorkBudget
 from raftudp.replica.service import ClientService, leader_hint
-from raftudp.replica.snapshot_saving import SnapshotFiles
-from raftudp.replica.snapshot_work import SnapshotWork
+from raftudp.replica.snapshots.compaction import Compaction
+from raftudp.replica.snapshots.snapshot_saving import SnapshotFiles
+from raftudp.replica.snapshots.snapshot_work import SnapshotWork
 from raftudp.replica.storage import Storage
 from raftudp.replica.upkeep import Upkeep
 from raftudp.store.keys.history import HistoryReach

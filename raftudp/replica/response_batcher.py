@@ -9,8 +9,8 @@ from typing import Final, TypeVar
 
 from raftudp.consensus.state import NEVER
 from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM
-from raftudp.replica.alarms import NOW, Alarm
 from raftudp.replica.received import AnswerTo, Origin
+from raftudp.replica.scheduling.alarms import NOW, Alarm
 from raftudp.store.keys.records import NUMBERS
 from raftudp.store.work import Steps, work_of
 from raftudp.wire.client_messages import (

@@ -20,28 +20,28 @@ from raftudp.limits import (
     MESSAGE_BYTES_MAXIMUM,
     PENDING_READS_MAXIMUM,
 )
-from raftudp.replica.admin_requests import Administration
-from raftudp.replica.alarms import Alarm, AlarmGroup
-from raftudp.replica.application_rights import ApplicationRights, visible_status
-from raftudp.replica.backup_requests import Backups
-from raftudp.replica.budget import WorkBudget
-from raftudp.replica.data_limit import DataLimit
-from raftudp.replica.digest_requests import Digests
-from raftudp.replica.history_release import HistoryRelease
-from raftudp.replica.intake import Intake, intake_work
-from raftudp.replica.keyspace_requests import KeyspaceRequests
-from raftudp.replica.large_messages import LargeMessages
-from raftudp.replica.lease_expiry import LeaseExpiry
-from raftudp.replica.lock_queues import LockQueues
-from raftudp.replica.log_work import LogWork
-from raftudp.replica.machine_comparison import MachineComparison
-from raftudp.replica.read_requests import Reads
+from raftudp.replica.admin.admin_requests import Administration
+from raftudp.replica.admin.machine_comparison import MachineComparison
+from raftudp.replica.expiry.lease_expiry import LeaseExpiry
+from raftudp.replica.expiry.unapplied import LatestEntries, UnappliedCommands
+from raftudp.replica.guards.application_rights import ApplicationRights, visible_status
+from raftudp.replica.guards.data_limit import DataLimit
 from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest, RequestReport
+from raftudp.replica.requests.history_release import HistoryRelease
+from raftudp.replica.requests.intake import Intake, intake_work
+from raftudp.replica.requests.keyspace_requests import KeyspaceRequests
+from raftudp.replica.requests.large_messages import LargeMessages
+from raftudp.replica.requests.lock_queues import LockQueues
+from raftudp.replica.requests.read_requests import Reads
+from raftudp.replica.requests.watch_requests import Watches
+from raftudp.replica.requests.write_requests import PROPOSAL, WriteRequests
 from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.replica.turns import Turns
-from raftudp.replica.unapplied import LatestEntries, UnappliedCommands
-from raftudp.replica.watch_requests import Watches
-from raftudp.replica.write_requests import PROPOSAL, WriteRequests
+from raftudp.replica.scheduling.alarms import Alarm, AlarmGroup
+from raftudp.replica.scheduling.budget import WorkBudget
+from raftudp.replica.scheduling.log_work import LogWork
+from raftudp.replica.scheduling.turns import Turns
+from raftudp.replica.snapshots.backup_requests import Backups
+from raftudp.replica.snapshots.digest_requests import Digests
 from raftudp.store.keys.changes import Place
 from raftudp.store.keys.range_reads import ITEM_OVERHEAD_BYTES
 from raftudp.store.state_machine import ReplicatedState

@@ -8,9 +8,9 @@ from typing import Final
 
 from raftudp.consensus.inputs import Input
 from raftudp.consensus.state import NEVER
-from raftudp.replica.alarms import NOW, Alarm, AlarmGroup
+from raftudp.replica.scheduling.alarms import NOW, Alarm, AlarmGroup
 from raftudp.replica.service import ClientService
-from raftudp.replica.snapshot_work import SnapshotWork
+from raftudp.replica.snapshots.snapshot_work import SnapshotWork
 from raftudp.store.state_machine import ReplicatedState
 
 

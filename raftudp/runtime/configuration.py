@@ -37,7 +37,7 @@ from raftudp.network.addresses import (
     parse_listening_place,
     parse_named_servers,
 )
-from raftudp.replica.data_limit import UNLIMITED
+from raftudp.replica.guards.data_limit import UNLIMITED
 from raftudp.runtime.machine_memory import default_data_bytes_maximum, memory_maximum
 from raftudp.store.keys.history import default_history_bytes
 from raftudp.store.machines.runner import MachineRunner

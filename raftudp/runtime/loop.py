@@ -16,13 +16,13 @@ from raftudp.limits import DATAGRAMS_PER_WAKEUP
 from raftudp.network.addresses import AddressBook
 from raftudp.network.udp import UdpSocket, count_datagrams
 from raftudp.replica.replica import Replica
-from raftudp.runtime.datagram_transport import DatagramTransport
 from raftudp.runtime.disk_storage import DiskStorage
-from raftudp.runtime.graceful_shutdown import GracefulShutdown
+from raftudp.runtime.log.telemetry import Telemetry
 from raftudp.runtime.stand_in import StandIn
-from raftudp.runtime.status_publisher import StatusPublisher
-from raftudp.runtime.stop_intent import Intent, StopIntent
-from raftudp.runtime.telemetry import Telemetry
+from raftudp.runtime.status.status_publisher import StatusPublisher
+from raftudp.runtime.stopping.graceful_shutdown import GracefulShutdown
+from raftudp.runtime.stopping.stop_intent import Intent, StopIntent
+from raftudp.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.runtime.waker import Waker
 
 SLEEP_US_MAXIMUM: Final = 100_000

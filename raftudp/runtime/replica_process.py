@@ -45,21 +45,21 @@ from raftudp.network.udp import UdpSocket
 from raftudp.replica.replica import Identity, Instance, Replica
 from raftudp.replica.storage import MemoryStorage
 from raftudp.runtime.configuration import Configuration
-from raftudp.runtime.datagram_transport import DatagramTransport
 from raftudp.runtime.disk_storage import DiskStorage, open_disk
 from raftudp.runtime.file_worker import FileWorker
-from raftudp.runtime.health import HealthState
+from raftudp.runtime.key_files.replica_keys import ReplicaKeys
+from raftudp.runtime.log.silent_members import SILENT_US
+from raftudp.runtime.log.telemetry import LOG_LINES_WAITING_MAXIMUM, Telemetry, configure_logging
 from raftudp.runtime.loop import Loop, StopSettings
-from raftudp.runtime.marker_keeper import MarkerKeeper
-from raftudp.runtime.marker_watch import MarkerWatch
-from raftudp.runtime.pod_events import pod_events
-from raftudp.runtime.replica_keys import ReplicaKeys
-from raftudp.runtime.silent_members import SILENT_US
-from raftudp.runtime.status_publisher import StatusPublisher
-from raftudp.runtime.stop_intent import stop_intent
-from raftudp.runtime.stop_watchdog import StopWatchdog, watch_after_sigterm
-from raftudp.runtime.superseded import is_superseded
-from raftudp.runtime.telemetry import LOG_LINES_WAITING_MAXIMUM, Telemetry, configure_logging
+from raftudp.runtime.marker_file.marker_keeper import MarkerKeeper
+from raftudp.runtime.marker_file.marker_watch import MarkerWatch
+from raftudp.runtime.marker_file.superseded import is_superseded
+from raftudp.runtime.status.health import HealthState
+from raftudp.runtime.status.pod_events import pod_events
+from raftudp.runtime.status.status_publisher import StatusPublisher
+from raftudp.runtime.stopping.stop_intent import stop_intent
+from raftudp.runtime.stopping.stop_watchdog import StopWatchdog, watch_after_sigterm
+from raftudp.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.runtime.waker import Waker
 from raftudp.store.keys.history import HistoryLimits
 from raftudp.store.machines.runner import MachineOutOfMemory, MachineRunner
@@ -453,7 +453,7 @@ def _bind(configuration: Configuration) -> UdpSocket:
 def _serve_http(configuration: Configuration, health: HealthState) -> None:
     if configuration.http is None:
         return
-    from raftudp.runtime.health_server import serve_health  # noqa: PLC0415  # slow to load
+    from raftudp.runtime.status.health_server import serve_health  # noqa: PLC0415  # slow to load
 
     try:
         serve_health(configuration.http, health)

@@ -13,7 +13,7 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from raftudp.runtime.telemetry import LINES_PER_SECOND
+from raftudp.runtime.log.telemetry import LINES_PER_SECOND
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.foreign_pages import refuse_foreign_pages
 from raftudp.serving.probes import Gauges, Probes

@@ -13,7 +13,7 @@ from typing import Final, TypeAlias
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.errors import ConfigurationError
 from raftudp.marker.content import MarkerContent, MarkerState
-from raftudp.runtime.superseded import is_superseded
+from raftudp.runtime.marker_file.superseded import is_superseded
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.epoch_record import EpochRecord
 from raftudp.simulation.checks.member_calls import MemberCalls

@@ -15,7 +15,7 @@ from raftudp.client.keys.calls import renewed_in_log
 from raftudp.client.results import Changes, Executed, LevelAtLeast, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
-from raftudp.replica.lease_expiry import SHARED_MARGIN_US
+from raftudp.replica.expiry.lease_expiry import SHARED_MARGIN_US
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.checks.rising_revisions import Told

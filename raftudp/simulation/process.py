@@ -28,8 +28,8 @@ from raftudp.limits import DATAGRAMS_PER_WAKEUP
 from raftudp.replica.received import AnswerTo, ReceivedRequest, RequestReport, UnversionedOrigin
 from raftudp.replica.replica import Identity, Instance, Replica
 from raftudp.replica.storage import Storage
-from raftudp.runtime.graceful_shutdown import GracefulShutdown
 from raftudp.runtime.loop import SHUTDOWN_CHECK_US, USUAL_DELAY_US
+from raftudp.runtime.stopping.graceful_shutdown import GracefulShutdown
 from raftudp.simulation.checks import iteration_work
 from raftudp.simulation.checks.announced_work import check_announced
 from raftudp.simulation.checks.between_servers import Checks

@@ -6,8 +6,8 @@ from random import Random
 from typing import Final, NamedTuple
 
 from raftudp.limits import ITERATION_SHARE_WORK
-from raftudp.replica.compaction import Compaction
-from raftudp.replica.data_limit import UNLIMITED
+from raftudp.replica.guards.data_limit import UNLIMITED
+from raftudp.replica.snapshots.compaction import Compaction
 from raftudp.simulation.links import Link
 from raftudp.store.keys.history import HistoryLimits
 

@@ -15,7 +15,7 @@ from raftudp.errors import EnvelopeError
 from raftudp.network.addresses import AddressBook
 from raftudp.network.udp import Datagrams, UdpSocket
 from raftudp.replica.received import AnswerTo, ReceivedRequest
-from raftudp.runtime.datagram_transport import DatagramTransport
+from raftudp.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.simulation import previous_release
 from raftudp.simulation.network import EncryptedPacket, message_in
 from raftudp.simulation.process import Process

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from raftudp.common.user_text import decode
 from raftudp.errors import ConfigurationError
 from raftudp.network.addresses import HostPort, parse_host_port
-from raftudp.runtime.key_creation import new_key_text
+from raftudp.runtime.key_files.key_creation import new_key_text
 from raftudp.wire.envelope import KeyRing
 
 USER: Final = "raftudp"

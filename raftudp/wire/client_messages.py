@@ -83,7 +83,7 @@ class RefusalReason(IntEnum):
     UNKNOWN_REQUEST = 34
     """The version of the replica does not have this request or administrative action."""
     RESTORING = 35
-    """A restore has begun and not ended. See `replica.restore_refusals`."""
+    """A restore has begun and not ended. See `replica.guards.restore_refusals`."""
 
     @property
     def label(self) -> str:

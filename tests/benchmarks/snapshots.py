@@ -33,7 +33,7 @@ from raftudp.consensus.vocabulary import (
 from raftudp.encoding import cbor
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.limits import ITERATION_SHARE_WORK
-from raftudp.replica.snapshot_steps import IncomingSnapshots, OutgoingSnapshots
+from raftudp.replica.snapshots.snapshot_steps import IncomingSnapshots, OutgoingSnapshots
 from raftudp.store.commands import Command, OpenSession, Put
 from raftudp.store.state_machine import ReplicatedState
 from tests.benchmarks.measuring import parser_for, resident_bytes

@@ -19,12 +19,12 @@ from raftudp.compat.clients.door import Door, translate_answers
 from raftudp.compat.clients.messages import WAITS_FOR_LOCK, WatchAnswer, WatchRequest
 from raftudp.compat.levels import LEASES
 from raftudp.encoding.records import decode_command, encode_command
-from raftudp.replica.budget import WorkBudget
-from raftudp.replica.lock_queues import LockQueues
 from raftudp.replica.received import Origin
+from raftudp.replica.requests.lock_queues import LockQueues
+from raftudp.replica.requests.watch_requests import Watches
 from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.replica.turns import Turns
-from raftudp.replica.watch_requests import Watches
+from raftudp.replica.scheduling.budget import WorkBudget
+from raftudp.replica.scheduling.turns import Turns
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.store.commands import Command, OpenSession, Outcome, PutLeased, Transaction
 from raftudp.store.state_machine import ReplicatedState

@@ -30,8 +30,8 @@ from raftudp.limits import (
     PART_BYTES_OVERHEAD,
     WATCH_ANSWER_BYTES,
 )
-from raftudp.replica import range_requests
 from raftudp.replica.received import Origin
+from raftudp.replica.requests import range_requests
 from raftudp.store.commands import Command, Outcome, Put, UseMachine
 from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.commands import Failure, Page

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import kubernetes_validate
 
-from raftudp.runtime.pod_events import PodEvents
-from raftudp.runtime.stop_intent import at_once
+from raftudp.runtime.status.pod_events import PodEvents
+from raftudp.runtime.stopping.stop_intent import at_once
 from tests.network.api_server import running_api_server
 
 

@@ -26,8 +26,8 @@ from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.own_state import LEADER_MISSED_US, OwnStateJudge
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError
-from raftudp.runtime.marker_watch import MarkerWatch
-from raftudp.runtime.telemetry import Telemetry
+from raftudp.runtime.log.telemetry import Telemetry
+from raftudp.runtime.marker_file.marker_watch import MarkerWatch
 from raftudp.wire.client_messages import RefusalReason
 from raftudp_shell.commands import server_status, why
 from tests.diagnosis.situation import Situation

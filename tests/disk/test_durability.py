@@ -16,7 +16,7 @@ from raftudp.disk.durability import sync_descriptor
 from raftudp.disk.files import RealFiles
 from raftudp.local.kept_directory import KeptDirectory, delete_data
 from raftudp.marker.file_marker import FileMarker
-from raftudp.runtime.key_creation import create_key_file
+from raftudp.runtime.key_files.key_creation import create_key_file
 from tests.administration.test_backup import Source, backed_up
 from tests.marker.test_marker import CREATED, CREATING
 

@@ -21,7 +21,7 @@ from raftudp.disk.manifest import read_manifest
 from raftudp.disk.recovery import recover
 from raftudp.disk.snapshot_file import SnapshotWriter
 from raftudp.encoding.records import encode_command
-from raftudp.replica.snapshot_steps import SnapshotSource
+from raftudp.replica.snapshots.snapshot_steps import SnapshotSource
 from raftudp.store.commands import Command, OpenSession, Put
 from tests.disk.memory_files import MemoryFiles, before_sync
 from tests.disk.test_recovery import begun

@@ -18,7 +18,7 @@ from raftudp.consensus.vocabulary import ANY_INSTANCE, ServerId
 from raftudp.limits import DATAGRAM_BYTES_MAXIMUM
 from raftudp.network.addresses import AddressBook
 from raftudp.network.udp import Datagram, Datagrams, UdpSocket
-from raftudp.runtime.datagram_transport import DatagramTransport
+from raftudp.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.store.commands import Put
 from raftudp.wire.client_messages import ChallengeAnswer, ChallengeRequest, WriteAnswer
 from raftudp.wire.codec import decode_answer, encode_message, encode_request

@@ -26,7 +26,7 @@ from raftudp import Client, native
 from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.cluster_creation import create_cluster
 from raftudp.marker.file_marker import FileMarker
-from raftudp.runtime.parent_death_signal import PARENT_VARIABLE
+from raftudp.runtime.stopping.parent_death_signal import PARENT_VARIABLE
 from tests.integration.relay import DrawnFaults, RelayConfiguration
 
 ROOT = Path(__file__).resolve().parent.parent.parent

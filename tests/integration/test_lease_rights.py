@@ -12,7 +12,7 @@ import pytest
 from raftudp import AsyncClient, Client, LeaseNotFound, LocalCluster
 from raftudp.client.keys import Keyspace, LeaseForbidden, PutKey, Range, Txn, blocking
 from raftudp.client.requests import Operation, Question
-from raftudp.replica.keyspace_requests import SHORT_LEASE_PAGE_KEYS
+from raftudp.replica.requests.keyspace_requests import SHORT_LEASE_PAGE_KEYS
 from raftudp.store.keys.commands import RevokeLease
 from raftudp.wire.client_messages import LeaseAnswer
 from tests.integration.replicas import TIMEOUT_S

@@ -13,7 +13,7 @@ import pytest
 from raftudp import AsyncClient, Client, Explanation, LocalCluster
 from raftudp.administration.administrative_command import CommandSettings
 from raftudp.local.replica_processes import LocalReplica
-from raftudp.runtime.key_creation import create_key_file
+from raftudp.runtime.key_files.key_creation import create_key_file
 from tests.integration.failing_disk import FailingCalls, why_no_library
 from tests.integration.replicas import until_timeout
 from tests.integration.up_process import DEADLINE_S, environment

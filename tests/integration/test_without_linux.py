@@ -89,7 +89,7 @@ with LocalCluster(directory="cluster") as cluster:
 
 ORPHAN = """
 import os, time
-from raftudp.runtime.parent_death_signal import kill_after
+from raftudp.runtime.stopping.parent_death_signal import kill_after
 
 parent, (reader, writer) = os.getpid(), os.pipe()
 if not os.fork():

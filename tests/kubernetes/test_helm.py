@@ -12,7 +12,7 @@ from secrets import token_hex
 import pytest
 import yaml
 
-from raftudp.runtime.key_creation import new_key_text
+from raftudp.runtime.key_files.key_creation import new_key_text
 from raftudp.wire.keys import application_key_text
 from tests.integration.replicas import free_ports
 from tests.kubernetes.cluster import REGISTRY, TAG, TIMEOUT_S, Cluster, run

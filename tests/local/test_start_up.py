@@ -49,6 +49,6 @@ def while_structlog_loads(event, arguments):
 with ThreadPoolExecutor(1) as other:
     other.submit(int).result()  # starts the thread
     sys.addaudithook(while_structlog_loads)
-    import raftudp.runtime.plain_structlog
+    import raftudp.runtime.log.plain_structlog
 """
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "loaded\n"

@@ -18,8 +18,8 @@ import raftudp
 import raftudp_shell
 from raftudp.cli.main import main
 from raftudp.consensus.trace import Action
-from raftudp.runtime import health
-from raftudp.runtime.telemetry import snake_case
+from raftudp.runtime.log.telemetry import snake_case
+from raftudp.runtime.status import health
 from raftudp.simulation.planted_bugs.all_bugs import (
     EARLIER_NAMES,
     all_planted_bugs,
@@ -134,7 +134,7 @@ def shell_commands(node: Node) -> Iterator[str]:
 
 def log_events() -> Iterator[str]:
     """The log events whose names occur literally in the runtime."""
-    for path in Path(raftudp.__file__).parent.glob("runtime/*.py"):
+    for path in Path(raftudp.__file__).parent.glob("runtime/**/*.py"):
         for node in ast.walk(ast.parse(path.read_text())):
             if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute):
                 if node.func.attr in {"log_event", "_log_limited"} and len(node.args) > 1:

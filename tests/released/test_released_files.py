@@ -23,7 +23,7 @@ from raftudp.encoding.records import decode_command
 from raftudp.limits import LOCK_PREFIX
 from raftudp.marker.content import MarkerState
 from raftudp.marker.file_marker import FileMarker
-from raftudp.runtime.health import message_label
+from raftudp.runtime.status.health import message_label
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.leases import lease_from
 from raftudp.store.keys.shared_leases import lease_name

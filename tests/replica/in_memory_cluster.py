@@ -19,10 +19,10 @@ from raftudp.consensus.trace import TraceEvent
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, Role, ServerId
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.feature_level import LEVEL_SUPPORTED
-from raftudp.replica.compaction import Compaction
-from raftudp.replica.data_limit import UNLIMITED
+from raftudp.replica.guards.data_limit import UNLIMITED
 from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest, RequestReport
 from raftudp.replica.replica import Identity, Instance, Replica
+from raftudp.replica.snapshots.compaction import Compaction
 from raftudp.replica.storage import MemoryStorage
 from raftudp.simulation.checks.announced_work import check_announced
 from raftudp.store.commands import Command, Operation, Put

@@ -30,10 +30,10 @@ from raftudp.limits import (
     REVISION_BYTES,
     STEP_WORK_MAXIMUM,
 )
-from raftudp.replica.budget import WorkBudget
-from raftudp.replica.compaction import Compaction
-from raftudp.replica.data_limit import UNLIMITED
+from raftudp.replica.guards.data_limit import UNLIMITED
 from raftudp.replica.received import Origin, ReceivedRequest
+from raftudp.replica.scheduling.budget import WorkBudget
+from raftudp.replica.snapshots.compaction import Compaction
 from raftudp.store.commands import Command, Operation, Outcome, Put
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.ordered_records import OrderedRecords

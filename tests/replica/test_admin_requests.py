@@ -17,7 +17,7 @@ from raftudp.consensus.inputs import (
 )
 from raftudp.consensus.outputs import Proposal, Refusal, ServerStatus
 from raftudp.encoding.records import decode_command
-from raftudp.replica.admin_requests import CHALLENGE_VALID_US, Administration
+from raftudp.replica.admin.admin_requests import CHALLENGE_VALID_US, Administration
 from raftudp.replica.received import Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.store.state_machine import ReplicatedState

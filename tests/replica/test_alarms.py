@@ -7,7 +7,7 @@ from operator import attrgetter
 import pytest
 
 from raftudp.consensus.state import NEVER
-from raftudp.replica.alarms import NOW, Alarm, AlarmGroup
+from raftudp.replica.scheduling.alarms import NOW, Alarm, AlarmGroup
 from raftudp.simulation.checks.violations import Violation
 from raftudp.store.commands import Put, PutLeased
 from raftudp.store.keys.changes import Place

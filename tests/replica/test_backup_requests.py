@@ -11,8 +11,8 @@ import pytest
 
 from raftudp.encoding.records import decode_command
 from raftudp.encoding.snapshots import SnapshotDecoder
-from raftudp.replica import backup_requests
-from raftudp.replica import backup_requests as module
+from raftudp.replica.snapshots import backup_requests
+from raftudp.replica.snapshots import backup_requests as module
 from raftudp.store import state_machine
 from raftudp.store.commands import Put
 from raftudp.store.keys.visibility import RESTORE_LOCK

@@ -16,12 +16,12 @@ from raftudp.encoding.records import decode_command
 from raftudp.encoding.snapshots import SnapshotDecoder
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import REPEATED_WITHIN_US, UNAPPLIED_SHARES_MAXIMUM
-from raftudp.replica import intake, range_requests, write_requests
-from raftudp.replica.alarms import NOW
 from raftudp.replica.applier import Applier
-from raftudp.replica.budget import WorkBudget
-from raftudp.replica.compaction import Compaction
 from raftudp.replica.received import ReceivedRequest
+from raftudp.replica.requests import intake, range_requests, write_requests
+from raftudp.replica.scheduling.alarms import NOW
+from raftudp.replica.scheduling.budget import WorkBudget
+from raftudp.replica.snapshots.compaction import Compaction
 from raftudp.store.commands import Operation, Put, Transaction
 from raftudp.store.keys import commands as k
 from raftudp.store.keys.changes import Place

@@ -32,9 +32,9 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
     WATCHES_MAXIMUM,
 )
-from raftudp.replica.compaction import Compaction
-from raftudp.replica.intake import SMALL_COMMAND_BYTES
-from raftudp.replica.lease_expiry import leader_command
+from raftudp.replica.expiry.lease_expiry import leader_command
+from raftudp.replica.requests.intake import SMALL_COMMAND_BYTES
+from raftudp.replica.snapshots.compaction import Compaction
 from raftudp.store import commands as c
 from raftudp.store.commands import Operation, Outcome
 from raftudp.store.keys import commands as k

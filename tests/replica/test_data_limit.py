@@ -20,9 +20,9 @@ from raftudp.limits import (
     TOKEN_RECORD_PREFIX,
     TRANSACTION_KEYS_MAXIMUM,
 )
-from raftudp.replica.data_limit import DataLimit
+from raftudp.replica.guards.data_limit import DataLimit
 from raftudp.replica.received import ReceivedRequest
-from raftudp.runtime.data_warnings import DataWarnings, Fullness
+from raftudp.runtime.log.data_warnings import DataWarnings, Fullness
 from raftudp.store.commands import CompareAndSet, Delete, Operation, Outcome, Put, Transaction
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import RaiseLevel, RefusalReason, WriteAnswer, WriteRefused

@@ -9,10 +9,10 @@ from raftudp.compat.levels import KEYSPACE, ONE_REVISION
 from raftudp.compat.limits import KEY_BYTES_OLD
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.limits import TOKEN_RECORD_PREFIX
-from raftudp.replica.keyspace_requests import RETRY_US, KeyspaceRequests
-from raftudp.replica.log_work import LogWork
 from raftudp.replica.received import Origin
-from raftudp.replica.watch_answers import find, search_of
+from raftudp.replica.requests.keyspace_requests import RETRY_US, KeyspaceRequests
+from raftudp.replica.requests.watch_answers import find, search_of
+from raftudp.replica.scheduling.log_work import LogWork
 from raftudp.store.commands import Put, Transaction
 from raftudp.store.keys import commands as k
 from raftudp.store.keys.changes import Place

@@ -9,8 +9,8 @@ import pytest
 from raftudp.consensus.inputs import CommandsProposed, Input
 from raftudp.consensus.state import NEVER
 from raftudp.limits import SYSTEM_PREFIX
-from raftudp.replica import lease_expiry
-from raftudp.replica.log_work import LogWork
+from raftudp.replica.expiry import lease_expiry
+from raftudp.replica.scheduling.log_work import LogWork
 from raftudp.store.commands import (
     CompareAndSet,
     ExpireLease,

@@ -9,13 +9,13 @@ from raftudp.compat.clients.locks import OLD_CLIENT_US, OldLocks
 from raftudp.compat.clients.messages import WAITS_FOR_LOCK, WatchAnswer, WatchRequest
 from raftudp.consensus.state import NEVER
 from raftudp.limits import WATCHES_MAXIMUM
-from raftudp.replica.lock_queues import (
+from raftudp.replica.received import Origin, UnversionedOrigin
+from raftudp.replica.requests.lock_queues import (
     ATTEMPT_US,
     KEPT_US,
     LockQueues,
 )
-from raftudp.replica.received import Origin, UnversionedOrigin
-from raftudp.replica.watch_requests import TICK_US
+from raftudp.replica.requests.watch_requests import TICK_US
 from raftudp.store.commands import Delete, Put, PutLeased
 from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.history import HistoryLimits

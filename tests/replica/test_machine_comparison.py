@@ -7,7 +7,7 @@ import pytest
 from raftudp.consensus.inputs import CommandsProposed
 from raftudp.encoding.records import decode_command
 from raftudp.limits import MACHINE_COMPARED_BYTES_MAXIMUM
-from raftudp.replica.machine_comparison import INTERVAL_US, MachineComparison
+from raftudp.replica.admin.machine_comparison import INTERVAL_US, MachineComparison
 from raftudp.store.commands import CompareMachines
 from tests.store.test_own_machine import in_use
 

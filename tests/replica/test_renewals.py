@@ -7,10 +7,10 @@ import pytest
 from raftudp.compat.levels import KEYSPACE
 from raftudp.errors import DecodeError
 from raftudp.limits import BODY_BYTES_MINIMUM, INTEGER_MAXIMUM, SHARED_LEASE_MS_MAXIMUM
-from raftudp.replica import read_requests
-from raftudp.replica.lease_expiry import SHARED_MARGIN_US, SharedLeaseExpiry
-from raftudp.replica.log_work import LogWork
+from raftudp.replica.expiry.lease_expiry import SHARED_MARGIN_US, SharedLeaseExpiry
 from raftudp.replica.received import ReceivedRequest
+from raftudp.replica.requests import read_requests
+from raftudp.replica.scheduling.log_work import LogWork
 from raftudp.store.keys import commands as k
 from raftudp.store.keys.shared_leases import lease_name
 from raftudp.wire import client_messages as w

@@ -10,7 +10,7 @@ import pytest
 
 from raftudp.compat.clients.messages import WatchRequest
 from raftudp.consensus.trace import Action
-from raftudp.replica.compaction import Compaction
+from raftudp.replica.snapshots.compaction import Compaction
 from raftudp.store.commands import Call, Put
 from raftudp.store.machines import own_machine
 from raftudp.wire.client_messages import (

@@ -10,10 +10,10 @@ from raftudp.diagnosis.restore_report import RestoreReport, restore_report
 from raftudp.encoding.keyspace import encode_operation
 from raftudp.feature_level import RESTORES
 from raftudp.limits import LOCK_PREFIX, TOKEN_RECORD_PREFIX
-from raftudp.replica.compaction import Compaction
 from raftudp.replica.received import UnversionedOrigin
-from raftudp.runtime.restore_log import PLACEHOLDER_UPDATES, RestoreLog
-from raftudp.runtime.telemetry import Telemetry
+from raftudp.replica.snapshots.compaction import Compaction
+from raftudp.runtime.log.restore_log import PLACEHOLDER_UPDATES, RestoreLog
+from raftudp.runtime.log.telemetry import Telemetry
 from raftudp.store.commands import Delete, Outcome, Put, PutLeased
 from raftudp.store.keys import commands as k
 from raftudp.store.keys.changes import Loss, Place

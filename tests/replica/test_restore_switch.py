@@ -9,8 +9,8 @@ import pytest
 from raftudp.encoding.snapshots import SnapshotDecoder
 from raftudp.feature_level import BACKUP_LEVEL, RESTORES
 from raftudp.limits import MIB, VALUE_BYTES_MAXIMUM
-from raftudp.replica.compaction import Compaction
-from raftudp.replica.data_limit import UNLIMITED
+from raftudp.replica.guards.data_limit import UNLIMITED
+from raftudp.replica.snapshots.compaction import Compaction
 from raftudp.store.commands import Operation, Outcome, Put, PutLeased
 from raftudp.store.keys.commands import GrantLease
 from raftudp.store.keys.shared_leases import lease_name

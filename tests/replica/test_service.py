@@ -10,13 +10,13 @@ from raftudp.compat.limits import VALUE_BYTES_OLD
 from raftudp.congestion.runs import cut_runs
 from raftudp.consensus.vocabulary import Cluster, Membership
 from raftudp.limits import CHALLENGES_MAXIMUM
-from raftudp.replica import large_messages
-from raftudp.replica import read_requests as reads
-from raftudp.replica import write_requests as writes
-from raftudp.replica.admin_requests import CHALLENGE_VALID_US
-from raftudp.replica.budget import WorkBudget
+from raftudp.replica.admin.admin_requests import CHALLENGE_VALID_US
 from raftudp.replica.received import AnswerTo, Origin
+from raftudp.replica.requests import large_messages
+from raftudp.replica.requests import read_requests as reads
+from raftudp.replica.requests import write_requests as writes
 from raftudp.replica.response_batcher import ResponseBatcher
+from raftudp.replica.scheduling.budget import WorkBudget
 from raftudp.store.commands import CompareAndSet, Delete, Outcome, Put
 from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import (

@@ -21,8 +21,8 @@ from raftudp.consensus.vocabulary import Cluster, Member, Membership, ServerId, 
 from raftudp.limits import (
     SNAPSHOT_PIECES_AHEAD_MAXIMUM,
 )
-from raftudp.replica import snapshot_steps as module
-from raftudp.replica.snapshot_steps import IncomingSnapshots, OutgoingSnapshots
+from raftudp.replica.snapshots import snapshot_steps as module
+from raftudp.replica.snapshots.snapshot_steps import IncomingSnapshots, OutgoingSnapshots
 from raftudp.store import state_machine
 from raftudp.store.commands import Delete, Operation, Put
 from raftudp.store.state_machine import ReplicatedState

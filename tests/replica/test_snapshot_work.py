@@ -15,10 +15,10 @@ from raftudp.consensus.server import Server, ServerConfiguration
 from raftudp.consensus.state import NEVER
 from raftudp.consensus.vocabulary import Member, Membership, ServerId, SnapshotHead
 from raftudp.limits import SNAPSHOT_BACKLOG_BYTES
-from raftudp.replica.alarms import NOW
-from raftudp.replica.compaction import Compaction
-from raftudp.replica.snapshot_steps import OutgoingSnapshots
-from raftudp.replica.snapshot_work import DISK_WAIT_US, SnapshotWork
+from raftudp.replica.scheduling.alarms import NOW
+from raftudp.replica.snapshots.compaction import Compaction
+from raftudp.replica.snapshots.snapshot_steps import OutgoingSnapshots
+from raftudp.replica.snapshots.snapshot_work import DISK_WAIT_US, SnapshotWork
 from raftudp.store import state_machine
 from raftudp.store.commands import Put
 from raftudp.store.state_machine import FrozenState, ReplicatedState

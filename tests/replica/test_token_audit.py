@@ -5,7 +5,7 @@ from __future__ import annotations
 from structlog.testing import capture_logs
 
 from raftudp.compat.levels import KEYSPACE
-from raftudp.runtime.telemetry import LINES_PER_SECOND, Telemetry
+from raftudp.runtime.log.telemetry import LINES_PER_SECOND, Telemetry
 from raftudp.serving.access.tokens import record_key
 from raftudp.store.commands import CompareAndSet, Delete, Put, Transaction
 from raftudp.store.keys.commands import DeleteRange, PutKey, Txn

@@ -5,8 +5,8 @@ from __future__ import annotations
 from itertools import count
 
 from raftudp.limits import REPEATED_WITHIN_US, SMALL_WORK, WAITING_PER_CALLER_DIVISOR
-from raftudp.replica.budget import WorkBudget
-from raftudp.replica.turns import Turns
+from raftudp.replica.scheduling.budget import WorkBudget
+from raftudp.replica.scheduling.turns import Turns
 from raftudp.store.work import Steps
 
 ROOM = 400

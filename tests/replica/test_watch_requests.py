@@ -14,9 +14,9 @@ from raftudp.consensus.state import NEVER
 from raftudp.encoding.changes import decode_page
 from raftudp.encoding.records import decode_command
 from raftudp.limits import REPEATED_WITHIN_US, SYSTEM_PREFIX, VALUE_BYTES_MAXIMUM, WATCHES_MAXIMUM
-from raftudp.replica import watch_answers
 from raftudp.replica.received import Origin
-from raftudp.replica.watch_requests import TICK_US
+from raftudp.replica.requests import watch_answers
+from raftudp.replica.requests.watch_requests import TICK_US
 from raftudp.store.commands import Delete, Put, Transaction
 from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.history import HistoryLimits

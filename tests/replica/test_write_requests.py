@@ -8,9 +8,9 @@ import pytest
 
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.feature_level import FLOOR
-from raftudp.replica import write_requests
 from raftudp.replica.received import Origin, ReceivedRequest
-from raftudp.replica.write_requests import WriteRequests
+from raftudp.replica.requests import write_requests
+from raftudp.replica.requests.write_requests import WriteRequests
 from raftudp.store.commands import Command, Delete, OpenSession, Put, RestoreMachine
 from raftudp.store.keys.commands import PlainPut
 from raftudp.store.machines.runner import MachineRunner

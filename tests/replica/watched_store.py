@@ -5,11 +5,11 @@ from __future__ import annotations
 from raftudp.compat.clients.door import Door, translate_answers
 from raftudp.compat.clients.messages import WatchRequest
 from raftudp.limits import PENDING_READS_MAXIMUM
-from raftudp.replica.budget import WorkBudget
 from raftudp.replica.received import Origin
+from raftudp.replica.requests.watch_requests import Watches
 from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.replica.turns import Turns
-from raftudp.replica.watch_requests import Watches
+from raftudp.replica.scheduling.budget import WorkBudget
+from raftudp.replica.scheduling.turns import Turns
 from raftudp.store.commands import Operation
 from raftudp.store.keys.history import HistoryLimits
 from raftudp.wire.client_messages import Answer, ChangesRequest, LeaderHint, RefusalReason

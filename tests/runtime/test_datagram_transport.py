@@ -29,7 +29,7 @@ from raftudp.consensus.vocabulary import (
 from raftudp.network.addresses import AddressBook
 from raftudp.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
 from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest
-from raftudp.runtime.datagram_transport import DatagramTransport
+from raftudp.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.wire.batches import decrypt_batch, encrypt_requests
 from raftudp.wire.client_messages import (
     PROBE,

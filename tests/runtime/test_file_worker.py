@@ -10,7 +10,7 @@ from unittest.mock import Mock
 import pytest
 
 from raftudp.runtime.file_worker import FileWorker
-from raftudp.runtime.telemetry import LOG_LINES_WAITING_MAXIMUM, LogOutput
+from raftudp.runtime.log.telemetry import LOG_LINES_WAITING_MAXIMUM, LogOutput
 
 WAIT_S = 60
 

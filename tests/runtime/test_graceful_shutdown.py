@@ -7,7 +7,7 @@ import pytest
 from raftudp.consensus.outputs import ServerStatus
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Member, Membership, Role
-from raftudp.runtime.graceful_shutdown import TRANSFER_INTERVAL_US, GracefulShutdown
+from raftudp.runtime.stopping.graceful_shutdown import TRANSFER_INTERVAL_US, GracefulShutdown
 from tests.replica.in_memory_cluster import ELECTION_US, InMemoryCluster
 from tests.runtime import server_statuses
 

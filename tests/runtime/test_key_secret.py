@@ -8,7 +8,7 @@ import pytest
 
 from raftudp.cli.keygen import keygen
 from raftudp.errors import ConfigurationError, KubernetesError
-from raftudp.runtime.key_secret import fill_secret
+from raftudp.runtime.key_files.key_secret import fill_secret
 from raftudp.wire.envelope import KeyRing
 from tests.command_runner import CommandRunner
 from tests.network.api_server import ApiServer

@@ -35,13 +35,14 @@ from raftudp.network.addresses import AddressBook, look_up_for
 from raftudp.network.udp import UdpSocket
 from raftudp.replica.replica import Identity, Instance, Replica
 from raftudp.replica.storage import MemoryStorage
-from raftudp.runtime import status_publisher, stop_intent
-from raftudp.runtime.datagram_transport import DatagramTransport
-from raftudp.runtime.health import HealthState
+from raftudp.runtime.log.telemetry import Telemetry
 from raftudp.runtime.loop import Loop, StopSettings
-from raftudp.runtime.status_publisher import StatusPublisher
-from raftudp.runtime.stop_intent import LEAVES, RETURNS, Intent, StopIntent, at_once
-from raftudp.runtime.telemetry import Telemetry
+from raftudp.runtime.status import status_publisher
+from raftudp.runtime.status.health import HealthState
+from raftudp.runtime.status.status_publisher import StatusPublisher
+from raftudp.runtime.stopping import stop_intent
+from raftudp.runtime.stopping.stop_intent import LEAVES, RETURNS, Intent, StopIntent, at_once
+from raftudp.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.wire.client_messages import (
     Action,
     Admin,

@@ -12,9 +12,9 @@ from raftudp.consensus.vocabulary import Member, Membership, Role, ServerId
 from raftudp.errors import FoundingError
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.marker.file_marker import FileMarker
-from raftudp.runtime.marker_keeper import RETRY_US, MarkerKeeper
-from raftudp.runtime.stop_intent import at_once
-from raftudp.runtime.telemetry import Telemetry
+from raftudp.runtime.log.telemetry import Telemetry
+from raftudp.runtime.marker_file.marker_keeper import RETRY_US, MarkerKeeper
+from raftudp.runtime.stopping.stop_intent import at_once
 from tests.marker.test_marker import CREATED, CREATING
 from tests.runtime.server_statuses import LEADER
 

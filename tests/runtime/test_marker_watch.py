@@ -12,9 +12,9 @@ from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import FoundingError
 from raftudp.marker.content import MarkerContent
 from raftudp.marker.file_marker import FileMarker
-from raftudp.runtime.marker_watch import INTERVAL_US, MISMATCH_US, MarkerWatch
-from raftudp.runtime.stop_intent import at_once
-from raftudp.runtime.telemetry import Telemetry
+from raftudp.runtime.log.telemetry import Telemetry
+from raftudp.runtime.marker_file.marker_watch import INTERVAL_US, MISMATCH_US, MarkerWatch
+from raftudp.runtime.stopping.stop_intent import at_once
 from tests.marker.test_marker import CREATED, CREATING
 
 

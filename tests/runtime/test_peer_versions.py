@@ -10,7 +10,7 @@ from raftudp.compat.releases import PREVIOUS
 from raftudp.consensus.messages import AddressedMessage, Message, TimeoutNow, acceptance, rejection
 from raftudp.encoding import cbor
 from raftudp.replica.received import AnswerTo, Origin
-from raftudp.runtime.peer_versions import (
+from raftudp.runtime.transport.peer_versions import (
     ASK_INTERVAL_US,
     HELD_MAXIMUM,
     RUNNING_US,

@@ -4,8 +4,13 @@ from __future__ import annotations
 
 import datetime
 
-from raftudp.runtime.pod_events import INTERVAL_US, MESSAGE_LENGTH_MAXIMUM, PodEvents, pod_events
-from raftudp.runtime.stop_intent import at_once
+from raftudp.runtime.status.pod_events import (
+    INTERVAL_US,
+    MESSAGE_LENGTH_MAXIMUM,
+    PodEvents,
+    pod_events,
+)
+from raftudp.runtime.stopping.stop_intent import at_once
 from tests.network.api_server import ApiServer
 
 NOW = datetime.datetime(2026, 1, 2, 3, 4, 5, tzinfo=datetime.UTC)

@@ -11,7 +11,7 @@ from raftudp.cli.sync_secrets import sync_secrets
 from raftudp.errors import ConfigurationError
 from raftudp.kubernetes.secret_fields import Secret, SecretName
 from raftudp.kubernetes.secret_sync import SecretSync
-from raftudp.runtime.key_creation import new_key_text
+from raftudp.runtime.key_files.key_creation import new_key_text
 from raftudp.wire.keys import application_key_text
 from tests.command_runner import CommandRunner
 from tests.network.api_server import ApiServer

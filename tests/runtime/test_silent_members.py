@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from raftudp.consensus.outputs import FollowerStatus, ServerStatus
 from raftudp.consensus.vocabulary import Member, Membership, Role
-from raftudp.runtime.silent_members import SILENT_US, SilentMembers
+from raftudp.runtime.log.silent_members import SILENT_US, SilentMembers
 from tests.runtime.server_statuses import LEADER
 
 INSTANCE = b"\x01" * 16

@@ -11,7 +11,7 @@ import pytest
 
 from raftudp.errors import KubernetesError
 from raftudp.kubernetes.pod_names import set_and_ordinal
-from raftudp.runtime.stop_intent import (
+from raftudp.runtime.stopping.stop_intent import (
     ANSWER_TIMEOUT_US,
     ASK_INTERVAL_US,
     LEAVES,

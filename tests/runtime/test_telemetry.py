@@ -16,10 +16,9 @@ from raftudp.consensus.vocabulary import Member, Membership, Role, ServerId
 from raftudp.network.paths import PathChange
 from raftudp.network.udp import GsoRefusal
 from raftudp.replica.received import Origin, RequestReport
-from raftudp.runtime import health
-from raftudp.runtime.log_messages import message_of
-from raftudp.runtime.silent_members import SILENT_US
-from raftudp.runtime.telemetry import (
+from raftudp.runtime.log.log_messages import message_of
+from raftudp.runtime.log.silent_members import SILENT_US
+from raftudp.runtime.log.telemetry import (
     LEVELS,
     LINES_PER_SECOND,
     LogOutput,
@@ -27,6 +26,7 @@ from raftudp.runtime.telemetry import (
     configure_logging,
     request_id,
 )
+from raftudp.runtime.status import health
 from tests.replica.in_memory_cluster import InMemoryCluster
 
 OTHER = ServerId("ss-1", b"\xab" * 16)

@@ -10,7 +10,7 @@ from raftudp.client.requests import Get
 from raftudp.client.results import Value
 from raftudp.consensus.vocabulary import Cluster, Role
 from raftudp.errors import ClientError
-from raftudp.replica.compaction import Compaction
+from raftudp.replica.snapshots.compaction import Compaction
 from raftudp.simulation.clients import CallerEnvironment, SimulatedCaller
 from raftudp.simulation.links import Link, Links
 from raftudp.simulation.process import Process

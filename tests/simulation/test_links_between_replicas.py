@@ -12,7 +12,7 @@ import pytest
 
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.diagnosis.path_figures import ROUND_TRIP, follower_losses, path_figures
-from raftudp.replica.compaction import Compaction
+from raftudp.replica.snapshots.compaction import Compaction
 from raftudp.simulation.links import Link
 from raftudp.simulation.transport import PlainTransport
 from raftudp.store.commands import Put

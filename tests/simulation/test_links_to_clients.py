@@ -16,7 +16,7 @@ from raftudp.client.results import Fetched, Listing, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
 from raftudp.limits import MIB
-from raftudp.replica import large_messages
+from raftudp.replica.requests import large_messages
 from raftudp.simulation.links import Link
 from raftudp.store.commands import Put
 from raftudp.wire.client_messages import Backup, BackupSaved

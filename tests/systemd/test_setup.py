@@ -11,7 +11,7 @@ from click.testing import CliRunner, Result
 
 from raftudp.cli.setup import setup
 from raftudp.errors import RaftudpError
-from raftudp.runtime.key_creation import new_key_text
+from raftudp.runtime.key_files.key_creation import new_key_text
 from raftudp.systemd import installation
 from raftudp.systemd.machine_files import KEY, TOKEN, MachineSettings, machine_files
 from raftudp.wire.keys import application_key_text

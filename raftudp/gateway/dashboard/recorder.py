@@ -12,8 +12,8 @@ from raftudp.consensus.trace import Action, TraceEvent
 from raftudp.consensus.vocabulary import ServerId
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.limits import PAGE_COMMITS_MAXIMUM, PAGE_EVENTS_MAXIMUM
-from raftudp.runtime.log_messages import STATES, message_of
-from raftudp.runtime.telemetry import snake_case
+from raftudp.runtime.log.log_messages import STATES, message_of
+from raftudp.runtime.log.telemetry import snake_case
 from raftudp.timeline.causal_order import in_causal_order
 from raftudp.timeline.events import OBSERVED, Event
 from raftudp.timeline.lanes import CANDIDATE, FOLLOWER, JOINING, LEADER, PRE_CANDIDATE, spans

@@ -20,7 +20,7 @@ from raftudp.gateway.routing import WithoutToken, route
 from raftudp.gateway.shared_state import Gateway
 from raftudp.limits import KIB, LEASE_MS_MINIMUM
 from raftudp.local.local_cluster import LocalCluster
-from raftudp.replica.lease_expiry import MARGIN_DIVISOR
+from raftudp.replica.expiry.lease_expiry import MARGIN_DIVISOR
 from raftudp.serving.access.rights import Right
 from raftudp.serving.responses import DONE, UNKNOWN, HttpError, json_response
 from raftudp.timeline.bundle import Bundle, bundle

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.replica.budget import WorkBudget
+from raftudp.replica.scheduling.budget import WorkBudget
 from raftudp.simulation.checks.violations import Violation
 from raftudp.store.work import STEP_WORK
 

@@ -6,8 +6,8 @@ import logging
 from collections.abc import Iterable
 
 from raftudp.consensus.trace import TraceEvent
-from raftudp.runtime.log_messages import message_of
-from raftudp.runtime.telemetry import LEVELS, snake_case
+from raftudp.runtime.log.log_messages import message_of
+from raftudp.runtime.log.telemetry import LEVELS, snake_case
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.trace_lines import Event, Incident
 from raftudp.timeline import events as timeline

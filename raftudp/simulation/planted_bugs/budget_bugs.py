@@ -8,11 +8,11 @@ from typing import Any, Final
 from raftudp.consensus.vocabulary import Entry
 from raftudp.limits import REVISION_BYTES
 from raftudp.replica.applier import AT_ONCE, Applier
-from raftudp.replica.budget import WorkBudget
-from raftudp.replica.log_work import LogWork
+from raftudp.replica.scheduling.budget import WorkBudget
+from raftudp.replica.scheduling.log_work import LogWork
+from raftudp.replica.scheduling.turns import Turns
 from raftudp.replica.service import ClientService
-from raftudp.replica.snapshot_work import SnapshotWork
-from raftudp.replica.turns import Turns
+from raftudp.replica.snapshots.snapshot_work import SnapshotWork
 from raftudp.simulation.checks import iteration_work
 from raftudp.simulation.planted_bugs.planting import (
     ASSERTION,

@@ -10,8 +10,8 @@ from raftudp.client.session.writes import PendingWrite
 from raftudp.consensus.outputs import Proposal, ReadGrant, Refusal
 from raftudp.consensus.server import Server
 from raftudp.errors import ClientError, NotDone
+from raftudp.replica.requests.write_requests import PROPOSAL
 from raftudp.replica.service import ClientService
-from raftudp.replica.write_requests import PROPOSAL
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, do_nothing, replaces
 from raftudp.simulation.previous_release import entries as old_entries
 from raftudp.simulation.process import WatchedStateMachine

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from raftudp.limits import KEY_MEMORY_BYTES
-from raftudp.replica.data_limit import DataLimit
+from raftudp.replica.guards.data_limit import DataLimit
 from raftudp.simulation.planted_bugs.planting import SHORT, STUCK, bug, replaces
 from raftudp.store.commands import CommandKey, Operation
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.replica.keyspace_requests import KeyspaceRequests
-from raftudp.replica.lease_expiry import SharedLeaseExpiry
+from raftudp.replica.expiry.lease_expiry import SharedLeaseExpiry
+from raftudp.replica.requests.keyspace_requests import KeyspaceRequests
 from raftudp.simulation.planted_bugs.planting import SHORT, bug, replaces
 from raftudp.store.keys.changes import Place
 from raftudp.store.keys.commands import Prefixes

@@ -8,11 +8,11 @@ from raftudp.client.locks.lock_progress import LockProgress
 from raftudp.client.results import Value
 from raftudp.consensus import replication
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.replica.lease_expiry import LeaseExpiry, SharedLeaseExpiry
-from raftudp.replica.read_requests import Reads
+from raftudp.replica.expiry.lease_expiry import LeaseExpiry, SharedLeaseExpiry
+from raftudp.replica.expiry.unapplied import UnappliedCommands
 from raftudp.replica.received import Origin
-from raftudp.replica.unapplied import UnappliedCommands
-from raftudp.replica.write_requests import WriteRequests
+from raftudp.replica.requests.read_requests import Reads
+from raftudp.replica.requests.write_requests import WriteRequests
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, replaces
 from raftudp.simulation.schedules.renewal_schedules import renewals_behind_a_long_command
 from raftudp.store import short_commands

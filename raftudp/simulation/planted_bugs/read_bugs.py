@@ -11,8 +11,8 @@ from raftudp.consensus.quorum import quorum_value
 from raftudp.consensus.server import Server
 from raftudp.consensus.state import NEVER, State, WaitingRead
 from raftudp.consensus.vocabulary import Role, ServerId
-from raftudp.replica.read_requests import Reads
 from raftudp.replica.received import Origin
+from raftudp.replica.requests.read_requests import Reads
 from raftudp.simulation.planted_bugs.planting import SHORT, also, bug, replaces
 from raftudp.wire.client_messages import RangePages, Read
 

@@ -13,8 +13,8 @@ from raftudp.consensus.inputs import OpenRequested
 from raftudp.consensus.server import Server
 from raftudp.feature_level import FLOOR
 from raftudp.limits import ACCESS_PREFIX, LOCK_PREFIX
-from raftudp.replica import read_requests
-from raftudp.replica.lease_expiry import LeaseExpiry
+from raftudp.replica.expiry.lease_expiry import LeaseExpiry
+from raftudp.replica.requests import read_requests
 from raftudp.replica.service import ClientService
 from raftudp.simulation.planted_bugs.planting import (
     SHORT,

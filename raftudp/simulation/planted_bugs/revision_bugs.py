@@ -7,7 +7,7 @@ from typing import Final
 from raftudp.administration.cluster_creation import _Creation
 from raftudp.consensus.vocabulary import FIRST_EPOCH
 from raftudp.marker.content import MarkerContent
-from raftudp.replica.keyspace_requests import KeyspaceRequests
+from raftudp.replica.requests.keyspace_requests import KeyspaceRequests
 from raftudp.simulation.planted_bugs.planting import SHORT, bug, replaces
 from raftudp.store.keys.records import index_of
 from raftudp.store.keys.revisions import Revisions

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from raftudp.client.session.range_reads import PendingRange
 from raftudp.client.session.roster import Source
 from raftudp.client.session.writes import PendingWrite, Writes
-from raftudp.replica import range_requests
+from raftudp.replica.requests import range_requests
 from raftudp.simulation.planted_bugs.planting import SHORT, STUCK, bug, replaces
 from raftudp.simulation.schedules import transfer_schedules
 from raftudp.store.keys.visibility import View

@@ -11,7 +11,7 @@ from random import Random
 from raftudp.administration.restore_steps import Stage
 from raftudp.consensus.vocabulary import Role
 from raftudp.marker.content import MarkerState
-from raftudp.replica.compaction import Compaction
+from raftudp.replica.snapshots.compaction import Compaction
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.operators import Operator, creation, recovery
 from raftudp.simulation.restores.commands import BackupCommand, CancelCommand, RestoreCommand

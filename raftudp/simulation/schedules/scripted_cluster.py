@@ -55,7 +55,7 @@ from raftudp.consensus.vocabulary import (
 )
 from raftudp.encoding.records import decode_command
 from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES, ITERATION_SHARE_WORK
-from raftudp.replica.snapshot_steps import IncomingSnapshots, OutgoingSnapshots
+from raftudp.replica.snapshots.snapshot_steps import IncomingSnapshots, OutgoingSnapshots
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.process import WatchedStateMachine

@@ -1,0 +1,280 @@
+"""Handles administrative requests. Each needs a challenge, which is valid for one request and a
+short time.
+
+A challenge proves that the request was made now and for this process. If the same request arrives
+again, it gets the answer of the first one, however long that takes. So a lost answer does no harm.
+
+A request that only a leader can run must arrive in the term in which the leader gave the challenge.
+So a delayed request does not run after a later leader has answered the same call.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Final, assert_never
+
+from raftudp.consensus.inputs import (
+    CreateRequested,
+    Input,
+    LevelRequested,
+    MachineRequested,
+    MemberAdditionRequested,
+    MemberRemovalRequested,
+    OpenRequested,
+    RecoverRequested,
+    SkipRequested,
+    TransferRequested,
+)
+from raftudp.consensus.outputs import Proposal, ServerStatus
+from raftudp.consensus.vocabulary import Role, Term
+from raftudp.encoding.records import encode_command
+from raftudp.feature_level import RESTORES
+from raftudp.limits import CHALLENGES_MAXIMUM, IDENTIFIER_BYTES
+from raftudp.replica.admin.machine_comparison import NO_CLIENT
+from raftudp.replica.expiry.lease_expiry import leader_command
+from raftudp.replica.received import Origin, RequestReport
+from raftudp.replica.response_batcher import ResponseBatcher
+from raftudp.store.commands import Command
+from raftudp.store.restores.commands import PLACEHOLDER
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.wire.client_messages import (
+    AddMember,
+    Admin,
+    AdminAnswer,
+    ChallengeAnswer,
+    ChallengeRequest,
+    CreateCluster,
+    ForceLevel,
+    ForceSkip,
+    LeaderHint,
+    OpenCluster,
+    OpenForRestore,
+    RaiseLevel,
+    RecoverEpoch,
+    RefusalReason,
+    RemoveMember,
+    RequestRefused,
+    SkipCommand,
+    StartMachine,
+    Stop,
+    Transfer,
+)
+
+_NOBODY: Final = LeaderHint("", "")
+CHALLENGE_VALID_US: Final = 10_000_000
+"""How long a challenge can be used."""
+_OPENINGS: Final = (OpenCluster, OpenForRestore)
+FOR_LEADER: Final = (Transfer, *_OPENINGS, RemoveMember, AddMember, SkipCommand, ForceSkip)
+"""Requests that only a leader can run."""
+
+
+@dataclass(slots=True)
+class _Challenge:
+    """A challenge, and what it was used for."""
+
+    process: bytes
+    expires_us: int
+    origin: Origin
+    term: Term
+    """The server's term when the challenge was given."""
+    used_for: Admin | None = None
+    answer: AdminAnswer | RequestRefused | RefusalReason | None = None
+    """None until there is an answer."""
+
+
+class Administration:
+    """The challenges that this process has given."""
+
+    def __init__(
+        self,
+        random_bytes: Callable[[int], bytes],
+        state_machine: ReplicatedState,
+        responses: ResponseBatcher,
+        reports: list[RequestReport],
+        advance_for: Callable[[int], bytes],
+    ) -> None:
+        """`advance_for` returns the first command of a recovery epoch that begins now."""
+        self._advance_for = advance_for
+        self._random_bytes = random_bytes
+        self._state_machine = state_machine
+        self._responses = responses
+        self._reports = reports
+        self._challenges: OrderedDict[bytes, _Challenge] = OrderedDict()
+        self._opening: list[bytes] = []
+        """Challenges of OpenCluster requests that wait until the log entry is committed."""
+        self._changing: dict[bytes, None] = {}
+        """Challenges of membership changes that the core has not answered yet, oldest first."""
+        self.stop_requested = False
+        self.skip_refusal: Callable[[int, int], RefusalReason | None] = lambda *_: None
+        """`MachinePacing.skip_refusal`, if there is a user's state machine."""
+
+    def challenge(
+        self, origin: Origin, request: ChallengeRequest, status: ServerStatus, now_us: int
+    ) -> None:
+        """Give a challenge to one client process."""
+        challenge = self._random_bytes(IDENTIFIER_BYTES)
+        expires_us = now_us + CHALLENGE_VALID_US
+        self._challenges[challenge] = _Challenge(origin.process, expires_us, origin, status.term)
+        if len(self._challenges) > CHALLENGES_MAXIMUM:
+            self._challenges.popitem(last=False)
+        self._responses.add(origin, ChallengeAnswer(request.request, challenge))
+
+    def receive(
+        self, origin: Origin, admin: Admin, status: ServerStatus, now_us: int
+    ) -> list[Input]:
+        """Handle a request: refuse it, repeat the first answer, or pass it to the core."""
+        known = self._challenges.get(admin.challenge)
+        if (
+            known is None
+            or known.process != origin.process
+            or (
+                _is_expired(known, admin, status, now_us)
+                if known.used_for is None
+                else known.used_for != admin
+            )
+        ):
+            self._responses.add_refused(origin, RefusalReason.CHALLENGE, admin.request)
+            self._report(origin, admin, RefusalReason.CHALLENGE)
+            return []
+        known.origin = origin
+        if known.used_for is not None:
+            self._send(known)
+            return []
+        known.used_for = admin
+        if isinstance(admin.action, SkipCommand):
+            if refusal := self.skip_refusal(admin.action.skipped, now_us):
+                self._end(known, refusal)
+                return []
+        return self._begin(known, admin, status)
+
+    def _begin(self, known: _Challenge, admin: Admin, status: ServerStatus) -> list[Input]:  # noqa: PLR0911  # one for each action
+        token = admin.challenge
+        match admin.action:
+            case Stop():
+                self.stop_requested = True
+                self._end(known, None)
+                return []
+            case Transfer(target):
+                return [TransferRequested(token, target or None)]
+            case CreateCluster(cluster, membership):
+                is_told_last = membership.identities()[-1:] == (status.identity,)
+                return [CreateRequested(token, cluster, membership, campaigns=is_told_last)]
+            case OpenCluster(cluster) | OpenForRestore(cluster):
+                if status.cluster is None:
+                    self._end(known, RefusalReason.EMPTY)
+                elif status.cluster != cluster:
+                    self._end(known, RefusalReason.ALREADY_BOUND)
+                elif status.is_open:
+                    self._end(known, None)
+                elif isinstance(admin.action, OpenForRestore):
+                    return [OpenRequested(token, leader_command(PLACEHOLDER), RESTORES)]
+                else:
+                    return [OpenRequested(token)]
+                return []
+            case RecoverEpoch(cluster):
+                return [RecoverRequested(token, cluster, self._advance_for(cluster.epoch))]
+            case RemoveMember(name) | AddMember(name):
+                self._changing[token] = None
+                is_removal = isinstance(admin.action, RemoveMember)
+                kind = MemberRemovalRequested if is_removal else MemberAdditionRequested
+                return [kind(token, name)]
+            case SkipCommand(index) | ForceSkip(index):
+                return [SkipRequested(token, index)]
+            case ForceLevel(level):
+                return [LevelRequested(token, level, is_forced=True)]
+            case RaiseLevel() | StartMachine():
+                return self._enable(known, admin.action, token)
+            case _:
+                assert_never(admin.action)
+
+    def _enable(
+        self, known: _Challenge, action: RaiseLevel | StartMachine, token: bytes
+    ) -> list[Input]:
+        """A client wants to use what not all versions and replicas have.
+
+        If the log uses the state machine already, accept the request. Then the leader still tries
+        to change to the version that it has itself, if that is later.
+        """
+        if isinstance(action, RaiseLevel):
+            return [LevelRequested(token, action.level)]
+        own = self._state_machine.own_machine
+        machine, used = own.latest, own.in_use
+        is_latest = machine is None or machine == used
+        if used is not None:
+            self._end(known, None)
+            if is_latest:
+                return []
+        command = b"" if machine is None else encode_command(Command(NO_CLIENT, 0, 0, 0, machine))
+        return [MachineRequested(token if used is None else None, command)]
+
+    def handle_core_answer(
+        self, proposal: Proposal, leader: LeaderHint = _NOBODY, member: LeaderHint | None = None
+    ) -> None:
+        """The core accepted or refused a request. `member`: the member that is the reason, if there
+        is one.
+        """
+        assert isinstance(proposal.token, bytes), "the token of an administrative request"
+        self._changing.pop(proposal.token, None)
+        known = self._challenges.get(proposal.token)
+        if known is None or known.used_for is None or known.answer is not None:
+            return
+        if proposal.refusal is not None and member is not None:
+            reason = RefusalReason(proposal.refusal)
+            known.answer = RequestRefused((known.used_for.request,), reason, leader, member)
+            self._send(known)
+        elif proposal.refusal is not None:
+            self._end(known, RefusalReason(proposal.refusal))
+        elif isinstance(known.used_for.action, _OPENINGS):
+            self._opening.append(proposal.token)
+        else:
+            self._end(known, None)
+
+    def opened(self) -> None:
+        """The cluster is open to clients: answer those who asked for that."""
+        self._end_opening(None)
+
+    def refuse_pending(self) -> None:
+        """Leadership is lost, so the outcome of unfinished requests is unknown: refuse them."""
+        self._end_opening(RefusalReason.PENDING_LOST)
+        self._end_all(self._changing, RefusalReason.PENDING_LOST)
+        self._changing.clear()
+
+    def _end_opening(self, refusal: RefusalReason | None) -> None:
+        self._end_all(self._opening, refusal)
+        self._opening.clear()
+
+    def _end_all(self, tokens: Iterable[bytes], refusal: RefusalReason | None) -> None:
+        for token in tokens:
+            known = self._challenges.get(token)
+            if known is not None:
+                self._end(known, refusal)
+
+    def _end(self, known: _Challenge, refusal: RefusalReason | None) -> None:
+        assert known.used_for is not None
+        known.answer = AdminAnswer(known.used_for.request) if refusal is None else refusal
+        if refusal is not None:
+            self._report(known.origin, known.used_for, refusal)
+        self._send(known)
+
+    def _send(self, known: _Challenge) -> None:
+        """Send the answer if there is one."""
+        assert known.used_for is not None
+        if isinstance(known.answer, AdminAnswer | RequestRefused):
+            self._responses.add(known.origin, known.answer)
+        elif known.answer is not None:
+            self._responses.add_refused(known.origin, known.answer, known.used_for.request)
+
+    def _report(self, origin: Origin, admin: Admin, refusal: RefusalReason) -> None:
+        kind = type(admin.action).__name__
+        outcome = refusal.name.lower()
+        self._reports.append(RequestReport(kind, origin, b"", admin.request, outcome, 0))
+
+
+def _is_expired(unused: _Challenge, admin: Admin, status: ServerStatus, now_us: int) -> bool:
+    """Whether an unused challenge is no longer valid."""
+    is_of_another_term = status.role is Role.LEADER and status.term != unused.term
+    return now_us >= unused.expires_us or (
+        is_of_another_term and isinstance(admin.action, FOR_LEADER)
+    )

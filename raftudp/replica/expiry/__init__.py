@@ -1,0 +1,1 @@
+"""On the leader: renews and ends times to live and leases."""

@@ -1,0 +1,42 @@
+"""Decides which reads a restore prevents.
+
+A store that had no data when its restore began is *closed*. It must not say that a key or a lease
+is absent, because the backup may have it: Kubernetes would take it as deleted. It gives no backup
+either, because empty ones would push the good ones out of a rotation.
+
+Locks, the keys of the system and the current revision can still be read. So servers stay ready.
+For writes, see `ReplicatedState.refuses`.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.limits import LOCK_PREFIX, SYSTEM_PREFIX, TOKEN_RECORD_PREFIX
+from raftudp.replica.expiry.lease_expiry import Renewal
+from raftudp.store.keys.shared_leases import lease_id
+from raftudp.store.keys.visibility import USER_KEYS, View
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.wire import client_messages as wire
+
+_DATA: Final = View(LOCK_PREFIX, SYSTEM_PREFIX)
+
+
+def refuses_read(state: ReplicatedState, read: object) -> bool:
+    """Whether a read or a watch gets the refusal RESTORING."""
+    if state.restore is None or not state.restore.is_closed:
+        return False
+    store = state.store
+    match read:
+        case wire.GetRequest(key=key) | wire.LifetimeRequest(key=key):
+            is_token = key.startswith(TOKEN_RECORD_PREFIX) and key != TOKEN_RECORD_PREFIX
+            return (is_token or _DATA.shows(key)) and store.records.get(key) is None
+        case wire.RangePages(fetch=(key, end, _, _)) | wire.Watch(key=key, end=end):
+            view = USER_KEYS if read.for_etcd else _DATA
+            return bool((key or end) and view.of_range(key, end))
+        case wire.LeaseRequest(lease=lease) | wire.LeaseCheck(lease=lease):
+            return store.shared_leases.get(lease) is None
+        case Renewal(names=names):
+            return any(store.shared_leases.get(lease_id(name)) is None for name in names)
+        case _:
+            return True

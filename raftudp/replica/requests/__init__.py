@@ -1,0 +1,1 @@
+"""Writes, reads and watches of clients, from their arrival to their answer."""

@@ -1,0 +1,101 @@
+"""Frees the part of the history that `Compact` has given up, once no reader needs it.
+
+Programs often compact at the current revision, while lists are being read and watches are a little
+behind. These must go on. Each replica decides by itself, because the history is not replicated.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Hashable
+from typing import Final, NamedTuple
+
+from raftudp.consensus.state import NEVER
+from raftudp.limits import MIB, REPEATED_WITHIN_US
+from raftudp.replica.scheduling.alarms import NOW, Alarm
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import PASSED_PER_KEY
+
+LATEST_BYTES: Final = 8 * MIB
+LATEST_KEPT_US: Final = 5_000_000
+"""The latest changes, up to that size, stay for so long. They are for watches that this replica
+does not know to be behind, for example because an answer was lost.
+"""
+NEXT_PAGE_US: Final = 60_000_000
+"""A list may pause for so long between two pages."""
+READERS_MAXIMUM: Final = 8_192
+INTERVAL_US: Final = 250_000
+
+
+class _Hold(NamedTuple):
+    """A reader needs the changes after a revision, until a time."""
+
+    after: int
+    until_us: int
+    is_shared: bool = False
+    """Whether it stands for several lists. Then a last page does not say that all have ended."""
+
+
+class HistoryRelease:
+    """For one instance. Revisions are log indexes here."""
+
+    def __init__(self, state_machine: ReplicatedState) -> None:
+        self._state_machine = state_machine
+        self.now_us = 0
+        """The caller sets it before anything is read."""
+        self._readers: OrderedDict[Hashable, _Hold] = OrderedDict()
+        self.given_up = 0
+        """The latest `Compact` that `note_compact` has seen."""
+        self._recent = (0, 0)
+        """A revision that was given up, and the time at which it becomes `_settled`."""
+        self._settled = 0
+        self._next_step_us = NEVER
+        self.alarm: Final = Alarm(lambda: self._next_step_us)
+        """For `step`."""
+
+    def note_compact(self) -> None:
+        """Call this when the history's `given_up` differs."""
+        self.given_up, self._next_step_us = self._state_machine.history.given_up, NOW
+        self.alarm.set()
+
+    def note_page(self, reader: Hashable, revision: int, *, is_first: bool, has_more: bool) -> None:
+        """A page of a list was read. The last one may be lost, and be asked for again."""
+        hold, soon_us = self._readers.get((reader, revision)), self.now_us + REPEATED_WITHIN_US
+        if hold is None and not has_more:
+            return
+        is_shared = hold is not None and hold.until_us > soon_us and (is_first or hold.is_shared)
+        until_us = self.now_us + NEXT_PAGE_US if has_more or is_shared else soon_us
+        self._hold((reader, revision), _Hold(revision, until_us, is_shared))
+
+    def note_watch(self, after: int) -> None:
+        """A watch has got only a part of the changes after this revision."""
+        interval = self.now_us // INTERVAL_US  # its watches count as one reader
+        if earlier := self._readers.get(interval):
+            after = min(after, earlier.after)
+        self._hold(interval, _Hold(after, self.now_us + REPEATED_WITHIN_US))
+
+    def _hold(self, reader: Hashable, hold: _Hold) -> None:
+        readers = self._readers
+        readers[reader] = hold
+        readers.move_to_end(reader)
+        if len(readers) > READERS_MAXIMUM or next(iter(readers.values())).until_us <= self.now_us:
+            readers.popitem(last=False)
+
+    def step(self, now_us: int) -> int:
+        """Free one block or deleted range, if there is one. Returns the work."""
+        store = self._state_machine.store
+        if now_us >= self._recent[1]:
+            self._settled = min(self._recent[0], self.given_up)
+            self._recent = self.given_up, now_us + LATEST_KEPT_US
+        held = [after for after, until_us, _ in self._readers.values() if until_us > now_us]
+        unread, changes = min([self.given_up, *held]), store.history.changes
+        # A watch may still start with the changes of the revision that `Compact` has named.
+        work = (
+            changes.drop_up_to(min(self.given_up - 1, unread), LATEST_BYTES)
+            or changes.drop_up_to(min(self._settled - 1, unread), 0)
+            or store.drop_old_values(min(self._settled, unread))
+        )
+        if not work:
+            is_done = self._settled == unread == self.given_up and not store.needs_clean_up
+            self._next_step_us = NEVER if is_done else now_us + INTERVAL_US
+        return 1 + work + len(self._readers) // PASSED_PER_KEY

@@ -1,0 +1,189 @@
+"""Decides which requests are handled in this iteration, and which ones wait for their turn."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, Protocol
+
+from raftudp.congestion.runs import Run
+from raftudp.consensus.state import NEVER
+from raftudp.consensus.vocabulary import Cluster
+from raftudp.errors import DecodeError
+from raftudp.limits import LEASE_ID_BYTES, SMALL_WORK, WAITING_WORK_MAXIMUM
+from raftudp.replica.received import Origin, ReceivedRequest
+from raftudp.replica.requests.large_messages import parts_work
+from raftudp.replica.scheduling.alarms import NOW, Alarm
+from raftudp.replica.scheduling.budget import WorkBudget
+from raftudp.replica.scheduling.log_work import LogWork
+from raftudp.replica.scheduling.turns import Turns
+from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, Steps, work_of
+from raftudp.wire.client_messages import (
+    Backup,
+    HistoryRequest,
+    Part,
+    PartsArrived,
+    Read,
+    RenewLeases,
+    Request,
+    Status,
+    Write,
+)
+from raftudp.wire.codec import decode_request
+
+SMALL_COMMAND_BYTES: Final = 1_536
+"""A Write with one such command, such as the renewal of a lock, never waits for its turn."""
+SMALL_GETS: Final = 8
+"""The same for a Read of so many keys."""
+
+
+class Handler(Protocol):
+    """Handles a request now, and returns the work."""
+
+    def __call__(
+        self,
+        origin: Origin,
+        request: Request | Run,
+        cluster: Cluster | None,
+        now_us: int,
+        may_be_long: bool,
+        /,
+    ) -> int:
+        """`may_be_long`: whether a long command may enter the log."""
+
+
+class Acceptor(Protocol):
+    """Handles those requests together that need no decision of their own."""
+
+    def __call__(
+        self, requests: Sequence[ReceivedRequest], allowance: int, now_us: int, /
+    ) -> tuple[Sequence[ReceivedRequest], int]:
+        """Returns the other requests, and the work."""
+
+
+class Intake:
+    """The requests that have arrived and were not handled yet. To their clients, they are still on
+    the network: neither accepted nor refused.
+    """
+
+    def __init__(
+        self, budget: WorkBudget, log_work: LogWork, handle: Handler, accept: Acceptor
+    ) -> None:
+        self._accept = accept
+        self._budget = budget
+        self._log_work = log_work
+        self._handle = handle
+        self._arrived = Turns(budget, WAITING_WORK_MAXIMUM)
+        """Requests that an iteration had no budget for."""
+        self._long_commands = Turns(budget, WAITING_WORK_MAXIMUM)
+        """These wait until the log has room."""
+        self._left = 0
+        """Of the allowance, during `take_in`."""
+        self.alarm: Final = Alarm(self._deadline_us)
+        """For `take_in`. Reset it when the log has more room."""
+
+    def __len__(self) -> int:
+        return len(self._arrived) + len(self._long_commands)
+
+    def _deadline_us(self) -> int:
+        has_work = self._arrived.jobs or (self._long_commands.jobs and self._log_work.has_room)
+        return NOW if has_work else NEVER
+
+    def take_in(self, requests: Sequence[ReceivedRequest], allowance: int, now_us: int) -> int:
+        """Handle new requests and those that wait. Returns the work."""
+        self._left, have_waited = allowance, now_us >= self.alarm.due_us
+        self._admit(requests, now_us)
+        # If none had waited, a large request may have been handled already. One is enough.
+        if now_us >= self.alarm.due_us and (have_waited or self._left > 0):
+            self._take_turns(now_us)
+        return allowance - self._left
+
+    def admit_joined(
+        self, origin: Origin, body: bytes, cluster: Cluster | None, now_us: int
+    ) -> None:
+        """The handler has got the last part of a request. All parts name the same cluster."""
+        self._left -= work_of(0, len(body))
+        request = decode_request(body)
+        if isinstance(request, Part | PartsArrived):
+            raise DecodeError("a message in parts can't contain other parts")
+        self._left -= intake_work(request)  # to decode it
+        self._admit([ReceivedRequest(origin, request, cluster)], now_us)
+
+    def _admit(self, requests: Sequence[ReceivedRequest], now_us: int) -> None:
+        """Handle new requests, or let them wait."""
+        if now_us < self.alarm.due_us:  # otherwise they would overtake those that wait
+            requests, work = self._accept(requests, self._left, now_us)
+            self._left -= work
+        for origin, request, cluster in requests:
+            is_busy = self._left <= 0 or now_us >= self.alarm.due_us
+            if is_busy and _is_large(request, is_overdrawn=self._left <= -self._budget.share):
+                self.postpone(origin, request, cluster, now_us, is_long=False)
+            else:
+                work = self._handle(origin, request, cluster, now_us, not self._long_commands.jobs)
+                self._left -= work
+
+    def _take_turns(self, now_us: int) -> None:
+        """Handle requests that wait. New small ones have come first, but they can't take all."""
+        end = min(0, self._left - max(self._budget.share // 2, 1))
+        # A turn may call `admit_joined`, so what is left is checked after each one.
+        while now_us >= self.alarm.due_us and self._left > end:
+            if self._long_commands.jobs and self._log_work.has_room:
+                work = self._long_commands.run(1, now_us)
+            else:
+                work = self._arrived.run(min(self._left - end, SMALL_WORK), now_us)
+            self._left -= work
+            self.alarm.reset()
+
+    def postpone(
+        self,
+        origin: Origin,
+        request: Request | Run,
+        cluster: Cluster | None,
+        now_us: int,
+        *,
+        is_long: bool,
+    ) -> None:
+        """Let a request wait. If there is no room, it is dropped like a lost datagram. A refusal
+        would need the same checks as an acceptance, because a write may be a repetition.
+        """
+        turns = self._long_commands if is_long else self._arrived
+
+        def steps() -> Steps[int]:
+            yield 0
+            may_be_long = is_long or not self._long_commands
+            return self._handle(origin, request, cluster, turns.now_us, may_be_long)
+
+        name: object = (origin, cluster, type(request), request)
+        size = CHANGE_WORK * len(request.gets) if isinstance(request, Read) else COMMAND_WORK
+        if isinstance(request, Write):  # a repetition has another `attempt`
+            name = (origin, cluster, request.process, request.commands)
+            size = work_of(CHANGE_WORK * len(request.commands), sum(map(len, request.commands)))
+        elif isinstance(request, Part | Run):
+            size = intake_work(request)
+        turns.add((origin.process, type(request)), name, steps(), now_us, size=size)
+        self.alarm.reset()
+
+
+def _is_large(request: Request | Run, *, is_overdrawn: bool) -> bool:
+    """Whether a request may have to wait. The number of datagrams limits the work of all others.
+
+    `is_overdrawn`: whether a second share is used up too.
+    """
+    if type(request) is Write:
+        commands = request.commands
+        # A small command can be a transaction with many parts, so these have a limit too.
+        is_small = len(commands) == 1 and len(commands[0]) <= SMALL_COMMAND_BYTES
+        return not is_small or is_overdrawn
+    if type(request) is Part or type(request) is Run:  # it may complete a large message
+        return is_overdrawn
+    return len(request.gets) > SMALL_GETS if type(request) is Read else type(request) is Backup
+
+
+def intake_work(request: Request | Run) -> int:
+    """The work to take in a request other than a Write."""
+    if type(request) is Read:
+        return CHANGE_WORK + len(request.gets)
+    if type(request) is Part or type(request) is Run:
+        return parts_work(request)
+    if type(request) is RenewLeases:
+        return COMMAND_WORK + len(request.names) // LEASE_ID_BYTES
+    return 4 * COMMAND_WORK if isinstance(request, Status | HistoryRequest) else COMMAND_WORK // 2

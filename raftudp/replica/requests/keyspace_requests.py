@@ -1,0 +1,256 @@
+"""Answers the reads and commands of etcd's API from the store.
+
+After a recovery, all requests must wait until the revisions have advanced. The leader proposes that
+when the first request arrives.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Callable
+from contextlib import suppress
+from itertools import accumulate
+from typing import Final, TypeAlias, assert_never
+
+from raftudp.consensus.inputs import CommandsProposed
+from raftudp.consensus.outputs import ServerStatus
+from raftudp.consensus.vocabulary import FIRST_EPOCH, Role
+from raftudp.encoding.keyspace import decode_reading, encode_result
+from raftudp.feature_level import FLOOR
+from raftudp.limits import (
+    CALL_RESULT_BYTES_MAXIMUM,
+    LIST_BYTES_MAXIMUM,
+    LIST_ITEMS_MAXIMUM,
+    SMALL_WORK,
+)
+from raftudp.replica.expiry.lease_expiry import SHARED_MARGIN_US, SharedLeaseExpiry, leader_command
+from raftudp.replica.scheduling.log_work import LogWork
+from raftudp.store.commands import decoding_work
+from raftudp.store.keys.change_log import ChangesMissing
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.commands import (
+    AdvanceEpoch,
+    Failure,
+    KeyspaceOperation,
+    Page,
+    Range,
+    Receipt,
+    Txn,
+)
+from raftudp.store.keys.range_reads import ITEM_OVERHEAD_BYTES, SEEK_WORK, read_page
+from raftudp.store.keys.records import lease_of
+from raftudp.store.keys.revisions import revision_by_clock
+from raftudp.store.keys.shared_leases import lease_id, lease_name
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import Steps, work_of
+from raftudp.wire.client_messages import (
+    Answer,
+    KeyspaceRead,
+    LeaseAnswer,
+    LeaseCheck,
+    LeaseRequest,
+    LeasesAnswer,
+    LeasesRequest,
+    RefusalReason,
+    TxnAnswer,
+    TxnRequest,
+)
+
+PROPOSAL: Final = "revisions"
+RETRY_US: Final = 100_000
+SHORT_LEASE_PAGE_KEYS: Final = 16
+CHECK_WORK: Final = 2 * (SEEK_WORK + 2 * SHORT_LEASE_PAGE_KEYS)
+_PAGE_OVERHEAD_BYTES: Final = 16
+_Fetches: TypeAlias = list[tuple[Range, int]]
+"""The reads of a transaction that were executed, each with the number of its changes before."""
+
+
+class KeyspaceRequests:
+    """Makes the answers, in steps of which the first is an estimate (`Turns`)."""
+
+    def __init__(
+        self, state_machine: ReplicatedState, log_work: LogWork, time_of_day_us: Callable[[], int]
+    ) -> None:
+        self._state_machine = state_machine
+        self._time_of_day_us = time_of_day_us
+        self.expiry: Final = SharedLeaseExpiry(state_machine, log_work)
+        self.epoch = FIRST_EPOCH
+        """The recovery epoch of this replica."""
+        self._may_lead = False
+        self._is_leader = False
+        self.is_advance_wanted = False
+        self._advance_us = 0
+        """When an advance may be proposed again."""
+        self._confirmed: dict[int, int] = {}
+        """`AdvanceEpoch.confirmed` by epoch, if this replica is the survivor."""
+
+    def note_status(self, status: ServerStatus) -> None:
+        """The server's status has changed."""
+        self.epoch = self.epoch if status.cluster is None else status.cluster.epoch
+        self._is_leader = status.role is Role.LEADER
+        self._may_lead = status.cluster is not None and not status.is_quorum_lost
+        if status.is_open:
+            self.refusal_of_all()  # the advance need not wait for the first write
+
+    @property
+    def is_current_leader(self) -> bool:
+        """Whether this replica leads, and has applied the entries of all earlier leaders."""
+        return self._is_leader and self._state_machine.last_applied >= self.expiry.inherited_index
+
+    def refusal_of_all(self) -> RefusalReason | None:
+        """Why all writes and linearizable reads are refused. If this replica can't become the
+        leader, the core refuses them and has the better reason.
+        """
+        if self.must_wait() or (self._state_machine.level < FLOOR and self._may_lead):
+            return RefusalReason.NOT_READY if self._is_leader else RefusalReason.NOT_LEADER
+        return None
+
+    def must_wait(self) -> bool:
+        """Whether revisions may have fallen in a recovery, and have not advanced yet."""
+        machine = self._state_machine
+        is_behind = machine.store.revisions.epoch < self.epoch
+        self.is_advance_wanted = is_behind and machine.level >= FLOOR
+        return is_behind
+
+    def core_inputs(self, now_us: int) -> list[CommandsProposed]:
+        """The input for the core, if `is_advance_wanted`. Only a leader's core accepts it."""
+        self.is_advance_wanted = False
+        if now_us < self._advance_us:
+            return []
+        self._advance_us = now_us + RETRY_US
+        confirmed = self._confirmed.get(self.epoch)
+        advance = AdvanceEpoch(self._first_revision(self.epoch), self.epoch, confirmed)
+        return [CommandsProposed(PROPOSAL, [leader_command(advance)])]
+
+    def advance_for(self, epoch: int) -> bytes:
+        """The command with which this replica begins a recovery epoch. Only it knows which of its
+        entries may not have been committed.
+        """
+        confirmed = self._confirmed.setdefault(epoch, self._state_machine.last_applied)
+        return leader_command(AdvanceEpoch(self._first_revision(epoch), epoch, confirmed))
+
+    def _first_revision(self, epoch: int) -> int:
+        # Each earlier epoch may have gone one step ahead of the clock, also in a lost cluster.
+        return revision_by_clock(self._time_of_day_us(), steps=epoch)
+
+    # ---- commands
+
+    def result_of(self, operation: KeyspaceOperation, index: int) -> bytes | Steps[bytes]:
+        """The answer to the command that was executed at this log index. It takes steps if keys
+        must be read for it.
+        """
+        receipt = self._state_machine.keyspace.receipt_at(index)
+        fetches = _fetches(operation, receipt)
+        return self._estimated_result(fetches, receipt) if fetches else encode_result(receipt, ())
+
+    def _estimated_result(self, fetches: _Fetches, receipt: Receipt) -> Steps[bytes]:
+        yield sum(SMALL_WORK if fetch.end else 1 for fetch, _ in fetches)
+        return (yield from self._with_pages(fetches, receipt))
+
+    def _with_pages(self, fetches: _Fetches, receipt: Receipt) -> Steps[bytes]:
+        """The receipt with the first page of each Range, as long as there is room."""
+        store = self._state_machine.store
+        room = CALL_RESULT_BYTES_MAXIMUM - len(encode_result(receipt, ())) - len(receipt.changes)
+        room -= _PAGE_OVERHEAD_BYTES
+        before = receipt.before - store.revisions.offset
+        is_known = receipt.before > store.revisions.floor
+        pages: list[Page | None] = []
+        yield 2 * len(receipt.changes)  # to find the fetches, and to encode the receipt
+        for fetch, entries in fetches:
+            room -= _PAGE_OVERHEAD_BYTES
+            page = None
+            if is_known and room > 0:
+                with suppress(ChangesMissing):
+                    page = yield from read_page(store, fetch, Place(before, entries), room)
+            if page is not None:
+                room -= sum(map(len, page.keys + page.records))
+                room -= ITEM_OVERHEAD_BYTES * len(page.keys)
+            pages.append(page)
+            yield 1
+        result = encode_result(receipt, pages)
+        yield len(receipt.changes) // 2 + len(pages)
+        return result
+
+    # ---- reads
+
+    def answer(self, request: KeyspaceRead, now_us: int) -> Steps[Answer | None]:
+        """The answer to a read, from the state after its first step. None if the history has lost
+        that state before the last step.
+        """
+        store = self._state_machine.store
+        match request:
+            case TxnRequest():
+                return (yield from self._transaction(request))
+            case LeaseRequest() | LeaseCheck():
+                yield 1 if request.first_key is None else _lease_page_keys(request)
+                return (yield from self._lease(request, now_us))
+            case LeasesRequest(number, after):
+                yield LIST_ITEMS_MAXIMUM
+                names, more = store.shared_leases.times.page(
+                    None if after is None else lease_name(after)
+                )
+                revision, leases = store.revision, tuple(map(lease_id, names))
+                yield SEEK_WORK + len(leases)
+                return LeasesAnswer(number, Failure.NONE, revision, leases, more)
+            case _:
+                assert_never(request)
+
+    def is_short_check(self, request: LeaseCheck) -> bool:
+        """Whether the answer to a check of rights takes `CHECK_WORK` at most. It takes more if the
+        index still has many deleted keys.
+        """
+        keys, following = self._state_machine.store.shared_leases.keys_of(
+            request.lease, request.first_key, SHORT_LEASE_PAGE_KEYS
+        )
+        return bool(keys) or following is None
+
+    def _transaction(self, request: TxnRequest) -> Steps[TxnAnswer | None]:
+        keyspace, size_bytes = self._state_machine.keyspace, len(request.transaction)
+        branches = None if size_bytes > 4 * SMALL_WORK else decode_reading(request.transaction)
+        yield size_bytes if branches is None else keyspace.work_of(branches)
+        branches = branches or decode_reading(request.transaction)
+        yield work_of(decoding_work(branches), size_bytes)
+        try:
+            receipt = yield from keyspace.read_only(branches)
+        except ChangesMissing:
+            return None
+        result = yield from self._with_pages(_fetches(branches, receipt), receipt)
+        return TxnAnswer(request.request, result)
+
+    def _lease(self, request: LeaseRequest | LeaseCheck, now_us: int) -> Steps[Answer]:
+        store = self._state_machine.store
+        number, lease, first_key = request
+        found = store.shared_leases.get(lease)
+        if found is None:
+            return LeaseAnswer(number, Failure.LEASE_NOT_FOUND, store.revision, 0, 0, (), False)
+        left_us = max(0, (self.expiry.left_us(lease_name(lease), now_us) or 0) - SHARED_MARGIN_US)
+        keys: list[bytes] = []
+        revision = store.revision
+        count = _lease_page_keys(request)
+        while first_key is not None and not keys:  # the index may still have deleted keys
+            keys, first_key = store.shared_leases.keys_of(lease, first_key, count)
+            revision, visited = store.revision, len(keys) if first_key is None else count
+            count = LIST_ITEMS_MAXIMUM
+            yield work_of(SEEK_WORK + 2 * visited, sum(map(len, keys)))
+        count = bisect_right([*accumulate(map(len, keys))], LIST_BYTES_MAXIMUM)
+        more, keys = first_key is not None or count < len(keys), keys[:count]
+        return LeaseAnswer(number, Failure.NONE, revision, found.ttl_ms, left_us, tuple(keys), more)
+
+    def left_us(self, key: bytes, now_us: int) -> int | None:
+        """How long a key with a shared lease lives at most. None for all other keys."""
+        record = self._state_machine.store.records.get(key)
+        return None if record is None else self.expiry.left_us(lease_name(lease_of(record)), now_us)
+
+
+def _lease_page_keys(request: LeaseRequest | LeaseCheck) -> int:
+    """A check of rights needs only one key of each prefix. So a page is long only if it continues
+    a listing.
+    """
+    is_long = request.first_key and type(request) is LeaseRequest
+    return LIST_ITEMS_MAXIMUM if is_long else SHORT_LEASE_PAGE_KEYS
+
+
+def _fetches(operation: KeyspaceOperation, receipt: Receipt) -> _Fetches:
+    if receipt.failure or not isinstance(operation, Txn):
+        return []
+    return receipt.ranges_of(operation)

@@ -1,0 +1,319 @@
+"""Sends and receives client messages that are too large for one datagram, in parts.
+
+If the memory for answers is used up, new ones are dropped. Their clients ask again.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections import OrderedDict, deque
+from collections.abc import Callable, Sequence
+from typing import Final, cast
+
+from raftudp.congestion.path import NEVER
+from raftudp.congestion.runs import Run, piece_of
+from raftudp.congestion.shared_uplink import SharedUplink
+from raftudp.limits import (
+    MESSAGE_BYTES_MAXIMUM,
+    TRANSFER_BYTES_MAXIMUM,
+    TRANSFER_BYTES_PER_PEER_MAXIMUM,
+    TRANSFERS_MAXIMUM,
+)
+from raftudp.replica.received import AdaptedOrigin, AnswerTo, Origin
+from raftudp.replica.requests.range_requests import Series
+from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
+from raftudp.replica.scheduling.alarms import Alarm
+from raftudp.replica.scheduling.budget import WorkBudget
+from raftudp.store.work import BYTES_PER_KEY, work_of
+from raftudp.wire.client_messages import Part, PartsArrived, RequestRefused
+from raftudp.wire.codec import encode_answer
+from raftudp.wire.part_sender import PartSender
+from raftudp.wire.parts import PartReceiver, Unacknowledged, first_part
+
+ANSWERED_US: Final = 1_000_000
+"""For so long after a large answer has arrived, the same request gets no second one. The client has
+probably repeated the request while the answer was on its way.
+"""
+RUN_WORK: Final = 12
+"""To send or receive a run of parts, or a single one, without its datagrams."""
+DATAGRAM_WORK: Final = 1
+"""For each of its datagrams, without the bytes."""
+LISTS_PER_CLIENT_MAXIMUM: Final = 64
+"""Lists whose pages are being sent. Further ones wait until the client asks again."""
+
+
+def parts_work(parts: Part | Run) -> int:
+    """The work to send or receive a part or a run."""
+    part, _, numbers = piece_of(parts)
+    return work_of(RUN_WORK + DATAGRAM_WORK * len(numbers), len(part.data))
+
+
+def _adapted(origin: AdaptedOrigin, pages: Series) -> Series:
+    for step in pages:
+        if isinstance(step, int):
+            yield step
+        elif page := origin.adapt(step):
+            yield 2 * encoding_work(step)
+            yield page
+
+
+class _Client:
+    """What is sent to one process. It is kept when it is idle, because it knows the path."""
+
+    def __init__(self, origin: Origin, body_bytes: int) -> None:
+        self.origin = origin
+        self.sender = PartSender(body_bytes)
+        self.lists: OrderedDict[int, Series] = OrderedDict()
+        """By request: the pages that were not read from the store yet."""
+        self.requests_of: dict[int, Sequence[int]] = {}
+        """By transfer: the requests that it answers."""
+        self.latest_transfer: dict[int, int] = {}
+        """By request that must not be answered again: its latest transfer."""
+        self.answered: deque[tuple[int, Sequence[int], int]] = deque()
+        """The time, the requests and the transfer of answers that have ended."""
+        self.due_us = NEVER
+
+    def is_answered(self, request: int, now_us: int) -> bool:
+        """Whether an answer to this request is on its way, or has just arrived."""
+        while self.answered and now_us - self.answered[0][0] >= ANSWERED_US:
+            _, old_requests, transfer = self.answered.popleft()
+            for old_request in old_requests:
+                if self.latest_transfer.get(old_request) == transfer:
+                    del self.latest_transfer[old_request]
+        return request in self.latest_transfer or request in self.lists
+
+    def note_transfer(self, transfer: int, requests: Sequence[int]) -> None:
+        """This transfer answers these requests."""
+        self.requests_of[transfer] = requests
+        self.latest_transfer.update(dict.fromkeys(requests, transfer))
+
+    @property
+    def wants_page(self) -> bool:
+        """Whether the next page of a list is needed to keep the link busy."""
+        return bool(self.lists) and not self.sender.unsent_bytes
+
+
+class LargeMessages:
+    """All messages that one replica sends and receives in parts."""
+
+    def __init__(
+        self,
+        responses: ResponseBatcher,
+        body_bytes: Callable[[Origin], int],
+        budget: WorkBudget,
+        *,
+        receiver: PartReceiver | None = None,
+        unacknowledged: Unacknowledged[Origin] | None = None,
+        first_transfer: int = 0,
+    ) -> None:
+        """`body_bytes` returns the largest encoded message in a datagram to a client."""
+        self._responses = responses
+        self._budget = budget
+        self._body_bytes = body_bytes
+        self._receiver = receiver or PartReceiver()
+        self._unacknowledged: Unacknowledged[Origin] = unacknowledged or Unacknowledged()
+        self._first_transfer = first_transfer
+        self._clients: OrderedDict[bytes, _Client] = OrderedDict()
+        """By process. The one that was used last comes last."""
+        self._timers: list[tuple[int, bytes]] = []
+        """A heap of `due_us` and process. Entries with another time than the client's are stale."""
+        self.alarm: Final = Alarm(self._deadline_us)
+        """For `acknowledge` and `take_parts`."""
+        self._uplink = SharedUplink()
+        self._transfer = 0
+        self._outgoing_count = 0
+        self.outgoing_bytes = 0
+        """The size of all answers that have not arrived yet."""
+
+    def _deadline_us(self) -> int:
+        return min(self._timers[0][0] if self._timers else NEVER, self._unacknowledged.due_us)
+
+    # ---- requests
+
+    def receive_part(self, origin: Origin, parts: Part | Run, now_us: int) -> bytes | None:
+        """Handle a part or a run. Returns the whole message when it is complete, once.
+
+        Raises DecodeError if they contradict the others.
+        """
+        body, part = self._receiver.receive(origin.process, parts, now_us), first_part(parts)
+        self._unacknowledged.add(origin, part.transfer, len(part.data), now_us)
+        if body is not None:  # the result may follow at once, and would end the client's transfer
+            self._unacknowledged.due_us = now_us
+        self.alarm.set(self._unacknowledged.due_us)
+        return body
+
+    def acknowledge(self, now_us: int) -> None:
+        """Acknowledge the parts that have arrived, if that is due."""
+        if now_us < self._unacknowledged.due_us:
+            return
+        for origin, transfers in self._unacknowledged.take().items():
+            for acknowledgement in self._receiver.acknowledgements(origin.process, transfers):
+                self._responses.add(origin, acknowledgement)
+
+    # ---- answers
+
+    def send(self, origin: Origin, requests: Sequence[int], body: bytes, now_us: int) -> None:
+        """Send an encoded answer to requests for which `is_answered` is false."""
+        client = self._client_for(origin)
+        if client is not None and self._has_room(client, len(body)):
+            self._add(client, requests, body, now_us)
+            self._wake(client, now_us)
+
+    def is_answered(self, origin: Origin, request: int, now_us: int) -> bool:
+        """Whether a large answer to this request is on its way, or has just arrived."""
+        client = self._clients.get(origin.process)
+        if client is None:
+            return False
+        client.origin = origin  # it may have another address now
+        return client.is_answered(request, now_us)
+
+    def accepts(self, origin: Origin, request: int, now_us: int) -> bool:
+        """Whether a large answer would be sent now. If not, reading it would be wasted."""
+        if self.is_answered(origin, request, now_us):
+            return False
+        has_room = self._has_room(self._clients.get(origin.process), MESSAGE_BYTES_MAXIMUM)
+        self._budget.dropped += not has_room
+        return has_room
+
+    def send_pages(self, origin: Origin, request: int, pages: Series, now_us: int) -> None:
+        """Send the pages of a list. Each is taken from `pages` when the link has room for it."""
+        client = None if self.is_answered(origin, request, now_us) else self._client_for(origin)
+        if client is not None and len(client.lists) < LISTS_PER_CLIENT_MAXIMUM:
+            client.lists[request] = (
+                _adapted(origin, pages) if type(origin) is AdaptedOrigin else pages
+            )
+            self._wake(client, now_us)
+
+    def drop_pages(self) -> None:
+        """Read no more pages. Their clients will ask again."""
+        for client in self._clients.values():
+            client.lists.clear()
+
+    def receive_acknowledgement(
+        self, origin: Origin, acknowledgement: PartsArrived, now_us: int
+    ) -> None:
+        """A client acknowledges parts of answers."""
+        client = self._clients.get(origin.process)
+        if client is not None:
+            client.origin = origin
+            client.sender.acknowledge(acknowledgement, now_us)
+            self._wake(client, now_us)
+
+    def take_parts(
+        self, taken: list[AnswerTo], allowance: int, now_us: int, *, may_read: bool
+    ) -> int:
+        """Add the parts to send now to `taken`, and return the work. Pages of lists are read from
+        the store only if `may_read`.
+        """
+        served: list[_Client] = []
+        timers, room = self._timers, allowance
+        while timers and timers[0][0] <= now_us and room > 0:
+            due_us, process = heapq.heappop(timers)
+            client = self._clients.get(process)
+            if client is None or client.due_us != due_us:
+                continue
+            client.due_us = NEVER
+            served.append(client)
+            self._note_ended(client, now_us)
+            room -= RUN_WORK
+            self._resize(client, now_us)
+            if client.wants_page and may_read:
+                room -= self._add_page(client, room, now_us)
+            if client.sender:
+                client.sender.is_throttled = not self._uplink.admits(client.sender.path, now_us)
+            size = client.sender.body_bytes
+            bytes_maximum = room * BYTES_PER_KEY * size // (size + DATAGRAM_WORK * BYTES_PER_KEY)
+            parts = client.sender.take_parts(
+                now_us, max(bytes_maximum, 1), max(room // RUN_WORK, 1)
+            )
+            self._note_ended(client, now_us)
+            if not client.sender:
+                self._uplink.release(client.sender.path)
+            # A run stands for its parts.
+            taken += [AnswerTo(client.origin, cast("Part", one)) for one in parts]
+            room -= sum(map(parts_work, parts))
+        self.alarm.reset()
+        for client in served:
+            due_us = now_us if client.wants_page else client.sender.next_deadline_us()
+            self._wake(client, max(due_us, now_us + 1))
+        return allowance - room
+
+    def _resize(self, client: _Client, now_us: int) -> None:
+        """Follow the size of the client's path."""
+        body_bytes = self._body_bytes(client.origin)
+        if body_bytes != client.sender.body_bytes:
+            renumbered = client.sender.resize(body_bytes, lambda: self._number(now_us), now_us)
+            for old, new in renumbered.items():
+                client.note_transfer(new, client.requests_of.pop(old))
+
+    def _client_for(self, origin: Origin) -> _Client | None:
+        """None if there is no room for another client."""
+        client = self._clients.get(origin.process)
+        if client is None:
+            if len(self._clients) >= TRANSFERS_MAXIMUM:
+                idle = (key for key, one in self._clients.items() if one.due_us == NEVER)
+                if self._clients.pop(next(idle, b""), None) is None:
+                    return None
+            client = self._clients[origin.process] = _Client(origin, self._body_bytes(origin))
+        self._clients.move_to_end(origin.process)
+        client.origin = origin
+        return client
+
+    def _has_room(self, client: _Client | None, size_bytes: int) -> bool:
+        own_bytes = 0 if client is None else client.sender.size_bytes
+        return (
+            self._outgoing_count < TRANSFERS_MAXIMUM
+            and self.outgoing_bytes + size_bytes <= TRANSFER_BYTES_MAXIMUM
+            and own_bytes + size_bytes <= TRANSFER_BYTES_PER_PEER_MAXIMUM
+        )
+
+    def _number(self, now_us: int) -> int:
+        """The number of a new transfer. The time keeps it unique when this process starts another
+        instance.
+        """
+        self._transfer = max(self._transfer + 1, self._first_transfer + now_us)
+        return self._transfer
+
+    def _add(self, client: _Client, requests: Sequence[int], body: bytes, now_us: int) -> None:
+        self._resize(client, now_us)
+        message = client.sender.add(self._number(now_us), body, now_us)
+        client.note_transfer(message.transfer, requests)
+        self._outgoing_count += 1
+        self.outgoing_bytes += len(body)
+
+    def _add_page(self, client: _Client, allowance: int, now_us: int) -> int:
+        """The lists of a client take turns. Without memory, a list ends early. Returns the work."""
+        request, pages = client.lists.popitem(last=False)
+        if not self._has_room(client, MESSAGE_BYTES_MAXIMUM):
+            return 0
+        work = 0
+        for step in pages:
+            if not isinstance(step, int):
+                self._add(client, (request,), encode_answer(step), now_us)
+                if not isinstance(step, RequestRefused) and not step.is_last:
+                    client.lists[request] = pages
+                return work + encoding_work(step)
+            work += step
+            if work >= allowance:
+                client.lists[request] = pages
+                break
+        return work
+
+    def _note_ended(self, client: _Client, now_us: int) -> None:
+        for message in client.sender.ended:
+            self._outgoing_count -= 1
+            self.outgoing_bytes -= message.size_bytes
+            requests = client.requests_of.pop(message.transfer)
+            if message.is_complete:
+                client.answered.append((now_us, requests, message.transfer))
+            else:  # the client is silent
+                for request in requests:
+                    client.latest_transfer.pop(request, None)
+                client.lists.clear()
+        client.sender.ended.clear()
+
+    def _wake(self, client: _Client, when_us: int) -> None:
+        if when_us < client.due_us:
+            client.due_us = when_us
+            heapq.heappush(self._timers, (when_us, client.origin.process))
+            self.alarm.set(when_us)

@@ -1,0 +1,215 @@
+"""Clients that wait for locks, in the order in which they came.
+
+When a lock is released, the leader tells the client that has waited for longest, and only this one.
+If the lock is still free after a while, because the client has died, it tells the next one. So a
+release leads to few attempts, however many clients wait.
+
+This is only advice. What decides who gets a lock is the write of its key, which is made only if the
+key is absent. So nothing here is stored, and a new leader needs nothing from the old one: clients
+ask again, and name the place that they have in the queue.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from operator import attrgetter
+from typing import Final
+
+from raftudp.consensus.state import NEVER
+from raftudp.limits import WATCHES_MAXIMUM
+from raftudp.replica.received import Origin
+from raftudp.replica.requests.watch_requests import TICK_US
+from raftudp.replica.response_batcher import ResponseBatcher
+from raftudp.replica.scheduling.alarms import NOW, Alarm
+from raftudp.replica.scheduling.budget import WorkBudget
+from raftudp.store.keys.changes import Loss, Place
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import CHANGE_WORK, PASSED_PER_KEY, REFUSAL_WORK, STEP_WORK, Steps
+from raftudp.wire.client_messages import LockTurn, LockWait, RefusalReason, WatchPage
+
+ATTEMPT_US: Final = 50_000
+"""How long a client has for its attempt before the next one is told."""
+KEPT_US: Final = 1_000_000
+"""How long an empty queue is kept after a client was told."""
+
+
+@dataclass(slots=True)
+class _Waiting:
+    """A client's request that was not answered yet."""
+
+    origin: Origin
+    request: LockWait
+    until_us: int
+
+
+@dataclass(slots=True)
+class _Queue:
+    """The clients that wait for one lock."""
+
+    waiting: dict[tuple[bytes, int], _Waiting] = field(default_factory=dict)
+    """By the client's process and the number of the request."""
+    next_us: int = 0
+    """When the next client is told, if the lock is free then."""
+
+
+class LockQueues:
+    """The queues of all locks, while this replica is the leader.
+
+    While there is a queue, set `alarm` when the store changes.
+    """
+
+    def __init__(
+        self, state_machine: ReplicatedState, responses: ResponseBatcher, budget: WorkBudget
+    ) -> None:
+        self._budget = budget
+        self._state_machine = state_machine
+        self._responses = responses
+        self.by_key: dict[bytes, _Queue] = {}
+        """By the key of the lock."""
+        self._count = 0
+        """How many requests wait."""
+        self._due: OrderedDict[bytes, bool] = OrderedDict()
+        """Keys of queues to look at, and whether the time of a client may be up."""
+        self._searched = 0
+        """The revision up to which changes were compared with the keys."""
+        self._ticks: dict[int, dict[bytes, None]] = {}
+        """By time: the keys of queues that must be looked at then."""
+        self._work = 0
+        """What `answer` has not returned yet."""
+        self.alarm: Final = Alarm(self._deadline_us)
+        """For `answer`."""
+
+    def _deadline_us(self) -> int:
+        if self._due or (self.by_key and self._searched != self._state_machine.last_applied):
+            return NOW
+        return min(self._ticks, default=NEVER)
+
+    def receive(self, origin: Origin, request: LockWait, now_us: int) -> None:
+        """A client waits for its turn. It is told in this iteration if the lock is free."""
+        if self._count >= WATCHES_MAXIMUM:
+            self._budget.dropped += 1
+            self._responses.add_refused(origin, RefusalReason.OVERLOADED, request.request)
+            return
+        if not self.by_key:
+            self._searched = self._state_machine.last_applied
+        queue = self.by_key.get(request.key)
+        if queue is None:
+            queue = self.by_key[request.key] = _Queue()
+        until_us = now_us + request.wait_ms * 1_000
+        place = (origin.process, request.request)
+        self._count += place not in queue.waiting
+        queue.waiting[place] = _Waiting(origin, request, until_us)
+        self._due.setdefault(request.key, False)
+        self._look_at(request.key, until_us if request.wait_ms else 0)
+        self.alarm.set()
+
+    def expect_releases(self, keys: Sequence[bytes], now_us: int) -> None:
+        """These keys are about to be deleted. If one is a lock, tell the next client already: its
+        attempt comes after the release in the log. Without budget, it is told after the release.
+        """
+        for key in keys:
+            queue = self.by_key.get(key)
+            if queue is not None and queue.waiting and 2 * self._work < self._budget.share:
+                self._tell_first(key, queue, now_us)
+                self.alarm.set()
+
+    def refuse_all(self, reason: RefusalReason) -> None:
+        """Refuse all requests, because this replica is not the leader any more."""
+        queues, self.by_key = self.by_key, {}
+        self._responses.add_later(self._refuse(queues, reason))
+        self._due.clear()
+        self._ticks.clear()
+        self._count = 0
+
+    def _refuse(self, queues: dict[bytes, _Queue], reason: RefusalReason) -> Steps[None]:
+        for queue in queues.values():
+            for each in queue.waiting.values():
+                self._responses.add_refused(each.origin, reason, each.request.request)
+                yield REFUSAL_WORK
+
+    def answer(self, allowance: int, now_us: int) -> int:
+        """Tell clients whose turn it is, and those whose time is up. Returns the work, with that of
+        `expect_releases`. The search for changes may take twice the allowance.
+        """
+        if not self._state_machine.is_half_applied:
+            self._visit_due(allowance, now_us)
+        work, self._work = self._work, 0
+        return work
+
+    def _visit_due(self, allowance: int, now_us: int) -> None:
+        due = self._due
+        due.update((key, False) for key in self._changed(2 * allowance) if key not in due)
+        for tick_us in [tick_us for tick_us in self._ticks if tick_us <= now_us]:
+            due.update(dict.fromkeys(self._ticks.pop(tick_us), True))
+        end = self._work + allowance
+        while due and self._work < end:
+            key, has_ticked = due.popitem(last=False)
+            self._work += CHANGE_WORK
+            if has_ticked:
+                self._end_waiting(key, now_us)
+            elif key in self.by_key:
+                self._tell_next(key, now_us)
+        if not self.by_key:
+            self._ticks.clear()
+
+    def _changed(self, allowance: int) -> list[bytes]:
+        """The keys that were changed since the last call and have a queue."""
+        since, self._searched = self._searched, self._state_machine.last_applied
+        history = self._state_machine.history
+        if since == self._searched:
+            return []
+        keys = history.keys_after(since, allowance * PASSED_PER_KEY)
+        if keys is None:  # any of the locks may have been released
+            self._work += 2 * len(self.by_key) // PASSED_PER_KEY
+            return list(self.by_key)
+        self._work += len(keys) // PASSED_PER_KEY
+        return [key for key in keys if key in self.by_key]
+
+    def _look_at(self, key: bytes, when_us: int) -> None:
+        """Look at a queue at this time, or a moment later."""
+        self._ticks.setdefault(-(-when_us // TICK_US) * TICK_US, {})[key] = None
+
+    def _tell_next(self, key: bytes, now_us: int) -> None:
+        """If the lock is free, and nobody was told a moment ago, tell the next client."""
+        queue = self.by_key[key]
+        is_free = self._state_machine.store.records.get(key) is None
+        if queue.waiting and now_us >= queue.next_us and is_free:
+            self._tell_first(key, queue, now_us)
+
+    def _tell_first(self, key: bytes, queue: _Queue, now_us: int) -> None:
+        """Tell the client that has waited for longest."""
+        first = min(queue.waiting.values(), key=attrgetter("request.after"))
+        place = (first.origin.process, first.request.request)
+        self._work += len(queue.waiting) // PASSED_PER_KEY
+        self._responses.add(queue.waiting.pop(place).origin, LockTurn(place[1]))
+        self._count -= 1
+        queue.next_us = now_us + ATTEMPT_US
+        self._look_at(key, queue.next_us)
+
+    def _end_waiting(self, key: bytes, now_us: int) -> None:
+        """Answer the clients whose time is up, and tell another one if the lock is free."""
+        queue = self.by_key.get(key)
+        if queue is None:
+            return
+        self._work += len(queue.waiting) // PASSED_PER_KEY
+        ended = [place for place, each in queue.waiting.items() if each.until_us <= now_us]
+        if len(ended) > STEP_WORK // CHANGE_WORK:
+            del ended[STEP_WORK // CHANGE_WORK :]
+            self._due[key] = True
+        for place in ended:
+            origin, request = queue.waiting[place].origin, queue.waiting[place].request
+            del queue.waiting[place]
+            self._count -= 1
+            self._work += CHANGE_WORK
+            empty = WatchPage(place[1], Loss.NONE, request.after, Place(request.after), b"")
+            self._responses.add(origin, empty)
+        self._tell_next(key, now_us)
+        if not queue.waiting:
+            # An empty queue is kept for a moment. A new one would tell the next client at once,
+            # while the attempt of the previous one is still on its way.
+            if queue.next_us + KEPT_US <= now_us:
+                del self.by_key[key]
+            else:
+                self._look_at(key, queue.next_us + KEPT_US)

@@ -1,0 +1,134 @@
+"""Answers all reads of ranges."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, TypeAlias
+
+from raftudp.replica.received import Origin
+from raftudp.replica.requests.history_release import HistoryRelease
+from raftudp.store.keys.change_log import ChangesMissing
+from raftudp.store.keys.changes import Place
+from raftudp.store.keys.commands import Failure, Page
+from raftudp.store.keys.range_reads import estimate_page, read_page
+from raftudp.store.keys.records import page_bytes
+from raftudp.store.keys.visibility import USER_KEYS, View, view_of
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import Steps
+from raftudp.wire.client_messages import (
+    RangePage,
+    RangePages,
+    RequestRefused,
+)
+
+_NO_PAGE: Final = Page(0, (), ())
+Series: TypeAlias = Iterator[int | RangePage | RequestRefused]
+"""Pages, and before each the work of the steps that read it."""
+
+
+def one_page(
+    state: ReplicatedState,
+    origin: Origin,
+    wanted: RangePages,
+    release: HistoryRelease | None = None,
+) -> Steps[RangePage]:
+    """The answer, in steps of which the first is an estimate (`Turns`)."""
+    view = _view(origin, wanted)
+    _, revision, offset = _numbers(state, wanted)
+    yield estimate_page(state.store, wanted.fetch, Place(revision - offset), view)
+    page = yield from _read(state, view, wanted, counts=wanted.for_etcd)
+    _keep_history(release, state, origin, wanted, page)
+    return page
+
+
+def series(
+    state: ReplicatedState,
+    origin: Origin,
+    wanted: RangePages,
+    release: HistoryRelease | None = None,
+) -> Series:
+    """Each page is read when it is needed, at the revision of the first one. So it needs no other
+    read index, even if this replica no longer leads.
+    """
+    view, counts = _view(origin, wanted), wanted.for_etcd
+    while True:
+        page = yield from _read(state, view, wanted, counts=counts)
+        _keep_history(release, state, origin, wanted, page)
+        total, keys, records = page.page
+        limit = wanted.fetch.limit and wanted.fetch.limit - len(keys)
+        size_bytes = page_bytes(keys, records)
+        is_last = not 0 < len(keys) < total or limit == 0 or size_bytes >= wanted.size_bytes
+        yield page._replace(is_last=is_last)
+        if is_last:
+            return
+        after, counts = keys[-1], False
+        wanted = wanted._replace(
+            fetch=wanted.fetch._replace(key=after + b"\0", limit=limit),
+            revision=page.revision,
+            entries=wanted.entries or 0,
+            size_bytes=wanted.size_bytes - size_bytes,
+        )
+
+
+def _keep_history(
+    release: HistoryRelease | None,
+    state: ReplicatedState,
+    origin: Origin,
+    wanted: RangePages,
+    page: RangePage,
+) -> None:
+    """`Compact` must not stop a list that has begun."""
+    total, keys, _ = page.page
+    # A range of etcd's API ends at its limit. Other lists use the limit for their pages.
+    has_more = 0 < len(keys) < total and not (wanted.for_etcd and len(keys) == wanted.fetch.limit)
+    if release is not None and (has_more or wanted.entries is not None):
+        revisions = state.store.revisions
+        index = page.revision
+        if not page.has_indexes:
+            index = revisions.continued(index) - revisions.offset
+        reader = origin.process, wanted.fetch.end
+        release.note_page(reader, index, is_first=wanted.entries is None, has_more=has_more)
+
+
+def _view(origin: Origin, wanted: RangePages) -> View:
+    return USER_KEYS if wanted.for_etcd else view_of(is_application=origin.is_application)
+
+
+def _numbers(state: ReplicatedState, wanted: RangePages) -> tuple[int, int, int]:
+    """The current revision, the wanted one, and by how much that is above its log index.
+
+    A list that another replica began below the floor names a log index. It continues so until the
+    next advance: after a recovery, its index may be that of a lost entry.
+    """
+    store = state.store
+    current = store.revision if wanted.for_etcd else state.revision
+    revision = wanted.revision or current
+    is_index = wanted.entries is not None and store.revisions.is_index(revision)
+    return current, revision, 0 if is_index and not wanted.for_etcd else store.revisions.offset
+
+
+def _read(
+    state: ReplicatedState, view: View, wanted: RangePages, *, counts: bool
+) -> Steps[RangePage]:
+    store, fetch, page = state.store, wanted.fetch, _NO_PAGE
+    revisions, (current, revision, offset) = store.revisions, _numbers(state, wanted)
+    own = revisions.continued(revision) if wanted.for_etcd else revision
+    has_indexes, index = offset != revisions.offset, own - offset
+    failure = Failure.NONE
+    if revision > current:
+        failure = Failure.FUTURE_REVISION
+    elif (not has_indexes and 0 < own <= revisions.floor) or (
+        wanted.entries is None and index + revisions.offset < revisions.compacted
+    ):
+        failure = Failure.COMPACTED
+    else:
+        if fetch.end and (fetch.limit is None or fetch.limit > state.page_keys):
+            fetch = fetch._replace(limit=state.page_keys)
+        place = Place(index, wanted.entries or 0)
+        try:
+            page = yield from read_page(store, fetch, place, view=view, counts=counts)
+        except ChangesMissing:
+            failure = Failure.COMPACTED
+    return RangePage(
+        wanted.request, failure, revision, current, fetch.key, page, has_indexes, is_last=True
+    )

@@ -1,0 +1,563 @@
+"""Handles the reads of clients. Stale reads are due at once, linearizable ones when the store has
+applied their read index. Then a read of one small key is answered, and all others take turns.
+
+Linearizable reads share a read index and its round to the followers (dissertation, section 6.4).
+Reads that arrive during a round wait for its end, and share the next one. They never join the
+current round, because it was sent before they arrived.
+
+Renewals of leases are *urgent*. So are the reads that a server makes before a renewal: the record
+of the caller's token, and the check of its rights on the lease. Urgent reads wait for their round,
+but not for commands that don't concern them.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Final, TypeAlias, assert_never
+
+from raftudp.common.histogram import Durations
+from raftudp.consensus.inputs import ReadRequested
+from raftudp.consensus.outputs import ReadGrant, Refusal
+from raftudp.consensus.reading import ROUND_WAIT_US
+from raftudp.consensus.state import NEVER
+from raftudp.consensus.vocabulary import FIRST_EPOCH
+from raftudp.errors import DecodeError
+from raftudp.feature_level import FLOOR
+from raftudp.limits import (
+    KIB,
+    PENDING_READS_MAXIMUM,
+    REVISION_BYTES,
+    RIGHTS_PREFIXES,
+    SMALL_WORK,
+    SYSTEM_PREFIX,
+)
+from raftudp.replica.expiry.lease_expiry import LeaseExpiry, Renewal
+from raftudp.replica.expiry.unapplied import UnappliedCommands
+from raftudp.replica.guards.restore_refusals import refuses_read
+from raftudp.replica.received import Origin, RequestReport
+from raftudp.replica.requests import range_requests
+from raftudp.replica.requests.history_release import HistoryRelease
+from raftudp.replica.requests.keyspace_requests import CHECK_WORK, KeyspaceRequests
+from raftudp.replica.requests.large_messages import LargeMessages
+from raftudp.replica.requests.write_requests import RENEWALS_RESERVE, SLOW_US
+from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
+from raftudp.replica.scheduling.alarms import NOW, Alarm
+from raftudp.replica.scheduling.budget import WorkBudget
+from raftudp.replica.scheduling.turns import Turns
+from raftudp.replica.snapshots.backup_requests import Backups
+from raftudp.store.keys.intervals import ABOVE_ALL_KEYS
+from raftudp.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, NUMBERS_AT
+from raftudp.store.keys.shared_leases import FIND_WORK, lease_name
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import (
+    BYTES_PER_KEY,
+    CHANGE_WORK,
+    COMMAND_WORK,
+    REFUSAL_WORK,
+    Steps,
+    finish,
+    work_of,
+)
+from raftudp.wire.client_messages import (
+    Answer,
+    Ask,
+    AskAnswer,
+    Backup,
+    BackupBlock,
+    BackupNoted,
+    BackupSaved,
+    GetRequest,
+    GetResult,
+    KeyspaceRead,
+    LeaseCheck,
+    LeaseRequest,
+    LeasesRequest,
+    LifetimeAnswer,
+    LifetimeRequest,
+    LongGetResult,
+    RangePages,
+    Read,
+    RefusalReason,
+    RenewLeases,
+    TxnRequest,
+)
+
+ReadItem: TypeAlias = (
+    GetRequest | RangePages | Ask | LifetimeRequest | Backup | KeyspaceRead | Renewal
+)
+"""What is answered from the store at a read index. Of a backup, this is its start."""
+_BOUND_BYTES: Final = 256
+"""The beginning of a key is a lower bound too, and it fits into one datagram."""
+GET_WORK: Final = 2
+"""To answer a read of one key, without its bytes."""
+SMALL_VALUE_BYTES: Final = 32 * KIB
+"""A read of a larger value takes turns."""
+_KINDS: Final[dict[type, str]] = {
+    GetRequest: "read",
+    RangePages: "list",
+    LeaseCheck: "leaserequest",
+}
+"""For log lines. All other requests have the name of their class."""
+
+
+@dataclass(slots=True)
+class _Batch:
+    """Linearizable reads that share a read index."""
+
+    received_us: int
+    wanted: list[tuple[Origin, ReadItem]] = field(default_factory=list)
+    urgent: deque[tuple[Origin, ReadItem]] = field(default_factory=deque)
+    read_index: int | None = None
+    """None until the core grants it."""
+
+
+class Reads:
+    """The reads that this process has not answered yet."""
+
+    def __init__(
+        self,
+        state_machine: ReplicatedState,
+        responses: ResponseBatcher,
+        reports: list[RequestReport],
+        backups: Backups,
+        lease_expiry: LeaseExpiry,
+        *,
+        keyspace: KeyspaceRequests,
+        large_messages: LargeMessages,
+        turns: Turns,
+        budget: WorkBudget,
+        unapplied: UnappliedCommands,
+        release: HistoryRelease,
+    ) -> None:
+        self._release = release
+        self._unapplied = unapplied
+        self._turns = turns
+        self._budget = budget
+        self._large_messages = large_messages
+        self._keyspace = keyspace
+        self._state_machine = state_machine
+        self._backups = backups
+        self._has_saved_backup = False
+        self._lease_expiry = lease_expiry
+        self._responses = responses
+        self.batches: dict[int, _Batch] = {}
+        """By token: those that wait for their read index, or until it is applied."""
+        self._next_token = 0
+        self._gathering: _Batch | None = None
+        self._next_round_us = 0
+        """When the next round may start: when the latest one has ended, or is late."""
+        self._due: deque[tuple[Origin, ReadItem]] = deque()
+        """Reads that can be answered from the store as it is now, or at any later time."""
+        self._with_urgent: deque[_Batch] = deque()
+        """Granted batches whose urgent reads are not all answered. These have an allowance of their
+        own, so neither kind can stop the other.
+        """
+        self._pending = 0
+        """Those in batches."""
+        self._reports = reports
+        self.served = 0
+        """The number of answered gets and lists since the start."""
+        self.malformed = 0
+        """Reads whose content turned out to be invalid. They get no answer."""
+        self.durations = Durations()
+        """From the arrival of a linearizable read to its answer."""
+        self.round_alarm: Final = Alarm(self._round_deadline_us)
+        """For `start_round`. It is never early."""
+        self.alarm: Final = Alarm(self._deadline_us)
+        """For `answer_due`."""
+
+    def __len__(self) -> int:
+        return self._pending + len(self._due)
+
+    def receive(
+        self,
+        origin: Origin,
+        request: Read | RangePages | Ask | TxnRequest,
+        is_empty: bool,
+        now_us: int,
+    ) -> None:
+        """Handle reads. An empty replica refuses stale ones, because it has no data."""
+        wanted: Sequence[ReadItem] = request.gets if isinstance(request, Read) else (request,)
+        if not request.stale:
+            self._gather(origin, wanted, now_us)
+        elif is_empty:
+            for one in wanted:
+                self._responses.add_refused(origin, RefusalReason.EMPTY, one.request)
+        else:
+            room = max(PENDING_READS_MAXIMUM - len(self), 0)
+            self._due += [(origin, one) for one in wanted[:room]]
+            self.alarm.set()
+            if len(wanted) > room:  # urgent ones may still use the reserve
+                self._gather(origin, wanted[room:], now_us)
+
+    def receive_lifetime(
+        self,
+        origin: Origin,
+        request: LifetimeRequest | LeaseRequest | LeaseCheck | LeasesRequest | RenewLeases,
+        now_us: int,
+    ) -> None:
+        """A client asks how long a key or a lease lives, or renews leases. Only the leader has
+        these times.
+        """
+        if isinstance(request, RenewLeases):
+            renewal = self._keyspace.expiry.begin_renewal(request, now_us)
+            self._gather(origin, [renewal], now_us)
+        else:
+            self._gather(origin, [request], now_us)
+
+    def receive_backup(self, origin: Origin, request: Backup, now_us: int) -> int:
+        """A client asks for a block of the current backup, or for a new one. Returns the work."""
+        if not self._backups.is_known(request):
+            if request.number == 0:
+                self._gather(origin, [request], now_us)
+            else:
+                self._refuse(origin, request, RefusalReason.NO_BACKUP, 0)
+            return 0
+        block = self._backups.answer(request, now_us)
+        if block is None:
+            self._refuse(origin, request, RefusalReason.NO_BACKUP, 0)
+            return 0
+        self._responses.add(origin, block)
+        return work_of(0, len(block.data))
+
+    def receive_saved_backup(self, origin: Origin, request: BackupSaved) -> None:
+        """A client reports that it has saved its backup."""
+        if self._backups.is_known(request):
+            self._has_saved_backup = True
+            self._responses.add(origin, BackupNoted(request.request))
+        else:
+            self._responses.add_refused(origin, RefusalReason.NO_BACKUP, request.request)
+
+    def take_saved_backup(self) -> bool:
+        """Whether a client has reported since the last call that it saved its backup."""
+        was_saved, self._has_saved_backup = self._has_saved_backup, False
+        return was_saved
+
+    def _gather(self, origin: Origin, reads: Sequence[ReadItem], now_us: int) -> None:
+        """Let reads wait for a read index."""
+        room = PENDING_READS_MAXIMUM - len(self._due)
+        for one in reads:
+            if type(one) is GetRequest:
+                is_urgent = one.key.startswith(RIGHTS_PREFIXES)
+            else:
+                is_urgent = type(one) in (Renewal, LeaseCheck)
+            if self._pending >= room + RENEWALS_RESERVE * is_urgent:
+                self._budget.dropped += 1
+                self._refuse(origin, one, RefusalReason.OVERLOADED, 0)
+                continue
+            if self._gathering is None:
+                self._gathering = _Batch(now_us)
+                self.round_alarm.set(self._next_round_us)
+            (self._gathering.urgent if is_urgent else self._gathering.wanted).append((origin, one))
+            self._pending += 1
+
+    def refuse_all(
+        self,
+        origin: Origin,
+        request: Read | RangePages | Ask | LifetimeRequest | Backup | KeyspaceRead | RenewLeases,
+        reason: RefusalReason,
+    ) -> None:
+        """Refuse a request as a whole."""
+        for one in request.gets if isinstance(request, Read) else (request,):
+            self._refuse(origin, one, reason, 0)
+
+    def _round_deadline_us(self) -> int:
+        return NEVER if self._gathering is None else self._next_round_us
+
+    def start_round(self, now_us: int) -> ReadRequested:
+        """The input for the core: a read index for the reads that have arrived."""
+        assert self._gathering is not None
+        self._next_round_us = now_us + ROUND_WAIT_US
+        self._next_token += 1
+        self.batches[self._next_token] = self._gathering
+        self._gathering = None
+        self.round_alarm.reset()
+        return ReadRequested(self._next_token)
+
+    def handle_grant(self, grant: ReadGrant, now_us: int) -> None:
+        """The core granted or refused the read index of a batch."""
+        assert isinstance(grant.token, int), "the core returns the token of ReadRequested"
+        batch = self.batches[grant.token]
+        batch.read_index = grant.read_index
+        # The latest round has ended, so the reads that arrived meanwhile need not wait longer.
+        if grant.token == self._next_token:
+            self._next_round_us = now_us
+            if self._gathering is not None:
+                self.round_alarm.set(now_us)
+        if grant.refusal is not None:
+            del self.batches[grant.token]
+            batch.wanted[:0] = batch.urgent
+            reason = RefusalReason(grant.refusal)
+            self._responses.add_later(self._refuse_batch(batch, reason, now_us))
+        elif batch.urgent:
+            self._with_urgent.append(batch)
+            self.alarm.set()
+            self._note_wait(batch.urgent, now_us - batch.received_us)
+
+    def _note_wait(self, reads: Sequence[tuple[Origin, ReadItem]], duration_us: int) -> None:
+        self.durations.note(duration_us, len(reads))
+        if duration_us > SLOW_US:  # they have the same cause, so one line is enough
+            self._report(*reads[0], "done", duration_us)
+
+    def _refuse_batch(self, batch: _Batch, reason: RefusalReason, now_us: int) -> Steps[None]:
+        for origin, one in batch.wanted:
+            self._pending -= 1
+            self._refuse(origin, one, reason, now_us - batch.received_us)
+            yield REFUSAL_WORK
+
+    def refuse_pending(self, now_us: int) -> None:
+        """Answer NOT_LEADER to all reads that wait, also to those that have no round yet."""
+        if self._gathering is not None:
+            self.start_round(now_us)
+        self._with_urgent.clear()
+        for token in list(self.batches):
+            self.handle_grant(ReadGrant(token, Refusal.NOT_LEADER), now_us)
+
+    def note_applied(self, now_us: int) -> None:
+        """The reads are due whose read index the store has applied."""
+        applied = self._state_machine.last_applied
+        due = [
+            token
+            for token, batch in self.batches.items()
+            if batch.read_index is not None and batch.read_index <= applied
+        ]
+        is_recovered = self._keyspace.epoch > FIRST_EPOCH
+        for token in due:
+            batch = self.batches.pop(token)
+            if is_recovered and (reason := self._keyspace.refusal_of_all()):
+                self._responses.add_later(self._refuse_batch(batch, reason, now_us))
+            elif batch.wanted:
+                self._pending -= len(batch.wanted)
+                self._due += batch.wanted
+                self.alarm.set()
+                self._note_wait(batch.wanted, now_us - batch.received_us)
+
+    def _deadline_us(self) -> int:
+        return NOW if self._due or self._with_urgent else NEVER
+
+    def answer_due(self, allowance: int, now_us: int) -> int:
+        """Answer reads, or let them take turns. Returns the work. Urgent reads and the others each
+        get `allowance`. In the middle of a command, only urgent reads are answered.
+        """
+        due, records, work = self._due, self._state_machine.store.records, 0
+        revision = self._state_machine.revision
+        is_restoring = self._state_machine.restore is not None
+        while self._with_urgent and work < allowance:
+            work += self._take_urgent(allowance - work, now_us)
+        allowance = 0 if self._state_machine.is_half_applied else allowance + work
+        while due and work < allowance:
+            origin, one = due.popleft()
+            if is_restoring and self._is_refused(origin, one):
+                work += REFUSAL_WORK
+            elif type(one) is not GetRequest:
+                work += self._begin(origin, one, now_us)
+            elif (record := records.get(one.key)) is None or len(record) <= SMALL_VALUE_BYTES:
+                work += self._answer_get(origin, one.request, record, revision)
+            else:
+                work += self._add_turn(origin, one, self._large_get(origin, one), now_us)
+        return work
+
+    def _is_refused(self, origin: Origin, one: ReadItem) -> bool:
+        """Refuse a read if a restore prevents it. The log tells of the restore only once."""
+        if is_refused := refuses_read(self._state_machine, one):
+            self._responses.add_refused(origin, RefusalReason.RESTORING, one.request)
+        return is_refused
+
+    def _take_urgent(self, allowance: int, now_us: int) -> int:
+        """Handle the next urgent read, or search the log for it. Returns the work."""
+        batch = self._with_urgent[0]
+        assert batch.read_index is not None
+        is_early = batch.read_index > self._state_machine.last_applied
+        is_searched = batch.read_index <= self._unapplied.searched
+        if is_early and not is_searched and self._state_machine.level >= FLOOR:
+            return self._unapplied.search(batch.read_index, allowance)
+        origin, one = read = batch.urgent.popleft()
+        if not batch.urgent:
+            self._with_urgent.popleft()
+        work: int | None = REFUSAL_WORK
+        if self._state_machine.restore is None or not self._is_refused(origin, one):
+            work = self._answer_urgent(origin, one, is_early, now_us)
+        if work is None and is_early:
+            batch.wanted.append(read)
+            return CHECK_WORK
+        self._pending -= 1
+        if work is None:
+            self._due.append(read)
+        return work or CHECK_WORK
+
+    def _answer_urgent(
+        self, origin: Origin, one: ReadItem, is_early: bool, now_us: int
+    ) -> int | None:
+        """Returns the work, or None if it must wait like an ordinary read. `is_early`: its read
+        index is not applied yet.
+        """
+        machine, keyspace, unapplied = self._state_machine, self._keyspace, self._unapplied
+        if is_early and machine.level < FLOOR:
+            self._responses.add_refused(origin, RefusalReason.NOT_READY, one.request)
+            return REFUSAL_WORK
+        if keyspace.epoch > FIRST_EPOCH and (reason := keyspace.refusal_of_all()):
+            self._refuse(origin, one, reason, 0)
+            return REFUSAL_WORK
+        if isinstance(one, GetRequest):
+            record = machine.store.records.get(one.key)
+            if len(record or b"") > SMALL_VALUE_BYTES:
+                return None
+            if is_early and unapplied.may_change_token(one.key):
+                return None
+            return self._answer_get(origin, one.request, record, machine.revision)
+        if isinstance(one, Renewal):
+            return self._renew(origin, one, unapplied if is_early else None, now_us)
+        assert isinstance(one, LeaseCheck), "no other read is urgent"
+        return self._check(origin, one, now_us)
+
+    def _renew(
+        self, origin: Origin, one: Renewal, unapplied: UnappliedCommands | None, now_us: int
+    ) -> int:
+        self.served += 1
+        if answer := self._keyspace.expiry.finish_renewal(one, now_us, unapplied):
+            self._responses.add(origin, answer)
+        else:
+            self._responses.add_refused(origin, RefusalReason.NOT_LEADER, one.request)
+        return COMMAND_WORK + len(one.names)
+
+    def _check(self, origin: Origin, one: LeaseCheck, now_us: int) -> int | None:
+        if self._unapplied.may_grant(lease_name(one.lease)):
+            return None
+        if not self._keyspace.is_short_check(one):
+            return None
+        answer = finish(self._keyspace.answer(one, now_us))
+        assert answer is not None, "it needs no history"
+        self.served += 1
+        self._responses.add(origin, answer)
+        return CHECK_WORK + encoding_work(answer)
+
+    def _answer_get(self, origin: Origin, request: int, record: bytes | None, revision: int) -> int:
+        """`revision` is the current one. Returns the work."""
+        self.served += 1
+        if record is None:
+            self._responses.add_value(origin, revision, GetResult(request, value=None, revision=0))
+            return GET_WORK
+        modified = self._state_machine.store.revisions.of_record(record)
+        result: GetResult | LongGetResult
+        if not record[0] & LONG_FLAG:
+            result = GetResult(request, record[REVISION_BYTES:], modified)
+        else:
+            value, numbers = record[LONG_HEAD_BYTES:], record[NUMBERS_AT:LONG_HEAD_BYTES]
+            result = LongGetResult(request, value, modified, numbers)
+        self._responses.add_value(origin, revision, result)
+        return GET_WORK + len(record) // BYTES_PER_KEY
+
+    def _begin(self, origin: Origin, one: ReadItem, now_us: int) -> int:
+        """Answer a read that is always short, or give it a turn. Returns the work."""
+        assert not isinstance(one, GetRequest | Renewal)
+        if isinstance(one, Backup):
+            self._begin_backup(origin, one, now_us)
+        elif _is_for_etcd(one) and self._keyspace.must_wait():
+            self._responses.add_refused(origin, RefusalReason.NOT_READY, one.request)
+        elif isinstance(one, RangePages) and one.size_bytes:
+            self.served += 1
+            pages = range_requests.series(self._state_machine, origin, one, self._release)
+            self._large_messages.send_pages(origin, one.request, pages, now_us)
+        elif isinstance(one, RangePages | KeyspaceRead | Ask):
+            return self._add_turn(origin, one, self._read(origin, one, now_us), now_us)
+        elif isinstance(one, LifetimeRequest):
+            return self._tell_lifetime(origin, one, now_us)
+        else:
+            assert_never(one)
+        return COMMAND_WORK
+
+    def _tell_lifetime(self, origin: Origin, one: LifetimeRequest, now_us: int) -> int:
+        """Returns the work."""
+        self.served += 1
+        if (left_us := self._lease_expiry.left_us(one.key, now_us)) is not None:
+            self._responses.add(origin, LifetimeAnswer(one.request, left_us))
+            return COMMAND_WORK
+        # The names of the system's keys are hidden from applications.
+        end = SYSTEM_PREFIX if one.key < SYSTEM_PREFIX else ABOVE_ALL_KEYS
+        following = self._state_machine.store.leases.records.first_between(one.key, end) or end
+        left_us = self._keyspace.left_us(one.key, now_us)
+        self._responses.add(origin, LifetimeAnswer(one.request, left_us, following[:_BOUND_BYTES]))
+        return COMMAND_WORK + FIND_WORK
+
+    def _add_turn(self, origin: Origin, one: ReadItem, steps: Steps[int], now_us: int) -> int:
+        """A repeated read joins its earlier copy. That one has had a read index too."""
+        size = work_of(1, len(one[-1])) if isinstance(one, TxnRequest | Ask) else 1
+        caller = (origin.process, type(one))
+        if not self._turns.add(caller, (origin, type(one), one), steps, now_us, size=size):
+            self._refuse(origin, one, RefusalReason.OVERLOADED, 0)
+        return CHANGE_WORK + size - 1  # its bytes were hashed
+
+    def _large_get(self, origin: Origin, one: GetRequest) -> Steps[int]:
+        machine = self._state_machine
+        yield work_of(1, len(machine.store.records.get(one.key) or b""))
+        record = machine.store.records.get(one.key)
+        if self._large_messages.accepts(origin, one.request, self._turns.now_us):
+            return self._answer_get(origin, one.request, record, machine.revision)
+        return 0
+
+    def _read(
+        self, origin: Origin, one: RangePages | KeyspaceRead | Ask, now_us: int
+    ) -> Steps[int]:
+        steps: Steps[Answer | None]
+        if isinstance(one, RangePages):
+            steps = range_requests.one_page(self._state_machine, origin, one, self._release)
+        elif isinstance(one, KeyspaceRead):
+            steps = self._keyspace.answer(one, now_us)
+        else:
+            steps = self._ask(origin, one)
+        try:
+            yield (estimate := next(steps))
+            is_long = estimate > SMALL_WORK
+            if is_long and not self._large_messages.accepts(
+                origin, one.request, self._turns.now_us
+            ):
+                return 0
+            answer = yield from steps
+        except DecodeError:
+            self.malformed += 1
+            return 0
+        if answer is None:
+            return 0
+        self.served += 1
+        self._responses.add(origin, answer)
+        return encoding_work(answer)
+
+    def _ask(self, origin: Origin, one: Ask) -> Steps[Answer | None]:
+        """The work of a user's own code is not known. Only its bytes are counted."""
+        yield 1
+        applied, answer = (
+            self._state_machine.last_applied,
+            self._state_machine.own_machine.read(one.query),
+        )
+        if answer is None:
+            self._refuse(origin, one, RefusalReason.NO_MACHINE, 0)
+            return None
+        yield work_of(COMMAND_WORK, len(one.query) + len(answer.data))
+        return AskAnswer(one.request, applied, *answer)
+
+    def _begin_backup(self, origin: Origin, one: Backup, now_us: int) -> None:
+        if self._backups.begin(one.token, now_us):
+            self._responses.add(origin, BackupBlock(one.request, 0, 0, 0, b""))
+        else:
+            self._refuse(origin, one, RefusalReason.OVERLOADED, 0)
+
+    def _refuse(
+        self, origin: Origin, one: ReadItem | RenewLeases, reason: RefusalReason, duration_us: int
+    ) -> None:
+        self._responses.add_refused(origin, reason, one.request)
+        if reason is not RefusalReason.NOT_LEADER:
+            self._report(origin, one, reason.label, duration_us)
+
+    def _report(
+        self, origin: Origin, one: ReadItem | RenewLeases, outcome: str, duration_us: int
+    ) -> None:
+        kind = _KINDS.get(type(one)) or type(one).__name__.lower()
+        self._reports.append(RequestReport(kind, origin, b"", one.request, outcome, duration_us))
+
+
+def _is_for_etcd(one: ReadItem) -> bool:
+    if isinstance(one, RangePages):
+        return one.for_etcd
+    return isinstance(one, KeyspaceRead)

@@ -1,0 +1,303 @@
+"""Handles the watches of clients. A watch waits here until one of its keys changes, or until its
+time is up.
+
+The client repeats a request that gets no answer, and asks again after each answer. So nothing is
+lost if a datagram or this process is, and a client that disappears leaves nothing behind.
+
+A watch that may have changes takes turns with the other reads. Many watches of one prefix share all
+work except the datagrams: the prefix is looked up once for each change, and the changes are read
+and encoded once.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from raftudp.consensus.state import NEVER
+from raftudp.limits import LIST_ITEMS_MAXIMUM, WATCHES_MAXIMUM
+from raftudp.replica.guards.restore_refusals import refuses_read
+from raftudp.replica.received import Origin
+from raftudp.replica.requests.history_release import HistoryRelease
+from raftudp.replica.requests.watch_answers import (
+    Found,
+    Search,
+    failure_of,
+    find,
+    index_after,
+    search_of,
+)
+from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
+from raftudp.replica.scheduling.alarms import NOW, Alarm
+from raftudp.replica.scheduling.budget import WorkBudget
+from raftudp.replica.scheduling.turns import Turns
+from raftudp.store.keys.intervals import common_prefix
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import CHANGE_WORK, PASSED_PER_KEY, Steps
+from raftudp.wire.client_messages import RefusalReason, Watch
+
+TICK_US: Final = 50_000
+"""Waiting ends at multiples of this time, so that many watches need few iterations of the loop."""
+SHARED_RESULTS_MAXIMUM: Final = 16
+
+
+@dataclass(slots=True, eq=False)
+class _Watch:
+    """One watch that was not answered yet."""
+
+    origin: Origin
+    request: Watch
+    prefix: bytes
+    """One that its whole range has."""
+    after: int = 0
+    """The client lacks no changes up to this log index, as far as was searched."""
+    until_us: int = 0
+    is_answered: bool = False
+
+
+class Watches:
+    """All watches that wait for an answer from this replica.
+
+    While any is `pending`, set `alarm` when the store changes. Call `find_due` before the turns
+    are run.
+    """
+
+    def __init__(
+        self,
+        state_machine: ReplicatedState,
+        responses: ResponseBatcher,
+        turns: Turns,
+        budget: WorkBudget,
+        release: HistoryRelease | None = None,
+        *,
+        refusal: Callable[[], RefusalReason | None] = lambda: None,
+    ) -> None:
+        """`refusal` returns the reason why this replica may not learn of changes now. Watches
+        without changes are refused then, so that their clients ask another replica.
+        """
+        self._release = release
+        self._state_machine = state_machine
+        self._responses = responses
+        self._turns = turns
+        self._budget = budget
+        self.pending: dict[tuple[bytes, int], _Watch] = {}
+        """By the client's process and the number of the request."""
+        self._without_changes: dict[bytes, dict[_Watch, None]] = {}
+        """By prefix: watches without changes up to `_searched`."""
+        self._lengths: dict[int, int] = {}
+        """The lengths of these prefixes, and how many prefixes have each."""
+        self._searched = 0
+        """The revision up to which changes were compared with the prefixes."""
+        self._woken: deque[tuple[int, dict[bytes, dict[_Watch, None]]]] = deque()
+        """Watches that wait for a turn, by prefix. They have no changes up to this revision."""
+        self._ends: dict[int, list[_Watch]] = {}
+        """By time: watches whose waiting ends then."""
+        self._shared: dict[Search, Found] = {}
+        """The latest results with changes. They are dropped when the store changes."""
+        self._refusal = refusal
+        self.alarm: Final = Alarm(self._deadline_us)
+        """For `find_due`."""
+
+    def __len__(self) -> int:
+        return len(self.pending)
+
+    def _deadline_us(self) -> int:
+        if self._woken or (self.pending and self._searched != self._state_machine.last_applied):
+            return NOW
+        return min(self._ends, default=NEVER)
+
+    def receive(self, origin: Origin, request: Watch, now_us: int) -> None:
+        """Handle a request. If there are changes, it is answered when it has its turn."""
+        watch = self.pending.get((origin.process, request.request))
+        if watch is not None and watch.request[:-1] == request[:-1]:
+            # A repetition, perhaps from a new address. The search so far is not lost.
+            watch.origin = origin
+            if self._stop_waiting(watch):
+                self._add_turn(watch, now_us)
+            self._turns.repeat(watch, now_us)
+        else:
+            if watch is not None:
+                self._end(watch)
+            if len(self.pending) >= WATCHES_MAXIMUM:
+                self._budget.dropped += 1
+                self._responses.add_refused(origin, RefusalReason.OVERLOADED, request.request)
+                return
+            watch = _Watch(origin, request, common_prefix(request.key, request.end))
+            self.pending[origin.process, request.request] = watch
+            self._add_turn(watch, now_us)
+        watch.until_us = now_us + request.wait_ms * 1_000
+        if request.wait_ms:
+            tick_us = -(-watch.until_us // TICK_US) * TICK_US
+            self._ends.setdefault(tick_us, []).append(watch)
+            self.alarm.set(tick_us)
+        if self._searched != self._state_machine.last_applied:
+            self.alarm.set()
+
+    def refuse_all(self, reason: RefusalReason) -> int:
+        """Refuse all watches, because their changes will not come here. Returns the work."""
+        watches = list(self.pending.values())
+        for watch in watches:
+            self._refuse(watch, reason)
+        return len(watches)
+
+    def find_due(self, allowance: int, now_us: int) -> int:
+        """Give a turn to watches that may have changes, or whose time is up. Returns the work.
+
+        `allowance` is for the turns. The search for changes may take twice as much.
+        """
+        if self._state_machine.is_half_applied:
+            return 0
+        work = self._find_changed(2 * allowance)
+        if (tick_us := min(self._ends, default=NEVER)) <= now_us:
+            work += self._end_waiting(tick_us, now_us)
+        for _ in range(max(1, allowance // CHANGE_WORK)):
+            if not self._woken:
+                break
+            since, by_prefix = self._woken[0]
+            prefix, group = by_prefix.popitem()
+            watch, _ = group.popitem()
+            if group:
+                by_prefix[prefix] = group
+            elif not by_prefix:
+                self._woken.popleft()
+            watch.after = max(watch.after, since)  # equal for all, so that they share one search
+            if not watch.is_answered:
+                self._add_turn(watch, now_us)
+            work += CHANGE_WORK
+        return work
+
+    # ---- waiting
+
+    def _find_changed(self, allowance: int) -> int:
+        """Find the watches whose prefixes have changed since the last call. Returns the work."""
+        since, self._searched = self._searched, self._state_machine.last_applied
+        if since == self._searched:
+            return 0
+        self._shared.clear()
+        if not self._without_changes:
+            return 0
+        lookups_maximum = allowance * PASSED_PER_KEY
+        keys = self._state_machine.history.keys_after(since, lookups_maximum // len(self._lengths))
+        if keys is None:  # after a snapshot, or very many changes: each watch uses the index
+            self._woken.append((since, self._without_changes))
+            self._without_changes, self._lengths = {}, {}
+            return 0
+        work = len(keys) * len(self._lengths) // PASSED_PER_KEY
+        waiting = self._without_changes
+        changed = [key[:length] for length in self._lengths for key in keys]
+        woken = {prefix: self._take(prefix) for prefix in changed if prefix in waiting}
+        if woken:
+            self._woken.append((since, woken))
+        return work + len(woken) // 2
+
+    def _end_waiting(self, tick_us: int, now_us: int) -> int:
+        """The watches of this time get a turn, like those with changes. Returns the work."""
+        watches = self._ends.pop(tick_us)
+        ended: dict[bytes, dict[_Watch, None]] = {}
+        for watch in watches:
+            if watch.until_us <= now_us and self._stop_waiting(watch):
+                ended.setdefault(watch.prefix, {})[watch] = None
+        if ended:
+            self._woken.append((0, ended))
+        return len(watches) // 2
+
+    def _let_wait(self, watch: _Watch) -> None:
+        """There are no changes yet."""
+        prefix = watch.prefix
+        if prefix not in self._without_changes:
+            self._without_changes[prefix] = {}
+            self._lengths[len(prefix)] = self._lengths.get(len(prefix), 0) + 1
+        self._without_changes[prefix][watch] = None
+
+    def _stop_waiting(self, watch: _Watch) -> bool:
+        """Returns False if the watch was not waiting for changes."""
+        group = self._without_changes.get(watch.prefix)
+        if group is None or watch not in group:
+            return False
+        del group[watch]
+        if not group:
+            self._take(watch.prefix)
+        watch.after = max(watch.after, self._searched)
+        return True
+
+    def _take(self, prefix: bytes) -> dict[_Watch, None]:
+        self._lengths[len(prefix)] -= 1
+        if not self._lengths[len(prefix)]:
+            del self._lengths[len(prefix)]
+        return self._without_changes.pop(prefix)
+
+    # ---- searching
+
+    def _add_turn(self, watch: _Watch, now_us: int) -> None:
+        caller, drop = (watch.origin.process, _Watch), partial(self._end, watch)
+        if not self._turns.add(caller, watch, self._settle(watch), now_us, on_drop=drop):
+            self._refuse(watch, RefusalReason.OVERLOADED)
+
+    def _settle(self, watch: _Watch) -> Steps[int]:
+        """Answer a watch, or let it wait."""
+        machine, request = self._state_machine, watch.request
+        after = max(watch.after, index_after(request, machine.store.revisions))
+        yield min(machine.store.changed_at - after, LIST_ITEMS_MAXIMUM)
+        while not watch.is_answered:
+            answer, quiet_until, _ = yield from self._search(watch)
+            if watch.is_answered:
+                break
+            if quiet_until is not None and self._turns.now_us < watch.until_us:
+                watch.after = quiet_until
+                if watch.after < machine.store.changed_at:
+                    yield 1  # a search may have no steps, and this loop must not block
+                    continue  # the store has changed between the steps
+                self._let_wait(watch)
+                break
+            if quiet_until is not None and (refusal := self._refusal_of_quiet(request)):
+                self._refuse(watch, refusal)
+            else:
+                self._end(watch)
+                self._responses.add(watch.origin, answer._replace(request=request.request))
+                return encoding_work(answer)
+        return 0
+
+    def _search(self, watch: _Watch) -> Steps[Found]:
+        """The changes that a watch does not have yet. There may be none."""
+        machine, request = self._state_machine, watch.request
+        search = search_of(request, watch.origin, machine.store.revisions, watch.after)
+        found = failure_of(machine, request, search) or self._shared.get(search)
+        if found is None:
+            found = yield from find(machine, search, request.place)
+            if found.quiet_until is None:
+                if len(self._shared) >= SHARED_RESULTS_MAXIMUM:
+                    self._shared.clear()
+                self._shared[search] = found
+        if found.has_more and self._release is not None:
+            self._release.note_watch(search.place.after)
+        return found
+
+    def _refusal_of_quiet(self, request: Watch) -> RefusalReason | None:
+        """Why this replica must not say that there are no changes."""
+        machine = self._state_machine
+        if (refusal := self._refusal()) is not None:
+            return refusal
+        if not request.for_etcd:  # a watch of etcd's API may start in the future
+            if index_after(request, machine.store.revisions) > machine.last_applied:
+                return RefusalReason.NOT_READY
+        is_refused = machine.restore is not None and refuses_read(machine, request)
+        return RefusalReason.RESTORING if is_refused else None
+
+    # ---- ending
+
+    def _refuse(self, watch: _Watch, reason: RefusalReason) -> None:
+        self._end(watch)
+        self._responses.add_refused(watch.origin, reason, watch.request.request)
+
+    def _end(self, watch: _Watch) -> None:
+        if not watch.is_answered:
+            watch.is_answered = True
+            self._stop_waiting(watch)
+            del self.pending[watch.origin.process, watch.request.request]
+            if not self.pending:
+                self._ends.clear()
+                self._woken.clear()
+                self._shared.clear()

@@ -1,0 +1,521 @@
+"""Handles the writes of clients, from their arrival to their result. A write is proposed once. If
+it was sent several times, the latest request is answered.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+from unicodedata import ucd_3_2_0
+
+from raftudp.common.histogram import Durations
+from raftudp.consensus.inputs import CommandsProposed
+from raftudp.consensus.outputs import Refusal
+from raftudp.consensus.vocabulary import FIRST_EPOCH, Cluster
+from raftudp.encoding.records import decode_command, encode_command
+from raftudp.errors import DecodeError
+from raftudp.feature_level import FLOOR
+from raftudp.limits import (
+    PENDING_WRITES_MAXIMUM,
+    SMALL_WORK,
+    TOKEN_MINIMUM_MAXIMUM,
+    TOKEN_RECORD_PREFIX,
+)
+from raftudp.replica.guards.application_rights import may_run
+from raftudp.replica.guards.data_limit import DataLimit
+from raftudp.replica.guards.token_audit import TokenAudit
+from raftudp.replica.received import Origin, ReceivedRequest, RequestReport
+from raftudp.replica.requests.keyspace_requests import KeyspaceRequests
+from raftudp.replica.requests.lock_queues import LockQueues
+from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
+from raftudp.replica.scheduling.budget import WorkBudget
+from raftudp.replica.scheduling.log_work import LogWork
+from raftudp.replica.scheduling.turns import Turns
+from raftudp.store.commands import (
+    OF_LEADERS,
+    CallStatus,
+    Command,
+    CommandKey,
+    OpenSession,
+    Operation,
+    Outcome,
+    Put,
+    PutLeased,
+    RenewLease,
+    RestoreMachine,
+    Result,
+    Transaction,
+    decoding_work,
+)
+from raftudp.store.keys.commands import (
+    AdvanceRevision,
+    DeletePrefix,
+    KeepLease,
+    PlainPut,
+    Txn,
+    is_keyspace_operation,
+)
+from raftudp.store.keys.revisions import revision_by_clock
+from raftudp.store.restores.commands import BeginRestore, RestoreBlock, SwitchRestore
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, REFUSAL_WORK, STEP_WORK, Steps, work_of
+from raftudp.wire.client_messages import (
+    Called,
+    RefusalReason,
+    SessionOpened,
+    Write,
+    WriteResult,
+)
+
+SLOW_US: Final = 100_000
+"""A request that takes longer is logged."""
+_ALWAYS_SLOW: Final = (RestoreBlock, SwitchRestore)
+_NOT_REPORTED: Final = frozenset(
+    {RefusalReason.NOT_LEADER, RefusalReason.STORE_FULL, RefusalReason.RESTORING}
+)
+"""Refusals that are normal or that the log tells about once, not for each request."""
+FAILURES: Final = frozenset(Outcome) - {
+    Outcome.DONE,
+    Outcome.ABSENT,
+    Outcome.DIFFERENT,
+    Outcome.ANSWERED,
+    Outcome.RESTORING,
+}
+
+RENEWALS_RESERVE: Final = 4_096
+"""So many renewals can still wait when other requests are refused."""
+_RENEWALS: Final = (RenewLease, KeepLease)
+_PUTS: Final = (Put, PlainPut)
+_BYTES_PER_KEY: Final = 384
+"""The bytes of a command count more than others: they go to each follower and to the disk."""
+_OF_MANY_KEYS: Final = (Transaction, Txn, BeginRestore, RestoreBlock)
+"""The data limit is always checked for these."""
+PROPOSAL: Final = "writes"
+"""The token of the proposal with the writes of an iteration."""
+
+
+@dataclass(slots=True)
+class ProposedWrite:
+    """A Write whose new commands are proposed, and the client that gets their results."""
+
+    origin: Origin
+    attempt: int
+    received_us: int
+    proposal: int
+    """The number of the proposal that has them."""
+    keys: list[CommandKey]
+
+
+class WriteRequests:
+    """The writes that this process has not answered yet.
+
+    All writes that arrive in one iteration are proposed together.
+    """
+
+    def __init__(
+        self,
+        process: bytes,
+        state_machine: ReplicatedState,
+        responses: ResponseBatcher,
+        reports: list[RequestReport],
+        data_limit: DataLimit,
+        *,
+        lock_queues: LockQueues,
+        keyspace: KeyspaceRequests,
+        log_work: LogWork,
+        turns: Turns,
+        budget: WorkBudget,
+        time_of_day_us: Callable[[], int],
+        note_unversioned: Callable[[Origin, CommandKey, Operation, int], None],
+    ) -> None:
+        """`note_unversioned` gets the new commands of each `UnversionedOrigin`."""
+        self._note_unversioned = note_unversioned
+        self._process = process
+        self._state_machine = state_machine
+        self._responses = responses
+        self.pending: dict[CommandKey, ProposedWrite] = {}
+        """Commands that are in the log and not yet applied."""
+        self._gathered: list[bytes] = []
+        """Commands to propose in this iteration."""
+        self._proposed: list[ProposedWrite] = []
+        """The requests to refuse if the core refuses the proposal."""
+        self._proposal = 0
+        """The number of the next proposal."""
+        self.postponed: list[tuple[Write, bool]] = []
+        """Commands that were neither accepted nor refused, and whether they are long. The caller
+        empties the list, and gives them again later.
+        """
+        self._log_work = log_work
+        self._turns = turns
+        self._budget = budget
+        self._reports = reports
+        self._audit = TokenAudit(state_machine, reports)
+        self.data_limit = data_limit
+        self._lock_queues = lock_queues
+        self._keyspace = keyspace
+        self._time_of_day_us = time_of_day_us
+        self.served = 0
+        """The number of commands answered with their result, since the start."""
+        self.durations = Durations()
+        """From the arrival of a command to its result."""
+
+    def __len__(self) -> int:
+        return len(self.pending)
+
+    def accept_puts(
+        self, requests: Sequence[ReceivedRequest], cluster: Cluster, allowance: int, now_us: int
+    ) -> tuple[Sequence[ReceivedRequest], int]:
+        """Accept the Writes that have only new ordinary puts, while no limit is near. These need no
+        decision for each command. Returns all other requests, and the work.
+        """
+        is_restoring = self._state_machine.restore is not None
+        if is_restoring or self.data_limit.is_near or self._keyspace.refusal_of_all():
+            return requests, 0
+        pending, others, work = self.pending, [], 0
+        behind: set[Origin] = set()  # a client's puts don't overtake its other requests
+        for received in requests:
+            origin, write, named = received
+            if (
+                type(write) is Write
+                and work < allowance
+                and (named, write.process) == (cluster, self._process)
+                and type(origin) is Origin
+                and not (origin.is_application or (behind and origin in behind))
+            ):
+                count, size_bytes = len(write.commands), sum(map(len, write.commands))
+                needed = CHANGE_WORK * (1 + count) + size_bytes // _BYTES_PER_KEY
+                if (
+                    work + needed <= allowance
+                    # The last room goes to all kinds of writes, in the order of their arrival.
+                    and len(pending) + count <= PENDING_WRITES_MAXIMUM // 2
+                    and (keys := self._state_machine.new_puts(write.commands))
+                    and pending.keys().isdisjoint(keys)
+                    and b"".join(write.commands).find(TOKEN_RECORD_PREFIX) < 0
+                ):
+                    proposed = ProposedWrite(origin, write.attempt, now_us, self._proposal, keys)
+                    for key in keys:
+                        pending[key] = proposed
+                    self._proposed.append(proposed)
+                    self._gathered += write.commands
+                    work += needed
+                    continue
+                work += count // 2  # the failed check was work too
+            others.append(received)
+            behind.add(origin)
+        return others, work
+
+    def receive(
+        self,
+        origin: Origin,
+        write: Write,
+        now_us: int,
+        *,
+        refusal: RefusalReason | None = None,
+        may_be_long: bool = True,
+    ) -> int:
+        """Handle a Write: answer commands whose result is known, and collect the others for a
+        proposal. With `refusal`, refuse all. Returns the work.
+
+        What can't be handled now is added to `postponed`: the commands beyond one step of work, and
+        long ones, if the log has no room or not `may_be_long`.
+
+        Raises DecodeError before anything is changed, if its content is not commands of one client.
+        """
+        state_machine, all_pending = self._state_machine, self.pending
+        pending = ProposedWrite(origin, write.attempt, now_us, self._proposal, [])
+        is_application = origin.is_application
+        keys, is_checked = pending.keys, refusal is not None or is_application
+        is_below_floor, held = state_machine.level < FLOOR, None
+        if is_below_floor or self._keyspace.epoch > FIRST_EPOCH:
+            held = self._keyspace.refusal_of_all()
+        commands, work = self._read_commands(write)
+        work += CHANGE_WORK * len(commands) * is_application
+        for (key, operation), data in zip(commands, write.commands, strict=False):
+            if is_checked and (reason := _forbidden(origin, data, operation) or refusal):
+                self._refuse(origin, key, write.attempt, reason, 0)
+            # The order of these checks matters. A write that is pending or has a result must never
+            # be refused as new: its client would report "not done" for a write that was executed.
+            elif key in all_pending:
+                all_pending[key] = replace(all_pending[key], origin=origin)
+                # A command that arrives twice in one iteration is refused twice.
+                if all_pending[key].proposal == self._proposal:
+                    keys.append(key)
+            elif (result := state_machine.result_of(*key)) is not None:
+                # Below the floor, its revision is not known yet. The client asks again.
+                if not is_below_floor or type(operation) is OpenSession:
+                    work += self._answer(origin, key, result, now_us, operation)
+            elif write.process != self._process:
+                # The earlier process may have refused this write, so that its client reported "not
+                # done". A late copy of the datagram must not execute it now.
+                self._refuse(origin, key, write.attempt, RefusalReason.OTHER_PROCESS, 0)
+            elif held and type(operation) is not OpenSession:
+                self._refuse(origin, key, write.attempt, held, 0)
+            else:
+                applying = 0 if operation is None else state_machine.work_of(operation)
+                if applying > SMALL_WORK and not (may_be_long and self._log_work.has_room):
+                    self.postponed.append((write._replace(commands=(data,)), True))
+                elif reason := self._refusal_of(key, operation, data):
+                    self._refuse(origin, key, write.attempt, reason, 0)
+                else:
+                    all_pending[key] = pending
+                    keys.append(key)
+                    work += self._gather(origin, key, data, operation, applying, now_us=now_us)
+        if keys:
+            self._proposed.append(pending)
+        return work
+
+    def _read_commands(self, write: Write) -> tuple[list[tuple[CommandKey, Operation | None]], int]:
+        """The first commands of a Write, and the work to take them in."""
+        read_command, commands, work = self._state_machine.read_command, [], 0
+        for data in write.commands:
+            if work >= STEP_WORK:
+                break
+            commands.append(command := read_command(data))
+            work += CHANGE_WORK + len(data) // _BYTES_PER_KEY
+            if (operation := command[1]) is not None and type(operation) not in _PUTS:
+                work += COMMAND_WORK + 2 * decoding_work(operation)  # it is checked too
+        if len(commands) != 1 and len({key[0] for key, _ in commands}) != 1:
+            raise DecodeError("a Write must have commands of one client only")
+        if len(commands) < len(write.commands):
+            self.postponed.append((write._replace(commands=write.commands[len(commands) :]), False))
+        return commands, work
+
+    def _gather(
+        self,
+        origin: Origin,
+        key: CommandKey,
+        data: bytes,
+        operation: Operation | None,
+        applying: int,
+        *,
+        now_us: int,
+    ) -> int:
+        """Add a command to the proposal. A short one counts with the work to apply it, so that the
+        log does not grow faster than it is applied. Returns that work.
+        """
+        # Searching is cheaper than decoding each command.
+        if data.find(TOKEN_RECORD_PREFIX) >= 0 or type(operation) is DeletePrefix:
+            self._audit.begin(origin, key, operation or decode_command(data)[4])
+        if operation is not None and type(origin) is not Origin:
+            self._note_unversioned(origin, key, operation, now_us)
+        self._gathered.append(data if operation is None else self._prepare(data, operation, now_us))
+        if applying <= SMALL_WORK:
+            return applying
+        self._log_work.add(applying)
+        return 0
+
+    def _refusal_of(
+        self, key: CommandKey, operation: Operation | None, data: bytes
+    ) -> RefusalReason | None:
+        """Why a new command is refused."""
+        reserve = RENEWALS_RESERVE if type(operation) in _RENEWALS else 0
+        if len(self.pending) >= PENDING_WRITES_MAXIMUM + reserve:
+            self._budget.dropped += 1
+            return RefusalReason.OVERLOADED
+        if type(operation) in OF_LEADERS or (
+            type(operation) is RestoreMachine and not self._is_portable(operation.name)
+        ):
+            return RefusalReason.INVALID
+        # The store would refuse it too. But in the log it would delay the restore.
+        if self._state_machine.restore is not None and self._keyspace.is_current_leader:
+            if self._state_machine.refuses(operation or decode_command(data)[4]):
+                return RefusalReason.RESTORING
+        data_limit = self.data_limit
+        if (data_limit.is_near or type(operation) in _OF_MANY_KEYS) and not data_limit.admits(
+            key, operation or decode_command(data)[4]
+        ):
+            return RefusalReason.STORE_FULL
+        return None
+
+    def _prepare(self, data: bytes, operation: Operation, now_us: int) -> bytes:
+        """The command as it is proposed."""
+        if type(operation) is Transaction and self._lock_queues.by_key:
+            self._lock_queues.expect_releases(operation.deletes, now_us)
+        elif type(operation) is PutLeased:
+            return self._with_time(data, operation)
+        elif type(operation) is SwitchRestore:
+            switch = operation._replace(clock_revision=revision_by_clock(self._time_of_day_us()))
+            return encode_command(decode_command(data)._replace(operation=switch))
+        elif type(operation) is AdvanceRevision:
+            timed = AdvanceRevision(
+                max(operation.minimum, revision_by_clock(self._time_of_day_us()))
+            )
+            return encode_command(decode_command(data)._replace(operation=timed))
+        return data
+
+    def _is_portable(self, name: str) -> bool:
+        """Whether all replicas can decode this class name, whatever their version of Python.
+
+        A name must be printable, and each version knows more characters. All know Unicode 3.2, and
+        the name of the class that they have loaded. A restore of another class fails anyway.
+        """
+        own = self._state_machine.own_machine.latest
+        is_own = own is not None and own.name == name
+        return is_own or all(ucd_3_2_0.category(character) != "Cn" for character in name)
+
+    def _with_time(self, data: bytes, operation: Operation | None) -> bytes:
+        """If a write wants a fencing token, raise its minimum to the time of day. So tokens rise
+        even if data was lost, or if there is a new cluster.
+        """
+        if not isinstance(operation, PutLeased) or operation.token_minimum is None:
+            return data
+        minimum = max(operation.token_minimum, self._time_of_day_us())
+        minimum = min(minimum, TOKEN_MINIMUM_MAXIMUM)
+        operation = operation._replace(token_minimum=minimum)
+        return encode_command(decode_command(data)._replace(operation=operation))
+
+    def core_inputs(self) -> list[CommandsProposed]:
+        """The input for the core: a proposal with the commands of this iteration."""
+        if not self._gathered:
+            return []
+        gathered, self._gathered = self._gathered, []
+        return [CommandsProposed(PROPOSAL, gathered)]
+
+    def handle_core_answer(self, refusal: Refusal | None) -> None:
+        """The core accepted all commands of this iteration, or refused all.
+
+        Some may already have their result, because an earlier copy can be committed in the same
+        step.
+        """
+        proposed, self._proposed = self._proposed, []
+        self._proposal += 1
+        if refusal is None:
+            return
+        for write in proposed:
+            for key in write.keys:
+                self.pending.pop(key, None)
+                self._audit.cancel(key)
+                self.data_limit.forget(key)
+                self._refuse(write.origin, key, write.attempt, RefusalReason(refusal), 0)
+
+    def applied(self, command: Command, result: Result, now_us: int) -> int:
+        """A command was applied: answer it if this process has its request. Returns the work."""
+        key = command[:3]
+        pending = self.pending.pop(key, None)
+        if pending is None:
+            return 0
+        if self.data_limit.pending:
+            self.data_limit.forget(key)
+        if self._audit.pending:
+            self._audit.end(key, "done" if result.outcome is Outcome.DONE else "not done")
+        work = self._answer(pending.origin, key, result, now_us, command.operation)
+        duration_us = now_us - pending.received_us
+        self.durations.note(duration_us)
+        is_slow = duration_us > SLOW_US and type(command.operation) not in _ALWAYS_SLOW
+        if is_slow or result.outcome in FAILURES:
+            self._report(pending.origin, key, result.outcome.name, duration_us)
+        return work
+
+    def puts_applied(self, keys: list[CommandKey], index: int, now_us: int) -> None:
+        """Ordinary puts were applied, the first one at `index`: answer those that this process has
+        the requests of.
+        """
+        if self.data_limit.pending:
+            for key in keys:
+                self.data_limit.forget(key)
+        if self._audit.pending:
+            for key in keys:
+                self._audit.end(key, "done")
+        written: list[tuple[Origin, bytes, WriteResult]] = []
+        by_duration: dict[int, int] = {}
+        done, offset = Outcome.DONE, self._state_machine.store.revisions.offset
+        for revision, key in enumerate(keys, index + offset):
+            pending = self.pending.pop(key, None)
+            if pending is None:
+                continue
+            client_id, _, sequence = key
+            written.append((pending.origin, client_id, WriteResult(sequence, done, revision)))
+            duration_us = now_us - pending.received_us
+            by_duration[duration_us] = by_duration.get(duration_us, 0) + 1
+            if duration_us > SLOW_US:
+                self._report(pending.origin, key, done.name, duration_us)
+        self.served += len(written)
+        self._responses.add_written(written)
+        for duration_us, count in by_duration.items():
+            self.durations.note(duration_us, count)
+
+    def refuse_pending(self, now_us: int) -> None:
+        """Leadership is lost, so the outcome of pending writes is unknown: refuse them."""
+        lost, self.pending = self.pending, {}
+        self._responses.add_later(self._refuse_lost(lost, now_us))
+        for key in [*self._audit.pending]:
+            self._audit.end(key, "unknown")
+        self.data_limit.forget_all()
+
+    def _refuse_lost(self, lost: dict[CommandKey, ProposedWrite], now_us: int) -> Steps[None]:
+        for key, pending in lost.items():
+            duration_us = now_us - pending.received_us
+            self._refuse(pending.origin, key, 0, RefusalReason.PENDING_LOST, duration_us)
+            yield REFUSAL_WORK
+
+    def _answer(
+        self,
+        origin: Origin,
+        key: CommandKey,
+        result: Result,
+        now_us: int,
+        operation: Operation | None = None,
+    ) -> int:
+        """Returns the work for the bytes of the answer."""
+        self.served += 1
+        client_id, _, sequence = key
+        outcome, index = result
+        if outcome is Outcome.ANSWERED:
+            return self._answer_call(origin, key, index)
+        machine, is_done = self._state_machine, outcome is Outcome.DONE
+        if is_done and not sequence:
+            used = machine.own_machine.in_use
+            version = used.version if used and used == machine.own_machine.latest else None
+            self._responses.add(origin, SessionOpened(client_id, index, machine.level, version))
+            return 0
+        revision = machine.revision_at(index)
+        if is_done and type(operation) is not PlainPut and is_keyspace_operation(operation):
+            data = self._keyspace.result_of(operation, index)
+            if isinstance(data, bytes):
+                self._responses.add(
+                    origin, Called(client_id, sequence, revision, CallStatus.DONE, data)
+                )
+            else:  # if there is no room for it, the client repeats the command
+                called = Called(client_id, sequence, revision, CallStatus.DONE, b"")
+                steps = self._answer_later(origin, called, data)
+                self._turns.add((origin.process, Called), (origin, key), steps, now_us)
+        else:
+            written = WriteResult(sequence, outcome, revision)
+            self._responses.add_written([(origin, client_id, written)])
+        return 0
+
+    def _answer_later(self, origin: Origin, called: Called, steps: Steps[bytes]) -> Steps[int]:
+        called = called._replace(data=(yield from steps))
+        self._responses.add(origin, called)
+        return encoding_work(called)
+
+    def _answer_call(self, origin: Origin, key: CommandKey, revision: int) -> int:
+        """Send what a user's own state machine answered. Returns the work."""
+        client_id, _, sequence = key
+        answer = self._state_machine.call_answer(revision)
+        assert answer is not None, "it is kept as long as the result"
+        self._responses.add(origin, Called(client_id, sequence, revision, *answer))
+        return work_of(0, len(answer.data))
+
+    def _refuse(
+        self, origin: Origin, key: CommandKey, attempt: int, reason: RefusalReason, duration_us: int
+    ) -> None:
+        client_id, _, sequence = key
+        self._responses.add_write_refused(origin, client_id, attempt, reason, sequence)
+        if reason not in _NOT_REPORTED:
+            self._report(origin, key, reason.label, duration_us)
+
+    def _report(self, origin: Origin, key: CommandKey, outcome: str, duration_us: int) -> None:
+        client_id, _, sequence = key
+        self._reports.append(
+            RequestReport("write", origin, client_id, sequence, outcome.lower(), duration_us)
+        )
+
+
+def _forbidden(origin: Origin, data: bytes, operation: Operation | None) -> RefusalReason | None:
+    if origin.is_application and not may_run(
+        decode_command(data)[4] if operation is None else operation
+    ):
+        return RefusalReason.FORBIDDEN
+    return None

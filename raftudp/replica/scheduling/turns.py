@@ -1,0 +1,195 @@
+"""Lets the work of several callers take turns, step by step (fair queuing).
+
+Each caller has a queue. The next step is that of the queue that has had the least work done, so a
+caller with little to ask comes before those who ask for much. Long work has a second queue, because
+one process, such as a gateway, may ask for many users.
+
+A client repeats a request until it is answered. So work that was not asked for again is dropped:
+its caller has gone.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Hashable
+from heapq import heappop, heappush
+from itertools import count
+from typing import Final
+
+from raftudp.consensus.state import NEVER
+from raftudp.limits import REPEATED_WITHIN_US, SMALL_WORK, WAITING_PER_CALLER_DIVISOR
+from raftudp.replica.scheduling.alarms import NOW, Alarm
+from raftudp.replica.scheduling.budget import WorkBudget
+from raftudp.store.keys.range_reads import SEEK_WORK
+from raftudp.store.work import COMMAND_WORK, Steps
+
+
+class _Job:
+    """The work for one request."""
+
+    __slots__ = ("added_us", "asked_us", "has_begun", "name", "on_drop", "size", "steps")
+
+    def __init__(
+        self,
+        name: Hashable,
+        steps: Steps[int],
+        size: int,
+        on_drop: Callable[[], None] | None,
+        now_us: int,
+    ) -> None:
+        self.name, self.steps, self.size, self.on_drop = name, steps, size, on_drop
+        self.added_us = self.asked_us = now_us
+        self.has_begun = False
+
+
+class _Queue:
+    """Jobs that are done one after the other."""
+
+    __slots__ = ("jobs", "size")
+
+    def __init__(self) -> None:
+        self.jobs: deque[_Job] = deque()
+        self.size = 0
+
+
+class Turns:
+    """Work that waits. The first step of a job only yields an estimate of its work. The job returns
+    the work of its last step, with that of encoding its answer.
+    """
+
+    def __init__(self, budget: WorkBudget, size_maximum: int) -> None:
+        """`size_maximum` limits the sum of the sizes of all jobs."""
+        self._budget = budget
+        self._size_maximum = size_maximum
+        self._size = 0
+        self.jobs: dict[Hashable, _Job] = {}
+        """By name."""
+        self._queues: dict[tuple[Hashable, bool], _Queue] = {}
+        """By caller, and whether it is for long work."""
+        self._order: list[tuple[int, int, tuple[Hashable, bool]]] = []
+        """A heap of the queues, by the work that was done for them."""
+        self._done = 0
+        """That work for the queue that had the latest turn. New queues begin there."""
+        self._numbers = count()
+        self.now_us = 0
+        """The time of the current step."""
+        self.alarm: Final = Alarm(self._deadline_us)
+        """For `run`."""
+
+    def _deadline_us(self) -> int:
+        return NOW if self.jobs else NEVER
+
+    def __len__(self) -> int:
+        return len(self.jobs)
+
+    def repeat(self, name: Hashable, now_us: int) -> bool:
+        """A caller asks again. Returns False if there is no such job."""
+        job = self.jobs.get(name)
+        if job is not None:
+            job.asked_us = now_us
+        return job is not None
+
+    def add(
+        self,
+        caller: Hashable,
+        name: Hashable,
+        steps: Steps[int],
+        now_us: int,
+        *,
+        size: int = 1,
+        on_drop: Callable[[], None] | None = None,
+    ) -> bool:
+        """Add a job, unless there is one with this name. Returns False if there is no room.
+
+        No caller can take all room, and half as much again is kept for those who have no job yet.
+        """
+        if self.repeat(name, now_us):
+            return True
+        own = [
+            queue.size
+            for is_long in (False, True)
+            if (queue := self._queues.get((caller, is_long)))
+        ]
+        most = self._size_maximum
+        if self._size >= (most if own else most + most // 2) or (
+            sum(own) >= most // WAITING_PER_CALLER_DIVISOR
+        ):
+            self._budget.dropped += 1
+            return False
+        job = self.jobs[name] = _Job(name, steps, size, on_drop, now_us)
+        self._size += size
+        self._enqueue((caller, False), job, COMMAND_WORK)
+        self.alarm.set()
+        return True
+
+    def run(self, allowance: int, now_us: int) -> int:
+        """Do steps until their work reaches `allowance`. Returns it."""
+        done, order, self.now_us = 0, self._order, now_us
+        while order and done < allowance:
+            self._done, _, key = heappop(order)
+            queue = self._queues[key]
+            # A small job must end in its turn, or it waits for all other queues a second time. Its
+            # estimate does not have the work to find its keys.
+            turn = min(SMALL_WORK, allowance - done) if key[1] else 2 * SMALL_WORK
+            work = self._take_turn(key, queue, turn, now_us)
+            done += work
+            if queue.jobs:
+                heappush(order, (self._done + work, next(self._numbers), key))
+            else:
+                del self._queues[key]
+        self.alarm.reset()
+        return done
+
+    def clear(self) -> None:
+        """Drop all jobs. Their callers will ask again."""
+        jobs, self.jobs, self._size = self.jobs, {}, 0
+        self._queues.clear()
+        self._order.clear()
+        for job in jobs.values():
+            if job.on_drop is not None:
+                job.on_drop()
+
+    def _take_turn(
+        self, key: tuple[Hashable, bool], queue: _Queue, allowance: int, now_us: int
+    ) -> int:
+        """Continue the first job of a queue. Returns the work."""
+        job, work = queue.jobs[0], 0
+        if now_us - job.asked_us > REPEATED_WITHIN_US:
+            self._budget.dropped += 1
+            self._end(queue, now_us)
+            if job.on_drop is not None:
+                job.on_drop()
+            return 1
+        try:
+            if not job.has_begun:
+                job.has_begun, work = True, COMMAND_WORK
+                if (estimate := next(job.steps)) > SMALL_WORK:
+                    queue.size -= queue.jobs.popleft().size
+                    self._enqueue((key[0], True), job, estimate)
+                    return work + 2 * SEEK_WORK  # an estimate may count the keys of two blocks
+                work += next(job.steps)
+            while work < allowance:
+                work += next(job.steps)
+        except StopIteration as end:
+            work += end.value
+            self._end(queue, now_us)
+        return max(work, 1)
+
+    def _enqueue(self, key: tuple[Hashable, bool], job: _Job, work: int) -> None:
+        """`work`: a new queue waits until the others have had so much. Otherwise callers who ask
+        for one thing after the other would always be first.
+        """
+        queue = self._queues.get(key)
+        if queue is None:
+            queue = self._queues[key] = _Queue()
+            turn = self._done + min(work, self._budget.share)
+            heappush(self._order, (turn, next(self._numbers), key))
+        queue.jobs.append(job)
+        queue.size += job.size
+
+    def _end(self, queue: _Queue, now_us: int) -> None:
+        job = queue.jobs.popleft()
+        del self.jobs[job.name]
+        queue.size -= job.size
+        self._size -= job.size
+        self._budget.longest_wait.note(now_us - job.added_us, now_us)

@@ -1,0 +1,1 @@
+"""Makes and loads snapshots, also for backups and for the comparison of replicas."""

@@ -1,0 +1,151 @@
+"""Produces the backup that a client downloads: the store at one moment, in memory, sent block by
+block.
+
+A backup is requested like a linearizable read, and the store is frozen when it has applied the
+index of that read. So the backup contains everything that was done before the request. The download
+then needs no leader.
+
+Only one user can freeze the store at a time, and a follower that needs a snapshot has priority. The
+client then starts again, as it does if this process has dropped its backup.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.consensus.vocabulary import SnapshotHead
+from raftudp.feature_level import BACKUP_LEVEL
+from raftudp.limits import BACKUP_BLOCK_BYTES, BACKUP_BLOCKS_AHEAD, BACKUP_TIMEOUT_US
+from raftudp.replica.snapshots.snapshot_steps import SnapshotSource
+from raftudp.store.keys.visibility import RESTORE_LOCK
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.wire.client_messages import Backup, BackupBlock, BackupSaved
+
+SILENCE_US: Final = 2_000_000
+"""A download that has stood still for so long gives way to a restore."""
+
+
+class Backups:
+    """The backup of one instance; there is one at a time."""
+
+    def __init__(self, state_machine: ReplicatedState) -> None:
+        self._state_machine = state_machine
+        self.token: bytes | None = None
+        """Identifies the backup; chosen by the client. None if there is no backup."""
+        self._asked_us = 0
+        """When the client sent its latest request."""
+        self._restore_lock: bytes | None = None
+        """The record of the lock of restores when the backup began."""
+        self._head: SnapshotHead | None = None
+        """None until the store is frozen for this backup."""
+        self._source: SnapshotSource | None = None
+        """None when everything is read."""
+        self._blocks: list[bytes] = []
+        """Blocks that the client has received are replaced by empty ones."""
+        self._sent: set[int] = set()
+        """The blocks that were asked for and sent."""
+        self._rest = bytearray()
+        """Bytes that do not fill a block yet."""
+        self._size_bytes = 0
+        """The size of everything that was produced."""
+
+    # ---- requests of the client
+
+    def is_known(self, request: Backup | BackupSaved) -> bool:
+        """Whether the request belongs to the current backup."""
+        return self.token == request.token
+
+    def begin(self, token: bytes, now_us: int) -> bool:
+        """Start a backup, unless another client is downloading one. Returns whether it was
+        started.
+        """
+        self.expire(now_us)
+        # A restore that is run again must not wait long for the download of its killed predecessor.
+        lock = self._state_machine.store.records.get(RESTORE_LOCK)
+        gives_way = lock not in (None, self._restore_lock) and now_us >= self._asked_us + SILENCE_US
+        if self.token is not None and not (self._is_fetched or gives_way):
+            return False
+        self.drop()
+        self.token, self._asked_us, self._restore_lock = token, now_us, lock
+        return True
+
+    def answer(self, request: Backup, now_us: int) -> BackupBlock | None:
+        """The requested block. It has no data if it is not ready yet, or if the client has asked
+        ahead, beyond the end. None if there is no such block.
+        """
+        assert self.is_known(request)
+        self._asked_us = now_us
+        number = request.number
+        index = 0 if self._head is None else self._head.index
+        is_whole = self._head is not None and self._source is None
+        blocks = len(self._blocks) if is_whole else 0
+        if number >= len(self._blocks):
+            is_too_far = is_whole and number >= blocks + BACKUP_BLOCKS_AHEAD
+            return None if is_too_far else BackupBlock(request.request, index, 0, 0, b"")
+        received = max(0, number - BACKUP_BLOCKS_AHEAD)
+        self._blocks[:received] = [b""] * received
+        data = self._blocks[number]
+        if not data:
+            return None
+        self._sent.add(number)
+        return BackupBlock(request.request, index, blocks, self._size_bytes if blocks else 0, data)
+
+    @property
+    def _is_fetched(self) -> bool:
+        """Whether the client has asked for all blocks."""
+        return (
+            self._head is not None and self._source is None and len(self._sent) == len(self._blocks)
+        )
+
+    # ---- production
+
+    @property
+    def is_wanted(self) -> bool:
+        """Whether the store must be frozen for a backup."""
+        return self.token is not None and self._head is None
+
+    @property
+    def is_producing(self) -> bool:
+        """Whether `produce` has something to do. The store is frozen until then."""
+        return self._source is not None
+
+    def freeze(self, head: SnapshotHead) -> None:
+        """Freeze the store as it is now. `head` describes it."""
+        assert self.is_wanted
+        self._head = head
+        readable = head._replace(level=min(head.level, BACKUP_LEVEL))
+        self._source = SnapshotSource(self._state_machine, readable, only_data=readable != head)
+
+    def produce(self) -> int:
+        """Produce the next bytes. Returns the work."""
+        assert self._source is not None
+        data, work = self._source.read(), self._source.work
+        self._rest += data
+        self._size_bytes += len(data)
+        while len(self._rest) >= BACKUP_BLOCK_BYTES:
+            self._blocks.append(bytes(self._rest[:BACKUP_BLOCK_BYTES]))
+            del self._rest[:BACKUP_BLOCK_BYTES]
+        if self._source.is_read:
+            self._source = None
+            if self._rest:
+                self._blocks.append(bytes(self._rest))
+                self._rest = bytearray()
+        return work
+
+    def drop_unfinished(self) -> None:
+        """Drop an unfinished backup, because the store is needed for something else."""
+        if self._source is not None:
+            self.drop()
+
+    def drop(self) -> None:
+        """Stop producing the backup, and free its memory. Its client must begin a new one."""
+        if self._source is not None:
+            self._source.abandon()
+        self.token = self._head = self._source = None
+        self._blocks, self._rest, self._size_bytes = [], bytearray(), 0
+        self._sent.clear()
+
+    def expire(self, now_us: int) -> None:
+        """Drop the backup if the client has stopped asking for it."""
+        if self.token is not None and now_us - self._asked_us >= BACKUP_TIMEOUT_US:
+            self.drop()

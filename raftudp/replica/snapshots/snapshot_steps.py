@@ -1,0 +1,415 @@
+"""Produces and loads snapshots (paper, section 7), a limited amount of work at a time.
+
+A snapshot that is sent: the store is frozen at once, then read and encoded over many event-loop
+iterations, while it continues to apply commands. The bytes are kept until they are released, and
+the core says which of them are sent. A snapshot that arrives: each run is decoded and loaded
+into a separate state machine at once, so that little is left to do after the last one.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable
+from typing import Any, Final
+
+from raftudp.congestion.ranges import Ranges
+from raftudp.congestion.runs import Run, only, piece_of, run_of
+from raftudp.consensus.inputs import Input, SnapshotArrived, SnapshotDamaged, SnapshotProduced
+from raftudp.consensus.messages import InstallSnapshot
+from raftudp.consensus.outputs import PieceReceived, PieceToSend
+from raftudp.consensus.vocabulary import Index, ServerId, SnapshotHead
+from raftudp.encoding.snapshots import SnapshotDecoder, SnapshotEncoder, encode_slice
+from raftudp.errors import DecodeError
+from raftudp.feature_level import RESTORES
+from raftudp.limits import (
+    DATAGRAMS_PER_WAKEUP,
+    REORDER_BYTES_MAXIMUM,
+    SNAPSHOT_BACKLOG_BYTES,
+    SNAPSHOT_PIECE_BYTES_MAXIMUM,
+    SNAPSHOT_PIECES_AHEAD_MAXIMUM,
+)
+from raftudp.replica.snapshots.snapshot_saving import SnapshotFiles, SnapshotStream
+from raftudp.store.keys.range_reads import SEEK_WORK
+from raftudp.store.keys.slices import RecordsSlice
+from raftudp.store.shared_slices import shared
+from raftudp.store.slices import Slice, slice_work
+from raftudp.store.state_machine import FrozenState, ReplicatedState
+from raftudp.store.work import work_of
+
+ENCODED_SLICES_KEPT: Final = 8
+"""Of a snapshot that is encoded when it is sent: one for each follower, and one for repetitions."""
+
+
+class SnapshotSource:
+    """The state machine at the moment when this object was created, as the bytes of a snapshot.
+    They are read in small amounts. A state machine can have only one source at a time.
+    """
+
+    def __init__(
+        self, state_machine: ReplicatedState, head: SnapshotHead, *, only_data: bool = False
+    ) -> None:
+        assert head.index == state_machine.last_applied
+        self.head = head
+        self.is_read = False
+        """Whether all bytes were read."""
+        self.work = 0
+        """That of the latest `read`."""
+        self.content: Slice | None = None
+        """The slice of the latest `read`, if its bytes have nothing else."""
+        self._frozen: FrozenState = state_machine.freeze(only_data=only_data)
+        self._encoder = SnapshotEncoder()
+        self._begun = False
+
+    def read(self) -> bytes:
+        """Returns the next bytes. After the last ones the state machine is released."""
+        head = b"" if self._begun else self._encoder.head(self.head)
+        self._begun = True
+        taken = self._frozen.read()
+        self.content = None if head else taken
+        if taken is not None:
+            data = head + self._encoder.slice(taken)
+            self.work = work_of(SEEK_WORK + slice_work(taken), len(data))
+            return data
+        self.is_read, self.work = True, 1
+        self._frozen.release()
+        return head + self._encoder.end()
+
+    def abandon(self) -> None:
+        """Release the state machine before everything is read."""
+        if not self.is_read:
+            self._frozen.release()
+
+
+class OutgoingSnapshots:
+    """This replica's own snapshot, as bytes in memory. There is one at a time.
+
+    During a restore there is no room for these bytes. It then keeps the slices, which refer to the
+    objects of the store, and encodes them again when they are sent.
+    """
+
+    def __init__(
+        self,
+        state_machine: ReplicatedState,
+        number: int = 0,
+        piece_bytes_maximum: int = SNAPSHOT_PIECE_BYTES_MAXIMUM,
+    ) -> None:
+        """Snapshots are numbered upwards from `number`, which must be above all numbers that
+        earlier processes of this instance used.
+        """
+        self._state_machine = state_machine
+        self._piece_bytes_maximum = piece_bytes_maximum
+        self._snapshot = number
+        """The number of the latest snapshot."""
+        self._head: SnapshotHead | None = None
+        self._source: SnapshotSource | None = None
+        """None when everything is read."""
+        self._blocks: list[bytes | Slice] = []
+        """The bytes of each `produce`, or their slice."""
+        self._encoded: dict[int, bytes] = {}
+        """The bytes of the slices that were sent last, by their place."""
+        self._offsets = [0]
+        """Where each block begins in the snapshot, and where the last one ends."""
+        self.work = 0
+        """That of the latest `produce`."""
+
+    @property
+    def index(self) -> Index | None:
+        """The last index in the current snapshot; None if there is none."""
+        return None if self._head is None else self._head.index
+
+    @property
+    def is_producing(self) -> bool:
+        """Whether `produce` has something to do."""
+        return self._source is not None
+
+    @property
+    def size_bytes(self) -> int:
+        """The size of what was produced so far."""
+        return self._offsets[-1]
+
+    def begin(self, head: SnapshotHead) -> None:
+        """Freeze the current state, which `head` describes. It replaces the previous snapshot."""
+        self.release()
+        self._snapshot += 1
+        self._head = head
+        self._source = SnapshotSource(self._state_machine, head)
+
+    def produce(self) -> SnapshotProduced | None:
+        """Produce more bytes, if some are missing. Returns how many there are; None if there is no
+        snapshot.
+        """
+        source, self.work = self._source, 1
+        if source is None:
+            return None if self._head is None else self._produced()
+        data, content = source.read(), source.content
+        if content is None or self._state_machine.restore is None:
+            self._blocks.append(data)
+        elif isinstance(content, RecordsSlice):  # each garbage collection would visit its lists
+            self._blocks.append(RecordsSlice(tuple(content.keys), tuple(content.records)))
+        else:
+            self._blocks.append(content)
+        self._offsets.append(self.size_bytes + len(data))
+        self.work = source.work
+        if source.is_read:
+            self._source = None
+        return self._produced()
+
+    def fill(self, wanted: PieceToSend) -> Any:
+        """Returns the piece or the run with its data. None if its snapshot was released."""
+        begin = wanted.message.number * wanted.piece_bytes
+        end = min(begin + wanted.pieces * wanted.piece_bytes, self.size_bytes)
+        if wanted.source != self._snapshot or begin >= end:
+            return None
+        offsets = self._offsets
+        data = b"".join(
+            memoryview(self._bytes(place))[max(0, begin - offsets[place]) : end - offsets[place]]
+            for place in range(bisect_right(offsets, begin) - 1, bisect_left(offsets, end))
+        )
+        return run_of(wanted.message._replace(data=data), wanted.piece_bytes)
+
+    def _bytes(self, place: int) -> bytes:
+        block, encoded = self._blocks[place], self._encoded
+        if isinstance(block, bytes):
+            return block
+        encoded[place] = encoded.pop(place, b"") or encode_slice(block)
+        if len(encoded) > ENCODED_SLICES_KEPT:
+            del encoded[next(iter(encoded))]
+        return encoded[place]
+
+    def release(self) -> None:
+        """Drop the current snapshot, if there is one."""
+        if self._source is not None:
+            self._source.abandon()
+            self._source = None
+        self._head = None
+        self._blocks, self._offsets, self._encoded = [], [0], {}
+
+    def _produced(self) -> SnapshotProduced:
+        assert self._head is not None
+        return SnapshotProduced(
+            self._snapshot,
+            self._head.index,
+            self.size_bytes,
+            self._piece_bytes_maximum,
+            not self.is_producing,
+        )
+
+
+class _Transfer:
+    """A snapshot that a leader is sending."""
+
+    def __init__(
+        self,
+        leader: ServerId,
+        message: InstallSnapshot,
+        state_machine: ReplicatedState,
+        stream: SnapshotStream | None,
+        present: ReplicatedState | None,
+    ) -> None:
+        """`stream`: the file to which the bytes are also written, in order."""
+        self.leader = leader
+        self.snapshot = message.snapshot
+        self.index = message.index
+        self.count = 0
+        """The number of pieces; 0 until a piece names it."""
+        self.state_machine = state_machine
+        self.stream = stream
+        self._present = present
+        self._decoder = SnapshotDecoder()
+        self._kept = Ranges()
+        self._waiting: dict[int, tuple[int, memoryview]] = {}
+        """Runs that are not loaded yet, by their first number: the end, and the remaining bytes."""
+        self._waiting_bytes = 0
+        self._next = 0
+        """The first number of the next run to load. All pieces before it are loaded."""
+        self.work = 0
+        """That of the latest `load`."""
+
+    @property
+    def arrived(self) -> SnapshotHead | None:
+        """The head of the snapshot if everything is loaded; else None."""
+        return self._decoder.head if self._decoder.is_complete else None
+
+    @property
+    def has_work(self) -> bool:
+        """Whether the next piece to load has arrived."""
+        return self._next in self._waiting
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether pieces arrive faster than they are loaded, so that there is no room for more."""
+        is_full = (
+            self._kept.count - self._next >= SNAPSHOT_PIECES_AHEAD_MAXIMUM - DATAGRAMS_PER_WAKEUP
+        )
+        return self.has_work and (is_full or self._waiting_bytes >= REORDER_BYTES_MAXIMUM)
+
+    def keep(self, received: InstallSnapshot | Run) -> None:
+        """Store pieces until they can be loaded. Raises DecodeError if they contradict others."""
+        message, _, numbers = piece_of(received)
+        if message.index != self.index or (message.count and self.count not in {0, message.count}):
+            raise DecodeError("pieces of two snapshots with the same number")
+        self.count = message.count or self.count
+        # The sender stays within one window. But its pieces may have to wait here until another
+        # window is loaded, so twice as many are allowed.
+        if numbers.stop > self._next + 2 * SNAPSHOT_PIECES_AHEAD_MAXIMUM:
+            raise DecodeError("a piece too far ahead of the others")
+        if 0 < self.count == self._next:
+            raise DecodeError("an incomplete snapshot")
+        for new in self._kept.add(numbers):
+            data = piece_of(only(received, new))[0].data
+            self._waiting[new.start] = new.stop, memoryview(data)
+            self._waiting_bytes += len(data)
+
+    def load(self, allowance: int) -> None:
+        """Load pieces in order, until `work` reaches `allowance`. Raises DecodeError if the content
+        is invalid.
+        """
+        self.work = 0
+        while self.work < allowance and self._next in self._waiting:
+            end, rest = self._waiting.pop(self._next)
+            # A run of small keys would be too much for one step.
+            data = bytes(rest[:SNAPSHOT_PIECE_BYTES_MAXIMUM])
+            if len(data) < len(rest):
+                self._waiting[self._next] = end, rest[len(data) :]
+            else:
+                self._next = end
+            self._waiting_bytes -= len(data)
+            self.work += work_of(1, len(data))
+            if self.stream is not None:
+                self.stream.write(data)
+            for each in self._decoder.feed(data):
+                self.state_machine.load(self._shared(each))
+                self.work += slice_work(each)
+        head = self._decoder.head
+        if head is not None and head.index != self.index:
+            raise DecodeError("the index of the snapshot differs from that of its pieces")
+        if self._decoder.is_complete:
+            assert head is not None
+            if self._waiting or self.count not in {0, self._next}:
+                raise DecodeError("pieces after the end of a snapshot")
+            self.state_machine.finish_loading(head.index, head.level)
+        elif 0 < self.count == self._next:
+            raise DecodeError("an incomplete snapshot")
+
+    def _shared(self, arrived: Slice) -> Slice:
+        """Only the end of a snapshot shows whether it has a restore, so its level decides."""
+        present, head = self._present, self._decoder.head
+        if present is None or head is None or head.level < RESTORES:
+            return arrived
+        return shared(arrived, present.store, present.restore)
+
+
+class IncomingSnapshots:
+    """Receives the snapshot that a leader sends, one at a time."""
+
+    def __init__(
+        self,
+        make_state_machine: Callable[[], ReplicatedState],
+        files: SnapshotFiles | None = None,
+        present: ReplicatedState | None = None,
+    ) -> None:
+        """`files` stores the snapshot, if there is a disk. It will replace `present`."""
+        self._present = present
+        self._make_state_machine = make_state_machine
+        self._files = files
+        self._transfer: _Transfer | None = None
+        self._retired: list[ReplicatedState] = []
+        """State machines that are no longer used. They are freed in small steps."""
+
+    @property
+    def has_work(self) -> bool:
+        """Whether `load` has something to do."""
+        return self._transfer is not None and self._transfer.has_work
+
+    @property
+    def is_active(self) -> bool:
+        """Whether a snapshot is held, or a part of one."""
+        return self._transfer is not None
+
+    @property
+    def has_retired(self) -> bool:
+        """Whether `free_some` has something to do."""
+        return bool(self._retired)
+
+    def is_overtaken(self, last_applied: Index) -> bool:
+        """Whether a snapshot is held that has nothing after this index."""
+        return self._transfer is not None and self._transfer.index <= last_applied
+
+    @property
+    def is_congested(self) -> bool:
+        """Whether too many bytes wait to be loaded, or for the disk."""
+        transfer = self._transfer
+        if transfer is None or transfer.is_behind or transfer.stream is None:
+            return transfer is not None and transfer.is_behind
+        return transfer.stream.backlog_bytes >= SNAPSHOT_BACKLOG_BYTES
+
+    def receive(self, piece: PieceReceived) -> SnapshotDamaged | None:
+        """Store a piece or a run until it is loaded.
+
+        A piece may arrive twice, and in any order. A piece of another leader or another snapshot
+        starts a new transfer.
+        """
+        transfer, message = self._transfer, piece_of(piece.message)[0]
+        if transfer is None or (piece.leader, message.snapshot) != (
+            transfer.leader,
+            transfer.snapshot,
+        ):
+            self.abandon()
+            stream = None if self._files is None else self._files.begin_received()
+            transfer = self._transfer = _Transfer(
+                piece.leader, message, self._make_state_machine(), stream, self._present
+            )
+        if transfer.arrived is not None:
+            return None
+        try:
+            transfer.keep(piece.message)
+        except DecodeError:
+            return self._reject(transfer)
+        return None
+
+    def load(self, inputs: list[Input], allowance: int) -> int:
+        """Load pieces that wait. After a gap was closed, there may be megabytes. Adds what the core
+        must know to `inputs`, and returns the work.
+        """
+        transfer = self._transfer
+        if transfer is None or not transfer.has_work:
+            return 0
+        try:
+            transfer.load(allowance)
+        except DecodeError:
+            inputs.append(self._reject(transfer))
+        else:
+            if transfer.arrived is not None:
+                inputs.append(SnapshotArrived(transfer.leader, transfer.snapshot, transfer.arrived))
+        return transfer.work
+
+    def free_some(self) -> int:
+        """Free a part of a state machine that is no longer used. Returns the work."""
+        work = self._retired[-1].free_some()
+        if not work:
+            self._retired.pop()
+        return work or 1
+
+    def take_state_machine(self) -> ReplicatedState:
+        """Returns the state machine of the complete snapshot."""
+        assert self._transfer is not None
+        assert self._transfer.arrived is not None
+        state_machine = self._transfer.state_machine
+        self._transfer = None
+        return state_machine
+
+    def abandon(self) -> None:
+        """Drop an incomplete snapshot."""
+        if self._transfer is not None:
+            if self._transfer.stream is not None:
+                self._transfer.stream.abandon()
+            self.retire(self._transfer.state_machine)
+            self._transfer = None
+
+    def retire(self, state_machine: ReplicatedState) -> None:
+        """Free a state machine over many calls of `free_some`."""
+        self._retired.append(state_machine)
+
+    def _reject(self, transfer: _Transfer) -> SnapshotDamaged:
+        self.abandon()
+        return SnapshotDamaged(transfer.leader, transfer.snapshot)

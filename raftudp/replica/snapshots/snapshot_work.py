@@ -1,0 +1,316 @@
+"""Does the work for snapshots and for log compaction, in steps.
+
+The core decides which snapshot is needed and who gets it. The module `snapshots` produces and loads
+the bytes. This module connects the two, and reports the results to the core.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from raftudp.congestion.runs import message_of
+from raftudp.consensus.inputs import Input, LogCompacted
+from raftudp.consensus.messages import AddressedMessage, InstallSnapshot
+from raftudp.consensus.outputs import Outputs, PieceToSend
+from raftudp.consensus.server import Server
+from raftudp.consensus.state import NEVER
+from raftudp.consensus.vocabulary import Cluster, ServerId, SnapshotHead
+from raftudp.limits import (
+    SNAPSHOT_BACKLOG_BYTES,
+    SNAPSHOT_NUMBER_FIRST,
+    SNAPSHOTS_PER_PROCESS_BITS,
+)
+from raftudp.replica.scheduling.alarms import NOW, Alarm
+from raftudp.replica.snapshots.backup_requests import Backups
+from raftudp.replica.snapshots.compaction import Compaction
+from raftudp.replica.snapshots.digest_requests import Digests
+from raftudp.replica.snapshots.snapshot_saving import SnapshotFiles, SnapshotStream
+from raftudp.replica.snapshots.snapshot_steps import (
+    IncomingSnapshots,
+    OutgoingSnapshots,
+    SnapshotSource,
+)
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import PASSED_PER_KEY
+
+DISK_WAIT_US: Final = 2_000
+"""Saving a snapshot pauses for so long when the disk is behind."""
+
+
+class SnapshotWork:
+    """The snapshot work of one instance."""
+
+    def __init__(
+        self,
+        server: Server,
+        state_machine: ReplicatedState,
+        *,
+        make_state_machine: Callable[[], ReplicatedState],
+        compaction: Compaction,
+        files: SnapshotFiles | None,
+    ) -> None:
+        """`make_state_machine` creates an empty store. `files` stores snapshots, if there is a
+        disk.
+        """
+        self._server = server
+        self._state_machine = state_machine
+        # The term is in the high bits. A server that restarts and leads again has a higher term, so
+        # the numbers of snapshots never repeat.
+        number = server.status(0).term << SNAPSHOTS_PER_PROCESS_BITS | SNAPSHOT_NUMBER_FIRST
+        self._outgoing = OutgoingSnapshots(state_machine, number)
+        self._incoming = IncomingSnapshots(make_state_machine, files, state_machine)
+        self.backups = Backups(state_machine)
+        """The backup that a client downloads."""
+        self.digests = Digests(state_machine)
+        """With which a client compares the replicas."""
+        self._compaction = compaction
+        self._files = files
+        self._restore = state_machine.restore
+        """The restore whose blocks a snapshot may have."""
+        self._source: SnapshotSource | None = None
+        """The snapshot that is being saved."""
+        self._stream: SnapshotStream | None = None
+        """The file of that snapshot."""
+        self._save_us = NOW
+        """When more of it may be written."""
+        self.is_log_long = True
+        """Whether `compact` must be called although the log has not grown."""
+        self._is_wanted = False
+        """A follower needs a snapshot, but the store is in the middle of a command."""
+        self.is_transferring = False
+        """Whether a snapshot is being sent or received."""
+        self.alarm: Final = Alarm(self._deadline_us)
+        """For `step`."""
+        self.load_alarm: Final = Alarm(lambda: NOW if self._incoming.has_work else NEVER)
+        """For `load`."""
+
+    def _deadline_us(self) -> int:
+        is_reading = (
+            self._outgoing.is_producing or self.backups.is_producing or self.digests.is_computing
+        )
+        if is_reading or self._incoming.has_retired:
+            return NOW
+        return NEVER if self._stream is None else self._save_us
+
+    def without_excess_pieces(
+        self, addressed_messages: Sequence[AddressedMessage]
+    ) -> Sequence[AddressedMessage]:
+        """The messages that the core gets. If this replica is too slow for the snapshot that a
+        leader sends, its pieces are dropped, as in a slow network. Then the leader sends more
+        slowly.
+        """
+        if not self._incoming.is_congested:
+            return addressed_messages
+        return [
+            addressed
+            for addressed in addressed_messages
+            if not isinstance(message_of(addressed.message), InstallSnapshot)
+        ]
+
+    def step(self, inputs: list[Input], now_us: int) -> int:
+        """Produce or free a part of a snapshot. Adds what the core must know to `inputs`, and
+        returns the work.
+        """
+        if self._may_save:
+            work = self._save()
+        elif self._outgoing.is_producing:
+            inputs += filter(None, [self._outgoing.produce()])
+            work = self._outgoing.work
+        elif self.backups.is_producing:
+            work = self.backups.produce()
+        elif self.digests.is_computing:
+            work = self.digests.compute()
+        else:
+            work = self._incoming.free_some() if self._incoming.has_retired else 1
+        self._save_us = NOW if self._stream is None or self._may_save else now_us + DISK_WAIT_US
+        return work
+
+    def load(self, inputs: list[Input], allowance: int) -> int:
+        """Load pieces of a leader's snapshot. Adds to `inputs` like `step`; returns the work."""
+        work = self._incoming.load(inputs, allowance)
+        self._announce()
+        return work
+
+    def handle_outputs(self, outputs: Outputs, inputs: list[Input]) -> int:
+        """Process the snapshot outputs of a step, before its commands are applied. Adds to `inputs`
+        like `step`, and returns the work. While `is_transferring`, call it after each step.
+        """
+        if outputs.installed is not None:
+            self._install(outputs.installed)
+        inputs += filter(None, map(self._incoming.receive, outputs.pieces_received))
+        was_wanted, self._is_wanted, work = self._is_wanted, False, 0
+        if outputs.wants_snapshot or (was_wanted and outputs.serves_snapshot):
+            self._begin()
+            if not self._is_wanted:
+                inputs += filter(None, [self._outgoing.produce()])
+                work = self._outgoing.work
+        elif not outputs.serves_snapshot:
+            self._outgoing.release()
+        self._announce()
+        return work
+
+    def _announce(self) -> None:
+        is_sending = self._is_wanted or self._outgoing.index is not None
+        self.is_transferring = is_sending or self._incoming.is_active
+        self.alarm.reset()
+        self.load_alarm.reset()
+
+    def fill(
+        self, pieces: Sequence[PieceToSend], identity: ServerId, cluster: Cluster | None
+    ) -> list[AddressedMessage]:
+        """The messages for these pieces, with their data."""
+        filled = [(piece.receiver, self._outgoing.fill(piece)) for piece in pieces]
+        return [
+            AddressedMessage(identity, receiver, cluster, message)
+            for receiver, message in filled
+            if message is not None
+        ]
+
+    def begin_due(self, now_us: int) -> bool:
+        """After the commands of a step: begin a snapshot, backup or digest that is due, and drop
+        an outdated one. Returns whether a freeze may have ended.
+        """
+        applied, has_backup = self._state_machine.last_applied, self.backups.token is not None
+        if self.is_transferring and self._incoming.is_overtaken(applied):
+            # Another leader has sent the entries. The core never installs this snapshot now.
+            self._incoming.abandon()
+            self._announce()
+        restore = self._state_machine.restore
+        if restore is not None and restore.new_store is not None:
+            restore = None  # its switch has begun
+        has_ended = self._restore is not None and self._restore is not restore
+        self._restore = restore
+        if has_ended:
+            self._drop_with_blocks()
+        if self._files is not None and self._files.is_due and self._can_freeze:
+            self._begin_saving(self._files)
+        if has_backup:
+            self._back_up(now_us)
+        if self.digests.next_index == applied:
+            self.begin_digest()
+        return has_backup or has_ended
+
+    def _drop_with_blocks(self) -> None:
+        """A restore has ended. Its snapshots would keep a third copy of the data in memory."""
+        self._abandon_saving()
+        self._is_wanted = self._is_wanted or self._outgoing.index is not None
+        self._outgoing.release()
+        self._announce()
+
+    def compact(self, inputs: list[Input], allowance: int, now_us: int) -> int:
+        """Tell the core in `inputs` which part of a long log to drop. Returns the work."""
+        server = self._server
+        entries, size_bytes = server.log_entries, server.log_bytes
+        self.is_log_long = self._compaction.is_due(entries, size_bytes)
+        if not self.is_log_long:
+            return 0
+        first, applied = server.first_log_index, self._state_machine.last_applied
+        first_needed_index = server.first_needed_index(now_us)
+        last = self._compaction.drop_up_to(
+            first,
+            applied,
+            first_needed_index,
+            entries,
+            size_bytes,
+            bytes_after=server.log_bytes_after,
+            count_maximum=allowance * PASSED_PER_KEY,
+        )
+        if last < first:
+            return 0
+        inputs.append(LogCompacted(last))
+        return (last + 1 - first) // PASSED_PER_KEY
+
+    def _begin_saving(self, files: SnapshotFiles) -> None:
+        """The log on disk is long. Saving a snapshot shortens it."""
+        head = self._server.snapshot_head(self._state_machine.last_applied)
+        self._source = SnapshotSource(self._state_machine, head)
+        self._stream = files.begin_own()
+        self.alarm.reset()
+
+    def _back_up(self, now_us: int) -> None:
+        """Freeze the store for a client's backup as soon as it is not frozen for something else."""
+        self.backups.expire(now_us)
+        if self.backups.is_wanted and self._can_freeze:
+            self.backups.freeze(self._server.snapshot_head(self._state_machine.last_applied))
+        self.alarm.reset()
+
+    def begin_digest(self) -> None:
+        """The store has applied an index at which a client wants a digest."""
+        self.digests.begin(is_frozen=not self._can_freeze)
+        self.alarm.reset()
+
+    @property
+    def _can_freeze(self) -> bool:
+        """Whether the store can be frozen now."""
+        state = self._state_machine
+        return not (self._is_frozen or state.is_applying) and state.own_machine.is_savable()
+
+    @property
+    def _is_frozen(self) -> bool:
+        """Whether the store is frozen for something."""
+        others = self._outgoing.is_producing or self.backups.is_producing
+        return others or self.digests.is_computing or self._source is not None
+
+    @property
+    def awaits_pause(self) -> bool:
+        """Whether the store must be frozen before the next command begins."""
+        is_due = self.backups.is_wanted or (self._files is not None and self._files.is_due)
+        return self._is_wanted or (is_due and not self._is_frozen)
+
+    def abandon(self) -> None:
+        """The instance has ended: drop everything."""
+        self.backups.drop()
+        self.digests.abandon()
+        self._abandon_saving()
+        self._incoming.abandon()
+
+    @property
+    def _may_save(self) -> bool:
+        """Whether the disk can take more of the snapshot that is being saved."""
+        stream = self._stream
+        return stream is not None and stream.backlog_bytes < SNAPSHOT_BACKLOG_BYTES
+
+    def _save(self) -> int:
+        assert self._source is not None and self._stream is not None and self._files is not None
+        self._stream.write(self._source.read())
+        work = self._source.work
+        if self._source.is_read:
+            self._files.finish_own(self._source.head.index)
+            self._source = self._stream = None
+        return work
+
+    def _abandon_saving(self) -> None:
+        if self._source is not None and self._stream is not None:
+            self._source.abandon()
+            self._stream.abandon()
+        self._source = self._stream = None
+
+    def _install(self, head: SnapshotHead) -> None:
+        """Replace the content of the store by that of the snapshot."""
+        self._abandon_saving()
+        self.backups.drop_unfinished()
+        self.digests.abandon()
+        self._outgoing.release()
+        arrived = self._incoming.take_state_machine()
+        self._state_machine.swap(arrived)
+        assert self._state_machine.last_applied == head.index
+        self.digests.skip_to(head.index)
+        self._incoming.retire(arrived)
+
+    def _begin(self) -> None:
+        """Freeze the store for a follower that needs entries which the log no longer has. An
+        existing snapshot is used if the log continues from it.
+        """
+        index = self._outgoing.index
+        if index is None or index < self._server.first_log_index - 1:
+            if self._state_machine.is_applying:
+                self._is_wanted = True
+                return
+            self._abandon_saving()  # a follower that needs a snapshot has priority
+            self.backups.drop_unfinished()
+            self.digests.abandon()
+            if not self._state_machine.own_machine.is_savable():
+                self._outgoing.release()
+                return
+            self._outgoing.begin(self._server.snapshot_head(self._state_machine.last_applied))

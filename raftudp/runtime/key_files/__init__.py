@@ -1,0 +1,1 @@
+"""Creates and reads the shared key of a cluster."""

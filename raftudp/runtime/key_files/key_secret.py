@@ -1,0 +1,59 @@
+"""Creates the shared key of a cluster on Kubernetes, once, in a Secret.
+
+The Secret is not in the manifests: applying them again would remove a key that was set by
+`kubectl apply`, and deleting them would delete it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from raftudp.common.sentences import listed
+from raftudp.diagnosis.commands import kubectl_command
+from raftudp.errors import ConfigurationError, KubernetesError
+from raftudp.kubernetes.api import KubernetesApi
+from raftudp.kubernetes.replica_pods import pods_with_key
+from raftudp.kubernetes.secret_fields import DATA_KEY, Secret, SecretName
+from raftudp.runtime.key_files.key_creation import new_key_text
+
+SECRET: Final = "secret:"  # noqa: S105  # a prefix, not a password
+
+
+def fill_secret(place: str, api: KubernetesApi | None = None, replicas: Iterable[str] = ()) -> bool:
+    """Create a key in `secret:NAMESPACE/NAME`, unless it has one. Returns whether it was created.
+
+    `replicas` are the pods that use the key. If one runs, the key was deleted, and a new one would
+    lock out its clients. Raises ConfigurationError if the name is invalid or this is no pod, and
+    KubernetesError if the API server refuses or the key was deleted.
+    """
+    name = SecretName.parse(place.removeprefix(SECRET))
+    if name is None:
+        raise ConfigurationError(f"{place}: a Secret is written {SECRET}NAMESPACE/NAME")
+    api = api or KubernetesApi.of_this_pod()
+    if api is None:
+        raise ConfigurationError(
+            f"{place}: a Secret can be changed only from a pod with a service account"
+        )
+    secret = Secret(api, name)
+    if secret.get(DATA_KEY) is not None:
+        return False
+    running = pods_with_key(api, name.namespace, replicas)
+    if running:
+        raise KubernetesError(_was_deleted(place, name.namespace, name.name, running))
+    return secret.set(DATA_KEY, new_key_text().encode("ascii"))
+
+
+def _was_deleted(place: str, namespace: str, name: str, running: list[str]) -> str:
+    """The key is gone, and replicas still have it in the file that was mounted at their start."""
+    read = kubectl_command(namespace, "exec", running[0], "--", "cat", "/etc/raftudp/key/key")
+    create = kubectl_command(
+        namespace, "create", "secret", "generic", name, "--from-file=key=/dev/stdin"
+    )
+    apply = kubectl_command(namespace, "apply", "-f", "-")
+    run = "runs" if len(running) == 1 else "run"
+    return (
+        f"{place} has no key any more, but {listed(running)} still {run} with it. No other key was"
+        " created, because it would lock out all clients. To put the key back:\n"
+        f"{read} | {create} --dry-run=client -o yaml | {apply}"
+    )

@@ -1,0 +1,64 @@
+"""The key file of a replica. It is read again when it changes."""
+
+from __future__ import annotations
+
+import logging
+from pathlib import Path
+
+from raftudp.common.user_files import stamp_of
+from raftudp.errors import KeyFileError
+from raftudp.runtime.configuration import read_keys
+from raftudp.runtime.log.telemetry import Telemetry
+from raftudp.runtime.transport.datagram_transport import DatagramTransport
+from raftudp.wire.envelope import KeyRing
+from raftudp.wire.keys import COPY_ADVICE
+
+
+class ReplicaKeys:
+    """The shared keys. While their file can't be used, the last ones stay."""
+
+    def __init__(self, path: Path | None) -> None:
+        """Raises KeyFileError."""
+        self._stamp = self._latest_stamp = None if path is None else stamp_of(path)
+        self.ring: KeyRing | None = None if path is None else read_keys(path)
+        self._path = None if self._stamp is None else path  # a pipe can be read only once
+        self.problem = ""
+        """Why the present file is not in use. Empty if it is."""
+
+    def look(self) -> None:
+        """See whether the file has changed. Any thread may call this."""
+        if self._path is not None:
+            self._latest_stamp = stamp_of(self._path)
+
+    def replace_if_changed(self, transport: DatagramTransport, telemetry: Telemetry) -> None:
+        """A refused file is tried again each time: the reason may not be in the file."""
+        before, self._stamp = self._stamp, self._latest_stamp
+        if self._path is None or (self._stamp == before and not self.problem and before):
+            return
+        if self._stamp is None:
+            if before is None:  # an editor removes it for a moment
+                self._refuse(f"key file {self._path} is missing or can't be reached", telemetry)
+            return
+        try:
+            self.ring = read_keys(self._path)
+        except KeyFileError as error:
+            self._refuse(error.problem, telemetry)
+            return
+        self.problem = ""
+        transport.replace_keys(self.ring)
+        message = "This replica uses the new keys of the key file."
+        telemetry.log_event(
+            logging.INFO, "keys_replaced", message=message, keys=self.ring.key_ids_hex()
+        )
+
+    def _refuse(self, problem: str, telemetry: Telemetry) -> None:
+        if problem != self.problem:
+            telemetry.log_event(
+                logging.ERROR,
+                "keys_refused",
+                message="The key file has changed, and cannot be used.",
+                why=problem,
+                what_to_do="the replica still uses the keys that it read before; repair the file"
+                f" before the next restart: {COPY_ADVICE}",
+            )
+        self.problem = problem

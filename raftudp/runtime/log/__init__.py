@@ -1,0 +1,1 @@
+"""The lines that a replica writes to standard output."""

@@ -1,0 +1,58 @@
+"""Reports the error that ends a replica, in its log and to a person at a terminal."""
+
+from __future__ import annotations
+
+import logging
+import os
+import sys
+from collections.abc import Collection, Mapping, Sequence
+
+import click
+
+from raftudp.common.program import variable
+from raftudp.errors import MachineError, RaftudpError, StorageError
+from raftudp.runtime.configuration import LOG_FORMATS
+from raftudp.runtime.log.telemetry import Telemetry, configure_logging
+
+
+def report(
+    error: RaftudpError, options: Mapping[str, str | None], from_environment: Collection[str] = ()
+) -> None:
+    """Write an error to the log, in the format that the settings say. It is printed instead if the
+    log is a terminal, and also if only standard error is one.
+
+    `options` are those of `configuration_from`, and may be wrong.
+    """
+    lines = _as_written(error, from_environment).splitlines()
+    chosen = (options.get("log_format") or "").lower()
+    log_format = chosen if chosen in LOG_FORMATS else "auto"
+    is_terminal = sys.__stdout__ is not None and sys.__stdout__.isatty()
+    is_printed = is_terminal and log_format == "auto"
+    if not is_printed:
+        configure_logging(log_format, "error")
+        _log(Telemetry(options.get("name") or ""), error, lines)
+    if is_printed or (not is_terminal and os.isatty(2)):
+        for line in lines:
+            click.echo(f"raftudp serve: {line}", err=True)
+
+
+def _log(telemetry: Telemetry, error: RaftudpError, lines: Sequence[str]) -> None:
+    if isinstance(error, MachineError):
+        message = "This replica ends, because its state machine can't continue."
+        telemetry.log_event(logging.ERROR, "machine_refused", message=message, why=" ".join(lines))
+    elif isinstance(error, StorageError):
+        message = "The data directory failed, so this replica ends."
+        telemetry.log_event(logging.ERROR, "storage_failed", message=message, why=" ".join(lines))
+    else:
+        for line in lines:
+            message = f"This replica can't run with its settings. {line}"
+            telemetry.log_event(logging.ERROR, "wrong_setting", message=message, why=line)
+
+
+def _as_written(error: RaftudpError, from_environment: Collection[str]) -> str:
+    """The text of an error, which names its setting as the user wrote it."""
+    match error.setting:
+        case name, problem if name in from_environment:
+            return f"{variable(name)}: {problem}"
+        case _:
+            return str(error)

@@ -1,0 +1,68 @@
+"""Logs when a restore begins, is interrupted, finishes or is cancelled."""
+
+from __future__ import annotations
+
+import logging
+from typing import Final
+
+from raftudp.diagnosis.commands import Site
+from raftudp.diagnosis.judgement import pending_restore
+from raftudp.diagnosis.restore_report import RestoreReport
+from raftudp.runtime.log.telemetry import Telemetry
+from raftudp.store.restores.commands import PLACEHOLDER
+from raftudp.store.state_machine import ReplicatedState
+
+PLACEHOLDER_UPDATES: Final = 25
+"""About 5 s. A command that has created the cluster can take its lock only after that creation."""
+
+
+def report_of(state: ReplicatedState) -> RestoreReport | None:
+    """The pending restore of a store, if there is one."""
+    if (restore := state.restore) is None:
+        return None
+    name, percent = restore.begin.name, min(100, 100 * restore.keys // max(restore.begin.keys, 1))
+    return RestoreReport(name, percent, state.is_restore_interrupted, restore.is_closed)
+
+
+class RestoreLog:
+    """Compares the store with how it was at the previous call."""
+
+    def __init__(self, telemetry: Telemetry, site: Site) -> None:
+        self._log = telemetry.log_event
+        self._site = site
+        self._pending: tuple[int, bool] | None = None
+        """Where the restore began, and whether it was interrupted."""
+        self._switched_at: int | None = None
+        self._floor = 0
+        self._placeholder_updates = 0
+
+    def update(self, state: ReplicatedState) -> None:
+        """Call this only while the replica is ready. Before, it replays restores of the past."""
+        restore, floor = state.restore, state.store.revisions.floor
+        if restore is not None and restore.begin == PLACEHOLDER:
+            self._placeholder_updates += 1
+            if self._placeholder_updates <= PLACEHOLDER_UPDATES:
+                self._switched_at = state.switched_at
+                return
+        pending = None if restore is None else (restore.begun_at, state.is_restore_interrupted)
+        has_ended = self._pending is not None and pending is None
+        has_switched = self._switched_at is not None and state.switched_at > self._switched_at
+        # A replica that gets the result in a snapshot applies no switch.
+        if has_switched or (has_ended and floor != self._floor):
+            message = "The restore has finished. This replica serves the data of the backup."
+            self._log(logging.INFO, "restore_finished", message=message)
+        elif has_ended:
+            message = "The restore was cancelled. The data is as it was before."
+            self._log(logging.WARNING, "restore_cancelled", message=message)
+        if pending != self._pending and (report := report_of(state)):
+            self._log_pending(report)
+        self._pending, self._switched_at, self._floor = pending, state.switched_at, floor
+
+    def _log_pending(self, report: RestoreReport) -> None:
+        found = pending_restore(report._replace(file=repr(report.file)), self._site)
+        self._log(
+            logging.ERROR if report.is_interrupted else logging.WARNING,
+            "restore_interrupted" if report.is_interrupted else "restore_began",
+            message=found.problem,
+            what_to_do=found._replace(problem="").line.replace("\n", " "),
+        )

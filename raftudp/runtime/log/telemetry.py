@@ -1,0 +1,519 @@
+"""Writes the log of a replica to standard output: one line for each event.
+
+Each line has a plain `message`. Lines contain names, IDs, terms, indexes and durations. They never
+contain keys of the store, values or secrets.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import sys
+from collections.abc import Mapping, MutableMapping
+from functools import partial
+from typing import Any, Final
+
+from raftudp.common.sizes import size_text
+from raftudp.consensus.outputs import ServerStatus
+from raftudp.consensus.trace import Action, TraceEvent
+from raftudp.consensus.vocabulary import NO_MEMBERSHIP, Membership, ServerId
+from raftudp.limits import CLIENT_ID_BYTES_SHOWN, DATAGRAM_BYTES_MINIMUM
+from raftudp.network.paths import PathChange
+from raftudp.network.udp import GsoRefusal
+from raftudp.replica.guards.data_limit import DataLimit
+from raftudp.replica.received import RequestReport
+from raftudp.runtime.file_worker import FileWorker
+from raftudp.runtime.log.data_warnings import DataWarnings, Fullness
+from raftudp.runtime.log.log_messages import STATES, message_of, refusals_message, request_message
+from raftudp.runtime.log.plain_structlog import structlog
+from raftudp.runtime.log.silent_members import SILENT_US, SilentMembers
+
+LINES_PER_SECOND: Final = 20
+"""The limit for each event that others can cause. The next line of the event has the number of
+lines that were left out.
+"""
+LOG_LINES_WAITING_MAXIMUM: Final = 4_096
+"""Lines that a replica keeps while its log is blocked. Further ones are lost."""
+LAST_COPY_INTERVAL_US: Final = 60_000_000
+"""Between two warnings that a replica with the only copy of the data is going to stop."""
+LEVELS: Final[Mapping[Action, int]] = {
+    Action.BIND: logging.INFO,
+    Action.RESUME: logging.INFO,
+    Action.DISCOVERY_ANSWERED: logging.INFO,
+    Action.DUPLICATE_IDENTITY: logging.ERROR,
+    Action.NEWCOMER: logging.INFO,
+    Action.CAUGHT_UP: logging.INFO,
+    Action.VACATE: logging.INFO,
+    Action.FILL: logging.INFO,
+    Action.ADD: logging.INFO,
+    Action.REMOVE: logging.INFO,
+    Action.ALLOW: logging.INFO,
+    Action.MOVED: logging.INFO,
+    Action.READDRESS: logging.INFO,
+    Action.EVICT: logging.ERROR,
+    Action.OUTDATED: logging.ERROR,
+    Action.OVER: logging.WARNING,
+    Action.SKIP: logging.WARNING,
+    Action.ADOPT_EPOCH: logging.WARNING,
+    Action.QUORUM_LOST: logging.ERROR,
+    Action.QUORUM_NOT_LOST: logging.INFO,
+    Action.SNAPSHOT_INSTALLED: logging.INFO,
+    Action.PRE_CAMPAIGN: logging.INFO,
+    Action.TIMEOUT: logging.INFO,
+    Action.BECOME_LEADER: logging.INFO,
+    Action.STEP_DOWN: logging.INFO,
+    Action.FOLLOW: logging.INFO,
+    Action.UPDATE_TERM: logging.DEBUG,
+    Action.GRANT_VOTE: logging.INFO,
+    Action.REFUSE_VOTE: logging.DEBUG,
+    Action.TRUNCATE: logging.INFO,
+    Action.QUORUM_UNHEARD: logging.WARNING,
+    Action.MEMBERSHIP: logging.INFO,
+    Action.OPEN: logging.INFO,
+    Action.TRANSFER: logging.INFO,
+    Action.TRANSFER_ENDED: logging.WARNING,
+}
+"""The log level of each event of the core."""
+FIRST_FIELDS: Final = ("timestamp", "event", "level", "server", "message")
+"""Each line begins with these, in this order."""
+MAKE_ROOM: Final = (
+    "delete keys that are not needed, or give all replicas more memory"
+    " (or a higher --data-bytes-maximum, if they have enough)"
+)
+DATA_EVENTS: Final = {
+    Fullness.NORMAL: (logging.INFO, "data_has_room", "The store has enough room again.", ""),
+    Fullness.NEARLY_FULL: (
+        logging.WARNING,
+        "data_nearly_full",
+        "The store is nearly full.",
+        MAKE_ROOM,
+    ),
+    Fullness.FULL: (
+        logging.ERROR,
+        "data_full",
+        "The store is full: writes that add data are refused.",
+        MAKE_ROOM,
+    ),
+}
+"""For each fullness: the log level, the event, what it means, and what to do."""
+COMMIT_INTERVAL_US: Final = 1_000_000
+NO_QUORUM: Final = "no-quorum"
+ERROR_STATES: Final = frozenset({"quorum-lost", "total-loss", "peers-too-old"})
+
+
+class LogOutput:
+    """A file that structlog can write to. It does not buffer, and never raises an error.
+
+    The process that reads the log may end. The replica must continue then.
+    """
+
+    def __init__(self, descriptor: int, worker: FileWorker | None = None) -> None:
+        """With a `worker`, a file that blocks does not block the caller."""
+        self._descriptor = descriptor
+        self._worker = worker
+
+    def write(self, text: str) -> None:
+        """Write the text. If that fails, the text is lost."""
+        data = text.encode("utf-8", "backslashreplace")
+        if self._worker is None:
+            self._write(data)
+        else:
+            self._worker.run(partial(self._write, data))
+
+    def _write(self, data: bytes) -> None:
+        try:
+            while data:
+                data = data[os.write(self._descriptor, data) :]
+        except OSError:
+            # The pipe is closed or the disk is full, so there is no place to report it.
+            return
+
+    def flush(self) -> None:
+        """Do nothing: there is no buffer."""
+
+
+def configure_logging(log_format: str, log_level: str, worker: FileWorker | None = None) -> None:
+    """Configure structlog. The output is JSON, except with `console`, or with `auto` on a
+    terminal.
+    """
+    structlog.configure(**_logging_settings(log_format, log_level, None, worker))
+
+
+def new_logger(
+    log_format: str, log_level: str, descriptor: int | None = None
+) -> structlog.typing.FilteringBoundLogger:
+    """A logger with the same lines that changes no global setting. It may write to another file."""
+    settings = _logging_settings(log_format, log_level, descriptor)
+    output = settings.pop("logger_factory")()
+    logger: structlog.typing.FilteringBoundLogger = structlog.wrap_logger(output, **settings).bind()
+    return logger
+
+
+def standard_output() -> int:
+    """The descriptor to which a process logs."""
+    return sys.__stdout__.fileno() if sys.__stdout__ else os.dup(2)
+
+
+def is_console(log_format: str, descriptor: int) -> bool:
+    """Whether the lines are for a person, and not JSON."""
+    return log_format == "console" or (log_format == "auto" and os.isatty(descriptor))
+
+
+def _logging_settings(
+    log_format: str, log_level: str, descriptor: int | None, worker: FileWorker | None = None
+) -> dict[str, Any]:
+    if descriptor is None:
+        descriptor = standard_output()
+    processors: list[Any] = [_time_and_event_first, structlog.processors.JSONRenderer()]
+    if is_console(log_format, descriptor):
+        colors = os.isatty(descriptor)
+        renderer = structlog.dev.ConsoleRenderer(0, colors=colors, sort_keys=False)  # no padding
+        processors = [_message_first, renderer]
+    output: Any = LogOutput(descriptor, worker)
+    return {
+        "processors": [
+            structlog.contextvars.merge_contextvars,
+            structlog.processors.add_log_level,
+            structlog.processors.TimeStamper(fmt="iso", utc=True),
+            structlog.processors.format_exc_info,
+            *processors,
+        ],
+        "wrapper_class": structlog.make_filtering_bound_logger(
+            logging.getLevelNamesMapping()[log_level.upper()]
+        ),
+        "logger_factory": structlog.WriteLoggerFactory(output),
+        "cache_logger_on_first_use": False,
+    }
+
+
+def _time_and_event_first(
+    _logger: object, _method: str, fields: MutableMapping[str, Any]
+) -> Mapping[str, Any]:
+    """Put the fields that a reader needs first at the beginning of the line."""
+    first = {name: fields.pop(name) for name in FIRST_FIELDS if name in fields}
+    return {**first, **fields}
+
+
+def _message_first(
+    _logger: object, _method: str, fields: MutableMapping[str, Any]
+) -> MutableMapping[str, Any]:
+    """For a person at a terminal: the message, then what to do, then the event and its fields."""
+    event, message = fields.pop("event"), fields.pop("message", "")
+    what_to_do = fields.pop("what_to_do", "")
+    advice = f"What to do: {what_to_do}" if what_to_do else ""
+    text = " ".join(filter(None, (message, advice)))
+    return {"event": text, "name": event, **fields} if text else {"event": event, **fields}
+
+
+class RateLimit:
+    """Allows `LINES_PER_SECOND` lines of each event in a second, and counts the others."""
+
+    def __init__(self) -> None:
+        self._windows: dict[str, tuple[int, int]] = {}
+        """By event: the second in which it happened last, and how often it happened in that second.
+        """
+        self._suppressed: dict[str, int] = {}
+
+    def allows(self, event: str, now_us: int) -> bool:
+        """Whether to log this event now."""
+        second = now_us // 1_000_000
+        window, count = self._windows.get(event, (second, 0))
+        count = count + 1 if window == second else 1
+        self._windows[event] = (second, count)
+        if count <= LINES_PER_SECOND:
+            return True
+        self._suppressed[event] = self._suppressed.get(event, 0) + 1
+        return False
+
+    def take_suppressed(self, event: str) -> dict[str, int]:
+        """The field that says how many lines were left out since the last one of this event."""
+        suppressed = self._suppressed.pop(event, 0)
+        return {"suppressed_before": suppressed} if suppressed else {}
+
+
+class Telemetry:
+    """Writes the log lines of a replica and of its event loop. It is the replica's `Observer`."""
+
+    def __init__(self, name: str, silent_us: int = SILENT_US) -> None:
+        """`silent_us`: how long a member may not answer before that is logged."""
+        self._log = structlog.get_logger().bind(server=name)
+        self._limit = RateLimit()
+        self._last_copy_logged_us = -LAST_COPY_INTERVAL_US
+        self.is_leaving = False
+        """This replica leaves the cluster for good, so the end of its instance is no warning."""
+        self._logged_state = ("", "", False)
+        self._logged_membership = self._logged_past = NO_MEMBERSHIP
+        self.silent_members = SilentMembers(silent_us)
+        self._data_warnings = DataWarnings()
+        self._logged_commit = (0, 0)
+        """The commit index that was logged last, and when."""
+        self._latest_action: Action | None = None
+        self.refused_files: dict[str, bool] = {}
+        """Whether each file that is read again can't be used now, by the label of the metric."""
+        self.leader_changes = 0
+        """How often this replica saw another leader, or became the leader, since the start."""
+
+    def log_event(self, level: int, event: str, **facts: object) -> None:
+        """Write a line. Give it a `message` that a person understands without the other fields."""
+        self._log.log(level, event, **facts)
+
+    def handle_instance(self, identity: ServerId, now_us: int) -> None:  # noqa: ARG002  # the protocol's argument
+        """The replica starts an instance."""
+        whole = identity.instance_id.hex()
+        self._log = self._log.bind(incarnation=whole[:8])
+        message = f"This replica runs as instance {whole[:8]}."
+        self.log_event(logging.INFO, "incarnation", message=message, incarnation_whole=whole)
+
+    def handle_trace(self, event: TraceEvent, now_us: int) -> None:
+        """The core reports an event."""
+        if event.action in (Action.FOLLOW, Action.BECOME_LEADER):
+            self.leader_changes += 1
+        facts: dict[str, object] = {
+            "message": message_of(event),
+            "term": event.term,
+            "index": event.index,
+        }
+        if event.other is not None:
+            facts["other"] = event.other.name
+            facts["other_incarnation"] = event.other.instance_id.hex()[:8]
+        if event.detail:
+            facts["detail"] = event.detail
+        self._log_limited(self._level_of(event), snake_case(event.action), facts, now_us)
+
+    def _level_of(self, event: TraceEvent) -> int:
+        latest, self._latest_action = self._latest_action, event.action
+        if event.action is Action.OVER and self.is_leaving:
+            return logging.INFO
+        if event.action is latest is Action.PRE_CAMPAIGN:
+            return logging.DEBUG  # it repeats twice a second while there is no quorum
+        is_past = event.action is Action.MEMBERSHIP and event.detail
+        return logging.DEBUG if is_past else LEVELS[event.action]
+
+    def handle_state(self, state: str, what_to_do: str, *, is_removed: bool) -> None:
+        """Log the replica's state and what to do about it, if one of them has changed.
+
+        Without a leader the advice changes when an election should have ended. That is a warning.
+        """
+        if (state, what_to_do, is_removed) == self._logged_state:
+            return
+        lasts = state == self._logged_state[0] == NO_QUORUM
+        self._logged_state = (state, what_to_do, is_removed)
+        facts = {"removed": True} if is_removed else {}
+        level = logging.WARNING if is_removed or lasts else logging.INFO
+        self.log_event(
+            logging.ERROR if state in ERROR_STATES else level,
+            "state",
+            message=STATES[state],
+            state=state,
+            **facts,
+            what_to_do=what_to_do,
+        )
+
+    def handle_membership(self, status: ServerStatus, now_us: int) -> None:
+        """Log the current membership if it has changed.
+
+        While the replica catches up, it reads all memberships of the past. They are only for the
+        level `debug`.
+        """
+        membership = status.membership
+        if status.is_caught_up and membership is not self._logged_membership:
+            self._logged_membership = self._logged_past = membership
+            self._log_membership(logging.INFO, membership, now_us)
+        elif membership is not self._logged_past:
+            self._logged_past = membership
+            self._log_membership(logging.DEBUG, membership, now_us)
+
+    def _log_membership(self, level: int, membership: Membership, now_us: int) -> None:
+        members = {
+            member.name: member.instance_id.hex()[:8] if member.instance_id else None
+            for member in membership.members
+        }
+        empty = [name for name, instance_id in members.items() if instance_id is None]
+        message = f"Members: {', '.join(members) or 'not known yet'}."
+        if empty:
+            message += f" Cannot vote, because they are down or catching up: {', '.join(empty)}."
+        facts = {"message": message, "slots": members}
+        self._log_limited(level, "membership_in_force", facts, now_us)
+
+    def handle_commit_index(self, status: ServerStatus, now_us: int) -> None:
+        """Log how far the log is committed, at most once a second. `raftudp timeline` shows it."""
+        index, logged_us = self._logged_commit
+        if status.commit_index != index and now_us - logged_us >= COMMIT_INTERVAL_US:
+            self._logged_commit = (status.commit_index, now_us)
+            message = f"All entries up to index {status.commit_index} are committed."
+            facts = {"term": status.term, "index": status.commit_index}
+            self.log_event(logging.DEBUG, "commit", message=message, **facts)
+
+    def handle_followers(self, status: ServerStatus, now_us: int) -> None:
+        """Log which members have stopped answering this leader, and which answer again."""
+        stopped, answering = self.silent_members.update(status, now_us)
+        for name in stopped:
+            self.log_event(
+                logging.WARNING,
+                "member_silent",
+                message=f"{name} does not answer. It has stopped, or the network has a problem.",
+                other=name,
+            )
+        for name in answering:
+            self.log_event(
+                logging.INFO, "member_answers", message=f"{name} answers again.", other=name
+            )
+
+    @property
+    def is_store_full(self) -> bool:
+        """Whether the latest line about the size of the data said so."""
+        return self._data_warnings.fullness is Fullness.FULL
+
+    def handle_data(self, memory_bytes: int, limit: DataLimit) -> None:
+        """Log when the data approaches or reaches its limit, and when there is room again."""
+        if not self._data_warnings.update(memory_bytes, limit.bytes_maximum, limit.refused):
+            return
+        level, event, message, what_to_do = DATA_EVENTS[self._data_warnings.fullness]
+        used, maximum = size_text(memory_bytes), size_text(limit.bytes_maximum)
+        facts = {"what_to_do": what_to_do} if what_to_do else {}
+        self.log_event(
+            level,
+            event,
+            message=f"{message} It uses {used} of {maximum}.",
+            data_memory_bytes=memory_bytes,
+            data_bytes_maximum=limit.bytes_maximum,
+            **facts,
+        )
+
+    def handle_request(self, report: RequestReport, now_us: int) -> None:
+        """A client's request failed, was slow, or is for the audit log."""
+        if report.audited_key:
+            self._audit(report)
+            return
+        # Under overload there are thousands in a second, so nothing is formatted before this.
+        if not self._limit.allows("client_request", now_us):
+            return
+        client = report.client_id or report.origin.process
+        duration_ms = report.duration_us / 1_000
+        facts = {
+            "message": request_message(report.kind, report.outcome, duration_ms),
+            "kind": report.kind,
+            "request_id": request_id(report),
+            "client": client.hex(),
+            "outcome": report.outcome,
+            "duration_ms": duration_ms,
+        }
+        suppressed = self._limit.take_suppressed("client_request")
+        self.log_event(logging.WARNING, "client_request", **facts, **suppressed)
+
+    def _audit(self, report: RequestReport) -> None:
+        """These lines have no limit. Only clients with the cluster key can cause them."""
+        key = report.audited_key.decode(errors="backslashreplace")
+        self.log_event(
+            logging.INFO,
+            "audit",
+            message=f"{report.kind} {key.rpartition('/')[2]!r}: {report.outcome}.",
+            address=report.origin.address[0].removeprefix("::ffff:"),
+            operation=report.kind,
+            keys=[key],
+            outcome=report.outcome,
+            request_id=request_id(report),
+        )
+
+    def handle_duplicate_process(self, identity: ServerId) -> None:
+        """Two processes send messages with the same instance ID."""
+        self.log_event(
+            logging.ERROR,
+            "two_processes_under_one_identity",
+            message=f"Two processes run as the same instance of {identity.name}.",
+            other=identity.name,
+            other_incarnation=identity.instance_id.hex()[:8],
+            what_to_do="two replicas use copies of one data directory: stop one of them now and"
+            " delete its copy; until then, acknowledged writes can be lost",
+        )
+
+    def handle_last_copy(self, what_to_do: str, now_us: int) -> None:
+        """This replica was told to stop, and may have the only copy of the data. The line is
+        repeated, because an administrator must act.
+        """
+        if now_us - self._last_copy_logged_us >= LAST_COPY_INTERVAL_US:
+            self._last_copy_logged_us = now_us
+            self.log_event(
+                logging.ERROR,
+                "last_copy_is_to_stop",
+                message="This replica was told to stop, and may have the only copy of the data.",
+                what_to_do=what_to_do,
+            )
+
+    def handle_overdue(self, why: str, waited_us: int, durability: str) -> None:
+        """The stop timeout ended before the others could continue without this replica."""
+        means = "the cluster may have to wait until this replica is back"
+        if durability == "memory":
+            means = (
+                "the data of this replica was in memory, and is lost. If no other replica has it,"
+                " all data of the cluster is lost"
+            )
+        waited_s = waited_us / 1_000_000
+        message = (
+            f"This replica waited {waited_s:.1f} s for the other replicas, and stops now although"
+            " the cluster may need it."
+        )
+        self.log_event(
+            logging.WARNING,
+            "stop_timeout_over",
+            message=message,
+            why=why,
+            waited_s=waited_s,
+            means=means,
+        )
+
+    def handle_path(self, change: PathChange) -> None:
+        """The largest datagram that reaches another replica has changed."""
+        facts: dict[str, object] = {
+            "message": f"Datagrams of up to {change.datagram_bytes} bytes reach {change.peer}.",
+            "peer": change.peer,
+            "datagram_bytes": change.datagram_bytes,
+        }
+        if change.datagram_bytes >= DATAGRAM_BYTES_MINIMUM:
+            self.log_event(logging.INFO, "path_measured", **facts)
+            return
+        facts["what_to_do"] = (
+            "raise the MTU of the network between these servers to 1280 or more: until then, some"
+            " messages may be sent as IP fragments, which firewalls may drop"
+        )
+        self.log_event(logging.WARNING, "path_too_narrow", **facts)
+
+    def handle_gso_refusal(self, refusal: GsoRefusal, now_us: int) -> None:
+        """The kernel refused several datagrams in one call, so they are sent one by one for a
+        minute.
+        """
+        facts = {
+            "message": f"Datagrams to {refusal.host} are sent one by one for a minute.",
+            "to": refusal.host,
+            "datagram_bytes": refusal.datagram_bytes,
+            "why": refusal.why,
+        }
+        self._log_limited(logging.INFO, "segmentation_offload_refused", facts, now_us)
+
+    def handle_refusals(self, refused: Mapping[str, int], now_us: int) -> None:
+        """Datagrams were refused since the last such line."""
+        facts = {"message": refusals_message(refused), "refused": dict(refused)}
+        self._log_limited(logging.WARNING, "datagrams_refused", facts, now_us)
+
+    def _log_limited(
+        self, level: int, event: str, facts: Mapping[str, object], now_us: int
+    ) -> None:
+        """Write a line that others can cause, within the limit. Each level of an event has a limit
+        of its own, so that `debug` lines do not suppress others.
+        """
+        counted_as = f"{event} {level}"
+        if self._limit.allows(counted_as, now_us):
+            self._log.log(level, event, **facts, **self._limit.take_suppressed(counted_as))
+
+
+def request_id(report: RequestReport) -> str:
+    """The ID that the client has in its errors, so that one search finds the lines of both."""
+    if report.client_id:
+        return f"{report.client_id[:CLIENT_ID_BYTES_SHOWN].hex()}-{report.request}"
+    number = report.request
+    return f"{report.origin.process[:CLIENT_ID_BYTES_SHOWN].hex()}-r{number}"
+
+
+def snake_case(words: str) -> str:
+    """BecomeLeader becomes become_leader, the form of events in the log."""
+    return "".join(f"_{c.lower()}" if c.isupper() else c for c in words).lstrip("_")

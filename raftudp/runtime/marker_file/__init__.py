@@ -1,0 +1,1 @@
+"""Reads the marker file, and keeps it current."""

@@ -1,0 +1,125 @@
+"""Keeps the marker file current, so that no member is forgotten after a total loss.
+
+Replicas that share a marker leave this to the leader, which changes only the list of members. A
+replica with a marker of its own (`--own-marker`) also writes there which cluster it belongs to,
+because `init` and `recover` change the file of only one machine.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from typing import Final
+
+from raftudp.consensus.outputs import ServerStatus
+from raftudp.consensus.vocabulary import FIRST_EPOCH, Membership, Role
+from raftudp.errors import FoundingError
+from raftudp.marker.content import Marker, MarkerContent, MarkerState
+from raftudp.network.addresses import Starter, is_short_form, start_thread
+from raftudp.runtime.log.telemetry import Telemetry
+
+RETRY_US: Final = 10_000_000
+
+
+class MarkerKeeper:
+    """Reads and writes on another thread, and only after something has changed."""
+
+    def __init__(
+        self,
+        marker: Marker | None,
+        clock: Callable[[], int],
+        start: Starter = start_thread,
+        *,
+        is_own: bool = False,
+    ) -> None:
+        self._marker = marker
+        self._clock = clock
+        self._start = start
+        self._is_own = is_own
+        self._tried: object = None
+        """What was known at the latest attempt."""
+        self._retry_us: int | None = None
+        """When to repeat that attempt. None if it has succeeded."""
+        self._is_busy = False
+        self._logged = ""
+        self.problem = ""
+        """Why this replica can't write the file, while it must."""
+
+    def update(
+        self, telemetry: Telemetry, status: ServerStatus, seen: MarkerContent | None
+    ) -> None:
+        """`seen`: the content as the replica last read it. On Kubernetes it may be a minute old."""
+        marker = self._marker
+        is_settled = status.is_open and status.is_caught_up and status.membership_committed
+        is_writer = status.role is Role.LEADER or (self._is_own and status.leader is not None)
+        if not is_writer:
+            self.problem = ""
+        if marker is None or self._is_busy or not is_settled or not is_writer:
+            return
+        # The term is part of it, because another leader may have written the file in between.
+        known = (status.cluster, status.term, status.membership, seen)
+        if known != self._tried or (self._retry_us is not None and self._clock() >= self._retry_us):
+            self._tried, self._is_busy = known, True
+            self._start(lambda: self._write(marker, status))
+        if self.problem and self.problem != self._logged:
+            telemetry.log_event(
+                logging.WARNING,
+                "marker_is_wrong",
+                message="The marker file is out of date, and cannot be written.",
+                what_to_do=self.problem,
+            )
+        self._logged = self.problem
+
+    def _write(self, marker: Marker, status: ServerStatus) -> None:
+        try:
+            content = marker.read()
+            wanted = _wanted(content, status, is_own=self._is_own)
+            if wanted is None or wanted == content:
+                is_done = wanted is not None
+            else:
+                is_done = marker.replace(content, wanted) if content else marker.create(wanted)
+            self.problem = ""
+        except FoundingError as error:
+            is_done, self.problem = False, str(error)
+        self._retry_us = None if is_done else self._clock() + RETRY_US
+        self._is_busy = False
+
+
+def _wanted(
+    content: MarkerContent | None, status: ServerStatus, *, is_own: bool
+) -> MarkerContent | None:
+    """What the file should say. None while this replica must leave it alone."""
+    cluster = status.cluster
+    if cluster is None:
+        return None
+    if is_own and _is_obsolete(content, status):
+        state = MarkerState.CREATED if cluster.epoch == FIRST_EPOCH else MarkerState.RECOVERED
+        # The file has no form for a member without an instance. It is in `current_members` then.
+        filled = [
+            one._replace(vacated=None) for one in status.membership.members if one.instance_id
+        ]
+        content = MarkerContent(state, cluster, Membership(tuple(filled)))
+    if content is None or content.cluster != cluster:
+        return None
+    if content.state not in {MarkerState.CREATED, MarkerState.RECOVERED}:
+        return None  # `init` or `recover` is still at work
+    members = tuple((member.name, member.address) for member in status.membership.members)
+    recorded = dict(content.servers)
+    is_current = len(recorded) == len(members) and all(
+        name in recorded and is_short_form(recorded[name], address) for name, address in members
+    )
+    return content if is_current else content._replace(current_members=members)
+
+
+def _is_obsolete(content: MarkerContent | None, status: ServerStatus) -> bool:
+    """Whether the cluster was created or recovered on another machine after this file was written.
+
+    A later epoch in the file is a recovery that has begun on this machine.
+    """
+    assert status.cluster is not None
+    return (
+        content is None
+        or content.cluster.cluster_id != status.cluster.cluster_id
+        # A recovery on a machine with an outdated file can use the same number again.
+        or (content.cluster.epoch <= status.cluster.epoch and content.cluster != status.cluster)
+    )

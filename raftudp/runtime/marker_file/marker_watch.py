@@ -1,0 +1,121 @@
+"""Reads the marker file, which records that a cluster was created, and checks that it is the file
+of this replica's cluster.
+
+If the marker can't be read, the replica does not know whether a cluster exists. A problem is logged
+once, and shown by `/readyz` until it is solved. `MarkerKeeper` writes the file.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from typing import Final
+
+from raftudp.consensus.vocabulary import Cluster
+from raftudp.diagnosis.advice import OWN_MARKER_MISSING, OWN_OTHER_MARKER
+from raftudp.errors import FoundingError
+from raftudp.marker.content import Marker, MarkerContent, MarkerState
+from raftudp.marker.file_marker import FileMarker
+from raftudp.network.addresses import Starter, start_thread
+from raftudp.runtime.log.telemetry import Telemetry
+
+INTERVAL_US: Final = 10_000_000
+"""How often a marker that is not a file is read. Each time is a request to a server."""
+MISMATCH_US: Final = 180_000_000
+"""How long a marker may differ before it is reported. During a recovery it changes before the
+replicas do, and files that the kubelet mounts are up to two minutes old.
+"""
+
+
+class MarkerWatch:
+    """Reads a marker regularly. A marker that is not a file is read on another thread."""
+
+    def __init__(
+        self,
+        marker: Marker | None,
+        clock: Callable[[], int],
+        start: Starter = start_thread,
+        read_file: Starter = lambda read: read(),
+    ) -> None:
+        """`read_file` runs each read of a file after the first one."""
+        self._read_file = read_file
+        self._marker = marker
+        self._clock = clock
+        self._start = start
+        self._read_us = clock() - INTERVAL_US
+        self._logged = ""
+        self._matched_us: int | None = None
+        """When the marker last matched this replica's cluster, or the replica had no cluster
+        yet.
+        """
+        self.content: MarkerContent | None = None
+        """The content of the marker; None if there is no marker or it can't be read. Like
+        `_unreadable`, it may be written by another thread.
+        """
+        self._unreadable = ""
+        self.is_known = marker is None
+        """Whether the marker was read, or none is configured."""
+        self.problem = ""
+        """What is wrong with the marker and what to do, in one line; empty if nothing is wrong."""
+
+    @property
+    def tells_of_cluster(self) -> bool:
+        """Whether the marker says that a cluster was created. If its creation was begun and not
+        finished, it can still be started again.
+        """
+        content = self.content
+        return content is not None and content.state is not MarkerState.CREATING
+
+    def check(self, telemetry: Telemetry, cluster: Cluster | None) -> None:
+        """Read the marker if it is time to. `cluster` is the one that this replica belongs to."""
+        marker, now_us = self._marker, self._clock()
+        if marker is None:
+            return
+        if isinstance(marker, FileMarker) and not self.is_known:
+            self._read(marker)
+        elif isinstance(marker, FileMarker):
+            self._read_file(lambda: self._read(marker))
+        elif now_us - self._read_us >= INTERVAL_US:
+            self._read_us = now_us
+            self._start(lambda: self._read(marker))
+        self.problem = self._unreadable or self._mismatch(marker, cluster, now_us)
+        if self.problem and self.problem != self._logged:
+            telemetry.log_event(
+                logging.WARNING,
+                "marker_is_wrong",
+                message="The marker file cannot be used.",
+                what_to_do=self.problem,
+            )
+        self._logged = self.problem
+
+    def _read(self, marker: Marker) -> None:
+        try:
+            content = marker.read()
+        except FoundingError as error:
+            self._unreadable, self.content = str(error), None
+        else:
+            self._unreadable, self.content = "", content
+        self.is_known = True
+
+    def _mismatch(self, marker: Marker, cluster: Cluster | None, now_us: int) -> str:
+        content = self.content
+        if self._matched_us is None or cluster is None or _is_of(content, cluster):
+            self._matched_us = now_us
+        if cluster is None or now_us - self._matched_us < MISMATCH_US:
+            return ""
+        facts = {"file": marker, "epoch": cluster.epoch, "ours": cluster.cluster_id.hex()}
+        if content is None:
+            return OWN_MARKER_MISSING.format(**facts)
+        cluster_id, epoch, _ = content.cluster
+        return OWN_OTHER_MARKER.format(theirs=cluster_id.hex(), their_epoch=epoch, **facts)
+
+
+def _is_of(content: MarkerContent | None, cluster: Cluster) -> bool:
+    """Whether a marker belongs to this cluster. It may have a higher epoch, which this replica does
+    not know yet.
+    """
+    return (
+        content is not None
+        and content.cluster.cluster_id == cluster.cluster_id
+        and content.cluster.epoch >= cluster.epoch
+    )

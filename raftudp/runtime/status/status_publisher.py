@@ -1,0 +1,302 @@
+"""Publishes the status of a replica: for health checks, metrics, the log and events of its pod."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from typing import Final
+
+from raftudp.common.clock import time_of_day_us
+from raftudp.common.recent_maximum import RecentMaximum
+from raftudp.consensus.outputs import ServerStatus
+from raftudp.diagnosis.commands import NO_SITE, Site
+from raftudp.diagnosis.finding import Finding
+from raftudp.diagnosis.level_figure import level_figure
+from raftudp.diagnosis.path_figures import path_figures
+from raftudp.diagnosis.stopped_machine import StoppedMachine
+from raftudp.network.udp import UdpSocket
+from raftudp.replica.replica import ROLE_NAMES, Replica
+from raftudp.runtime.disk_storage import DiskStorage
+from raftudp.runtime.log.restore_log import RestoreLog, report_of
+from raftudp.runtime.log.telemetry import Telemetry
+from raftudp.runtime.status.health import HealthState, StatusSnapshot, message_label
+from raftudp.runtime.status.history_age import HistoryAge
+from raftudp.runtime.status.pod_events import (
+    MAY_HOLD_ONLY_COPY,
+    REASONS_OF_STATES,
+    WAITS_FOR_OTHERS,
+)
+from raftudp.runtime.stopping.graceful_shutdown import GracefulShutdown
+from raftudp.runtime.transport.datagram_transport import DatagramTransport
+from raftudp.runtime.transport.peer_versions import too_old_finding
+from raftudp.wire import replica_states
+
+QUIET_WAIT_US: Final = 5_000_000
+"""Most replicas end within this time after a stop request. A replica that takes longer reports what
+it waits for.
+"""
+REFUSALS_INTERVAL_US: Final = 10_000_000
+"""The shortest time between two log lines about refused datagrams, so that a flood of datagrams
+does not fill the log.
+"""
+DROPS_TOLD_US: Final = 10_000_000
+"""For so long after a request was dropped, a diagnosis tells of it."""
+
+
+class StatusPublisher:
+    """The event loop updates the public attributes, and calls `publish` several times a second."""
+
+    def __init__(
+        self,
+        *,
+        replica: Replica,
+        udp_socket: UdpSocket,
+        transport: DatagramTransport,
+        telemetry: Telemetry,
+        health: HealthState,
+        now_us: int,
+        advise: Callable[[str, ServerStatus], Finding],
+        site: Site = NO_SITE,
+        disk: DiskStorage | None = None,
+        report_event: Callable[[str, str, int], None] = lambda *_: None,
+    ) -> None:
+        """`advise` returns what to do in a state. `report_event` is called with a reason (one
+        word), a text and the time, repeatedly, while a person may help.
+        """
+        self._socket = udp_socket
+        self._replica = replica
+        self._transport = transport
+        self._telemetry = telemetry
+        self._health = health
+        self._advise = advise
+        self._restore_log = RestoreLog(telemetry, site)
+        self._disk = disk
+        self._last_backup_s = 0
+        self._history_age = HistoryAge()
+        self._dropped, self._dropped_us = 0, now_us - DROPS_TOLD_US
+        """The requests that were dropped so far, and when that number last rose."""
+        self._report_event = report_event
+        self._refused_logged: Counter[str] = Counter()
+        self._refusals_logged_us = now_us - REFUSALS_INTERVAL_US
+        self._longest_delay = RecentMaximum(now_us)
+        self._longest_iteration = RecentMaximum(now_us)
+        self._longest_cpu = RecentMaximum(now_us)
+        self.delay_us = 0
+        """By how much the loop woke up too late, at most, since the last `publish`."""
+        self.iteration_us = self.cpu_us = 0
+        """The longest iteration since then, and the most CPU time of one."""
+        self.wakeups = self.datagrams_received = 0
+
+    def publish(self, shutdown: GracefulShutdown | None, now_us: int) -> None:
+        """Publish a snapshot for the HTTP threads, and log what has changed since the last one."""
+        replica, service = self._replica, self._replica.service
+        status = replica.status(now_us)
+        state = replica.state(now_us)
+        if state == replica_states.PEERS_TOO_OLD:
+            found = too_old_finding(status.too_old_members)
+        else:
+            found = self._advise(state, status)
+        stopped = self._stopped_machine()
+        if stopped is not None and state == replica_states.CATCHING_UP:
+            found = stopped.finding(["this replica"])
+        self._telemetry.handle_membership(status, now_us)
+        self._telemetry.handle_commit_index(status, now_us)
+        self._telemetry.handle_followers(status, now_us)
+        self._report_state(state, found, now_us, is_removed=status.is_dismissed)
+        self._transport.figures = (
+            self._figures(now_us) | level_figure(status.level) | path_figures(status)
+        )
+        self._telemetry.handle_data(replica.data_memory_bytes, service.writes.data_limit)
+        what_to_do = self._explain_wait(shutdown, status, found.line, now_us) or found.line
+        refused = self._transport.refused + service.refusals
+        refused["misaddressed"] += replica.misaddressed
+        self._health.snapshot = StatusSnapshot(
+            iteration_us=now_us,
+            role=ROLE_NAMES[status.role],
+            state=state,
+            what_to_do=what_to_do,
+            gauges=self._gauges(status) | self._history_gauges(now_us) | self._occasional_gauges(),
+            counters={
+                "wakeups": self.wakeups,
+                "datagrams_received": self.datagrams_received,
+                "leader_changes": self._telemetry.leader_changes,
+                "mails_without_address": self._transport.without_address,
+                "requests_dropped": replica.load.dropped,
+                "kernel_drops": self._socket.kernel_drops,
+                "writes_served": service.writes.served,
+                "reads_served": service.reads.served,
+                "writes_refused_store_full": service.writes.data_limit.refused,
+            },
+            durations={
+                "write": service.writes.durations.histogram(),
+                "read": service.reads.durations.histogram(),
+            },
+            received=_by_name(self._transport.received),
+            sent=_by_name(self._transport.sent),
+            refused=dict(refused),
+            socket_errors=dict(self._socket.errors),
+            refused_files=self._telemetry.refused_files,
+            peers=self._peers(status),
+            disk_syncs=None if self._disk is None else self._disk.write_durations(),
+        )
+        self._log_refusals(refused, now_us)
+        for identity in self._transport.duplicate_processes.take_found():
+            self._telemetry.handle_duplicate_process(identity)
+
+    def _report_state(self, state: str, found: Finding, now_us: int, *, is_removed: bool) -> None:
+        """Log the state if it has changed. If only an administrator can help, create an event."""
+        self._telemetry.handle_state(state, found.log_line, is_removed=is_removed)
+        if state == "ready":
+            self._restore_log.update(self._replica.state_machine)
+        if state in REASONS_OF_STATES:
+            self._report_event(REASONS_OF_STATES[state], found.line, now_us)
+
+    def _figures(self, now_us: int) -> dict[str, int]:
+        """What clients are told that ask for a diagnosis."""
+        replica, service = self._replica, self._replica.service
+        self._longest_delay.note(self.delay_us, now_us)
+        self._longest_iteration.note(self.iteration_us, now_us)
+        self._longest_cpu.note(self.cpu_us, now_us)
+        self.delay_us = self.iteration_us = self.cpu_us = 0
+        stopped, load = self._stopped_machine(), replica.load
+        if load.dropped > self._dropped:
+            self._dropped_us = now_us
+        self._dropped, dropped_ago_us = load.dropped, now_us - self._dropped_us
+        # An answer has room for few figures, so rare ones are only told if they apply.
+        rare = {"dropped_ago_us": dropped_ago_us} if dropped_ago_us < DROPS_TOLD_US else {}
+        files = self._telemetry.refused_files
+        rare |= {f"refused:{file}": 1 for file, is_refused in files.items() if is_refused}
+        store = replica.state_machine
+        if restore := report_of(store):
+            rare |= restore.figures()
+        if replica.machine_differs_at:
+            rare["machine_differs_at"] = replica.machine_differs_at
+        return {
+            "pause_us": max(self._longest_iteration.value, self._longest_delay.value),
+            "pause_cpu_us": self._longest_cpu.value,
+            "disk_write_us": 0 if self._disk is None else self._disk.latest_write_us,
+            "reads_served": service.reads.served,
+            "writes_served": service.writes.served,
+            "keys": store.keys_count,
+            "data_bytes": store.size_bytes,
+            "data_memory_bytes": store.memory_bytes,
+            "data_bytes_maximum": service.writes.data_limit.bytes_maximum,
+            "data_full": int(self._telemetry.is_store_full),
+            "request_wait_us": load.wait_us,
+            **rare,
+            **({} if stopped is None else stopped.figures()),
+        }
+
+    def _stopped_machine(self) -> StoppedMachine | None:
+        index = self._replica.machine_stopped_at
+        return StoppedMachine(self._replica.machine_name, index) if index else None
+
+    def _gauges(self, status: ServerStatus) -> dict[str, float]:
+        """The current values of the gauges, by the metric's name."""
+        replica, service, load = self._replica, self._replica.service, self._replica.load
+        store = replica.state_machine
+        restore = report_of(store)
+        return {
+            "term": status.term,
+            "commit_index": status.commit_index,
+            "applied_index": replica.last_applied,
+            "last_log_index": status.last_log_index,
+            "pending_writes": len(service.writes),
+            "pending_reads": len(service.reads),
+            "requests_waiting": load.waiting,
+            "request_wait_longest_seconds": load.wait_us / 1_000_000,
+            "event_loop_iteration_most_keys": load.work,
+            "longest_turn_us": self._longest_iteration.value,
+            "longest_turn_processor_us": self._longest_cpu.value,
+            "receive_buffer_bytes": self._socket.receive_buffer_bytes,
+            "log_entries": replica.log_entries,
+            "log_bytes": replica.log_bytes,
+            "keys": store.keys_count,
+            "data_bytes": store.size_bytes,
+            "data_memory_bytes": store.memory_bytes,
+            "data_bytes_maximum": service.writes.data_limit.bytes_maximum,
+            "restore_running": int(restore is not None and not restore.is_interrupted),
+            "restore_interrupted": int(restore is not None and restore.is_interrupted),
+            "epoch": status.cluster.epoch if status.cluster else 0,
+            "members": len(status.membership.members),
+            "members_vacant": len(status.membership.members) - len(status.membership.identities()),
+            "lives": replica.instances_started,
+        }
+
+    def _history_gauges(self, now_us: int) -> dict[str, int]:
+        reach, applied = self._replica.history_reach, self._replica.last_applied
+        return {
+            "history_bytes": reach.size_bytes,
+            "history_oldest_revision": reach.oldest_revision,
+            "history_seconds": self._history_age.seconds(reach.oldest_index, applied, now_us),
+        }
+
+    def _occasional_gauges(self) -> dict[str, int]:
+        """The gauges that are left out while they have no value: a 0 would raise an alert."""
+        if self._replica.service.reads.take_saved_backup():
+            self._last_backup_s = time_of_day_us() // 1_000_000
+        gauges = {
+            "failures_tolerated": self._telemetry.silent_members.failures_tolerated,
+            "last_backup_timestamp_seconds": self._last_backup_s or None,
+        }
+        return {name: value for name, value in gauges.items() if value is not None}
+
+    def _peers(self, status: ServerStatus) -> dict[str, dict[str, float]]:
+        """The gauges with the label `peer`."""
+        contact_us = self._telemetry.silent_members.last_contact_us
+        return {
+            "peer_last_contact_seconds": {name: us / 1_000_000 for name, us in contact_us.items()},
+            "peer_lag_bytes": {each.name: each.lag_bytes for each in status.followers},
+            "peer_lag_entries": {each.name: each.lag_entries for each in status.followers},
+            "peer_round_trip_seconds": {
+                each.name: each.smoothed_rtt_us / 1_000_000
+                for each in status.followers
+                if each.smoothed_rtt_us
+            },
+            "peer_loss_ratio": {each.name: round(each.loss, 4) for each in status.followers},
+        }
+
+    def _explain_wait(
+        self, shutdown: GracefulShutdown | None, status: ServerStatus, what_to_do: str, now_us: int
+    ) -> str | None:
+        """Report why a replica that was told to stop still runs, if that takes long. Returns what
+        to do about it if the replica may have the only copy of the data.
+        """
+        if shutdown is None or now_us - shutdown.began_us < QUIET_WAIT_US:
+            return None
+        if self._replica.durability != "memory" or not shutdown.holds_last_copy(status):
+            left_s = shutdown.longest_wait_us(status, now_us) // 1_000_000
+            why = shutdown.what_it_waits_for(status)
+            if why is not None:
+                message = (
+                    f"This replica is stopping and waits for the others, at most {left_s} s: {why}."
+                )
+                self._report_event(WAITS_FOR_OTHERS, message, now_us)
+            return None
+        left_s = (shutdown.latest_end_us - now_us) // 1_000_000
+        warning = (
+            f"This server was told to stop. It ends in {left_s} s at the latest, and data that only"
+            " it has is lost then"
+        )
+        what_to_do = ". ".join(filter(None, (warning, what_to_do)))
+        self._telemetry.handle_last_copy(what_to_do, now_us)
+        self._report_event(MAY_HOLD_ONLY_COPY, f"{what_to_do}.", now_us)
+        return what_to_do
+
+    def _log_refusals(self, refused: Counter[str], now_us: int) -> None:
+        """Log what was refused since the last such line, if enough time has passed.
+
+        Messages for an earlier instance of this replica are normal after a restart without data.
+        """
+        refused = refused - Counter(misaddressed=self._transport.for_earlier_instances)
+        news = refused - self._refused_logged
+        if news and now_us - self._refusals_logged_us >= REFUSALS_INTERVAL_US:
+            self._refused_logged, self._refusals_logged_us = refused, now_us
+            self._telemetry.handle_refusals(news, now_us)
+
+
+def _by_name(counts: Counter[type]) -> dict[str, int]:
+    named: Counter[str] = Counter()
+    for kind, count in counts.items():
+        named[message_label(kind)] += count  # classes may share a label
+    return dict(named)

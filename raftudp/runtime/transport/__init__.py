@@ -1,0 +1,1 @@
+"""Converts between datagrams and messages, and checks their senders."""

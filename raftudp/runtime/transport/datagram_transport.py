@@ -1,0 +1,412 @@
+"""Converts between datagrams and messages: decrypts and decodes what arrives, encodes and encrypts
+what is sent, and counts both.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from operator import attrgetter
+from typing import Final, NamedTuple
+
+from raftudp.compat.clients.figures import packed_figures
+from raftudp.congestion.path import NEVER
+from raftudp.congestion.runs import count_by_class, datagram_count, split_segments
+from raftudp.consensus.messages import AddressedMessage, DiscoveryMessage, EpochNotice, Message
+from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
+from raftudp.diagnosis.path_figures import DATAGRAM_BYTES
+from raftudp.limits import (
+    DATAGRAM_BYTES_LOOPBACK,
+    FIGURES_MAXIMUM,
+    HEARD_MAXIMUM,
+    IDENTIFIER_BYTES,
+    LARGE_DATAGRAM_BYTES,
+)
+from raftudp.network.addresses import NAMES_MET_MAXIMUM, AddressBook
+from raftudp.network.paths import WORTHWHILE_BYTES, PathChange, Paths
+from raftudp.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
+from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest, UnversionedOrigin
+from raftudp.runtime.transport.application_datagrams import ApplicationDatagrams
+from raftudp.runtime.transport.duplicate_process import DuplicateProcessWatch
+from raftudp.runtime.transport.peer_versions import PeerVersions
+from raftudp.wire.batches import decrypt_batch, encrypt_answers, encrypt_messages
+from raftudp.wire.client_messages import (
+    PROBE,
+    AddressAnswer,
+    AddressRequest,
+    Answer,
+    DiagnosisAnswer,
+    DiagnosisRequest,
+    Figure,
+    Heard,
+    Part,
+    PartsArrived,
+    Request,
+    probe_arrived,
+)
+from raftudp.wire.codec import (
+    encode_request,
+)
+from raftudp.wire.envelope import (
+    ANY_SERVER,
+    CLIENT_NAME,
+    DatagramDecryptor,
+    DatagramEncryptor,
+    DecryptedDatagram,
+    KeyRing,
+    Kind,
+    Route,
+)
+
+HEARD_WITHIN_US: Final = 5_000_000
+"""A diagnosis tells the size of datagrams only for peers that were heard within this time."""
+NOTE_INTERVAL_US: Final = 10_000
+"""A peer counts as heard once in this time, unless its process or its address changes."""
+_RECEIVER_NAME: Final = attrgetter("receiver.name")
+_ABOUT_TRANSPORT: Final = frozenset({AddressRequest, DiagnosisRequest, Part, PartsArrived})
+
+
+class Arrivals(NamedTuple):
+    """The content of a batch of datagrams."""
+
+    addressed_messages: list[AddressedMessage]
+    requests: list[ReceivedRequest]
+
+
+class DatagramTransport:
+    """Sends and receives the messages of a replica. It is the replica's `Transport`."""
+
+    def __init__(
+        self,
+        process: bytes,
+        keys: KeyRing | None,
+        socket: UdpSocket,
+        addresses: AddressBook,
+        datagram_bytes_maximum: int = DATAGRAM_BYTES_LOOPBACK,
+    ) -> None:
+        self._process = process
+        self._datagram_bytes_maximum = datagram_bytes_maximum
+        self._peer_paths = Paths(
+            socket, datagram_bytes_maximum, self._probe_for_peer, self._probe_at
+        )
+        self._client_paths = Paths(
+            socket, datagram_bytes_maximum, self._probe_for_client, self._probe_at
+        )
+        self.versions: Final = PeerVersions(self._send_request)
+        self._translations: dict[str, Callable[[Message], Message] | None] = {}
+        """By a peer's name: the one for its process that was heard last."""
+        self._noted: dict[str, object] = {}
+        """By a peer's name: the source and the time of the latest `_note_heard`."""
+        self.paths_deadline_us = NEVER
+        """When `measure_paths` must be called."""
+        self._logged_bytes: dict[str, int] = {}
+        self._identity = ServerId("", ANY_INSTANCE)
+        """The identity of this replica. It is set when its instance starts."""
+        self._encryptor = DatagramEncryptor(keys, process)
+        self._decryptor = DatagramDecryptor(keys)
+        self._applications = ApplicationDatagrams(process, keys)
+        self._socket = socket
+        self._addresses = addresses
+        self.cluster: Cluster | None = None
+        """The cluster that answers to clients name. The event loop keeps it current."""
+        self.received: Counter[type] = Counter()
+        """Received messages by class, since the start."""
+        self.sent: Counter[type] = Counter()
+        """Sent messages by class, since the start."""
+        self.refused: Counter[str] = Counter()
+        """Refused datagrams, by reason."""
+        self.figures: Mapping[str, int] = {}
+        """Measured values for clients that ask for a diagnosis. The event loop keeps them
+        current.
+        """
+        self._unknown_key_us: int | None = None
+        """When the latest datagram with an unknown key arrived."""
+        self.duplicate_processes = DuplicateProcessWatch()
+        self.for_earlier_instances = 0
+        """Messages of other servers that do not know yet that this replica restarted empty. They
+        are a part of the refused ones.
+        """
+        self.without_address = 0
+        """Messages that were not sent because the address of the receiver is unknown."""
+
+    def take_identity(self, identity: ServerId) -> None:
+        """This replica now runs as another instance, which belongs to no cluster."""
+        self._identity = identity
+        self.cluster = None
+
+    def replace_keys(self, keys: KeyRing) -> None:
+        """Use other keys from now on."""
+        self._encryptor.replace_keys(keys)
+        self._decryptor.replace_keys(keys)
+        self._applications.replace_keys(keys)
+
+    # ---- receiving
+
+    def open_batch(self, datagrams: Sequence[Datagrams], now_us: int) -> Arrivals:
+        """Decrypt and decode datagrams. Invalid ones are counted and get no answer."""
+        arrivals = Arrivals([], [])
+        of_applications, datagrams = self._applications.split(datagrams)
+        decrypted = decrypt_batch(self._decryptor, datagrams)
+        if of_applications:
+            decrypted += self._applications.decrypt(of_applications)
+        requests = []
+        for opened, address in decrypted:
+            if isinstance(opened, str):
+                self.refused[opened] += 1
+                if opened == "unknown-key":
+                    self._unknown_key_us = now_us
+            elif opened.kind is Kind.SERVER:
+                self._take_message(opened, address, arrivals, now_us)
+            elif opened.kind is Kind.REQUEST:
+                requests.append((opened, address))
+            elif opened.receiver.instance_id == self._process:
+                self._take_answer(opened, arrivals, now_us)
+            else:
+                self.refused["misaddressed"] += datagram_count(opened.message)[1]
+        if requests:
+            self._take_requests(requests, arrivals, now_us)
+        return arrivals
+
+    def _take_message(
+        self, opened: DecryptedDatagram, address: SocketAddress, arrivals: Arrivals, now_us: int
+    ) -> None:
+        """A server's message must be for this instance, or for any instance with its name."""
+        _, sender, receiver, cluster, process, _, _, _, message = opened
+        message_class, count = datagram_count(message)
+        me = self._identity
+        if receiver not in (me, (me.name, ANY_INSTANCE)):
+            self.refused["misaddressed"] += count
+            self.for_earlier_instances += count * (receiver.name == me.name)
+            return
+        if message is None:
+            self.refused["malformed"] += 1
+            return
+        self.received[message_class] += count
+        addressed = AddressedMessage(sender, receiver, cluster, message)
+        if process in self.versions.accepted:
+            self._translations[sender.name] = self.versions.accepted[process]
+            arrivals.addressed_messages.append(addressed)
+        elif self._is_of_earlier_epoch(opened):  # the core only tells it of the recovery
+            arrivals.addressed_messages.append(addressed)
+        elif not self._hold(opened, addressed, address, now_us):
+            self.refused["misaddressed"] += count
+        source = (sender, process, address, cluster, now_us // NOTE_INTERVAL_US)
+        if source != self._noted.get(sender.name) or type(message) is DiscoveryMessage:
+            if len(self._noted) >= NAMES_MET_MAXIMUM:
+                self._noted.clear()
+            self._noted[sender.name] = source
+            self._note_heard(opened, address, now_us)
+
+    def _note_heard(self, opened: DecryptedDatagram, address: SocketAddress, now_us: int) -> None:
+        sender, message = opened.sender, opened.message
+        self.duplicate_processes.observe(sender, opened.process, now_us)
+        if self.cluster is None or opened.cluster in (None, self.cluster):
+            if isinstance(message, DiscoveryMessage):
+                self._addresses.add_if_unknown(sender.name, message.address, now_us)
+            self._addresses.heard(sender, address, now_us)
+            # The size must be known before it is needed, also by a follower that may soon lead.
+            self._peer_paths.note_sent(sender.name, WORTHWHILE_BYTES)
+
+    def _take_requests(
+        self,
+        requests: list[tuple[DecryptedDatagram, SocketAddress]],
+        arrivals: Arrivals,
+        now_us: int,
+    ) -> None:
+        valid = []
+        for opened, address in requests:
+            _, sender, receiver, cluster, process, _, _, _, message = opened
+            if (receiver != ANY_SERVER or cluster != self.cluster) and not self._is_for_me(opened):
+                self.refused["misaddressed"] += datagram_count(message)[1]
+            elif message is None:
+                self.refused["malformed"] += 1
+            else:
+                valid.append(message)
+                origin = (Origin if sender.name else UnversionedOrigin)(address, process)
+                is_for_transport = type(message) in _ABOUT_TRANSPORT
+                if not (is_for_transport and self._handle_here(origin, message, now_us)):
+                    arrivals.requests.append(ReceivedRequest(origin, message, cluster))
+        count_by_class(valid, self.received)
+
+    def _handle_here(self, origin: Origin, request: Request, now_us: int) -> bool:
+        """Returns False if the request is for the replica."""
+        answer: Answer
+        if isinstance(request, PartsArrived):
+            return self._client_paths.acknowledge(origin, request, now_us)
+        if isinstance(request, Part) and request.transfer >= PROBE:
+            answer = probe_arrived(request)
+        elif isinstance(request, AddressRequest):
+            known = self._addresses.numeric_address_of(request.server)
+            answer = AddressAnswer(request.request, known)
+        elif isinstance(request, DiagnosisRequest) and not origin.is_application:
+            told = self._diagnose(request.request, now_us)
+            answer = told if type(origin) is Origin else packed_figures(told)
+        else:
+            return False
+        self.send_answers([AnswerTo(origin, answer)])
+        return True
+
+    def _hold(
+        self,
+        opened: DecryptedDatagram,
+        addressed: AddressedMessage,
+        address: SocketAddress,
+        now_us: int,
+    ) -> bool:
+        """Ask for the sender's version. Returns False if the message is refused in any case.
+
+        A sender in a later epoch is asked too: the core must see its later messages.
+        """
+        if not self._is_of_my_cluster(opened):
+            return False
+        if opened.cluster is None:
+            may_count = isinstance(addressed.message, DiscoveryMessage)
+        else:
+            is_notice = isinstance(addressed.message, EpochNotice)
+            may_count = is_notice or self.cluster in (None, opened.cluster)
+        waiting = [addressed] if may_count else []
+        self.versions.hold(opened.process, opened.sender.name, waiting, address, now_us)
+        return may_count
+
+    def _diagnose(self, request: int, now_us: int) -> DiagnosisAnswer:
+        """What this replica knows about its connections and its machine."""
+        heard = sorted((now_us - heard_us, name) for name, heard_us in self._addresses.heard_us())
+        figures = dict(self.figures)
+        if self._unknown_key_us is not None:
+            figures["unknown_key_ago_us"] = now_us - self._unknown_key_us
+        sizes = self._peer_paths.sizes()
+        if near := [name for ago_us, name in heard if ago_us < HEARD_WITHIN_US and name in sizes]:
+            figures[DATAGRAM_BYTES] = min(sizes[name].datagram_bytes for name in near)
+        return DiagnosisAnswer(
+            request,
+            tuple(Heard(name, max(0, ago_us)) for ago_us, name in heard[:HEARD_MAXIMUM]),
+            self._addresses.unresolved(),
+            tuple(Figure(name, value) for name, value in figures.items())[:FIGURES_MAXIMUM],
+        )
+
+    def _is_for_me(self, opened: DecryptedDatagram) -> bool:
+        """Whether a request is for this instance or any server, and names no other cluster. For
+        another recovery epoch, the service sends a refusal.
+        """
+        name, instance_id = opened.receiver
+        return (
+            name in ("", self._identity.name)
+            and instance_id in (self._identity.instance_id, ANY_INSTANCE)
+            and self._is_of_my_cluster(opened)
+        )
+
+    def _is_of_earlier_epoch(self, opened: DecryptedDatagram) -> bool:
+        named, mine = opened.cluster, self.cluster
+        return bool(named and mine and named.epoch < mine.epoch and self._is_of_my_cluster(opened))
+
+    def _is_of_my_cluster(self, opened: DecryptedDatagram) -> bool:
+        named, mine = opened.cluster, self.cluster
+        return named is None or mine is None or named.cluster_id == mine.cluster_id
+
+    # ---- sending
+
+    def send_messages(self, addressed_messages: Sequence[AddressedMessage]) -> None:
+        """Send messages to servers, grouped by receiver. A message to an unknown address is
+        dropped.
+        """
+        messages: list[tuple[tuple[SocketAddress, Route], Message]] = []
+        kind = Kind.SERVER
+        for sender, receiver, cluster, message in sorted(addressed_messages, key=_RECEIVER_NAME):
+            message_class, count = datagram_count(message)
+            address = self._addresses.address_of(receiver)
+            if address is None:
+                self.without_address += count
+                continue
+            self.sent[message_class] += count
+            translate = self._translations.get(receiver.name)
+            sent = message if translate is None else translate(message)
+            messages.append(((address, (kind, sender, receiver, cluster)), sent))
+        self._socket.send_batch(encrypt_messages(self._encryptor, messages))
+
+    def send_answers(self, answers: Sequence[AnswerTo]) -> None:
+        """Send answers to clients."""
+        datagrams = self._encrypt_answers(answers)
+        self._socket.send_batch(datagrams)
+        count_by_class([answer for _, answer in answers], self.sent)
+        self._note_large_answers(answers, datagrams)
+
+    def _encrypt_answers(self, answers: Sequence[AnswerTo]) -> list[Datagrams]:
+        datagrams: list[Datagrams] = []
+        if to_applications := [
+            one for one in answers if len(one.origin.process) > IDENTIFIER_BYTES
+        ]:
+            answers = [one for one in answers if not one.origin.is_application]
+            datagrams = self._applications.encrypt(self._identity, self.cluster, to_applications)
+        datagrams += encrypt_answers(self._encryptor, self._identity, self.cluster, answers)
+        return datagrams
+
+    # ---- the size of datagrams
+
+    def client_body_bytes(self, origin: Origin) -> int:
+        """The largest encoded answer that fits into a datagram to this client."""
+        envelope_bytes = self._encryptor.overhead(self._identity, ANY_SERVER)
+        return self._client_paths.body_bytes(origin, envelope_bytes)
+
+    def peer_body_bytes(self) -> dict[str, int]:
+        """The largest encoded message for each other replica that was heard, by its name."""
+        paths, overhead = self._peer_paths, self._encryptor.overhead
+        return {
+            name: paths.body_bytes(name, overhead(self._identity, ServerId(name, ANY_INSTANCE)))
+            for name in paths.sizes()
+        }
+
+    def _probe_at(self, when_us: int) -> None:
+        self.paths_deadline_us = min(self.paths_deadline_us, when_us)
+
+    def measure_paths(self, now_us: int) -> list[PathChange]:
+        """Send the probes that are due. Returns the new results for other replicas, except a first
+        one that is the upper limit.
+        """
+        self._peer_paths.send_probes(now_us)
+        self._client_paths.send_probes(now_us)
+        self.paths_deadline_us = min(
+            self._peer_paths.next_deadline_us, self._client_paths.next_deadline_us
+        )
+        changes = [
+            PathChange(name, size_bytes)
+            for name, (size_bytes, is_settled) in self._peer_paths.sizes().items()
+            if is_settled
+            and size_bytes != self._logged_bytes.get(name, self._datagram_bytes_maximum)
+        ]
+        self._logged_bytes.update(changes)
+        return changes
+
+    def _note_large_answers(self, answers: Sequence[AnswerTo], datagrams: list[Datagrams]) -> None:
+        sizes = [(len(one if isinstance(one, bytes) else one.data), to) for one, to in datagrams]
+        if large := [one for one in sizes if one[0] > LARGE_DATAGRAM_BYTES]:
+            origins = {origin.address: origin for origin, _ in answers}
+            for size_bytes, address in large:
+                self._client_paths.note_sent(origins[address], size_bytes)
+
+    def _probe_for_client(self, origin: Origin, probe: Part) -> Datagram | None:
+        return next(iter(split_segments(self._encrypt_answers([AnswerTo(origin, probe)]))), None)
+
+    def _probe_for_peer(self, name: str, probe: Part) -> Datagram | None:
+        """It is a client's request, because every version of a replica acknowledges that."""
+        address = self._addresses.address_of(ServerId(name, ANY_INSTANCE))
+        return None if address is None else (self._encrypt_request(name, probe), address)
+
+    # ---- this replica as a client of its peers
+
+    def _send_request(self, name: str, address: SocketAddress, request: Request) -> None:
+        self._socket.send_batch([(self._encrypt_request(name, request), address)])
+
+    def _encrypt_request(self, name: str, request: Request) -> bytes:
+        me, receiver = ServerId(CLIENT_NAME, self._process), ServerId(name, ANY_INSTANCE)
+        return self._encryptor.encrypt(Kind.REQUEST, me, receiver, None, encode_request(request))
+
+    def _take_answer(self, opened: DecryptedDatagram, arrivals: Arrivals, now_us: int) -> None:
+        answer = opened.message
+        if answer is None:
+            self.refused["malformed"] += 1
+        elif isinstance(answer, PartsArrived):
+            self._peer_paths.acknowledge(opened.sender.name, answer, now_us)
+            self.paths_deadline_us = 0  # its size may have changed
+        elif held := self.versions.handle_answer(opened.process, answer, now_us):
+            self._translations[opened.sender.name] = self.versions.accepted[opened.process]
+            arrivals.addressed_messages.extend(held)
