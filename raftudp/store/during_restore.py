@@ -16,10 +16,14 @@ _ALWAYS_EXECUTED: Final = frozenset(
 
 
 def revoked_token(operation: commands.Operation) -> bytes | None:
-    """The key of the token that a command revokes, if it does."""
+    """The key of the token that a command revokes, if it does. A record becomes shorter when one of
+    its two tokens is removed.
+    """
     match operation:
         case commands.Delete(key) | commands.Put(key, b"") if key.startswith(TOKEN_RECORD_PREFIX):
             return key
+        case commands.CompareAndSet(key, bytes(before), after) if len(after) < len(before):
+            return key if key.startswith(TOKEN_RECORD_PREFIX) else None
         case _:
             return None
 
