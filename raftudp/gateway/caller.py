@@ -311,6 +311,12 @@ class Caller(KnownCaller):
             await self._connection.share.take(len(found.leases))
         return found, more
 
+    async def require_same_leases(self, since: int | None) -> None:
+        """Leases have no history. So a page is checked against the revision of the previous one."""
+        if since and await self._server.client.keys.was_replaced(since):
+            text = "the cluster was restored or recovered during the list"
+            raise HttpError(410, f"{text}: discard its pages and begin again")
+
     def _lease_refusal(self, right: str) -> HttpError:
         """It names no key, because the token may not see them."""
         name, (kind, remedy) = self.identity.name, self._kind_and_remedy()

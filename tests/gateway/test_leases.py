@@ -103,7 +103,7 @@ def test_a_wrong_request(http: Served, request_line: str, body: Any, text: str) 
 
 
 def test_long_lists_come_in_pages(http: Served, world: World, lease: str) -> None:
-    """`next` leads through all leases, and through all keys of one."""
+    """`next` leads through all leases, and through all keys of one, until the data is replaced."""
     keys = [f"k &{number:04}" for number in range(LIST_ITEMS_MAXIMUM + 1)]
     leases = {lease}
     for key in keys:
@@ -113,6 +113,10 @@ def test_long_lists_come_in_pages(http: Served, world: World, lease: str) -> Non
     assert len(pages) > 1 and [key for page in pages for key in page["keys"]] == keys
     pages = pages_of(http, "/v1/leases", "")
     assert len(pages) > 1 and [one for page in pages for one in page["leases"]] == sorted(leases)
+    paths = {"/v1/leases": "", f"/v1/leases/{lease}": "?keys"}
+    links = [path + http(f"GET {path}{query}")["next"] for path, query in paths.items()]
+    world.store.recover()
+    assert [http(f"GET {link}").status for link in links] == [410, 410]
 
 
 def test_a_token_needs_the_rights_for_all_keys_of_a_lease(

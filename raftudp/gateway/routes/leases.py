@@ -15,25 +15,33 @@ from raftudp.gateway.request_input import Query, lease_in, query_without_body
 from raftudp.gateway.routes.once import once
 from raftudp.gateway.routes.pages import continued
 from raftudp.gateway.routing import route
-from raftudp.limits import HTTP_SMALL_BYTES, SHARED_LEASE_MS_MAXIMUM
+from raftudp.limits import HTTP_SMALL_BYTES, INTEGER_MAXIMUM, SHARED_LEASE_MS_MAXIMUM
 from raftudp.serving.responses import DONE, HttpError, json_response
 
 
 async def _list(request: Request, caller: Caller) -> Response:
-    found, more = await caller.list_leases(Query(request, "after").lease("after"))
+    query = Query(request, "after", "since")
+    found, more = await caller.list_leases(query.lease("after"))
+    await caller.require_same_leases(query.integer("since", INTEGER_MAXIMUM))
     leases = [*map(lease_text, found.leases)]
-    return json_response({"leases": leases, **continued({"after": leases[-1]} if more else None)})
+    following = continued({"after": leases[-1], "since": found.revision} if more else None)
+    return json_response({"leases": leases, **following})
 
 
 async def _show(request: Request, caller: Caller) -> Response:
-    lease, query = lease_in(request.path_params["lease"]), Query(request, "keys", "after")
+    lease, query = lease_in(request.path_params["lease"]), Query(request, "keys", "after", "since")
     if not query.flag("keys"):
-        if query.get("after") is not None:
-            raise HttpError(400, "after is for the keys of the lease: add &keys, or leave it out")
+        for name in ("after", "since"):
+            if query.get(name) is not None:
+                text = f"{name} is for the keys of the lease: add &keys, or leave it out"
+                raise HttpError(400, text)
         info, _ = await caller.lease(lease, None)
         return json_response(lease_fields(info))
     info, more = await caller.lease(lease, query.get("after") or b"")
-    following = continued({"keys": "true", "after": info.keys[-1]} if more else None)
+    await caller.require_same_leases(query.integer("since", INTEGER_MAXIMUM))
+    following = continued(
+        {"keys": "true", "after": info.keys[-1], "since": info.revision} if more else None
+    )
     keys = [*map(text_or_base64, info.keys)]
     return json_response({**lease_fields(info), "keys": keys, **following})
 

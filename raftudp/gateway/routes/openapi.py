@@ -199,6 +199,9 @@ _SCHEMAS: Final = {
 _KEY_IN_PATH: Final = _parameter("key", _KEY, "The key. It may contain slashes.", "path")
 _KEY_IN_QUERY: Final = _parameter("key", _KEY, "A key that no path can hold.")
 _PREFIX: Final = _parameter("prefix", _TEXT, "Only those that begin with this.")
+_SINCE: Final = _parameter(
+    "since", {**_INTEGER, "minimum": 1}, "From `next`. It detects a restore."
+)
 _REVISION: Final = _parameter("revision", {**_INTEGER, "minimum": 1}, "Read at this revision.")
 _PAGE: Final = (
     _PREFIX,
@@ -334,6 +337,8 @@ _PATHS: Final = {
             "List the IDs of all leases",
             _json(_object(leases=_array(_LEASE_ID), **_MORE)),
             _parameter("after", _LEASE_ID, "The last ID of the previous page."),
+            _SINCE,
+            errors=(410,),
         ),
         "post": _operation(
             "grantLease",
@@ -358,7 +363,8 @@ _PATHS: Final = {
             _LEASE_IN_PATH,
             _parameter("keys", _FLAG, "Also list its keys."),
             _parameter("after", _TEXT, "The last key of the previous page."),
-            errors=(404,),
+            _SINCE,
+            errors=(404, 410),
         ),
         "put": _operation(
             "renewLease",

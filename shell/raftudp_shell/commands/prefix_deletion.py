@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from raftudp.client.coroutines import blocking
 from raftudp.client.requests import ConditionalChange
+from raftudp.errors import NotDone
 from raftudp_shell.command_results import DONE, CommandResult, submit_fields
 from raftudp_shell.context import CommandContext
 from raftudp_shell.long_results import KeyPages
@@ -15,10 +17,14 @@ from raftudp_shell.texts import counted
 
 def delete_prefix(context: CommandContext, prefix: bytes, *, is_confirmed: bool) -> CommandResult:
     """A script must confirm only the empty prefix, which may be a variable that is not set."""
-    has_keys = any(_deletions(context, prefix))
-    if has_keys and (context.ask is not None or not prefix):
+    pages = KeyPages(context.client, prefix, is_one_moment=False)
+    has_keys = any(_deletions(pages, prefix))
+    if has_keys and not is_confirmed and (context.ask is not None or not prefix):
         head = "This will change the cluster:" if prefix else "An empty prefix means all keys:"
-        context.confirm(summary(head, _deletions(context, prefix)), None, is_given=is_confirmed)
+        preview = summary(head, _deletions(pages, prefix))
+        _require_same_data(context, pages.revision)
+        context.confirm(preview, None, is_given=False)
+        _require_same_data(context, pages.revision)
     deleted: int | None = 0
     if has_keys:
         deleted = context.client.delete_prefix(prefix, timeout=context.timeout_s).deleted
@@ -28,7 +34,15 @@ def delete_prefix(context: CommandContext, prefix: bytes, *, is_confirmed: bool)
     return CommandResult(f"done: {keys} deleted", [fields])
 
 
-def _deletions(context: CommandContext, prefix: bytes) -> Iterator[ConditionalChange]:
-    for item in KeyPages(context.client, prefix, is_one_moment=False):
+def _require_same_data(context: CommandContext, since: int) -> None:
+    if blocking(context.client.keys.was_replaced(since, timeout=context.timeout_s)):
+        raise NotDone(
+            "nothing was deleted: the cluster was restored or recovered during the preview. Run the"
+            " command again"
+        )
+
+
+def _deletions(pages: KeyPages, prefix: bytes) -> Iterator[ConditionalChange]:
+    for item in pages:
         if not is_protected(item.key, prefix):
             yield ConditionalChange(item.key, item.value, None)
