@@ -333,16 +333,25 @@ MARKER_UNUSED = MARKER_UNREADABLE._replace(
     " and to `raftudp why`. If it is not, move it away."
 )
 _IF_IT_LASTS = "That is normal for a moment after a start. If it lasts, "
+_IF_RESTORING = (
+    "If `raftudp restore` began it, run that command again, so that clients never see an empty"
+    " store. Otherwise use `init`."
+)
+CREATION_INTERRUPTED = NOT_CREATED._replace(
+    step="A creation is running, or was interrupted. " + _IF_RESTORING,
+    purpose="To finish it",
+)
 NOT_OPEN = Case(
     "not-open",
     "The cluster is not open to clients yet.",
-    _IF_IT_LASTS + "`raftudp init` was interrupted.",
+    _IF_IT_LASTS + "its creation was interrupted. " + _IF_RESTORING,
     "To finish it",
     commands.init,
     is_urgent=True,
 )
 EPOCH_NOT_OPEN = NOT_OPEN._replace(
-    step=_IF_IT_LASTS + "the recovery to epoch {epoch} was interrupted.", command=commands.recover
+    step=_IF_IT_LASTS + "the recovery to epoch {epoch} was interrupted.",
+    command=commands.recover,
 )
 RECOVERY_INTERRUPTED = EPOCH_NOT_OPEN._replace(
     problem="The recovery from {survivor}, to epoch {epoch}, was interrupted.", step=""
@@ -397,7 +406,7 @@ TOTAL_LOSS = Case(
     commands.replace,
     is_urgent=True,
 )
-USED_BEFORE = Case("", "This client used it before.")
+USED_BEFORE = Case("", "This client used that cluster before.")
 TOTAL_LOSS_HERE = TOTAL_LOSS._replace(step="The data of {cluster} is lost.")
 LOST_WITH_PROCESSES = Case(
     "total-loss",
@@ -530,7 +539,7 @@ QUORUM_CAME_BACK = Case(
 NEVER_OPEN = NOT_OPEN._replace(
     problem="Nothing was recovered: {cluster} was never open to clients, because its creation was"
     " interrupted.",
-    step="",
+    step=_IF_RESTORING,
 )
 OTHERS_CAME_BACK = Case("", "Nothing was changed: other servers came back.", RUN_AGAIN)
 SURVIVOR_RESTARTED = Case(
@@ -780,8 +789,8 @@ ERRORS = {
         "not-open",
         "{servers} answered, but the cluster is not open to clients yet. "
         + _IF_IT_LASTS
-        + "'raftudp init' or 'raftudp recover' was interrupted, and 'status' in raftudp-shell shows"
-        " the command that finishes it",
+        + "'raftudp init', 'raftudp restore' or 'raftudp recover' was interrupted, and 'status' in"
+        " raftudp-shell shows the command that finishes it",
     ),
     Condition.NO_LEADER: Case(
         "election",

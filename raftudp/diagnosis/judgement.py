@@ -443,7 +443,8 @@ def _without_data(evidence: Evidence) -> Finding:
 def _all_empty(evidence: Evidence) -> Finding:
     states, site = evidence.states, evidence.site
     if _is_new(evidence):
-        return advice.NOT_CREATED.found(site)
+        may_be_restore = evidence.marker is not None and evidence.processes is None
+        return (advice.CREATION_INTERRUPTED if may_be_restore else advice.NOT_CREATED).found(site)
     if states == {replica_states.NOT_INITIALISED} and evidence.earlier_cluster is None:
         if not evidence.marker_problem:
             return advice.MARKER_UNUSED.found(file=evidence.unused_marker)
