@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
-from itertools import filterfalse
+from itertools import chain, filterfalse
 from typing import Final, NamedTuple
 
 from raftudp.administration.backup_file import Backup, BackupFacts
@@ -75,8 +75,13 @@ class Comparison:
             now.revision < self._revision_minimum or now.latest_token < facts.latest_token
         )
         """Whether something differs that the preview does not show."""
-        for old, new in _aligned(_sections(present), _sections(backup)):
+        ours, theirs = _Pass(present), _Pass(backup)
+        for old, new in _aligned(ours.sections(), theirs.sections()):
             self._compare(old, new)
+        present_leases = ours.lease_names()
+        # Both are sorted, so each search goes on where the one before has ended.
+        for name in theirs.lease_names():
+            self._is_outdated |= name not in present_leases
 
     @property
     def lines(self) -> list[str]:
@@ -99,11 +104,7 @@ class Comparison:
 
     def is_restored(self) -> bool:
         """Whether the cluster already has all that a restore would give it."""
-        if self.lines or self._is_outdated:
-            return False
-        present = _lease_names(self._present)
-        # Both are sorted, so each search goes on where the one before has ended.
-        return all(name in present for name in _lease_names(self._backup))
+        return not (self.lines or self._is_outdated)
 
     def _compare(self, old: _Section, new: _Section) -> None:
         present, ended = old.data_and_access(self._source)
@@ -134,16 +135,30 @@ class Comparison:
             )
 
 
-def _sections(backup: Backup) -> Iterator[_Section]:
-    all_leased = backup.leased_keys()
-    next_leased = next(all_leased, None)
-    for taken in backup.slices():
-        if isinstance(taken, RecordsSlice) and taken.keys:
-            leased = []
-            while next_leased is not None and next_leased <= taken.keys[-1]:
-                leased.append(next_leased)
-                next_leased = next(all_leased, None)
-            yield _Section(*taken, frozenset(leased))
+class _Pass:
+    """Reads a backup once: first its keys, and then its leases."""
+
+    def __init__(self, backup: Backup) -> None:
+        self._slices = backup.slices()
+        self._all_leased = backup.leased_keys()
+
+    def sections(self) -> Iterator[_Section]:
+        next_leased = next(self._all_leased, None)
+        for taken in self._slices:
+            if isinstance(taken, SharedLeasesSlice):
+                self._slices = chain([taken], self._slices)
+                return
+            if isinstance(taken, RecordsSlice) and taken.keys:
+                leased = []
+                while next_leased is not None and next_leased <= taken.keys[-1]:
+                    leased.append(next_leased)
+                    next_leased = next(self._all_leased, None)
+                yield _Section(*taken, frozenset(leased))
+
+    def lease_names(self) -> Iterator[bytes]:
+        for taken in self._slices:
+            if isinstance(taken, SharedLeasesSlice):
+                yield from taken.names
 
 
 def _aligned(
@@ -163,10 +178,4 @@ def _aligned(
 
 def has_keys(present: Backup, source: Source) -> bool:
     """Whether a cluster has a key that a restore from this source replaces."""
-    return any(section.data_and_access(source)[0] for section in _sections(present))
-
-
-def _lease_names(backup: Backup) -> Iterator[bytes]:
-    for taken in backup.slices() if backup.facts.leases else ():
-        if isinstance(taken, SharedLeasesSlice):
-            yield from taken.names
+    return any(section.data_and_access(source)[0] for section in _Pass(present).sections())

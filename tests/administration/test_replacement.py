@@ -25,7 +25,8 @@ from raftudp.store.commands import Delete, Outcome, Put
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.records import KeyValue
 from raftudp.store.keys.revisions import STEP
-from raftudp.store.keys.slices import RecordsSlice
+from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.keys.slices import RecordsSlice, SharedLeasesSlice
 from raftudp.store.restores.commands import BeginRestore, RestoreBlock
 from tests.administration.test_backup import CLUSTER, ITEMS, Source, backed_up, stream
 from tests.administration.test_restore import (
@@ -257,3 +258,18 @@ def test_saved_states_have_names_of_their_own(tmp_path: Path) -> None:
     assert first == tmp_path / "before-restore-20260102T030405Z"
     first.touch()
     assert new_name(tmp_path / "backup", now) == tmp_path / "before-restore-20260102T030405Z-2"
+
+
+@pytest.mark.parametrize(("present", "is_restored"), [([1, 2, 3], True), ([1, 2], False)])
+def test_a_comparison_reads_each_side_once(
+    place: Path, present: list[int], is_restored: bool
+) -> None:
+    """Also for the leases, which follow the keys."""
+    facts = backup_file.verify(place / "backup")._replace(leases=2)
+
+    def with_leases(leases: list[int]) -> SimpleNamespace:
+        slices = [SharedLeasesSlice([lease_name(one)], [b""]) for one in leases]
+        passes = [iter([RecordsSlice([b"a"], [bytes(8)]), *slices])]
+        return SimpleNamespace(facts=facts, slices=passes.pop, leased_keys=lambda: iter(()))
+
+    assert Comparison(with_leases(present), with_leases([1, 3])).is_restored() == is_restored

@@ -12,6 +12,7 @@ import pytest
 
 from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.backup_places import StandardOutput
+from raftudp.administration.cluster_creation import CreatedCluster
 from raftudp.administration.replacement import Replacement
 from raftudp.administration.restore import Restored, restore
 from raftudp.administration.restore_blocks import blocks_of
@@ -219,14 +220,14 @@ def run_restore(
     save_to: Path | StandardOutput | None = None,
     *,
     file: str = "backup",
-    keys_only: bool = False,
     tell: Callable[[str], None] = print,
+    **options: object,
 ) -> Restored:
     """By default, the administrator refuses to replace data."""
     cluster = [("ss-0", "host:1")], FileMarker(place / "marker"), target, CommandSettings(0.1, tell)
     replacement = Replacement(confirm or Asked(agrees=False), save_to or place / "saved")
     with patch("raftudp.administration.restore.RestoreRequests", lambda client: client):
-        return restore(place / file, *cluster, replacement=replacement, keys_only=keys_only)
+        return restore(place / file, *cluster, replacement=replacement, **options)
 
 
 def restored(place: Path, target: Target, *, keys_only: bool = False) -> None:
@@ -572,3 +573,18 @@ def test_logins_that_had_ended_before_the_backup_stay_ended(place: Path, data: l
     target = Target([*data, Item(key, record(1, 20), 9)])
     run_restore(place, target, Asked(agrees=bool(data)), file="older")
     assert target.held[key].value == record(3, 10, 20)
+
+
+def test_a_server_that_starts_late_is_checked_before_the_restore_begins(place: Path) -> None:
+    """It did not answer before the creation. The leader's refusal would have the wrong advice."""
+    target = Target()
+    target.ask_diagnosis = lambda _: {}
+    target.figures["level_supported"] = ONE_REVISION
+
+    def create(*_: object) -> CreatedCluster:
+        del target.ask_diagnosis
+        return CreatedCluster(HERE, is_new=True, notices=())
+
+    with pytest.raises(BackupError, match="ss-0 runs an earlier version"):
+        run_restore(place, target, create=create)
+    assert BeginRestore not in target.steps
