@@ -13,6 +13,7 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, TYPE_CHECKING, BinaryIO, Final, Literal, Protocol
 
+from raftudp.common.machine_memory import default_data_bytes_maximum, memory_maximum
 from raftudp.common.sizes import size_text
 from raftudp.common.system import IS_LINUX
 from raftudp.disk.durability import sync
@@ -34,6 +35,7 @@ HELD_BYTES_MAXIMUM: Final = 32 * MIB
 """A backup up to this size reaches standard output only when it is complete."""
 _SYSTEM_DIRECTORIES: Final = ("/var/tmp", "/tmp")  # noqa: S108  # the files have no names
 """In this order, because /tmp is often in memory."""
+_OPEN_FILES: Final = Path("/proc/self/fd")
 _DATA_VARIABLE: Final = "RAFTUDP_DATA_DIRECTORY"
 _FREE_PER_COPIED_BYTE: Final = 3
 """In a replica's data directory, a copy leaves room for the log and the snapshots of a restore."""
@@ -73,7 +75,9 @@ class Destination(Protocol):
 
 
 class NewFile:
-    """A file that gets its name when it is complete. Until then it has a temporary name."""
+    """A file that gets its name when it is complete. Until then it has none, so a killed process
+    leaves nothing. Where that is not possible, as on macOS and NFS, it has a temporary name.
+    """
 
     is_partly_out = False
 
@@ -86,8 +90,10 @@ class NewFile:
             )
         self._path = path
         self._aside = path.with_name(f".{path.name}.{os.getpid()}.part")
-        self._file: BinaryIO = self._aside.open("wb")
-        self._aside.chmod(0o600)
+        self._aside.unlink(missing_ok=True)  # in containers, process IDs repeat
+        unnamed = _unnamed_file(path.parent)
+        self._has_name = unnamed is None
+        self._file = unnamed or _private_file(self._aside, os.O_CREAT | os.O_EXCL)
 
     def __str__(self) -> str:
         return str(self._path)
@@ -109,6 +115,8 @@ class NewFile:
         """Give it its name. An earlier file of that name is replaced."""
         self._file.flush()
         os.fsync(self._file.fileno())
+        if not self._has_name:
+            _link(self._file, self._aside)  # a link can't replace a file
         self._file.close()
         self._aside.replace(self._path)
         sync(self._path.absolute().parent)
@@ -118,6 +126,26 @@ class NewFile:
         with suppress(OSError):
             self._file.close()
         self._aside.unlink(missing_ok=True)
+
+
+def _private_file(path: Path, flags: int) -> BinaryIO:
+    return os.fdopen(os.open(path, flags | os.O_WRONLY, 0o600), "wb")
+
+
+def _unnamed_file(directory: Path) -> BinaryIO | None:
+    """A file that `_link` can name. None if the system or the file system has no such files."""
+    if (flag := getattr(os, "O_TMPFILE", 0)) and _OPEN_FILES.is_dir():
+        with suppress(OSError):
+            return _private_file(directory, flag)
+    return None
+
+
+def _link(file: BinaryIO, path: Path) -> None:
+    directory = os.open(_OPEN_FILES, os.O_RDONLY)
+    try:
+        os.link(str(file.fileno()), path, src_dir_fd=directory, follow_symlinks=True)
+    finally:
+        os.close(directory)
 
 
 class StandardOutput:
@@ -211,12 +239,15 @@ def temporary_directory(preferred: Path | None = None) -> str | None:
 class TemporaryCopy:
     """A backup in a file without a name, of which even a killed process leaves nothing.
 
-    It stays in memory while it is small, or if there is no `directory`.
+    It stays in memory while it is small, or if there is no `directory`. That is so in the pod of a
+    replica without a volume, which has room for one more copy of a full store.
     """
 
     is_partly_out = False
 
-    def __init__(self, directory: str | None) -> None:
+    def __init__(self, directory: str | None, other_bytes: int = 0) -> None:
+        """`other_bytes`: the size of another copy that shares this room."""
+        self._room_bytes = default_data_bytes_maximum(memory_maximum()) - other_bytes
         self.directory: Final = directory
         self.file: IO[bytes] = io.BytesIO()
         self.size_bytes = 0
@@ -240,7 +271,10 @@ class TemporaryCopy:
     def write(self, data: bytes) -> None:
         """Add bytes."""
         self.size_bytes += len(data)
-        if self.directory is not None and self.size_bytes > BACKUP_COPY_MEMORY_BYTES:
+        if self.directory is None:
+            if self.size_bytes > max(self._room_bytes, BACKUP_COPY_MEMORY_BYTES):
+                raise OSError(errno.ENOMEM, "no directory is writable, and too little memory")
+        elif self.size_bytes > BACKUP_COPY_MEMORY_BYTES:
             self._leave_room(self.directory)
             if isinstance(self.file, io.BytesIO):
                 data = self.file.getvalue() + data
@@ -309,7 +343,8 @@ class ReadOnce:
         try:
             copy.write(data := self._stream.read(BACKUP_BLOCK_BYTES))
         except OSError as error:
-            raise self._not_copied(f"{copy.directory}: {error.strerror}") from None
+            where = f"{copy.directory}: " if copy.directory else ""
+            raise self._not_copied(f"{where}{error.strerror}") from None
         if copy.size_bytes > BACKUP_INPUT_BYTES_MAXIMUM:
             raise BackupError(
                 f"Standard input has more than {size_text(BACKUP_INPUT_BYTES_MAXIMUM)}. Save the"

@@ -25,6 +25,9 @@ from raftudp.errors import BackupError, RestoreInProgress
 from raftudp.limits import BACKUP_BLOCK_BYTES
 
 _OTHER_FILE: Final = "Name another file with --save-current FILE."
+_OTHER_DIRECTORY: Final = (
+    "Set TMPDIR to a writable directory with room for it. On Kubernetes, use the shell's pod."
+)
 
 
 class Replacement(NamedTuple):
@@ -54,13 +57,14 @@ class PresentData:
         cluster_id: bytes,
         place: Path | StandardOutput,
         settings: CommandSettings,
+        backup_bytes: int,
     ) -> None:
         self._source = source
         self._cluster_id = cluster_id
         self._place = place
         self._settings = settings
         beside = place.parent if isinstance(place, Path) else None
-        self._copy = TemporaryCopy(temporary_directory(beside))
+        self._copy = TemporaryCopy(temporary_directory(beside), backup_bytes)
         self._written: Path | None = None
 
     def fetch(self) -> Backup | None:
@@ -110,7 +114,7 @@ class PresentData:
             self._source,
             self._copy,
             self._settings,
-            advice="Set TMPDIR to a writable directory with room for it.",
+            advice=_OTHER_DIRECTORY,
             is_kept=False,
             show=partial(self._settings.show_work, "reading the present data"),
         )

@@ -264,7 +264,9 @@ class _Run:
         cluster_id = created.cluster.cluster_id
         restore_id = 1 + int.from_bytes(settings.random_bytes(_ID_BYTES))
         self._steps = RestoreSteps(backup, cluster_id, restore_id, keys_only=keys_only)
-        self._present = PresentData(client, cluster_id, replacement.save_to, settings)
+        self._present = PresentData(
+            client, cluster_id, replacement.save_to, settings, backup.facts.size_bytes
+        )
         self._requests = RestoreRequests(client)
         self._lock = _RestoreLock(client, settings)
         self._is_resumed = False

@@ -6,12 +6,12 @@ import re
 from dataclasses import dataclass, field
 from typing import Final
 
+from raftudp.common.machine_memory import RESERVED_BYTES, memory_maximum
 from raftudp.common.sizes import parse_size, size_text
 from raftudp.common.user_text import split_list
 from raftudp.errors import ConfigurationError
 from raftudp.limits import ETCD_ANSWER_BYTES_MAXIMUM, MIB
 from raftudp.network.addresses import HostPort
-from raftudp.runtime.machine_memory import RESERVED_BYTES, memory_maximum
 from raftudp.serving.access.tokens import ADMINISTRATOR, NAME, name_in
 
 PORT: Final = 2379

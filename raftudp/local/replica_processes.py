@@ -15,13 +15,13 @@ from typing import NamedTuple
 import raftudp
 from raftudp import native
 from raftudp.common.clock import monotonic_s
+from raftudp.common.machine_memory import default_data_bytes_maximum, memory_maximum
 from raftudp.errors import ConfigurationError, RaftudpError
 from raftudp.local import kept_directory
 from raftudp.local.partition import Partition
 from raftudp.local.ports import HOST, require_free
 from raftudp.local.process_failure import ProcessFailure, end_of, last_error
 from raftudp.runtime.key_files.key_creation import create_key_file
-from raftudp.runtime.machine_memory import default_data_bytes_maximum, memory_maximum
 from raftudp.runtime.stopping.parent_death_signal import PARENT_VARIABLE
 
 STOP_TIMEOUT_S = 0.5

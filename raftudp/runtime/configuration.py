@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, TypeVar
 
+from raftudp.common.machine_memory import default_data_bytes_maximum, memory_maximum
 from raftudp.common.program import variable
 from raftudp.common.sizes import parse_size, size_text
 from raftudp.common.user_files import read_limited, why_not_new, why_odd
@@ -38,7 +39,6 @@ from raftudp.network.addresses import (
     parse_named_servers,
 )
 from raftudp.replica.guards.data_limit import UNLIMITED
-from raftudp.runtime.machine_memory import default_data_bytes_maximum, memory_maximum
 from raftudp.store.keys.history import default_history_bytes
 from raftudp.store.machines.runner import MachineRunner
 from raftudp.wire.envelope import KeyRing

@@ -69,3 +69,36 @@ def test_a_pipe_gets_few_lines_of_progress(capsys: pytest.CaptureFixture[str]) -
     for done in range(1_000):
         display.show("restoring", done / 1_000)
     assert capsys.readouterr().err.splitlines() == [f"restoring: {n}%" for n in (20, 40, 60, 80)]
+
+
+@pytest.mark.usefixtures("in_a_pod")
+def test_a_copy_in_memory_leaves_room_for_the_replica(monkeypatch: pytest.MonkeyPatch) -> None:
+    """They share a container. The present data counts together with the backup."""
+    monkeypatch.setattr(os, "sysconf", lambda _: 8 * KIB)  # 64 MiB, of which data may have 4
+    with pytest.raises(BackupError, match=r"no directory is writable.*shell's pod"):
+        read_twice()
+    copy = backup_places.TemporaryCopy(None, other_bytes=3 * MIB)
+    copy.write(bytes(MIB))
+    with pytest.raises(OSError, match="too little memory"):
+        copy.write(b"1")
+
+
+@pytest.mark.parametrize("can_be_unnamed", [True, False])
+def test_an_incomplete_file_has_no_name(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, can_be_unnamed: bool
+) -> None:
+    """So a killed command leaves nothing. On other file systems it has a hidden name."""
+    if can_be_unnamed:
+        try:
+            os.close(os.open(tmp_path, os.O_TMPFILE | os.O_WRONLY))
+        except (AttributeError, OSError):
+            pytest.skip("this file system has no files without a name")
+    else:
+        monkeypatch.setattr(os, "O_TMPFILE", os.O_DIRECTORY, raising=False)  # as in old kernels
+    (path := tmp_path / "monday").write_text("earlier")
+    file = backup_places.NewFile(path)
+    file.write(b"later")
+    assert len([*tmp_path.iterdir()]) == (1 if can_be_unnamed else 2)
+    file.finish()
+    assert [*tmp_path.iterdir()] == [path]
+    assert (path.read_text(), path.stat().st_mode & 0o777) == ("later", 0o600)

@@ -14,9 +14,9 @@ import kubernetes_validate
 import pytest
 import yaml
 
+from raftudp.common.machine_memory import default_data_bytes_maximum
 from raftudp.common.sizes import parse_size
 from raftudp.etcd.etcd_settings import default_answer_bytes
-from raftudp.runtime.machine_memory import default_data_bytes_maximum
 from tests.deployment.manifests import (
     DEPLOY,
     ROOT,

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from raftudp.client.connection.key_file import key_ring
+from raftudp.common.machine_memory import memory_maximum
 from raftudp.errors import ConfigurationError
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
@@ -18,7 +19,6 @@ from raftudp.limits import (
 )
 from raftudp.network.addresses import HostPort
 from raftudp.runtime.configuration import configuration_from
-from raftudp.runtime.machine_memory import memory_maximum
 from raftudp.wire.envelope import KeyRing
 
 LOCAL = {

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from raftudp.common.machine_memory import default_data_bytes_maximum, memory_maximum
 from raftudp.limits import MIB
-from raftudp.runtime.machine_memory import default_data_bytes_maximum, memory_maximum
 from raftudp.store.keys.history import default_history_bytes
 
 
