@@ -35,7 +35,7 @@ from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis import advice, commands
 from raftudp.diagnosis.environment import places_of
 from raftudp.diagnosis.finding import Case
-from raftudp.diagnosis.level_figure import outdated
+from raftudp.diagnosis.level_figure import log_level, outdated
 from raftudp.errors import (
     BackupError,
     ClientError,
@@ -45,6 +45,7 @@ from raftudp.errors import (
     RestoreInProgress,
     StoreFull,
 )
+from raftudp.feature_level import RESTORES
 from raftudp.limits import SYSTEM_RESERVE_BYTES
 from raftudp.marker.content import Marker
 from raftudp.store.commands import Outcome
@@ -117,7 +118,7 @@ def restore(
                 for warning in etcd.warnings:
                     settings.progress(warning)
             settings.show_work("asking the servers", None)
-            _require_able_servers(backup, expected, client)
+            _require_able_servers(backup, expected, client, settings.progress)
             closed = settings._replace(opener=RestoreRequests(client))
             created = create(expected, marker, client, closed)
             if not created.is_new:
@@ -148,11 +149,19 @@ def _is_pending(client: Client, timeout_s: float) -> bool:
     return False
 
 
-def _require_able_servers(backup: Backup, servers: Servers, client: Client) -> None:
+def _require_able_servers(
+    backup: Backup, servers: Servers, client: Client, warn: Callable[[str], None]
+) -> None:
     """Raises BackupError if a server is too old, or has too little room. Each may become leader."""
     told, facts = client.ask_diagnosis([address for _, address in servers]), backup.facts
     answers = {name: told[address] for name, address in servers if address in told}
-    if old := Names(outdated(answers)):
+    old = Names(outdated(answers))
+    if old and any((log_level(answer) or 0) >= RESTORES for answer in answers.values()):
+        warn(
+            f"Upgrade or stop {old}: an earlier version of raftudp gets no data from this cluster,"
+            " and answers stale reads with the data from before."
+        )
+    elif old:
         raise BackupError(
             f"No key was restored: {old} {old:runs|run} an earlier version of raftudp. Upgrade all"
             " replicas first, or use `raftudp restore` of their version."
@@ -279,7 +288,9 @@ class _Run:
             with closing(self._lock):
                 self._lock.hold()
                 if self._created.is_new:  # some servers may have started after the first check
-                    _require_able_servers(self._backup, self._site.servers, self._client)
+                    _require_able_servers(
+                        self._backup, self._site.servers, self._client, self._settings.progress
+                    )
                 else:
                     self._look_for_interrupted()
                 if not self._do_steps():

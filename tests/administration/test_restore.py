@@ -515,6 +515,14 @@ def test_members_that_are_too_old_get_nothing(place: Path) -> None:
     assert not target.steps
 
 
+def test_an_old_member_does_not_stop_a_cluster_that_has_the_level(place: Path) -> None:
+    """It has returned after the first restore began. Its own `restore` could not finish that."""
+    target, told = Target(), []
+    target.figures |= {"level": RESTORES, "level_supported": ONE_REVISION}
+    run_restore(place, target, tell=told.append)
+    assert len(target.held) == len(ITEMS) and "Upgrade or stop ss-0" in told[0]
+
+
 def test_the_backup_of_a_full_store_fits_and_no_more(place: Path) -> None:
     """That store may have used the reserve."""
     limit = run_restore(place, Target()).facts.memory_bytes - SYSTEM_RESERVE_BYTES
