@@ -55,7 +55,14 @@ def administrator(cluster: LocalCluster, port: int) -> Iterator[Grpc]:
         yield client
 
 
-OPEN_CALLS = {"Authenticate", "AuthStatus", "MemberList", "Health/Check", "Health/Watch"}
+OPEN_CALLS = {
+    "Authenticate",
+    "AuthStatus",
+    "MemberList",
+    "Health/Check",
+    "Health/List",
+    "Health/Watch",
+}
 
 
 @pytest.mark.parametrize("name", sorted(BY_NAME.keys() - OPEN_CALLS))
