@@ -324,7 +324,7 @@ REVISION_MINIMUM_MAXIMUM = 2**52
 ADVANCES_KEPT = 64
 """The store remembers so many advances of the revisions, for watches and repeated writes."""
 LEASE_ID_BYTES = 8
-SHARED_LEASE_MS_MAXIMUM = 9_000_000_000_000
+LEASE_TTL_MS_MAXIMUM = 9_000_000_000_000
 """As in etcd."""
 MACHINE_NAME_BYTES_MAXIMUM = 64
 """The name of a user's own state machine, which is that of its class."""
@@ -341,9 +341,9 @@ CALL_RESULT_OVERHEAD_BYTES = 128
 """Memory for each result that is kept, beside its bytes."""
 CALL_RESULTS_BYTES_MAXIMUM = 80 * MIB
 """All results that are kept. Beyond it the session unused for longest expires."""
-LEASE_MS_MINIMUM = 1_000
+TTL_MS_MINIMUM = 1_000
 """A client renews a lease three times in that time, and a leader may have failed meanwhile."""
-LEASE_MS_MAXIMUM = 366 * 24 * 3_600_000
+TTL_MS_MAXIMUM = 366 * 24 * 3_600_000
 """The time to live of a key: at most a year."""
 TOKEN_MINIMUM_MAXIMUM = 2**62
 """A fencing token that a client can demand. There must be room for later ones."""

@@ -63,6 +63,19 @@ def test_modules_say_what_they_are_responsible_for() -> None:
     assert not [path for path in SOURCES if not ast.get_docstring(tree_of(path))]
 
 
+def test_classes_have_names_of_their_own() -> None:
+    """No two public classes have the same name, unless one extends the other."""
+    places: dict[str, list[str]] = {}
+    for path in SOURCES:
+        for node in tree_of(path).body:
+            if isinstance(node, ast.ClassDef) and not node.name.startswith("_"):
+                if not re.search(rf"\.{node.name}\b", " ".join(map(ast.unparse, node.bases))):
+                    places.setdefault(node.name, []).append(str(path.relative_to(ROOT)))
+    # The client's class is exported, and traces and timelines show the name of the message.
+    places["Watch"].remove("raftudp/wire/client_messages.py")
+    assert not {name: paths for name, paths in places.items() if len(paths) > 1}
+
+
 def test_tests_say_what_must_hold() -> None:
     """Every test has a docstring."""
     assert not [

@@ -25,8 +25,8 @@ from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import KEY_MEMORY_BYTES, KIB, RESERVED_PREFIX
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.records import key_value_of, page_bytes
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
-from raftudp.store.slices import MachineSlice, RevisionsSlice, SharedLeasesSlice, Slice
+from raftudp.store.keys.slices import RecordsSlice, TtlsSlice
+from raftudp.store.slices import LeasesSlice, MachineSlice, RevisionsSlice, Slice
 from raftudp.version import __version__
 
 FORMAT: Final = backups.format_at(LEVEL_SUPPORTED)
@@ -125,7 +125,7 @@ class BackupFacts(NamedTuple):
         return f"{self.keys} key{'' if self.keys == 1 else 's'}, {self.size_bytes} bytes"
 
 
-class Backup(Protocol):
+class CheckedBackup(Protocol):
     """A backup that was checked. Its methods raise BackupError if the file has changed since."""
 
     def __str__(self) -> str:
@@ -143,7 +143,7 @@ class Backup(Protocol):
 
 
 class OwnBackup:
-    """A `Backup` that raftudp has made."""
+    """A `CheckedBackup` that raftudp has made."""
 
     def __init__(self, source: BackupSource, facts: BackupFacts | None = None) -> None:
         """With the `facts` of its writer, it is not checked again."""
@@ -154,7 +154,7 @@ class OwnBackup:
         return str(self._source)
 
     def slices(self) -> Iterator[Slice]:
-        """See `Backup`."""
+        """See `CheckedBackup`."""
         decoder, facts = SnapshotDecoder(), self.facts
         with self._opened() as file:
             yield from _slices(self._source, file, decoder)
@@ -163,7 +163,7 @@ class OwnBackup:
             raise BackupError(f"{self} was replaced by another backup while it was read.")
 
     def leased_keys(self) -> Iterator[bytes]:
-        """See `Backup`."""
+        """See `CheckedBackup`."""
         if self.facts.leased_keys:
             with self._opened() as file:
                 for taken in times_to_live(file.read):
@@ -262,11 +262,11 @@ class _Contents:
         if isinstance(taken, RecordsSlice):
             self._keys += len(taken.keys)
             self._data_bytes += page_bytes(*taken)
-        elif isinstance(taken, LeasesSlice):
+        elif isinstance(taken, TtlsSlice):
             self._leased_keys += len(taken.keys)
             self._dropped_keys += sum(key.startswith(RESERVED_PREFIX) for key in taken.keys)
             self._latest_token = taken.latest_token
-        elif isinstance(taken, SharedLeasesSlice):
+        elif isinstance(taken, LeasesSlice):
             self._leases += len(taken.names)
         elif isinstance(taken, RevisionsSlice):
             self._revision = taken.changed_at + taken.revisions.offset
@@ -326,7 +326,7 @@ def items(path: BackupSource) -> Iterator[Item]:
     return items_of(OwnBackup(path))
 
 
-def items_of(backup: Backup) -> Iterator[Item]:
+def items_of(backup: CheckedBackup) -> Iterator[Item]:
     """All keys, in order, as clients get them."""
     for taken in backup.slices():
         if isinstance(taken, RecordsSlice):

@@ -9,7 +9,7 @@ from io import BufferedReader
 from pathlib import Path
 from typing import IO
 
-from raftudp.administration.backup_file import FIRST_BYTES, Backup, OwnBackup
+from raftudp.administration.backup_file import FIRST_BYTES, CheckedBackup, OwnBackup
 from raftudp.administration.backup_places import BackupSource, ReadOnce
 from raftudp.administration.etcd_files.bolt import RECOGNISED_BYTES, is_bolt
 from raftudp.common.sqlite import NO_SQLITE, has_sqlite
@@ -17,7 +17,7 @@ from raftudp.errors import BackupError
 
 
 @contextmanager
-def open_backup(source: BackupSource) -> Iterator[Backup]:
+def open_backup(source: BackupSource) -> Iterator[CheckedBackup]:
     """Read and check all of it. Raises BackupError if it is incomplete or damaged."""
     if isinstance(source, Path) and (db := etcd_file_in(source)) is not None:
         raise BackupError(f"{source} is a folder of etcd. Give this file:\n{db}")

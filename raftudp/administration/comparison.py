@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from itertools import chain, filterfalse
 from typing import Final, NamedTuple
 
-from raftudp.administration.backup_file import Backup, BackupFacts
+from raftudp.administration.backup_file import BackupFacts, CheckedBackup
 from raftudp.administration.change_counts import ChangeCount
 from raftudp.limits import ACCESS_PREFIX, RESERVED_PREFIX
 from raftudp.store.keys.intervals import prefix_end
@@ -19,7 +19,7 @@ from raftudp.store.keys.revisions import ETCD_LEAD, STEP
 from raftudp.store.keys.slices import RecordsSlice
 from raftudp.store.restores.commands import Source
 from raftudp.store.restores.kept_keys import is_kept, merged_access
-from raftudp.store.slices import SharedLeasesSlice
+from raftudp.store.slices import LeasesSlice
 
 
 def source_of(facts: BackupFacts, cluster_id: bytes) -> Source:
@@ -55,10 +55,12 @@ class _Section(NamedTuple):
         return data, access
 
 
-class Comparison:
+class BackupComparison:
     """What a restore would change. Raises BackupError if one of the two can't be read."""
 
-    def __init__(self, present: Backup, backup: Backup, *, keys_only: bool = False) -> None:
+    def __init__(
+        self, present: CheckedBackup, backup: CheckedBackup, *, keys_only: bool = False
+    ) -> None:
         self._present, self._backup = present, backup
         now, facts = present.facts, backup.facts
         self._source = source_of(facts, now.cluster.cluster_id)
@@ -138,14 +140,14 @@ class Comparison:
 class _Pass:
     """Reads a backup once: first its keys, and then its leases."""
 
-    def __init__(self, backup: Backup) -> None:
+    def __init__(self, backup: CheckedBackup) -> None:
         self._slices = backup.slices()
         self._all_leased = backup.leased_keys()
 
     def sections(self) -> Iterator[_Section]:
         next_leased = next(self._all_leased, None)
         for taken in self._slices:
-            if isinstance(taken, SharedLeasesSlice):
+            if isinstance(taken, LeasesSlice):
                 self._slices = chain([taken], self._slices)
                 return
             if isinstance(taken, RecordsSlice) and taken.keys:
@@ -157,7 +159,7 @@ class _Pass:
 
     def lease_names(self) -> Iterator[bytes]:
         for taken in self._slices:
-            if isinstance(taken, SharedLeasesSlice):
+            if isinstance(taken, LeasesSlice):
                 yield from taken.names
 
 
@@ -176,6 +178,6 @@ def _aligned(
         yield first_old, first_new
 
 
-def has_keys(present: Backup, source: Source) -> bool:
+def has_keys(present: CheckedBackup, source: Source) -> bool:
     """Whether a cluster has a key that a restore from this source replaces."""
     return any(section.data_and_access(source)[0] for section in _Pass(present).sections())

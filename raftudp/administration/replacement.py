@@ -11,14 +11,14 @@ from typing import Final, NamedTuple
 
 from raftudp.administration.administrative_command import CommandSettings, Confirm
 from raftudp.administration.backup import BlockSource, back_up
-from raftudp.administration.backup_file import Backup, OwnBackup
+from raftudp.administration.backup_file import CheckedBackup, OwnBackup
 from raftudp.administration.backup_places import (
     NewFile,
     StandardOutput,
     TemporaryCopy,
     temporary_directory,
 )
-from raftudp.administration.comparison import Comparison
+from raftudp.administration.comparison import BackupComparison
 from raftudp.common.standard_streams import surviving_lost_output
 from raftudp.diagnosis.advice import SAVED_OTHER_CLUSTER
 from raftudp.errors import BackupError, RestoreInProgress
@@ -67,7 +67,7 @@ class PresentData:
         self._copy = TemporaryCopy(temporary_directory(beside), backup_bytes)
         self._written: Path | None = None
 
-    def fetch(self) -> Backup | None:
+    def fetch(self) -> CheckedBackup | None:
         """A copy that is valid until the next call. None if a restore has closed the cluster."""
         try:
             return self._fetch()
@@ -76,7 +76,7 @@ class PresentData:
                 return None
             raise BackupError(f"The present data can't be read. {error}") from None
 
-    def check_place(self, present: Backup, *, is_resumed: bool) -> None:
+    def check_place(self, present: CheckedBackup, *, is_resumed: bool) -> None:
         """Find out before the question whether the data can be saved."""
         if isinstance(place := self._place, Path):
             with self._saving():
@@ -108,7 +108,7 @@ class PresentData:
             with suppress(OSError):
                 self._written.unlink()
 
-    def _fetch(self) -> Backup:
+    def _fetch(self) -> CheckedBackup:
         self._copy.restart()
         facts = back_up(
             self._source,
@@ -137,7 +137,7 @@ class PresentData:
             raise BackupError(f"The present data can't be saved. {error}") from None
 
 
-def _has_all_of(file: Path, present: Backup) -> bool:
+def _has_all_of(file: Path, present: CheckedBackup) -> bool:
     """The file may have more, because keys expire also during a restore."""
     with suppress(BackupError):
         if file.is_file():
@@ -145,7 +145,7 @@ def _has_all_of(file: Path, present: Backup) -> bool:
             return (
                 saved.facts.cluster.cluster_id == present.facts.cluster.cluster_id
                 and saved.facts.machine_digest == present.facts.machine_digest
-                and not Comparison(present, saved).loses_data
+                and not BackupComparison(present, saved).loses_data
             )
     return False
 

@@ -9,7 +9,7 @@ from contextlib import ExitStack, closing, suppress
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.administration.administrative_command import AdministrativeCommand, CommandSettings
-from raftudp.administration.backup_file import Backup, BackupFacts
+from raftudp.administration.backup_file import BackupFacts, CheckedBackup
 from raftudp.administration.backup_formats import open_backup
 from raftudp.administration.backup_places import BackupSource
 from raftudp.administration.cluster_creation import CreatedCluster, create_cluster
@@ -18,10 +18,10 @@ from raftudp.administration.restore_steps import (
     KEYS_ONLY,
     AskToReplace,
     FetchPresent,
+    RestoreStage,
     RestoreSteps,
     SavePresent,
     SendBlocks,
-    Stage,
     Step,
 )
 from raftudp.client.calls import LOCK_TTL_S
@@ -63,19 +63,24 @@ BEGIN_TIMEOUT_S: Final = 10.0
 _ID_BYTES: Final = 7
 _FINISH: Final = "To finish the restore, run the same command again."
 _STATES: Final = {
-    Stage.UNCHANGED: "Nothing was changed.",
-    Stage.BEGINNING: f"The cluster has its earlier data, and may refuse requests. {_FINISH}",
-    Stage.READ_ONLY: f"The cluster has its earlier data, and refuses writes. {_FINISH}",
-    Stage.CLOSED: f"The cluster has no data yet, and refuses reads and writes. {_FINISH}",
-    Stage.SWITCHING: (
+    RestoreStage.UNCHANGED: "Nothing was changed.",
+    RestoreStage.BEGINNING: f"The cluster has its earlier data, and may refuse requests. {_FINISH}",
+    RestoreStage.READ_ONLY: f"The cluster has its earlier data, and refuses writes. {_FINISH}",
+    RestoreStage.CLOSED: f"The cluster has no data yet, and refuses reads and writes. {_FINISH}",
+    RestoreStage.SWITCHING: (
         "The cluster has either all of the backup, or its earlier data and an interrupted restore."
         " `raftudp status` shows that. In that case, run the same command again."
     ),
-    Stage.CANCELLED: "Nothing was changed, and the cluster accepts writes.",
-    Stage.TAKEN_OVER: "`raftudp status` shows whether another restore is running.",
-    Stage.RESTORED: "The backup is restored.",
+    RestoreStage.CANCELLED: "Nothing was changed, and the cluster accepts writes.",
+    RestoreStage.TAKEN_OVER: "`raftudp status` shows whether another restore is running.",
+    RestoreStage.RESTORED: "The backup is restored.",
 }
-_PENDING: Final = (Stage.BEGINNING, Stage.READ_ONLY, Stage.CLOSED, Stage.SWITCHING)
+_PENDING: Final = (
+    RestoreStage.BEGINNING,
+    RestoreStage.READ_ONLY,
+    RestoreStage.CLOSED,
+    RestoreStage.SWITCHING,
+)
 _GIVE_UP: Final = Case("", "{state}", "", "To give it up", commands.cancel_restore)
 
 Servers: TypeAlias = Sequence[tuple[str, str]]
@@ -150,7 +155,7 @@ def _is_pending(client: Client, timeout_s: float) -> bool:
 
 
 def _require_able_servers(
-    backup: Backup, servers: Servers, client: Client, warn: Callable[[str], None]
+    backup: CheckedBackup, servers: Servers, client: Client, warn: Callable[[str], None]
 ) -> None:
     """Raises BackupError if a server is too old, or has too little room. Each may become leader."""
     told, facts = client.ask_diagnosis([address for _, address in servers]), backup.facts
@@ -255,7 +260,7 @@ class _Run:
 
     def __init__(
         self,
-        backup: Backup,
+        backup: CheckedBackup,
         created: CreatedCluster,
         site: commands.Site,
         client: Client,
@@ -280,7 +285,7 @@ class _Run:
         self._lock = _RestoreLock(client, settings)
         self._is_resumed = False
         if created.is_new:
-            self._steps.stage = Stage.CLOSED
+            self._steps.stage = RestoreStage.CLOSED
 
     def run(self) -> None:
         """Raises BackupError, or the error of a refused confirmation."""
@@ -298,7 +303,7 @@ class _Run:
                         f"the cluster already has exactly the data of {self._backup}"
                     )
         except KeyboardInterrupt:
-            if self._steps.stage is not Stage.RESTORED:
+            if self._steps.stage is not RestoreStage.RESTORED:
                 raise self._failure("Interrupted.") from None
         except BackupError as error:
             raise self._failure(str(error)) from None
@@ -317,11 +322,11 @@ class _Run:
         """The error, with the state of the cluster."""
         stage = self._steps.stage
         state = _STATES[stage]
-        if stage is Stage.CANCELLED:
+        if stage is RestoreStage.CANCELLED:
             self._present.discard()
         if stage in _PENDING:
             return BackupError(f"{text}\n{_GIVE_UP.found(self._site, state=state)}")
-        if stage is Stage.TAKEN_OVER:
+        if stage is RestoreStage.TAKEN_OVER:
             return BackupError(f"{text}\n{state}")
         return BackupError(f"{state} {text}")
 
@@ -339,7 +344,7 @@ class _Run:
         except StopIteration as end:
             return bool(end.value)
 
-    def _do(self, step: Step) -> Backup | Outcome | None:
+    def _do(self, step: Step) -> CheckedBackup | Outcome | None:
         save_to = self._replacement.save_to
         match step:
             case FetchPresent():

@@ -7,7 +7,7 @@ from typing import Final
 
 from raftudp.limits import MIB, RESTORE_BLOCK_RECORDS_MAXIMUM, RESTORE_BLOCK_SLICES_MAXIMUM
 from raftudp.store.restores.commands import BeginRestore, DataSlice, RestoreBlock
-from raftudp.store.slices import MachineSlice, SharedLeasesSlice, Slice
+from raftudp.store.slices import LeasesSlice, MachineSlice, Slice
 
 BLOCK_BYTES: Final = 1 * MIB
 
@@ -44,5 +44,5 @@ def blocks_of(
 def _size_bytes(taken: DataSlice) -> int:
     if isinstance(taken, MachineSlice):
         return len(taken.data)
-    names = taken.names if isinstance(taken, SharedLeasesSlice) else taken.keys
+    names = taken.names if isinstance(taken, LeasesSlice) else taken.keys
     return sum(map(len, names)) + sum(map(len, taken.records))

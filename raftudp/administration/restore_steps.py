@@ -9,8 +9,8 @@ from collections.abc import Generator, Iterator, Sequence
 from enum import Enum, auto
 from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
-from raftudp.administration.backup_file import Backup
-from raftudp.administration.comparison import Comparison, has_keys, source_of
+from raftudp.administration.backup_file import CheckedBackup
+from raftudp.administration.comparison import BackupComparison, has_keys, source_of
 from raftudp.administration.restore_blocks import BLOCK_BYTES, blocks_of
 from raftudp.errors import BackupError, ClientError, InvalidRequest, NotDone, StoreFull
 from raftudp.limits import RESTORE_NAME_BYTES_MAXIMUM
@@ -27,13 +27,13 @@ KEYS_ONLY: Final = "To restore only the keys, add this to the same command:\n--k
 
 
 class FetchPresent(NamedTuple):
-    """Make a temporary backup. The result is that `Backup`; None if the cluster refuses reads."""
+    """Make a temporary backup. The result is that backup; None if the cluster refuses reads."""
 
 
 class AskToReplace(NamedTuple):
     """Show the preview. Raise an error unless the administrator confirms it."""
 
-    present: Backup
+    present: CheckedBackup
     lines: Sequence[str]
 
 
@@ -55,7 +55,7 @@ Steps: TypeAlias = Generator[Step, Any, T]
 """The caller sends the result of each step, or throws its `ClientError`."""
 
 
-class Stage(Enum):
+class RestoreStage(Enum):
     """The state of the cluster, as far as the command knows."""
 
     UNCHANGED = auto()
@@ -78,7 +78,7 @@ class RestoreSteps:
 
     def __init__(
         self,
-        backup: Backup,
+        backup: CheckedBackup,
         cluster_id: bytes,
         restore_id: int,
         *,
@@ -103,7 +103,7 @@ class RestoreSteps:
             revision=facts.revision,
             epoch=facts.cluster.epoch,
         )
-        self.stage = Stage.UNCHANGED
+        self.stage = RestoreStage.UNCHANGED
 
     def run(self, *, is_new: bool = False, is_pending: bool = False) -> Steps[bool]:
         """Returns False if there was nothing to change. Raises ClientError.
@@ -111,7 +111,7 @@ class RestoreSteps:
         `is_new`: the cluster was created just now. `is_pending`: it has an interrupted restore.
         """
         if is_pending:
-            self.stage = Stage.READ_ONLY
+            self.stage = RestoreStage.READ_ONLY
         if not (is_new and (yield from self._begin(expects_empty=True))):
             present = yield FetchPresent()
             if not (yield from self._begin_if_empty(present)):
@@ -119,24 +119,24 @@ class RestoreSteps:
         yield from self._load()
         return True
 
-    def _begin_if_empty(self, present: Backup | None) -> Steps[bool]:
+    def _begin_if_empty(self, present: CheckedBackup | None) -> Steps[bool]:
         """It looks first, because even a refused Begin raises the feature level for good."""
         source = self._command.source
         if present is None:
-            self.stage = Stage.CLOSED
+            self.stage = RestoreStage.CLOSED
         elif source is Source.SAME_CLUSTER or has_keys(present, source):
             return False
         return (yield from self._begin(expects_empty=True))
 
-    def _replace(self, present: Backup | None) -> Steps[bool]:
+    def _replace(self, present: CheckedBackup | None) -> Steps[bool]:
         """Restore into a cluster that has data."""
         if present is None:
             raise BackupError(
                 f"{self._backup} would replace data that the interrupted restore of another file"
                 " keeps, such as tokens. Finish or cancel that restore first."
             )
-        changes = Comparison(present, self._backup, keys_only=self._keys_only)
-        if self.stage is Stage.UNCHANGED and changes.is_restored():
+        changes = BackupComparison(present, self._backup, keys_only=self._keys_only)
+        if self.stage is RestoreStage.UNCHANGED and changes.is_restored():
             return False
         if not changes.needs_confirmation:
             yield from self._begin(expects_empty=False)
@@ -150,11 +150,11 @@ class RestoreSteps:
         yield from self._cancel_if_failed(self._load())
         return True
 
-    def _compare_again(self) -> Steps[tuple[Backup, Comparison]]:
+    def _compare_again(self) -> Steps[tuple[CheckedBackup, BackupComparison]]:
         """Clients may have written between the first comparison and Begin."""
         if (present := (yield FetchPresent())) is None:
             raise self._taken_over()
-        return present, Comparison(present, self._backup, keys_only=self._keys_only)
+        return present, BackupComparison(present, self._backup, keys_only=self._keys_only)
 
     def _save(self) -> Steps[None]:
         """After Begin, so that it has every write that the switch replaces."""
@@ -163,15 +163,15 @@ class RestoreSteps:
     def _begin(self, *, expects_empty: bool) -> Steps[bool]:
         """False if the cluster should be empty, and is not."""
         before = self.stage
-        if before not in (Stage.READ_ONLY, Stage.CLOSED):
-            self.stage = Stage.BEGINNING
+        if before not in (RestoreStage.READ_ONLY, RestoreStage.CLOSED):
+            self.stage = RestoreStage.BEGINNING
         try:
             outcome = yield self._command._replace(expects_empty=expects_empty)
         except (NotDone, BackupError):
             self.stage = before
             raise
         if outcome is Outcome.DONE:
-            self.stage = Stage.CLOSED if expects_empty else Stage.READ_ONLY
+            self.stage = RestoreStage.CLOSED if expects_empty else RestoreStage.READ_ONLY
             return True
         self.stage = before
         if outcome is Outcome.WRONG_MACHINE:
@@ -182,13 +182,13 @@ class RestoreSteps:
         """Send the blocks, and switch to them."""
         self._require_done((yield SendBlocks(self._blocks())))
         facts, restore_id = self._backup.facts, self._command.restore_id
-        before, self.stage = self.stage, Stage.SWITCHING
+        before, self.stage = self.stage, RestoreStage.SWITCHING
         try:
             outcome = yield SwitchRestore(restore_id, self._blocks_count, facts.latest_token)
         except NotDone:
             self.stage = before
             raise
-        self.stage = Stage.RESTORED if outcome is Outcome.DONE else before
+        self.stage = RestoreStage.RESTORED if outcome is Outcome.DONE else before
         self._require_done(outcome)
 
     def _blocks(self) -> Iterator[RestoreBlock]:
@@ -209,7 +209,7 @@ class RestoreSteps:
 
     def _cancel(self) -> Steps[None]:
         outcome = yield CancelRestore(self._command.restore_id)
-        self.stage = Stage.CANCELLED if outcome is Outcome.DONE else Stage.TAKEN_OVER
+        self.stage = RestoreStage.CANCELLED if outcome is Outcome.DONE else RestoreStage.TAKEN_OVER
 
     def _require_done(self, outcome: Outcome) -> None:
         if outcome is Outcome.ABSENT:
@@ -223,7 +223,7 @@ class RestoreSteps:
             )
 
     def _taken_over(self) -> BackupError:
-        self.stage = Stage.TAKEN_OVER
+        self.stage = RestoreStage.TAKEN_OVER
         return BackupError(
             f"{self._backup} was not restored: another command has cancelled or replaced this"
             " restore."

@@ -97,7 +97,7 @@ class _Client:
         """When the session must be called, if no datagram arrives."""
 
 
-class Load:
+class LoadGenerator:
     """The clients of one cluster. `run` puts load on it."""
 
     def __init__(

@@ -16,7 +16,7 @@ from click.core import ParameterSource
 from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn
 
 from raftudp.benchmark import report
-from raftudp.benchmark.load import Level, Load
+from raftudp.benchmark.load import Level, LoadGenerator
 from raftudp.benchmark.workload import KEYS_DEFAULT, Workload
 from raftudp.client.calls import TIMEOUT_S
 from raftudp.common.clock import monotonic_us
@@ -145,7 +145,7 @@ def benchmark(
     levels = _levels(parse_outstanding(outstanding), clients, is_chosen=is_chosen)
     try:
         workload.check()
-        load = Load(
+        load = LoadGenerator(
             list(client_addresses(servers)),
             key_file,
             clients=clients,
@@ -180,7 +180,7 @@ class _Run:
 
     def __init__(
         self,
-        load: Load,
+        load: LoadGenerator,
         workload: Workload,
         levels: list[Level],
         seconds: float,

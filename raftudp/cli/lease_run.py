@@ -12,7 +12,7 @@ from typing import Final, NoReturn
 import click
 from click.core import ParameterSource
 
-from raftudp.cli.supervisor import FAILED, TERMINATE_SHARE, Job, Supervisor
+from raftudp.cli.supervisor import FAILED, TERMINATE_SHARE, SupervisedCommand, Supervisor
 from raftudp.client.calls import TIMEOUT_S, lease_seconds
 from raftudp.client.inspection.json_fields import lease_text
 from raftudp.client.keys.leases import Lease, confirmed_until_us
@@ -77,7 +77,7 @@ def lease_run(
             " container, or use `client.lease` in Python"
         )
     cluster = _typed(servers=servers, key_file=key_file and key_file.absolute())
-    job = Job(
+    job = SupervisedCommand(
         command,
         _NAME,
         "the lease",

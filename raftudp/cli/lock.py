@@ -12,7 +12,7 @@ from typing import Final, NoReturn
 
 import click
 
-from raftudp.cli.supervisor import FAILED, Job, Supervisor
+from raftudp.cli.supervisor import FAILED, SupervisedCommand, Supervisor
 from raftudp.client.calls import LOCK_TTL_S, TIMEOUT_S, TIMEOUT_S_MAXIMUM
 from raftudp.client.locks.held_lock import Held
 from raftudp.client.locks.leader_loop import wait_for
@@ -21,11 +21,11 @@ from raftudp.client.udp_client import Client
 from raftudp.common.program import duration, examples, key_file_option, option, some_servers_option
 from raftudp.common.system import IS_LINUX
 from raftudp.errors import ConfigurationError, InvalidRequest, LockHeld, RaftudpError
-from raftudp.limits import LEASE_MS_MAXIMUM, LEASE_MS_MINIMUM
+from raftudp.limits import TTL_MS_MAXIMUM, TTL_MS_MINIMUM
 from raftudp_shell.entry import WrongSettings, client_addresses
 
 HELD_BY_ANOTHER: Final = 124
-_LEASE_S_MAXIMUM: Final = LEASE_MS_MAXIMUM / 1_000
+_LEASE_S_MAXIMUM: Final = TTL_MS_MAXIMUM / 1_000
 
 
 @click.command(
@@ -45,7 +45,7 @@ _LEASE_S_MAXIMUM: Final = LEASE_MS_MAXIMUM / 1_000
 @option(
     "--ttl",
     default=LOCK_TTL_S,
-    type=duration(LEASE_MS_MINIMUM / 1_000, _LEASE_S_MAXIMUM),
+    type=duration(TTL_MS_MINIMUM / 1_000, _LEASE_S_MAXIMUM),
     metavar="SECONDS",
     help="If this machine fails, another one gets the lock after about this time.",
 )
@@ -102,7 +102,7 @@ def lock_command(
         )
     if forever and wait:
         raise click.UsageError("--forever waits without a time limit; leave out --wait")
-    job = Job(
+    job = SupervisedCommand(
         command,
         "raftudp lock",
         f"the lock {name!r}",
@@ -138,7 +138,7 @@ def lock_command(
 def _run_forever(
     connect: Callable[[], Client],
     name: str,
-    job: Job,
+    job: SupervisedCommand,
     hold: float,
     *,
     quiet: bool,

@@ -27,8 +27,8 @@ from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs, find_plan
 from raftudp.simulation.planted_bugs.planting import Caught, Missed, PlantedBug
 from raftudp.simulation.runner import (
     Failed,
-    Failure,
     Report,
+    RunFailure,
     run_planted_bugs,
     run_seeds,
     run_world,
@@ -60,7 +60,7 @@ def parse_faults(text: str) -> tuple[str, ...]:
 class _Lost(click.ClickException):
     """The run failed for another reason than Raft."""
 
-    exit_code = Failure.CRASH
+    exit_code = RunFailure.CRASH
 
 
 class _Interrupted(click.ClickException):
@@ -227,12 +227,12 @@ def _check_machine(name: str, others: Mapping[str, object]) -> None:
     problem = hash_order_problem(name)
     if problem is not None:
         click.echo(f"deterministic: {problem}", err=True)
-        sys.exit(Failure.VIOLATION)
+        sys.exit(RunFailure.VIOLATION)
     try:
         try_machine(machine)
     except Violation as violation:
         click.echo(str(violation), err=True)
-        sys.exit(Failure.VIOLATION)
+        sys.exit(RunFailure.VIOLATION)
 
 
 def _require_one(options: Mapping[str, object]) -> None:

@@ -63,7 +63,7 @@ _OF_TERMINALS: Final = (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
 """They pause a process."""
 
 
-class Job(NamedTuple):
+class SupervisedCommand(NamedTuple):
     """A command, and what it runs with."""
 
     command: tuple[str, ...]
@@ -103,7 +103,7 @@ _MESSAGE: Final = Struct("!Bq")
 class Supervisor:
     """The process that runs the command, as the holder sees it."""
 
-    def __init__(self, job: Job) -> None:
+    def __init__(self, job: SupervisedCommand) -> None:
         """Start the process, but not the command. From now on, this handles signals."""
         self._job = job
         self.has_stopped_command = False
@@ -195,7 +195,7 @@ def _supervise(begin: Callable[[], _Supervision], report: mmap.mmap) -> NoReturn
 class _Supervision:
     """What the supervisor does. Signals to itself are blocked."""
 
-    def __init__(self, channel: socket.socket, job: Job, mask: Iterable[int]) -> None:
+    def __init__(self, channel: socket.socket, job: SupervisedCommand, mask: Iterable[int]) -> None:
         self._channel: socket.socket | None = channel
         """None if the holder has ended."""
         self._job = job
@@ -311,7 +311,7 @@ class _Supervision:
             self.writers.append(writer)
 
 
-def _start(job: Job, held: int, mask: Iterable[int]) -> int:
+def _start(job: SupervisedCommand, held: int, mask: Iterable[int]) -> int:
     """Start the command. Returns its process ID."""
     supervisor = os.getpid()
     process = os.fork()
@@ -346,7 +346,7 @@ def _execute(command: tuple[str, ...]) -> NoReturn:
     os.execv("/bin/sh", ["sh", path, *command[1:]])  # noqa: S606  # likewise
 
 
-def _cannot_run(job: Job, number: int | None) -> int:
+def _cannot_run(job: SupervisedCommand, number: int | None) -> int:
     """Say why the command can't be run. Returns the exit status."""
     sys.stderr.write(f"{job.holder}: can't run {job.command[0]!r}: {os.strerror(number or 0)}\n")
     sys.stderr.flush()

@@ -36,15 +36,15 @@ from raftudp.errors import (
     NotDone,
 )
 from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
-from raftudp.limits import INTEGER_MAXIMUM, SHARED_LEASE_MS_MAXIMUM
+from raftudp.limits import INTEGER_MAXIMUM, LEASE_TTL_MS_MAXIMUM
 from raftudp.store.commands import (
     Call,
     CallStatus,
     CompareAndSet,
     Delete,
     Put,
-    PutLeased,
-    RenewLease,
+    PutWithTtl,
+    RenewTtl,
     Transaction,
 )
 from raftudp.store.keys.commands import (
@@ -148,18 +148,18 @@ def in_bytes(text: str | bytes) -> bytes:
         raise InvalidRequest("this text can't be encoded as UTF-8") from None
 
 
-def put(key: str | bytes, value: str | bytes, ttl: float | None = None) -> Put | PutLeased:
+def put(key: str | bytes, value: str | bytes, ttl: float | None = None) -> Put | PutWithTtl:
     """Build the request to write a key."""
     if ttl is None:
         return Put(in_bytes(key), in_bytes(value))
-    return PutLeased(in_bytes(key), in_bytes(value), in_ms(ttl), None, None)
+    return PutWithTtl(in_bytes(key), in_bytes(value), in_ms(ttl), None, None)
 
 
-def renew(key: str | bytes, revision: int, ttl: float) -> RenewLease:
+def renew(key: str | bytes, revision: int, ttl: float) -> RenewTtl:
     """Build the request to start the time to live of a key again."""
     if type(revision) is not int:
         raise InvalidRequest(f"a revision is an integer, not {revision!r}")
-    return RenewLease(in_bytes(key), revision, in_ms(ttl))
+    return RenewTtl(in_bytes(key), revision, in_ms(ttl))
 
 
 def in_ms(ttl: object) -> int:
@@ -182,7 +182,7 @@ LeaseOrId: TypeAlias = HasLeaseId | int
 
 def lease_seconds(ttl: object, typed: str | None = None) -> int:
     """The time to live of a lease. Raises InvalidRequest, which names `typed` if it is given."""
-    most_s = SHARED_LEASE_MS_MAXIMUM // 1_000
+    most_s = LEASE_TTL_MS_MAXIMUM // 1_000
     if is_number(ttl) and 1 <= ttl <= most_s and ttl == int(ttl):
         return int(ttl)
     raise InvalidRequest(
@@ -247,11 +247,11 @@ def prefix_result(executed: Executed) -> PrefixDeleted:
 
 def compare_and_set(
     key: str | bytes, expected: Expected, value: str | bytes, ttl: float | None = None
-) -> CompareAndSet | PutLeased | Transaction:
+) -> CompareAndSet | PutWithTtl | Transaction:
     """Build the request to write a key if it has the expected value or revision."""
     condition = expectation(expected)
     if ttl is not None:
-        return PutLeased(in_bytes(key), in_bytes(value), in_ms(ttl), condition, None)
+        return PutWithTtl(in_bytes(key), in_bytes(value), in_ms(ttl), condition, None)
     if condition == 0:  # the key is absent
         return CompareAndSet(in_bytes(key), None, in_bytes(value))
     if isinstance(condition, int):

@@ -13,12 +13,12 @@ from raftudp.limits import (
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
     KIB,
-    LEASE_MS_MAXIMUM,
-    LEASE_MS_MINIMUM,
     NAME_BYTES_MAXIMUM,
     SMALL_WORK,
     TRANSACTION_DEPTH_MAXIMUM,
     TRANSACTION_KEYS_MAXIMUM,
+    TTL_MS_MAXIMUM,
+    TTL_MS_MINIMUM,
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp.store.commands import (
@@ -27,8 +27,8 @@ from raftudp.store.commands import (
     CompareAndSet,
     Delete,
     Put,
-    PutLeased,
-    RenewLease,
+    PutWithTtl,
+    RenewTtl,
     RestoreMachine,
     Transaction,
     decoding_work,
@@ -37,11 +37,11 @@ from raftudp.store.commands import Operation as LoggedOperation
 from raftudp.store.keys.commands import (
     Compare,
     DeletePrefix,
+    GetRange,
     KeyspaceWrite,
     Page,
     PlainPut,
     PutKey,
-    Range,
     Refuse,
     RestoreKey,
     RevokeLease,
@@ -71,8 +71,8 @@ WriteOperation: TypeAlias = (
     | Delete
     | CompareAndSet
     | Transaction
-    | PutLeased
-    | RenewLease
+    | PutWithTtl
+    | RenewTtl
     | Call
     | RestoreMachine
     | RestoreOperation
@@ -91,7 +91,7 @@ START_AGAIN: Final = "Start a new watch without `after`: it begins with the curr
 class Release(NamedTuple):
     """The end of a lock or a lease. It is executed also if its caller stops waiting."""
 
-    write: Transaction | RenewLease | RevokeLease
+    write: Transaction | RenewTtl | RevokeLease
     """It names the exact value, revision or lease that this client has written."""
     cluster: Cluster | None
     """If it names a revision: the recovery epoch to which this belongs. The release is not executed
@@ -181,7 +181,7 @@ class PageSink(Protocol):
 class ReadRange(NamedTuple):
     """Read one of etcd's ranges at one revision, page by page."""
 
-    fetch: Range
+    fetch: GetRange
     revision: int = 0
     """0: the current one."""
     entries: int | None = None
@@ -349,8 +349,8 @@ def _check_other(operation: _Other) -> None:
             _check_transaction(operation)
         case Call(data) | AskMachine(data) | RestoreMachine(data=data):
             _check_call(data)
-        case PutLeased() | RenewLease():
-            _check_lease(operation)
+        case PutWithTtl() | RenewTtl():
+            _check_with_ttl(operation)
         case ListKeys():
             _check_list(operation)
         case Administer(_, Transfer(target)):
@@ -468,10 +468,10 @@ def _check_transaction_size(transaction: Transaction | Txn) -> None:
         )
 
 
-def _check_lease(operation: PutLeased | RenewLease) -> None:
+def _check_with_ttl(operation: PutWithTtl | RenewTtl) -> None:
     _check_key(operation.key)
     check_ttl(operation.ttl_ms)
-    if isinstance(operation, PutLeased):
+    if isinstance(operation, PutWithTtl):
         _check_value("value", operation.value)
     _check_expectation(operation.expected)
 
@@ -485,10 +485,10 @@ def _check_expectation(content: bytes | int | None) -> None:
 
 def check_ttl(ttl_ms: int) -> None:
     """Raise `InvalidRequest` for a time to live that no replica would accept."""
-    if not LEASE_MS_MINIMUM <= ttl_ms <= LEASE_MS_MAXIMUM:
+    if not TTL_MS_MINIMUM <= ttl_ms <= TTL_MS_MAXIMUM:
         raise InvalidRequest(
-            f"ttl is a number of seconds from {LEASE_MS_MINIMUM // 1000} to"
-            f" {LEASE_MS_MAXIMUM // 1000:,}, not {ttl_ms / 1000:g}"
+            f"ttl is a number of seconds from {TTL_MS_MINIMUM // 1000} to"
+            f" {TTL_MS_MAXIMUM // 1000:,}, not {ttl_ms / 1000:g}"
         )
 
 

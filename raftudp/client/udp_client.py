@@ -65,19 +65,19 @@ from raftudp.errors import ClientError, NotDone
 from raftudp.limits import (
     INTEGER_MAXIMUM,
     KIB,
-    LEASE_MS_MINIMUM,
     LONG_PAGE_BYTES,
     MIB,
     REVISION_MINIMUM_MAXIMUM,
     SESSION_OUTSTANDING_MAXIMUM,
     TOKEN_MINIMUM_MAXIMUM,
+    TTL_MS_MINIMUM,
 )
 from raftudp.store.commands import (
     RESTORED,
     CompareAndSet,
     Delete,
-    PutLeased,
-    RenewLease,
+    PutWithTtl,
+    RenewTtl,
     RestoreMachine,
     Transaction,
 )
@@ -924,7 +924,7 @@ class Client(ClientBase):
         """Give out only fencing tokens above this one from now on."""
         key = key_of(f"restore {os.urandom(8).hex()}")  # a lock that nobody else can want
         minimum = min(latest + 1, TOKEN_MINIMUM_MAXIMUM)
-        self._call(PutLeased(key, b"restore", LEASE_MS_MINIMUM, 0, minimum), Swapped, timeout)
+        self._call(PutWithTtl(key, b"restore", TTL_MS_MINIMUM, 0, minimum), Swapped, timeout)
 
     def advance_revision(self, minimum: int, *, timeout: float) -> int:
         """Continue at this revision or above. Returns the new one."""
@@ -1006,7 +1006,7 @@ class Client(ClientBase):
             if isinstance(value, Found):
                 current = value.item and value.item.value
                 if current == change.after and current is not None and change.ttl_ms:
-                    begin(change, RenewLease(change.key, current, change.ttl_ms))
+                    begin(change, RenewTtl(change.key, current, change.ttl_ms))
                 elif current == change.after:
                     yield change, None
                 elif current == change.before:
@@ -1049,7 +1049,7 @@ def _command_for(change: ConditionalChange, has_transactions: bool | None) -> Op
         kept = modified if keeps_revision else 0
         return RestoreKey(key, before, after, created, version, lease, ttl_ms, kept)
     if ttl_ms:
-        return PutLeased(key, after, ttl_ms, 0 if before is None else before, None)
+        return PutWithTtl(key, after, ttl_ms, 0 if before is None else before, None)
     return CompareAndSet(key, before, after)
 
 

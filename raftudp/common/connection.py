@@ -26,7 +26,7 @@ _SEPARATOR: Final = "\0"
 """Stands between the fields of a record. No path contains it."""
 
 
-class Connection(NamedTuple):
+class ConnectionSettings(NamedTuple):
     """The servers of a cluster, and the paths of its files."""
 
     servers: str
@@ -38,7 +38,7 @@ class Connection(NamedTuple):
 class RunningUp(NamedTuple):
     """The record of one `raftudp up`."""
 
-    connection: Connection
+    connection: ConnectionSettings
     gateway_url: str = ""
     """Empty if it has no gateway, or its file does not say."""
     token_file: str = ""
@@ -60,7 +60,7 @@ def _addresses(servers: str) -> set[str]:
 
 def find_connection(
     servers: str | None = None, key_file: str | Path | None = None, marker: str | None = None
-) -> Connection:
+) -> ConnectionSettings:
     """Complete these options from the environment, and then from a running `raftudp up`.
 
     The files of `raftudp up` are used only with its servers. Raises ConfigurationError if no
@@ -70,7 +70,7 @@ def find_connection(
     key_file = _given_or(key_file, "RAFTUDP_KEY_FILE")
     marker = _given_or(marker, "RAFTUDP_MARKER")
     if servers is not None:
-        return Connection(servers, key_file, marker)
+        return ConnectionSettings(servers, key_file, marker)
     running = [up.connection for up in _running_clusters()]
     if not running:
         raise ConfigurationError(
@@ -83,7 +83,7 @@ def find_connection(
             f"no servers given, and `raftudp up` runs {len(running)} times. Choose one:\n{choices}"
         )
     (up,) = running
-    return Connection(up.servers, key_file or up.key_file, marker or up.marker)
+    return ConnectionSettings(up.servers, key_file or up.key_file, marker or up.marker)
 
 
 def _given_or(given: str | Path | None, variable: str) -> str | None:
@@ -92,7 +92,7 @@ def _given_or(given: str | Path | None, variable: str) -> str | None:
     return without_residue(os.environ.get(variable, "")) or None
 
 
-def _export_command(connection: Connection) -> str:
+def _export_command(connection: ConnectionSettings) -> str:
     import shlex  # noqa: PLC0415  # every client loads this module, and few need this
 
     servers, key_file = shlex.quote(connection.servers), shlex.quote(connection.key_file or "")
@@ -174,4 +174,6 @@ def _read_record(directory: int, name: str) -> RunningUp | None:
     servers, key_file, marker, *gateway = content.split(_SEPARATOR)
     # With a shared home directory, the record may be of another machine and its temporary files.
     is_own = Path(key_file).stat().st_uid == os.geteuid()
-    return RunningUp(Connection(servers, key_file, marker), *gateway[:2]) if is_own else None
+    return (
+        RunningUp(ConnectionSettings(servers, key_file, marker), *gateway[:2]) if is_own else None
+    )

@@ -6,7 +6,7 @@ from typing import Final
 
 TRANSACTIONS: Final = 1
 """From this level on, the log may have transactions."""
-LEASES: Final = 2
+TIMES_TO_LIVE: Final = 2
 """From this level on, keys may have a time to live."""
 MACHINES: Final = 3
 """From this level on, the log may have commands for a user's own state machine."""

@@ -7,11 +7,11 @@ from __future__ import annotations
 from typing import Any, Final
 
 from raftudp.store.commands import (
-    ExpireLease,
+    ExpireKey,
     Operation,
     Outcome,
-    PutLeased,
-    RenewLease,
+    PutWithTtl,
+    RenewTtl,
     Transaction,
 )
 from raftudp.store.keys.changes import Loss
@@ -28,7 +28,7 @@ LEVEL_OF_REVISIONS: Final = 6
 """Below this level, clients were told log indexes."""
 _LEVELS: Final[dict[type, int]] = {
     Transaction: 1,
-    **dict.fromkeys((PutLeased, RenewLease, ExpireLease), 2),
+    **dict.fromkeys((PutWithTtl, RenewTtl, ExpireKey), 2),
     **dict.fromkeys(KEYSPACE_OPERATIONS, 5),
     **dict.fromkeys(RESTORE_OPERATIONS, 7),
 }

@@ -8,7 +8,7 @@ from __future__ import annotations
 from raftudp.congestion.ranges import Ranges
 
 
-class Progress:
+class PieceProgress:
     """Which pieces are new, lost or acknowledged. It holds no data."""
 
     __slots__ = ("arrived", "count", "lost", "sent_below")

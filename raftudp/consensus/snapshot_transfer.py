@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from raftudp.congestion.flight import Flight, single
 from raftudp.congestion.path import Path
-from raftudp.congestion.pieces import Progress
+from raftudp.congestion.pieces import PieceProgress
 from raftudp.congestion.ranges import Ranges
 from raftudp.congestion.runs import RUN_BYTES_MAXIMUM, RUN_PIECES_MAXIMUM
 from raftudp.consensus.messages import PiecesReceived
@@ -69,7 +69,7 @@ class SnapshotTransfer:
         self.flight = Flight(path)
         self.received_below = 0
         """The follower has all pieces below this number."""
-        self._pieces = Progress(0)
+        self._pieces = PieceProgress(0)
         self._answered_round = 0
         """The latest round in all answers."""
         self._is_to_probe = False
@@ -138,7 +138,7 @@ class SnapshotTransfer:
     def _begin_again(self, round_: int) -> None:
         self.received_below = 0
         self.flight.clear()
-        self._pieces = Progress(0)
+        self._pieces = PieceProgress(0)
         self._is_to_probe = False
         self._answered_round = round_
 

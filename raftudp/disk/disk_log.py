@@ -14,7 +14,7 @@ from typing import Final
 from raftudp.consensus.vocabulary import Cluster, HardState, Index, ServerId
 from raftudp.disk.files import ASIDE_PREFIX, Files
 from raftudp.disk.log_file import Segment, make_segment, segment_name, segment_number, size_for
-from raftudp.disk.log_records import Header, Place, Record, Writing
+from raftudp.disk.log_records import Header, Record, RecordBoundary, Writing
 from raftudp.disk.manifest import Manifest, write_manifest
 from raftudp.disk.snapshot_file import snapshot_index, snapshot_name
 from raftudp.limits import SECTOR_BYTES, SEGMENT_BYTES, SET_ASIDE_MAXIMUM
@@ -24,7 +24,7 @@ SNAPSHOTS_KEPT: Final = 2
 SET_ASIDE: Final = "set-aside-"
 """The prefix of the folders with files that were set aside."""
 _NO_HARD_STATE: Final = HardState(0, None)
-_FIRST: Final = Place(1, 0)
+_FIRST: Final = RecordBoundary(1, 0)
 
 
 @dataclass(slots=True)
@@ -35,7 +35,7 @@ class LogState:
     hard_state: HardState = _NO_HARD_STATE
     last_index: Index = 0
     was_member: bool = False
-    place: Place = _FIRST
+    place: RecordBoundary = _FIRST
 
 
 class DiskLog:

@@ -9,7 +9,7 @@ from raftudp.consensus.vocabulary import EntryKind, HardState, Index, ServerId, 
 from raftudp.disk.disk_log import set_aside_folders
 from raftudp.disk.files import Files
 from raftudp.disk.log_file import read_segment, segment_name, segment_number
-from raftudp.disk.log_records import Header, Place, Record, RecordType, entries_record_from
+from raftudp.disk.log_records import Header, Record, RecordBoundary, RecordType, entries_record_from
 from raftudp.disk.manifest import read_manifest
 from raftudp.disk.recovery import (
     LogContent,
@@ -174,7 +174,7 @@ def _decode_for_keys(data: bytes) -> Command:
 def _inspect_segments(files: Files, numbers: list[int]) -> list[SegmentFacts]:
     """Read from the newest to the oldest, because each segment says where the previous one ends."""
     facts: list[SegmentFacts] = []
-    until: Place | None = None
+    until: RecordBoundary | None = None
     for number in reversed(numbers):
         segment = _inspect_segment(files, number, until)
         until = None if segment.header is None else segment.header.before
@@ -182,7 +182,7 @@ def _inspect_segments(files: Files, numbers: list[int]) -> list[SegmentFacts]:
     return facts
 
 
-def _inspect_segment(files: Files, number: int, until: Place | None) -> SegmentFacts:
+def _inspect_segment(files: Files, number: int, until: RecordBoundary | None) -> SegmentFacts:
     file = files.open(segment_name(number))
     facts = SegmentFacts(segment_name(number), file.size(), None)
     try:

@@ -16,8 +16,8 @@ from raftudp.disk.log_records import (
     HEAD_BYTES,
     BadRecord,
     Header,
-    Place,
     Record,
+    RecordBoundary,
     RecordType,
     frame,
     header_from,
@@ -30,7 +30,7 @@ from raftudp.limits import LARGE_BATCH_BYTES, MIB, SECTOR_BYTES, SEGMENT_NUMBER_
 
 PREFIX: Final = "log-"
 _DIGITS: Final = len(str(SEGMENT_NUMBER_MAXIMUM))
-_ORIGIN: Final = Place(0, 0)
+_ORIGIN: Final = RecordBoundary(0, 0)
 """The checksum chain of every header starts here."""
 _LENGTH_BYTES: Final = 4
 _ZEROS: Final = bytes(MIB)
@@ -52,7 +52,7 @@ def segment_number(name: str) -> int | None:
 class Segment:
     """A segment that is being written."""
 
-    def __init__(self, file: File, header: Header, sector: int, place: Place) -> None:
+    def __init__(self, file: File, header: Header, sector: int, place: RecordBoundary) -> None:
         """`sector`: the next free sector. `place`: the position of the next record."""
         self.header = header
         self.place = place
@@ -121,7 +121,7 @@ class SegmentContent(NamedTuple):
 
     header: Header
     records: list[Record]
-    place: Place
+    place: RecordBoundary
     """The position after the last record."""
     is_torn: bool
     """An incomplete write follows the last record."""
@@ -152,7 +152,7 @@ def read_header(file: File, number: int) -> Header:
     return header
 
 
-def read_segment(file: File, number: int, until: Place | None) -> SegmentContent:
+def read_segment(file: File, number: int, until: RecordBoundary | None) -> SegmentContent:
     """Read a whole segment. It ends at `until`, which the next segment names. The last segment has
     no such end, and its last write may be incomplete. Raises DamageError if records are missing.
     """
@@ -172,7 +172,7 @@ def read_segment(file: File, number: int, until: Place | None) -> SegmentContent
 class _Reader:
     """Reads the batches of a segment."""
 
-    def __init__(self, sectors: Sectors, number: int, place: Place) -> None:
+    def __init__(self, sectors: Sectors, number: int, place: RecordBoundary) -> None:
         self.place = place
         self.is_torn = False
         self._sectors = sectors

@@ -68,7 +68,7 @@ class Record(NamedTuple):
     payload: bytes
 
 
-class Place(NamedTuple):
+class RecordBoundary(NamedTuple):
     """A position between two records."""
 
     sequence: int
@@ -96,7 +96,7 @@ class Header(NamedTuple):
     the log that a start writes again, for an installed snapshot with the entries after it, and for
     a new recovery epoch with its membership.
     """
-    before: Place
+    before: RecordBoundary
     """The position at which the previous segment ended."""
 
 
@@ -123,7 +123,7 @@ class Writing:
 # ---- bytes
 
 
-def frame(records: Sequence[Record], place: Place) -> tuple[bytes, Place]:
+def frame(records: Sequence[Record], place: RecordBoundary) -> tuple[bytes, RecordBoundary]:
     """Encode records that start at `place`. Returns the bytes and the position after them."""
     sequence, checksum = place
     pieces: list[bytes] = []
@@ -134,7 +134,7 @@ def frame(records: Sequence[Record], place: Place) -> tuple[bytes, Place]:
         checksum = zlib.crc32(payload, head_check)
         pieces += (fields, _CHECKS.pack(head_check, checksum), payload)
         sequence += 1
-    return b"".join(pieces), Place(sequence, checksum)
+    return b"".join(pieces), RecordBoundary(sequence, checksum)
 
 
 class BadRecord(Exception):
@@ -145,7 +145,7 @@ class BadRecord(Exception):
         self.needed = needed
 
 
-def unframe(batch: bytes, begin: int, place: Place) -> tuple[Record, int, Place]:
+def unframe(batch: bytes, begin: int, place: RecordBoundary) -> tuple[Record, int, RecordBoundary]:
     """Decode the record at offset `begin` and position `place`. Returns the record, the offset of
     its end, and the position after it. Raises BadRecord.
     """
@@ -167,7 +167,7 @@ def unframe(batch: bytes, begin: int, place: Place) -> tuple[Record, int, Place]
         record = Record(RecordType(kind), payload)
     except ValueError:
         raise BadRecord(HEAD_BYTES) from None
-    return record, head_end + length, Place(sequence + 1, payload_check)
+    return record, head_end + length, RecordBoundary(sequence + 1, payload_check)
 
 
 # ---- payloads
@@ -256,7 +256,7 @@ def header_from(payload: bytes) -> Header:
         integer(covered),
         boolean(filled),
         boolean(has_first_batch),
-        Place(integer(sequence), integer(checksum)),
+        RecordBoundary(integer(sequence), integer(checksum)),
     )
 
 

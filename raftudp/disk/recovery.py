@@ -35,8 +35,8 @@ from raftudp.disk.log_file import (
 )
 from raftudp.disk.log_records import (
     Header,
-    Place,
     Record,
+    RecordBoundary,
     RecordType,
     any_names,
     binding_from,
@@ -271,7 +271,7 @@ def read_log(files: Files, newest: int, covered: dict[int, Index], snapshot: Ind
         raise DamageError(f"the log before index {snapshot} is missing")
     replay = None
     is_torn = False
-    until: Place | None = None
+    until: RecordBoundary | None = None
     contents: list[SegmentContent] = []
     for number in range(newest, first - 1, -1):
         content = _read(files, number, until)
@@ -287,7 +287,7 @@ def read_log(files: Files, newest: int, covered: dict[int, Index], snapshot: Ind
     return replay.result(contents[0].place, is_torn)
 
 
-def _read(files: Files, number: int, until: Place | None) -> SegmentContent:
+def _read(files: Files, number: int, until: RecordBoundary | None) -> SegmentContent:
     file = files.open(segment_name(number))
     try:
         return read_segment(file, number, until)
@@ -366,7 +366,7 @@ class _Replay:
         self._entries.clear()
         self._term_at_snapshot = None
 
-    def result(self, place: Place, is_torn: bool) -> LogContent:
+    def result(self, place: RecordBoundary, is_torn: bool) -> LogContent:
         """The state of the log after the last record."""
         return LogContent(
             self._identity,

@@ -20,15 +20,15 @@ from raftudp.errors import DecodeError
 from raftudp.limits import (
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
-    LEASE_MS_MAXIMUM,
-    LEASE_MS_MINIMUM,
+    LEASE_TTL_MS_MAXIMUM,
     LIST_ITEMS_MAXIMUM,
     REVISION_BYTES,
     REVISION_MINIMUM_MAXIMUM,
-    SHARED_LEASE_MS_MAXIMUM,
     TOKEN_PREFIXES_MAXIMUM,
     TRANSACTION_DEPTH_MAXIMUM,
     TRANSACTION_KEYS_MAXIMUM,
+    TTL_MS_MAXIMUM,
+    TTL_MS_MINIMUM,
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp.native import decode_transaction
@@ -92,7 +92,7 @@ def _positive(value: object) -> int:
 
 
 def _own_ttl_ms(value: object) -> int:
-    return integer(value) and integer(value, LEASE_MS_MAXIMUM, LEASE_MS_MINIMUM)
+    return integer(value) and integer(value, TTL_MS_MAXIMUM, TTL_MS_MINIMUM)
 
 
 def _operand(value: object) -> int | bytes:
@@ -107,14 +107,14 @@ _FIELDS: Final[dict[type[Any], _Checks]] = {
         lambda value: _RELATIONS[integer(value, len(_RELATIONS) - 1)],
         _operand,
     ),
-    commands.Range: (bound, bound, lambda v: None if v is None else integer(v), boolean),
+    commands.GetRange: (bound, bound, lambda v: None if v is None else integer(v), boolean),
     commands.PutKey: (key, value_from, signed, boolean, boolean),
     commands.DeleteRange: (bound, bound),
     commands.Refuse: (lambda v: Failure(integer(v, Failure.FUTURE_REVISION, Failure.COMPACTED)),),
     commands.DeletePrefix: (key,),
-    commands.GrantLease: (_lease, lambda v: integer(v, SHARED_LEASE_MS_MAXIMUM, LEASE_MS_MINIMUM)),
+    commands.GrantLease: (_lease, lambda v: integer(v, LEASE_TTL_MS_MAXIMUM, TTL_MS_MINIMUM)),
     commands.KeepLease: (signed,),
-    commands.ExpireSharedLease: (_lease, integer),
+    commands.ExpireLease: (_lease, integer),
     commands.Compact: (integer,),
     commands.AdvanceRevision: (_revision,),
     commands.AdvanceEpoch: (_revision, integer, integer),
@@ -140,7 +140,7 @@ out if they have this value.
 _KINDS: Final = (
     Txn,
     Compare,
-    commands.Range,
+    commands.GetRange,
     commands.PutKey,
     commands.DeleteRange,
     commands.Refuse,
@@ -218,9 +218,9 @@ def decode_operation(kind: type[Any], data: bytes) -> KeyspaceOperation:
     return decoded
 
 
-def fetch_from(value: object) -> commands.Range:
-    """Check a decoded Range, or raise `DecodeError`."""
-    fetch: commands.Range = _checked(commands.Range, value)
+def fetch_from(value: object) -> commands.GetRange:
+    """Check a decoded GetRange, or raise `DecodeError`."""
+    fetch: commands.GetRange = _checked(commands.GetRange, value)
     return fetch
 
 

@@ -23,7 +23,7 @@ The rest depends on the operation:
   the SHA-256 of all of them
 - transaction: a CBOR array of five arrays; the key is empty. They have the expected keys, the value
   or revision of each, the keys to write, the value of each, and the keys to delete
-- put, renew and expire with a lease: a CBOR array of the fields after the key
+- put, renew and expire with a time to live: a CBOR array of the fields after the key
 - plain assign: the value
 - all others of `store.keys.commands`: see `encoding.keyspace`; the key is empty
 - the commands of a restore: see `encoding.restores`; the key is empty
@@ -71,30 +71,30 @@ from raftudp.limits import (
     IDENTIFIER_BYTES,
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
-    LEASE_MS_MAXIMUM,
-    LEASE_MS_MINIMUM,
     MACHINE_NAME_BYTES_MAXIMUM,
     MACHINE_VERSION_MAXIMUM,
     MEMBERS_MAXIMUM,
     TOKEN_BYTES_MAXIMUM,
     TOKEN_MINIMUM_MAXIMUM,
     TRANSACTION_KEYS_MAXIMUM,
+    TTL_MS_MAXIMUM,
+    TTL_MS_MINIMUM,
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp.store.commands import (
-    LEASE_OPERATIONS,
     OF_LEADERS,
+    TTL_OPERATIONS,
     Call,
     Command,
     CompareAndSet,
     CompareMachines,
     Delete,
-    ExpireLease,
+    ExpireKey,
     OpenSession,
     Operation,
     Put,
-    PutLeased,
-    RenewLease,
+    PutWithTtl,
+    RenewTtl,
     RestoreMachine,
     Transaction,
     UseMachine,
@@ -103,7 +103,7 @@ from raftudp.store.keys import commands as keyspace
 from raftudp.store.restores.commands import RESTORE_OPERATIONS, BeginRestore
 
 _OPEN_SESSION, _PUT, _DELETE, _COMPARE_AND_SET, _TRANSACTION = range(5)
-_PUT_LEASED, _RENEW_LEASE, _EXPIRE_LEASE = range(5, 8)
+_PUT_WITH_TTL, _RENEW_TTL, _EXPIRE_KEY = range(5, 8)
 _CALL, _USE_MACHINE, _COMPARE_MACHINES, _RESTORE_MACHINE = range(8, 12)
 _PLAIN_ASSIGN = 12
 _KEYSPACE_KINDS: dict[int, type[Operation]] = {
@@ -112,7 +112,7 @@ _KEYSPACE_KINDS: dict[int, type[Operation]] = {
     15: keyspace.GrantLease,
     16: keyspace.KeepLease,
     17: keyspace.RevokeLease,
-    18: keyspace.ExpireSharedLease,
+    18: keyspace.ExpireLease,
     19: keyspace.Compact,
     20: keyspace.AdvanceRevision,
     21: keyspace.AdvanceEpoch,
@@ -129,9 +129,9 @@ _OPERATION_CODES: dict[type[Operation], int] = {
     Call: _CALL,
     UseMachine: _USE_MACHINE,
     CompareMachines: _COMPARE_MACHINES,
-    PutLeased: _PUT_LEASED,
-    RenewLease: _RENEW_LEASE,
-    ExpireLease: _EXPIRE_LEASE,
+    PutWithTtl: _PUT_WITH_TTL,
+    RenewTtl: _RENEW_TTL,
+    ExpireKey: _EXPIRE_KEY,
     RestoreMachine: _RESTORE_MACHINE,
     keyspace.PlainPut: _PLAIN_ASSIGN,
     **{kind: code for code, kind in (_KEYSPACE_KINDS | _RESTORE_KINDS).items()},
@@ -180,7 +180,7 @@ def encode_command(command: Command) -> bytes:
         key, rest = operation.name.encode(), operation.version.to_bytes(_MACHINE_VERSION_BYTES)
     elif isinstance(operation, CompareMachines):
         rest = _COMPARISON.pack(operation.compared_at, operation.with_state) + operation.digest
-    elif isinstance(operation, LEASE_OPERATIONS):
+    elif isinstance(operation, TTL_OPERATIONS):
         key, rest = operation.key, cbor.encode(operation[1:])
     elif isinstance(operation, RestoreMachine):
         name_, number, version, expected, data = operation
@@ -256,8 +256,8 @@ def _decode_other_operation(code: int, key: bytes, rest: bytes) -> Operation:
         return OpenSession()
     if code == _TRANSACTION and not key:
         return _transaction_from(rest)
-    if code in (_PUT_LEASED, _RENEW_LEASE, _EXPIRE_LEASE):
-        return _lease_operation_from(code, key, rest)
+    if code in (_PUT_WITH_TTL, _RENEW_TTL, _EXPIRE_KEY):
+        return _ttl_operation_from(code, key, rest)
     return _machine_or_restore_from(code, key, rest)
 
 
@@ -314,22 +314,22 @@ def machine_from(machine: object, version: object) -> UseMachine:
     )
 
 
-def _lease_operation_from(code: int, key: bytes, rest: bytes) -> Operation:
+def _ttl_operation_from(code: int, key: bytes, rest: bytes) -> Operation:
     fields = cbor.decode(rest)
     if cbor.encode(fields) != rest:
-        raise DecodeError("a lease with a longer encoding than necessary")
-    if code == _EXPIRE_LEASE:
+        raise DecodeError("a time to live with a longer encoding than necessary")
+    if code == _EXPIRE_KEY:
         (renewed_at,) = array(fields, 1)
-        return ExpireLease(key, integer(renewed_at))
-    if code == _RENEW_LEASE:
+        return ExpireKey(key, integer(renewed_at))
+    if code == _RENEW_TTL:
         expected, ttl_ms = array(fields, 2)
-        return RenewLease(key, _expected(expected, 1), _ttl_ms(ttl_ms))
+        return RenewTtl(key, _expected(expected, 1), _ttl_ms(ttl_ms))
     value, ttl_ms, expected, token_minimum = array(fields, 4)
     if token_minimum is not None:
         integer(token_minimum, TOKEN_MINIMUM_MAXIMUM)
         octets(value, VALUE_BYTES_MAXIMUM - TOKEN_BYTES_MAXIMUM)
     expected = None if expected is None else _expected(expected, 0)
-    return PutLeased(key, stored_value(value), _ttl_ms(ttl_ms), expected, token_minimum)
+    return PutWithTtl(key, stored_value(value), _ttl_ms(ttl_ms), expected, token_minimum)
 
 
 def _expected(value: object, revision_minimum: int) -> bytes | int:
@@ -339,7 +339,7 @@ def _expected(value: object, revision_minimum: int) -> bytes | int:
 
 
 def _ttl_ms(value: object) -> int:
-    return integer(value, LEASE_MS_MAXIMUM, LEASE_MS_MINIMUM)
+    return integer(value, TTL_MS_MAXIMUM, TTL_MS_MINIMUM)
 
 
 def _encode_transaction(transaction: Transaction) -> bytes:

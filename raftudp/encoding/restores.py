@@ -17,20 +17,20 @@ from raftudp.errors import DecodeError
 from raftudp.limits import (
     KEY_BYTES_MAXIMUM,
     LEASE_ID_BYTES,
-    LEASE_MS_MAXIMUM,
-    LEASE_MS_MINIMUM,
+    LEASE_TTL_MS_MAXIMUM,
     MACHINE_NAME_BYTES_MAXIMUM,
     MACHINE_VERSION_MAXIMUM,
     RESTORE_BLOCK_RECORDS_MAXIMUM,
     RESTORE_BLOCK_SLICES_MAXIMUM,
     RESTORE_NAME_BYTES_MAXIMUM,
     REVISION_BYTES,
-    SHARED_LEASE_MS_MAXIMUM,
     TOKEN_MINIMUM_MAXIMUM,
+    TTL_MS_MAXIMUM,
+    TTL_MS_MINIMUM,
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp.store.keys.records import LONG_HEAD_BYTES, are_valid
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
 from raftudp.store.machine_slice import MachineSlice
 from raftudp.store.restores.commands import (
     BeginRestore,
@@ -42,7 +42,7 @@ from raftudp.store.restores.commands import (
     SwitchRestore,
 )
 
-_KINDS: Final = {RecordsSlice: 2, LeasesSlice: 5, MachineSlice: 6, SharedLeasesSlice: 8}
+_KINDS: Final = {RecordsSlice: 2, TtlsSlice: 5, MachineSlice: 6, LeasesSlice: 8}
 _RECORD_BYTES_MAXIMUM: Final = LONG_HEAD_BYTES + VALUE_BYTES_MAXIMUM
 _TOKEN_MAXIMUM: Final = TOKEN_MINIMUM_MAXIMUM + TOKEN_MINIMUM_MAXIMUM // 2
 """A cluster may have counted on from the highest minimum. There must be room for later ones."""
@@ -117,18 +117,18 @@ def _slice_from(value: object) -> DataSlice:
         if not are_valid(records):
             raise DecodeError("not the record of a key")
         return RecordsSlice(keys, records)
-    if kind == _KINDS[LeasesSlice]:
+    if kind == _KINDS[TtlsSlice]:
         _, latest_token, keys, records = array(value, 4)
         _check_keys(keys, 0, KEY_BYTES_MAXIMUM)
-        _check_times(array(records, len(keys)), LEASE_MS_MAXIMUM)
-        return LeasesSlice(integer(latest_token), keys, records)
-    if kind == _KINDS[SharedLeasesSlice]:
+        _check_times(array(records, len(keys)), TTL_MS_MAXIMUM)
+        return TtlsSlice(integer(latest_token), keys, records)
+    if kind == _KINDS[LeasesSlice]:
         _, names, records = array(value, 3)
         _check_keys(names, LEASE_ID_BYTES, LEASE_ID_BYTES)
-        _check_times(array(records, len(names)), SHARED_LEASE_MS_MAXIMUM)
+        _check_times(array(records, len(names)), LEASE_TTL_MS_MAXIMUM)
         if bytes(LEASE_ID_BYTES) in names[:1]:
             raise DecodeError("0 is not the ID of a lease")
-        return SharedLeasesSlice(names, records)
+        return LeasesSlice(names, records)
     if kind == _KINDS[MachineSlice]:
         _, name, version, data = array(value, 4)
         return MachineSlice(
@@ -149,7 +149,7 @@ def _check_keys(value: object, bytes_minimum: int, bytes_maximum: int) -> None:
 def _check_times(records: tuple[Any, ...], ttl_ms_maximum: int) -> None:
     _check_sizes(records, 2 * REVISION_BYTES, 2 * REVISION_BYTES)
     ttls_ms = [int.from_bytes(record[REVISION_BYTES:]) for record in records]
-    if ttls_ms and not LEASE_MS_MINIMUM <= min(ttls_ms) <= max(ttls_ms) <= ttl_ms_maximum:
+    if ttls_ms and not TTL_MS_MINIMUM <= min(ttls_ms) <= max(ttls_ms) <= ttl_ms_maximum:
         raise DecodeError("not a time to live")
 
 

@@ -10,9 +10,9 @@ The kinds come in this order:
     6  machine    name, version and a piece of a user's own state machine
     7  results    an array of log indexes, and an array of the results of its commands
     2  keys       an array of keys, and an array of their records (`store.keys.records`)
-    5  leases     the latest fencing token, an array of the keys that have a time to live, and an
+    5  ttls       the latest fencing token, an array of the keys that have a time to live, and an
                   array with the index of the latest renewal and the time to live of each
-    8  shared     an array of the IDs of shared leases in 8 bytes each, and an array as in 5
+    8  leases     an array of the IDs of leases in 8 bytes each, and an array as in 5
     10 restore    if one is pending: the array of its BeginRestore, the index of that, whether the
                   store is closed, and the keys of revoked tokens; from feature level 7 on
     11 block      the fields of one of its blocks (`encoding.restores`), in the order of the log
@@ -56,31 +56,31 @@ from raftudp.limits import (
     CALL_BYTES_MAXIMUM,
     CALL_RESULT_BYTES_MAXIMUM,
     LEASE_ID_BYTES,
-    LEASE_MS_MAXIMUM,
-    LEASE_MS_MINIMUM,
+    LEASE_TTL_MS_MAXIMUM,
     MACHINE_NAME_BYTES_MAXIMUM,
     REVISION_BYTES,
     SESSION_OUTSTANDING_MAXIMUM,
     SESSION_RESULTS_MAXIMUM,
     SESSIONS_MAXIMUM,
-    SHARED_LEASE_MS_MAXIMUM,
     SNAPSHOT_RECORD_BYTES_MAXIMUM,
     SNAPSHOT_SLICE_BYTES,
+    TTL_MS_MAXIMUM,
+    TTL_MS_MINIMUM,
 )
 from raftudp.store.commands import CallStatus, Outcome
 from raftudp.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, index_of
 from raftudp.store.keys.revisions import Revisions
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.store.keys.slices import RecordsSlice, TtlsSlice
 from raftudp.store.restores.commands import RestoreBlock
 from raftudp.store.slices import (
     CallResultsSlice,
     FrozenSession,
+    LeasesSlice,
     MachineSlice,
     PartsSlice,
     RestoreSlice,
     RevisionsSlice,
     SessionsSlice,
-    SharedLeasesSlice,
     Slice,
 )
 
@@ -88,17 +88,17 @@ FORMAT_VERSION: Final = 1
 """The format version at feature level 0. Each level adds 1, so that a version of raftudp that does
 not support the level rejects the snapshot.
 """
-_HEAD, _SESSIONS, _KEYS, _PARTS, _END, _LEASES, _MACHINE, _CALL_RESULTS = range(8)
-_SHARED_LEASES, _REVISIONS, _RESTORE, _BLOCK = range(8, 12)
+_HEAD, _SESSIONS, _KEYS, _PARTS, _END, _TTLS, _MACHINE, _CALL_RESULTS = range(8)
+_LEASES, _REVISIONS, _RESTORE, _BLOCK = range(8, 12)
 _ORDER = (
     *(_HEAD, _SESSIONS, _MACHINE, _CALL_RESULTS, _KEYS),
-    *(_LEASES, _SHARED_LEASES, _RESTORE, _BLOCK, _REVISIONS, _PARTS, _END),
+    *(_TTLS, _LEASES, _RESTORE, _BLOCK, _REVISIONS, _PARTS, _END),
 )
 _PLACES = {kind: place for place, kind in enumerate(_ORDER)}
 _PLAIN_KINDS: Final[dict[type, int]] = {
     RecordsSlice: _KEYS,
+    TtlsSlice: _TTLS,
     LeasesSlice: _LEASES,
-    SharedLeasesSlice: _SHARED_LEASES,
     PartsSlice: _PARTS,
     MachineSlice: _MACHINE,
     CallResultsSlice: _CALL_RESULTS,
@@ -106,7 +106,7 @@ _PLAIN_KINDS: Final[dict[type, int]] = {
 }
 """The slices whose fields are those of their record."""
 _LENGTH_BYTES = 4
-_LEASES_START = bytes((0x84, _LEASES))
+_TTLS_START = bytes((0x84, _TTLS))
 """In CBOR: an array of four elements, and the first of them."""
 _OUTCOMES_COUNT = len(Outcome)
 _FIRST_REVISION = (1).to_bytes(REVISION_BYTES)
@@ -175,7 +175,7 @@ class SnapshotDecoder:
         self._last_key: bytes | None = None
         self._last_call = 0
         """The log index of the latest result of a command for a user's own state machine."""
-        self._last_leased: dict[int, bytes] = {}
+        self._last_with_ttl: dict[int, bytes] = {}
         """By the kind of record."""
         self._restore_id = 0
         self._block_numbers: set[int] = set()
@@ -220,8 +220,8 @@ class SnapshotDecoder:
             or kind == _HEAD
             or (self._kind == kind and kind in (_PARTS, _REVISIONS, _RESTORE))
             or (kind == _RESTORE and self.head.level < RESTORES)
-            or (kind == _LEASES and not self._format.has_times_to_live)
-            or (kind in (_SHARED_LEASES, _REVISIONS) and not self._format.has_versions)
+            or (kind == _TTLS and not self._format.has_times_to_live)
+            or (kind in (_LEASES, _REVISIONS) and not self._format.has_versions)
         ):
             raise DecodeError("the snapshot's records are in the wrong order")
         if kind == _END and self._kind != _PARTS:
@@ -238,7 +238,7 @@ class SnapshotDecoder:
             return self._sessions_from(fields, head.index)
         if kind == _KEYS:
             return self._keys_from(fields, head)
-        if kind in (_LEASES, _SHARED_LEASES, _REVISIONS):
+        if kind in (_TTLS, _LEASES, _REVISIONS):
             return self._times_from(kind, fields, head)
         if kind in (_RESTORE, _BLOCK):
             return self._restore_from(kind, fields, head.index)
@@ -255,19 +255,17 @@ class SnapshotDecoder:
         return None
 
     def _times_from(self, kind: int, fields: tuple[object, ...], head: SnapshotHead) -> Slice:
-        """Leases of both kinds, or the revisions."""
+        """Times to live, leases, or the revisions."""
+        if kind == _TTLS:
+            latest_token, *ttls = array(fields, 3)
+            return TtlsSlice(
+                integer(latest_token), *self._ttls_from(ttls, head.index, TTL_MS_MAXIMUM)
+            )
         if kind == _LEASES:
-            latest_token, *leases = array(fields, 3)
-            return LeasesSlice(
-                integer(latest_token), *self._leases_from(leases, head.index, LEASE_MS_MAXIMUM)
-            )
-        if kind == _SHARED_LEASES:
-            names, records = self._leases_from(
-                array(fields, 2), head.index, SHARED_LEASE_MS_MAXIMUM
-            )
+            names, records = self._ttls_from(array(fields, 2), head.index, LEASE_TTL_MS_MAXIMUM)
             if any(len(name) != LEASE_ID_BYTES for name in names):
                 raise DecodeError("not the ID of a lease")
-            return SharedLeasesSlice(names, records)
+            return LeasesSlice(names, records)
         revisions, changed_at = array(fields, 2)
         return RevisionsSlice(_revisions_from(revisions, head), integer(changed_at, head.index))
 
@@ -339,21 +337,21 @@ class SnapshotDecoder:
         self._last_key = last
         return RecordsSlice(keys, records)
 
-    def _leases_from(
+    def _ttls_from(
         self, fields: Sequence[object], index: int, ttl_ms_maximum: int
     ) -> tuple[Sequence[bytes], Sequence[bytes]]:
         keys = each(key_from, fields[0], SNAPSHOT_RECORD_BYTES_MAXIMUM)
-        records = each(_lease_record, fields[1], len(keys))
-        last = self._last_leased.get(self._kind)
+        records = each(_ttl_record, fields[1], len(keys))
+        last = self._last_with_ttl.get(self._kind)
         if len(keys) != len(records) or any(a >= b for a, b in pairwise(keys)):
             raise DecodeError("the times to live are invalid or out of order")
         if keys and last is not None and keys[0] <= last:
             raise DecodeError("the times to live are out of order")
         for record in records:
             integer(int.from_bytes(record[:REVISION_BYTES]), index, minimum=1)
-            integer(int.from_bytes(record[REVISION_BYTES:]), ttl_ms_maximum, LEASE_MS_MINIMUM)
+            integer(int.from_bytes(record[REVISION_BYTES:]), ttl_ms_maximum, TTL_MS_MINIMUM)
         if keys:
-            self._last_leased[self._kind] = keys[-1]
+            self._last_with_ttl[self._kind] = keys[-1]
         return keys, records
 
 
@@ -366,15 +364,13 @@ def _is_long_record(record: bytes, head: SnapshotHead, state_format: StateFormat
     )
 
 
-def times_to_live(read: Callable[[int], bytes]) -> Iterator[LeasesSlice]:
+def times_to_live(read: Callable[[int], bytes]) -> Iterator[TtlsSlice]:
     """Only these slices of a stream that was checked before. Raises `DecodeError`."""
     decoder = SnapshotDecoder()
     while length := read(_LENGTH_BYTES):
         record = read(min(int.from_bytes(length), SNAPSHOT_RECORD_BYTES_MAXIMUM))
-        if decoder.head is None or record.startswith(_LEASES_START):
-            yield from (
-                one for one in decoder.feed(length + record) if isinstance(one, LeasesSlice)
-            )
+        if decoder.head is None or record.startswith(_TTLS_START):
+            yield from (one for one in decoder.feed(length + record) if isinstance(one, TtlsSlice))
 
 
 def _head_from(fields: tuple[object, ...]) -> SnapshotHead:
@@ -425,7 +421,7 @@ def _session_from(value: object, index: int) -> FrozenSession:
     return session
 
 
-def _lease_record(value: object) -> bytes:
+def _ttl_record(value: object) -> bytes:
     record = octets(value, 2 * REVISION_BYTES)
     if len(record) != 2 * REVISION_BYTES:
         raise DecodeError("not a time to live")

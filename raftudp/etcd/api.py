@@ -20,7 +20,7 @@ from raftudp.etcd import failures
 from raftudp.etcd.batches import Batches
 from raftudp.etcd.call_limits import CallLimits
 from raftudp.etcd.cluster_service import CLUSTER_VERSION, VERSION
-from raftudp.etcd.etcd_caller import EtcdCaller, Origin
+from raftudp.etcd.etcd_caller import CallOrigin, EtcdCaller
 from raftudp.etcd.etcd_metrics import EtcdMetrics
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.failures import Code, EtcdError, etcd_error
@@ -102,7 +102,7 @@ class EtcdApi(Application):
         """Answer a request to one of the paths below `/v3/`."""
         request, method = Request(scope, receive), BY_JSON_PATH[scope["path"]]
         stream = scope[CONNECTION] if isinstance(scope[CONNECTION], Http2Request) else None
-        origin = Origin(
+        origin = CallOrigin(
             address_of(request),
             public_url(request),
             header(request, b"grpc-metadata-token") or header(request, b"authorization"),
@@ -132,7 +132,7 @@ class EtcdApi(Application):
             await call.finish(None)
 
     async def _answer_json(
-        self, method: Method, call: JsonCall, origin: Origin, earlier_calls: int
+        self, method: Method, call: JsonCall, origin: CallOrigin, earlier_calls: int
     ) -> None:
         caller = EtcdCaller(self.server, self.shared, origin)
         caller.require_certificate()

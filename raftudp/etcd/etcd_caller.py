@@ -19,7 +19,7 @@ from raftudp.etcd.shared_state import SharedState
 from raftudp.etcd.watch_sources import RETRY_S
 from raftudp.limits import ETCD_UNCOUNTED_BYTES, HTTP_SMALL_BYTES
 from raftudp.serving.api_server import ApiServer
-from raftudp.serving.authentication import Names, ValidToken
+from raftudp.serving.authentication import CallerNames, ValidToken
 from raftudp.serving.connections import Connection
 from raftudp.serving.known_caller import KnownCaller
 from raftudp.serving.quota import Memory, Reservation
@@ -37,7 +37,7 @@ that a program does not get more rights when its token is removed.
 """
 
 
-class Origin(NamedTuple):
+class CallOrigin(NamedTuple):
     """What the connection and the headers of a call say."""
 
     address: str
@@ -58,7 +58,7 @@ class Origin(NamedTuple):
 class EtcdCaller:
     """The cluster as one call sees it. Methods raise EtcdError, HttpError or ClientError."""
 
-    def __init__(self, server: ApiServer, shared: SharedState, origin: Origin) -> None:
+    def __init__(self, server: ApiServer, shared: SharedState, origin: CallOrigin) -> None:
         self.server = server
         self.space = server.client.keys
         self.shared = shared
@@ -167,7 +167,7 @@ class EtcdCaller:
                     raise
         if common_name or default:
             try:
-                return await authenticator.identify_by_name(Names(common_name, default))
+                return await authenticator.identify_by_name(CallerNames(common_name, default))
             except HttpError as error:
                 if error.status != 401 or not common_name:
                     raise

@@ -12,13 +12,13 @@ from typing import Final
 from starlette.requests import Request
 
 from raftudp.etcd.api import EtcdApi
-from raftudp.etcd.etcd_caller import Origin
+from raftudp.etcd.etcd_caller import CallOrigin
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.grpc_call import GrpcCall, is_grpc
 from raftudp.etcd.http2.heads import Head
 from raftudp.etcd.http2.stream import Stream
 from raftudp.etcd.http2_request import Http2Request
-from raftudp.etcd.http2_socket import Call, Http2Socket
+from raftudp.etcd.http2_socket import Http2Socket, StreamCall
 from raftudp.limits import HTTP_TRANSFER_TIMEOUT_S, KIB
 from raftudp.network.addresses import HostPort
 from raftudp.serving.api_server import ApiServer
@@ -56,7 +56,7 @@ class _EtcdConnection(Connection):
         self._start: bytes | None = b""
         """The first bytes, until there are enough to know the protocol."""
         self._http2: Http2Socket | None = None
-        self._latest: tuple[Head, Origin] | None = None
+        self._latest: tuple[Head, CallOrigin] | None = None
         """Of the latest call in gRPC. The next one often has the same headers."""
         self.certificate_name: str | None = None
 
@@ -101,7 +101,7 @@ class _EtcdConnection(Connection):
         address = (self.common_scope["client"] or ("",))[0]
         self._api.log_refusal({"route": "other", "token_name": None}, address, HttpError(408, text))
 
-    def _new_call(self, stream: Stream) -> Call:
+    def _new_call(self, stream: Stream) -> StreamCall:
         assert self._http2 is not None, "it has called this method"
         self.idle_since_s = stream.opened_s
         if self._latest is None or self._latest[0] is not stream.head:
@@ -110,14 +110,14 @@ class _EtcdConnection(Connection):
             self._latest = stream.head, self._origin_of(stream.head, self._http2)
         return GrpcCall(self._http2, stream, self._api, self._latest[1], self._body_memory)
 
-    def _origin_of(self, head: Head, http2: Http2Socket) -> Origin:
+    def _origin_of(self, head: Head, http2: Http2Socket) -> CallOrigin:
         headers, scope = head.by_name, self.common_scope
         address: str = (scope["client"] or ("",))[0]
         if trusted := self._api.server.settings.trusted_proxies:
             address = caller_address(Request({**scope, "headers": head.fields}), trusted)
         host = headers.get(b":authority") or headers.get(b"host", b"")
         token = headers.get(b"token") or headers.get(b"authorization") or b""
-        return Origin(
+        return CallOrigin(
             address,
             _url(scope["scheme"], host, scope["server"]),
             token.decode("latin-1"),

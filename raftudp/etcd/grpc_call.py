@@ -15,12 +15,12 @@ from google.protobuf.message import DecodeError
 from starlette.requests import ClientDisconnect
 
 from raftudp.etcd.deadlines import INVALID_TIMEOUT, TOO_LATE, seconds_of
-from raftudp.etcd.etcd_caller import Origin
+from raftudp.etcd.etcd_caller import CallOrigin
 from raftudp.etcd.failures import Code, EtcdError
 from raftudp.etcd.http2.compression import Field, encode
 from raftudp.etcd.http2.frames import DEFAULT_WINDOW_BYTES, Reason
 from raftudp.etcd.http2.stream import Stream
-from raftudp.etcd.http2_socket import Call, Http2Socket
+from raftudp.etcd.http2_socket import Http2Socket, StreamCall
 from raftudp.etcd.messages import Proto
 from raftudp.etcd.streams import Encoded
 from raftudp.limits import (
@@ -67,7 +67,7 @@ class GrpcApi(Protocol):
         """Count a call. Returns its error as the caller gets it."""
 
 
-class GrpcCall(Call):
+class GrpcCall(StreamCall):
     """Its methods raise EtcdError."""
 
     def __init__(
@@ -75,7 +75,7 @@ class GrpcCall(Call):
         socket: Http2Socket,
         stream: Stream,
         api: GrpcApi,
-        origin: Origin,
+        origin: CallOrigin,
         memory: Memory,
     ) -> None:
         super().__init__(socket, stream)

@@ -11,11 +11,11 @@ from starlette.types import Message, Scope
 
 from raftudp.etcd.http2.compression import encode
 from raftudp.etcd.http2.stream import Stream
-from raftudp.etcd.http2_socket import Call, Http2Socket
+from raftudp.etcd.http2_socket import Http2Socket, StreamCall
 from raftudp.limits import HTTP_DISCARDED_BYTES_MAXIMUM
 from raftudp.serving.application import Application
 from raftudp.serving.connections import CONNECTION, Connection
-from raftudp.serving.password_checks import Source
+from raftudp.serving.password_checks import AttemptSource
 from raftudp.serving.turns import CALL_WORK
 
 DISCARD_S: Final = 5.0
@@ -23,7 +23,7 @@ DISCARD_S: Final = 5.0
 _CONTINUE: Final = encode([(b":status", b"100")])
 
 
-class Http2Request(Call):
+class Http2Request(StreamCall):
     """Runs the application as for HTTP/1.1. For that, the stream is the request's `Connection`."""
 
     def __init__(
@@ -44,7 +44,7 @@ class Http2Request(Call):
         self._is_body_read = False
         self._may_continue = stream.head.by_name.get(b"expect", b"").lower() == b"100-continue"
 
-    def source(self, address: str) -> Source:
+    def source(self, address: str) -> AttemptSource:
         """The limits on passwords count all streams of a connection together."""
         return self._connection.source(address)._replace(is_connected=self.is_connected)
 

@@ -37,7 +37,7 @@ LARGE_CALLS_MAXIMUM: Final = 16
 WRITE_WORK: Final = work_of(OUTPUT_BYTES, 16)
 
 
-class Call(ABC):
+class StreamCall(ABC):
     """The bytes of one stream. Subclasses speak gRPC or plain HTTP on it."""
 
     def __init__(self, socket: Http2Socket, stream: Stream) -> None:
@@ -121,7 +121,7 @@ class Http2Socket:
     def __init__(
         self,
         connection: Connection,
-        new_call: Callable[[Stream], Call],
+        new_call: Callable[[Stream], StreamCall],
         events: ConnectionEvents,
         limits: CallLimits,
         on_stall: Callable[[], None],
@@ -135,7 +135,7 @@ class Http2Socket:
         self._new_call = new_call
         self.loop = asyncio.get_running_loop()
         self.http2 = Http2Connection(ETCD_CALLS_MAXIMUM, ETCD_HEAD_BYTES_MAXIMUM)
-        self.calls: dict[Stream, Call] = {}
+        self.calls: dict[Stream, StreamCall] = {}
         self.lasting_calls = 0
         self.is_paused = False
         """While the socket is full. Requests wait meanwhile, because each would add an answer."""
@@ -227,7 +227,7 @@ class Http2Socket:
 
     # -- calls ------------------------------------------------------------------------------------
 
-    def keep(self, call: Call) -> None:
+    def keep(self, call: StreamCall) -> None:
         """A lasting call does not count for the connection's limit. Java's client has one for each
         watch. The server's limit of streams counts them instead.
         """

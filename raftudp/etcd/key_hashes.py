@@ -11,9 +11,9 @@ from typing import Final, NamedTuple
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.requests import ReadRange
 from raftudp.etcd.key_ranges import NO_END
-from raftudp.store.keys.commands import Page, Range
+from raftudp.store.keys.commands import GetRange, Page
 
-_ALL_KEYS: Final = Range(b"\0", NO_END)
+_ALL_KEYS: Final = GetRange(b"\0", NO_END)
 
 
 class KeyHash(NamedTuple):

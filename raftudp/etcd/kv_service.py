@@ -61,7 +61,7 @@ from raftudp.store.keys.visibility import USER_KEYS
 
 _Earlier: TypeAlias = dict[Range, Failure | None]
 """The reads of a transaction at earlier revisions, and how each fails. None until that is known."""
-_NO_KEYS: Final = commands.Range(b"", b"", 0)
+_NO_KEYS: Final = commands.GetRange(b"", b"", 0)
 _OPERANDS: Final = ("version", "create_revision", "mod_revision", "value", "lease")
 """The field of a comparison for each of etcd's targets."""
 _RELATIONS: Final = tuple(Relation)
@@ -233,12 +233,12 @@ def _put(request: Proto) -> tuple[Step, ...]:
         raise EtcdError(*failures.VALUE_PROVIDED)
     if step.keeps_lease and step.lease:
         raise EtcdError(*failures.LEASE_PROVIDED)
-    return (commands.Range(key), step) if request.prev_kv else (step,)
+    return (commands.GetRange(key), step) if request.prev_kv else (step,)
 
 
 def _delete(request: Proto) -> tuple[Step, ...]:
     step = DeleteRange(*ranges.bounds(key_of(request), request.range_end))
-    return (commands.Range(*step), step) if request.prev_kv else (step,)
+    return (commands.GetRange(*step), step) if request.prev_kv else (step,)
 
 
 def _read(request: Proto, earlier: _Earlier) -> Step:

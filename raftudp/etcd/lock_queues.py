@@ -16,34 +16,34 @@ from raftudp.etcd.key_ranges import prefix_end
 from raftudp.etcd.watch_sources import JOIN_RETRY_S, RETRY_S, CatchUps, Missing
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.change_feed import Batch, ChangeFeed, FeedReader
-from raftudp.store.keys.commands import Page, Range
+from raftudp.store.keys.commands import GetRange, Page
 from raftudp.store.keys.records import key_value_of
 
 UNSENT_MAXIMUM: Final = 128
 """An observer that is further behind skips the oldest changes."""
 
 
-class Place(NamedTuple):
+class QueuePlace(NamedTuple):
     """A key in a queue. The lowest place is the first."""
 
     create_revision: int
     key: bytes
 
 
-class Places:
+class QueuePlaces:
     """The keys below one name, without their values. It is also the sink for reading them."""
 
     def __init__(self) -> None:
         self._created: dict[bytes, int] = {}
-        self._heap: list[Place] = []
+        self._heap: list[QueuePlace] = []
         """It may also have places that were left."""
 
-    def __contains__(self, place: Place) -> bool:
+    def __contains__(self, place: QueuePlace) -> bool:
         return self._created.get(place.key) == place.create_revision
 
     async def read(self, space: Keyspace, prefix: bytes) -> int:
         """Read the present keys. Returns their revision. Raises ClientError."""
-        wanted = Range(prefix, prefix_end(prefix), keys_only=True)
+        wanted = GetRange(prefix, prefix_end(prefix), keys_only=True)
         return (await space.read_into(self, ReadRange(wanted))).revision
 
     def begin(self) -> None:
@@ -54,10 +54,10 @@ class Places:
     def add(self, page: Page) -> bool:
         """Take the next keys."""
         for item in map(key_value_of, page.keys, page.records):
-            self.put(Place(item.create_revision, item.key))
+            self.put(QueuePlace(item.create_revision, item.key))
         return True
 
-    def put(self, place: Place) -> None:
+    def put(self, place: QueuePlace) -> None:
         """A key was written."""
         if place not in self:
             self._created[place.key] = place.create_revision
@@ -71,26 +71,26 @@ class Places:
             heapq.heapify(self._heap)
 
     @property
-    def first(self) -> Place | None:
+    def first(self) -> QueuePlace | None:
         """The holder of the lock."""
         while self._heap and self._heap[0] not in self:
             heapq.heappop(self._heap)
         return self._heap[0] if self._heap else None
 
 
-class Observer:
+class FirstKeyObserver:
     """Collects the changes of the first key of a queue."""
 
     def __init__(self) -> None:
-        self._unsent: deque[tuple[Place, int]] = deque(maxlen=UNSENT_MAXIMUM)
+        self._unsent: deque[tuple[QueuePlace, int]] = deque(maxlen=UNSENT_MAXIMUM)
         self._posted = asyncio.Event()
 
-    def post(self, first: Place, revision: int) -> None:
+    def post(self, first: QueuePlace, revision: int) -> None:
         """At this revision, a key has become the first one, or the first one was written."""
         self._unsent.append((first, revision))
         self._posted.set()
 
-    async def next(self) -> tuple[Place, int]:
+    async def next(self) -> tuple[QueuePlace, int]:
         """Wait for the next change."""
         while not self._unsent:
             self._posted.clear()
@@ -105,16 +105,16 @@ class LockQueue(FeedReader):
 
     may_change_numbers = False
 
-    def __init__(self, queues: LockQueues, prefix: bytes) -> None:
+    def __init__(self, queues: KeyQueues, prefix: bytes) -> None:
         super().__init__(queues.feed, (prefix, prefix_end(prefix)), 0)
         self.user_count = 0
         self._queues = queues
-        self._places = Places()
+        self._places = QueuePlaces()
         self._waiters: dict[bytes, set[asyncio.Event]] = {}
-        self._observers: set[Observer] = set()
+        self._observers: set[FirstKeyObserver] = set()
         self._reader = queues.server.start_task(self._read(has_keys=False))
 
-    async def wait_for_turn(self, place: Place) -> None:
+    async def wait_for_turn(self, place: QueuePlace) -> None:
         """Wait until this place is the first one, or its key was deleted."""
         changed = asyncio.Event()
         waiters = self._waiters.setdefault(place.key, set())
@@ -131,9 +131,9 @@ class LockQueue(FeedReader):
                 del self._waiters[place.key]
 
     @contextmanager
-    def observe(self) -> Iterator[Observer]:
+    def observe(self) -> Iterator[FirstKeyObserver]:
         """Collect the first key, and its changes during a block."""
-        observer = Observer()
+        observer = FirstKeyObserver()
         if (first := self._places.first) is not None:
             observer.post(first, self.revision)
         self._observers.add(observer)
@@ -155,7 +155,7 @@ class LockQueue(FeedReader):
             if change.value is None:
                 places.delete(change.key)
             else:
-                places.put(Place(change.create_revision, change.key))
+                places.put(QueuePlace(change.create_revision, change.key))
             self._wake(change.key)
             is_written = is_written or (first is not None and first.key == change.key)
             if at == len(changes) or changes[at].revision != change.revision:
@@ -197,7 +197,7 @@ class LockQueue(FeedReader):
         return 0 if batch.reading.has_more else JOIN_RETRY_S
 
     async def _read_keys(self) -> float:
-        places = Places()
+        places = QueuePlaces()
         self.revision = await places.read(self._queues.server.client.keys, self.key_range[0])
         self._places = places
         for key in self._waiters:
@@ -213,7 +213,7 @@ class LockQueue(FeedReader):
         self._reader.cancel()
 
 
-class LockQueues:
+class KeyQueues:
     """The queues that the callers of one server use."""
 
     def __init__(self, server: ApiServer, feed: ChangeFeed, catch_ups: CatchUps) -> None:
@@ -238,7 +238,7 @@ class LockQueues:
             if not queue.user_count:
                 self._queues.pop(name).stop()
 
-    async def wait_for_turn(self, prefix: bytes, place: Place) -> None:
+    async def wait_for_turn(self, prefix: bytes, place: QueuePlace) -> None:
         """See `LockQueue.wait_for_turn`."""
         self.waiting_count += 1
         try:

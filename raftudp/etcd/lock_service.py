@@ -15,7 +15,7 @@ from raftudp.etcd.answer_formats import fill_item
 from raftudp.etcd.etcd_caller import EtcdCaller
 from raftudp.etcd.failures import Code, EtcdError
 from raftudp.etcd.key_ranges import prefix_end
-from raftudp.etcd.lock_queues import Place, Places
+from raftudp.etcd.lock_queues import QueuePlace, QueuePlaces
 from raftudp.etcd.messages import Proto, pb
 from raftudp.etcd.open_streams import OpenStream
 from raftudp.etcd.streams import MessageStream
@@ -41,8 +41,8 @@ class _Entry(NamedTuple):
     """Whether the queue had no other key."""
 
     @property
-    def place(self) -> Place:
-        return Place(self.item.create_revision, self.item.key)
+    def place(self) -> QueuePlace:
+        return QueuePlace(self.item.create_revision, self.item.key)
 
 
 async def lock(caller: EtcdCaller, request: Proto) -> Proto:
@@ -91,7 +91,7 @@ async def resign(caller: EtcdCaller, request: Proto) -> Proto:
 
 async def read_leader(caller: EtcdCaller, request: Proto) -> Proto:
     """Election.Leader."""
-    prefix, places = _prefix_of(caller, request.name), Places()
+    prefix, places = _prefix_of(caller, request.name), QueuePlaces()
     async with caller.large_call():
         while True:
             await places.read(caller.space, prefix)
@@ -125,7 +125,11 @@ async def observe(caller: EtcdCaller, stream: MessageStream) -> None:
 
 
 async def _send_leader(
-    caller: EtcdCaller, stream: MessageStream, first: Place, revision: int, sent: tuple[bytes, int]
+    caller: EtcdCaller,
+    stream: MessageStream,
+    first: QueuePlace,
+    revision: int,
+    sent: tuple[bytes, int],
 ) -> tuple[bytes, int]:
     """Takes and returns the key and the revision of the latest response, which is not repeated."""
     unsent = caller.shared.unsent_events.part_of(caller.share)
@@ -187,8 +191,8 @@ async def _acquire(
 
 async def _enter(caller: EtcdCaller, operation: str, prefix: bytes, put: PutKey) -> _Entry:
     """A key that exists keeps its place. It is written anyway: see `_leave`."""
-    own = commands.Range(put.key, keys_only=True)
-    count = commands.Range(prefix, prefix_end(prefix), 0)
+    own = commands.GetRange(put.key, keys_only=True)
+    count = commands.GetRange(prefix, prefix_end(prefix), 0)
     result = await _write(caller, operation, put, Txn((), (put, own, count)))
     return _Entry(result.steps[1].items[0], result.steps[2].total == 1)
 
@@ -278,7 +282,9 @@ async def _write(caller: EtcdCaller, operation: str, put: PutKey, txn: Txn) -> T
         raise EtcdError(Code.UNKNOWN, failures.LEASE_NOT_FOUND[1]) from None
 
 
-async def _read(caller: EtcdCaller, place: Place, revision: int = 0) -> tuple[KeyValue | None, int]:
+async def _read(
+    caller: EtcdCaller, place: QueuePlace, revision: int = 0
+) -> tuple[KeyValue | None, int]:
     """The key of a place, if it has not left. And the revision of that read."""
     result = await caller.shared.reads.read((Range(place.key, revision=revision), False))
     items = (item for item in result.items if item.create_revision == place.create_revision)
@@ -286,7 +292,7 @@ async def _read(caller: EtcdCaller, place: Place, revision: int = 0) -> tuple[Ke
 
 
 async def _read_with_patience(
-    caller: EtcdCaller, place: Place, revision: int
+    caller: EtcdCaller, place: QueuePlace, revision: int
 ) -> tuple[KeyValue | None, int]:
     """The same, whenever the cluster answers. The present replaces a compacted revision."""
     while True:

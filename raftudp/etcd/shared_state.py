@@ -11,7 +11,7 @@ from raftudp.etcd.all_rights_warning import warn_of_all_rights
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.key_hashes import KeyHashes
 from raftudp.etcd.lease_rights import LeaseRights
-from raftudp.etcd.lock_queues import LockQueues
+from raftudp.etcd.lock_queues import KeyQueues
 from raftudp.etcd.member_urls import MemberUrls
 from raftudp.etcd.open_streams import OpenStreams
 from raftudp.etcd.unsent_events import UnsentEvents
@@ -55,7 +55,7 @@ class SharedState:
         )
         """The changes of all keys, for all watches."""
         self.catch_ups = CatchUps(server.client)
-        self.lock_queues = LockQueues(server, self.feed, self.catch_ups)
+        self.lock_queues = KeyQueues(server, self.feed, self.catch_ups)
         self.key_hashes = KeyHashes(server.client)
         self.member_urls = MemberUrls(server, settings)
         self.watch_quota = Quota(

@@ -22,7 +22,7 @@ class Waiter(Protocol):
         """Take the result of its plan. It raises nothing."""
 
 
-class Submission:
+class SharedRequest:
     """One request to the cluster. Equal reads share one."""
 
     __slots__ = ("_owner", "cancel", "waiters")
@@ -52,20 +52,20 @@ class Submissions:
         self._space = server.client.keys
         self._log = server.log
         self._loop = asyncio.get_running_loop()
-        self._reads: dict[Operation, Submission] = {}
-        self._writes: list[tuple[Operation, Submission, Connection]] = []
-        self._ended: list[tuple[Submission, Value | Exception]] = []
+        self._reads: dict[Operation, SharedRequest] = {}
+        self._writes: list[tuple[Operation, SharedRequest, Connection]] = []
+        self._ended: list[tuple[SharedRequest, Value | Exception]] = []
         self._will_submit = False
 
-    def add(self, plan: Plan, waiter: Waiter, connection: Connection) -> Submission:
+    def add(self, plan: Plan, waiter: Waiter, connection: Connection) -> SharedRequest:
         """It is submitted with the present batch, or else after this event-loop iteration."""
         if plan.change is not None:
-            submission = Submission(self)
+            submission = SharedRequest(self)
             self._writes.append((plan.operation, submission, connection))
         elif plan.operation in self._reads:
             submission = self._reads[plan.operation]
         else:
-            submission = self._reads[plan.operation] = Submission(self)
+            submission = self._reads[plan.operation] = SharedRequest(self)
         submission.waiters[waiter] = None
         if not self._will_submit:
             self._will_submit = True
@@ -94,14 +94,14 @@ class Submissions:
             else:
                 _complete(submission, ClientDisconnect())
 
-    def _begin(self, operation: Operation, submission: Submission) -> None:
+    def _begin(self, operation: Operation, submission: SharedRequest) -> None:
         if submission.waiters:
             try:
                 submission.cancel = self._space.begin(operation, submission.receive)
             except Exception as error:
                 _complete(submission, error)
 
-    def note_end(self, submission: Submission, outcome: Value | Exception) -> None:
+    def note_end(self, submission: SharedRequest, outcome: Value | Exception) -> None:
         """Its calls are answered after this event-loop iteration."""
         if not self._ended:
             self._loop.call_soon(self._answer)
@@ -118,6 +118,6 @@ class Submissions:
             self._log.write_changes()
 
 
-def _complete(submission: Submission, outcome: Value | Exception) -> None:
+def _complete(submission: SharedRequest, outcome: Value | Exception) -> None:
     for waiter in submission.waiters:
         waiter.complete(outcome)

@@ -17,7 +17,7 @@ from raftudp.etcd.messages import Proto
 from raftudp.etcd.methods import Method
 from raftudp.etcd.plans import Change, Later
 from raftudp.etcd.streams import UnaryStream
-from raftudp.etcd.submissions import Submission, Submissions
+from raftudp.etcd.submissions import SharedRequest, Submissions
 from raftudp.serving.turns import CALL_WORK, SMALL_CALL_WORK
 
 _Wait: TypeAlias = Callable[[], Awaitable[None]]
@@ -51,7 +51,7 @@ class UnaryCall:
         self._has_ended = False
         self._work = 0
         """Its part of `CallLimits.work`."""
-        self._submitted: tuple[Submission, Callable[[Value], Proto | Later]] | None = None
+        self._submitted: tuple[SharedRequest, Callable[[Value], Proto | Later]] | None = None
         """While it waits for the cluster."""
         self._change: Change | None = None
         """Until its audit line is written."""

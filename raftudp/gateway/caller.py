@@ -17,7 +17,7 @@ from raftudp.common.clock import boot_us
 from raftudp.errors import ClientError, LockHeld, NoAnswer
 from raftudp.gateway.responses import http_error, quoted
 from raftudp.gateway.shared_state import Gateway
-from raftudp.gateway.versioned_keys import Expectation, Lifetime, Page, Versioned
+from raftudp.gateway.versioned_keys import Expectation, Lifetime, Versioned, VersionedPage
 from raftudp.gateway.watches import INCOMPLETE, LOST, SendEvents, Start, position_event
 from raftudp.limits import HTTP_SMALL_BYTES, KEY_BYTES_MAXIMUM, SHORT_READ_KEYS
 from raftudp.serving.access.rights import KeySet, Right
@@ -147,14 +147,14 @@ class Caller(KnownCaller):
         await self._permit(read=[key])
         return await self._keys.get(key, revision=revision, stale=stale)
 
-    async def list_keys(self, wanted: PageWanted) -> Page:
+    async def list_keys(self, wanted: PageWanted) -> VersionedPage:
         """The next keys that the token may read."""
         prefix, after, limit, revision = wanted
         return await self._page(self._visible(self._rights.read, prefix), after, limit, revision)
 
     async def _page(
         self, keys: KeySet, after: bytes | None, limit: int, revision: int | None
-    ) -> Page:
+    ) -> VersionedPage:
         """Read a page. Only a few long ones are read at a time, and a short one does not wait."""
         long_lists = self._gateway.long_lists
         if limit < SHORT_READ_KEYS:
@@ -171,7 +171,7 @@ class Caller(KnownCaller):
 
     async def _read_page(
         self, keys: KeySet, after: bytes | None, limit: int, revision: int | None
-    ) -> Page:
+    ) -> VersionedPage:
         async with self._gateway.list_slots:
             page = await self._keys.page(keys, after, limit, revision)
             await self._wait_to_encode(page.items)
@@ -331,7 +331,7 @@ class Caller(KnownCaller):
 
     # -- locks ------------------------------------------------------------------------------------
 
-    async def list_locks(self, wanted: PageWanted) -> Page:
+    async def list_locks(self, wanted: PageWanted) -> VersionedPage:
         """The keys of the next locks whose names the token may read or write."""
         prefix, after, limit, revision = wanted
         read, write = self._rights.read, self._rights.write

@@ -32,7 +32,7 @@ REPLAYED: Final = ((b"idempotent-replayed", b"true"),)
 _KEPT_HEADERS: Final = ("content-type", "etag")
 
 
-class Attempt(NamedTuple):
+class RequestArrival(NamedTuple):
     """One arrival of a request at a gateway."""
 
     key: bytes
@@ -43,12 +43,12 @@ class Attempt(NamedTuple):
     """The record while this attempt runs."""
 
 
-def new_attempt(token_name: str, idempotency_key: bytes, *request: bytes) -> Attempt:
+def new_attempt(token_name: str, idempotency_key: bytes, *request: bytes) -> RequestArrival:
     """Each token has its own keys. `request` has the method, the URL and so on."""
     key = REQUEST_RECORD_PREFIX + f"{token_name}/{_digest(idempotency_key)}".encode()
     digest = _digest(*request)
     claim = json.dumps({"request": digest, "attempt": secrets.token_hex(16)})
-    return Attempt(key, digest, claim.encode())
+    return RequestArrival(key, digest, claim.encode())
 
 
 def raise_for_all_attempts(error: HttpError) -> NoReturn:
@@ -80,7 +80,7 @@ class RequestRecords:
         self._timeout_s = timeout_s
         self._start_task = start_task
 
-    async def begin(self, attempt: Attempt) -> Response | None:
+    async def begin(self, attempt: RequestArrival) -> Response | None:
         """The answer of an earlier attempt. None: execute the request, and then call `finish` or
         `withdraw`. Raises HttpError or StoreFull.
         """
@@ -102,7 +102,7 @@ class RequestRecords:
             ) from (error if isinstance(error, ClientError) else None)
         return None
 
-    async def _claim(self, attempt: Attempt) -> bool:
+    async def _claim(self, attempt: RequestArrival) -> bool:
         key, _, claim = attempt
         try:
             swapped = await self._client.compare_and_set(
@@ -113,7 +113,7 @@ class RequestRecords:
             raise
         return bool(swapped)
 
-    async def _wait_for_answer(self, attempt: Attempt) -> Response | None:
+    async def _wait_for_answer(self, attempt: RequestArrival) -> Response | None:
         """None if the other attempt was withdrawn."""
         while item := await self._client.get(attempt.key):
             record = json.loads(item.value)
@@ -129,7 +129,7 @@ class RequestRecords:
             await asyncio.sleep(POLL_S)
         return None
 
-    async def finish(self, attempt: Attempt, answer: Response) -> None:
+    async def finish(self, attempt: RequestArrival, answer: Response) -> None:
         """Keep the answer for later attempts. If that fails, they get 504."""
         record = {
             "request": attempt.request,
@@ -142,11 +142,11 @@ class RequestRecords:
         replacing = self._start_task(self._replace(attempt, json.dumps(record)))
         await asyncio.wait([replacing], timeout=SETTLE_S)
 
-    async def withdraw(self, attempt: Attempt) -> None:
+    async def withdraw(self, attempt: RequestArrival) -> None:
         """The attempt has changed nothing, and never will. Let the next one execute the request."""
         await asyncio.wait([self._start_task(self._replace(attempt, None))], timeout=SETTLE_S)
 
-    async def _replace(self, attempt: Attempt, record: str | None) -> None:
+    async def _replace(self, attempt: RequestArrival, record: str | None) -> None:
         key, _, claim = attempt
         with suppress(ClientError):  # the claim then stays, which is safe
             if record is None:

@@ -18,9 +18,9 @@ from raftudp.limits import (
     HTTP_JSON_BYTES_MAXIMUM,
     HTTP_SMALL_BYTES,
     INTEGER_MAXIMUM,
-    LEASE_MS_MAXIMUM,
-    LEASE_MS_MINIMUM,
     LIST_ITEMS_MAXIMUM,
+    TTL_MS_MAXIMUM,
+    TTL_MS_MINIMUM,
 )
 from raftudp.serving.connections import CONNECTION
 from raftudp.serving.requests import read_body
@@ -76,7 +76,7 @@ class Query:
 
     def ttl_s(self) -> float | None:
         """The time to live."""
-        return self.seconds("ttl", LEASE_MS_MINIMUM // 1_000, LEASE_MS_MAXIMUM // 1_000)
+        return self.seconds("ttl", TTL_MS_MINIMUM // 1_000, TTL_MS_MAXIMUM // 1_000)
 
     def limit(self) -> int:
         """How many items a list may have. An empty parameter means the default."""

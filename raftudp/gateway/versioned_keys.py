@@ -18,8 +18,8 @@ from raftudp.client.keys.watches import Position
 from raftudp.client.long_lists import ListCursor, read_with_restarts
 from raftudp.client.results import Swapped
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.limits import KEY_BYTES_MAXIMUM, LEASE_MS_MAXIMUM, LIST_BYTES_MAXIMUM
-from raftudp.replica.expiry.lease_expiry import MARGIN_DIVISOR
+from raftudp.limits import KEY_BYTES_MAXIMUM, LIST_BYTES_MAXIMUM, TTL_MS_MAXIMUM
+from raftudp.replica.expiry.ttl_expiry import MARGIN_DIVISOR
 from raftudp.serving.access.rights import KeySet
 from raftudp.serving.shared_reads import SharedReads
 from raftudp.store.keys.commands import Prefixes
@@ -40,7 +40,7 @@ class Versioned(NamedTuple):
     version: Position
 
 
-class Page(NamedTuple):
+class VersionedPage(NamedTuple):
     """A part of a list."""
 
     items: list[Item]
@@ -92,23 +92,23 @@ class VersionedKeys:
 
     async def page(
         self, keys: KeySet, after: bytes | None, limit: int, revision: int | None
-    ) -> Page:
+    ) -> VersionedPage:
         """The next keys of a set from `KeySet.below`, at this revision or the current one."""
         read = partial(self._page, keys, after, limit, revision)
         return await (read_with_restarts(read) if revision is None else read())
 
     async def _page(
         self, keys: KeySet, after: bytes | None, limit: int, revision: int | None
-    ) -> Page:
+    ) -> VersionedPage:
         found: list[Item] = []
         size = 0
         async for items, read_at in self.pages(keys, after, limit + 1, revision):
             for item in items:
                 if len(found) == limit or size >= LIST_BYTES_MAXIMUM:
-                    return Page(found, True, read_at)
+                    return VersionedPage(found, True, read_at)
                 found.append(item)
                 size += len(item.key) + len(item.value)
-        return Page(found, False, read_at)
+        return VersionedPage(found, False, read_at)
 
     async def pages(
         self,
@@ -192,7 +192,7 @@ class VersionedKeys:
             return False
         # The leader adds a margin to each time to live. `left_s` has it already.
         ttl_s = max(ttl_s, left_s / (1 + 1 / MARGIN_DIVISOR) + 0.001)
-        ttl_s = min(ttl_s, LEASE_MS_MAXIMUM / 1_000)
+        ttl_s = min(ttl_s, TTL_MS_MAXIMUM / 1_000)
         return await self.put_if(key, found.version, value, Lifetime(ttl_s)) is not None
 
     async def transact(

@@ -20,13 +20,13 @@ enum attribute {
     BY_CLIENT, MOVE_SESSION_TO_END, RESULTS_COUNT, OPENED_AT, FIRST_INCOMPLETE, RESULTS,
     LOWER_BOUNDS, BLOCKS, SIZE_BYTES, COUNT_NEW_KEY,
     KEYS, RECORDS, BLOCK_CHANGES, BLOCK_BYTES, OPEN_BYTES, COMPLETE_BLOCK, CHANGES,
-    PREVIOUS, HISTORY, LEASES, LONG_HEADS_BYTES, ATTRIBUTE_COUNT
+    PREVIOUS, HISTORY, TTLS, LONG_HEADS_BYTES, ATTRIBUTE_COUNT
 };
 static const char *const ATTRIBUTES[ATTRIBUTE_COUNT] = {
     "by_client", "move_to_end", "results_count", "opened_at", "first_incomplete", "results",
     "lower_bounds", "blocks", "size_bytes", "count_new_key",
     "keys", "records", "block_changes", "block_bytes", "open_bytes", "complete_block", "changes",
-    "previous", "history", "leases", "long_heads_bytes",
+    "previous", "history", "ttls", "long_heads_bytes",
 };
 
 typedef struct {
@@ -40,7 +40,7 @@ typedef struct {
     PyObject *sessions, *key_value_store; /* borrowed */
     PyObject *records, *history;
     PyObject *by_client, *lower_bounds, *blocks, *changed_keys, *changed_records, *previous_records;
-    PyObject *leases, *leased_bounds, *leased_blocks; /* the keys that have a time to live */
+    PyObject *ttls, *ttl_bounds, *ttl_blocks; /* the keys that have a time to live */
     uint64_t block_changes, block_bytes, open_bytes; /* of the history */
     uint64_t results_count, outstanding_maximum, results_maximum;
     int64_t grown_bytes; /* how much larger the records became by new values of old keys */
@@ -208,10 +208,10 @@ static Py_ssize_t position_of(PyObject *lower_bounds, const Put *put)
 }
 
 /* Whether the key has a time to live, which the write would end. -1 with an exception. */
-static int has_lease(const Store *store, const Put *put)
+static int has_ttl(const Store *store, const Put *put)
 {
-    Py_ssize_t position = position_of(store->leased_bounds, put);
-    PyObject *block = position < 0 ? NULL : PyList_GetItem(store->leased_blocks, position);
+    Py_ssize_t position = position_of(store->ttl_bounds, put);
+    PyObject *block = position < 0 ? NULL : PyList_GetItem(store->ttl_blocks, position);
     Py_ssize_t size = block == NULL ? -1 : PyDict_Size(block);
     if (size <= 0)
         return (int)size;
@@ -221,7 +221,7 @@ static int has_lease(const Store *store, const Put *put)
     return is_there;
 }
 
-/* Find the key of a write. Its present record must be small, and have no shared lease. */
+/* Find the key of a write. Its present record must be small, and have no lease. */
 static enum applied find_target(const Store *store, const Put *put, Target *target)
 {
     target->position = position_of(store->lower_bounds, put);
@@ -335,9 +335,9 @@ static enum applied apply_entry(Store *store, PyObject *entry, PyObject *kind, u
     Put put;
     if (!read_entry(entry, kind, &put) || (put.code == PLAIN_ASSIGN_CODE && store->offset < 0))
         return NOT_ORDINARY;
-    int is_leased = has_lease(store, &put);
-    if (is_leased)
-        return is_leased < 0 ? FAILED : NOT_ORDINARY;
+    int expires = has_ttl(store, &put);
+    if (expires)
+        return expires < 0 ? FAILED : NOT_ORDINARY;
     PyObject *client_id = PyBytes_FromStringAndSize(put.client_id, CLIENT_BYTES);
     if (client_id == NULL)
         return FAILED;
@@ -367,10 +367,10 @@ static enum applied apply_entry(Store *store, PyObject *entry, PyObject *kind, u
 
 static int open_store(Store *store)
 {
-    PyObject *leases = PyObject_GetAttr(store->key_value_store, store->names[LEASES]);
-    store->leases = leases == NULL ? NULL : PyObject_GetAttr(leases, store->names[RECORDS]);
-    Py_XDECREF(leases);
-    if (store->leases == NULL
+    PyObject *ttls = PyObject_GetAttr(store->key_value_store, store->names[TTLS]);
+    store->ttls = ttls == NULL ? NULL : PyObject_GetAttr(ttls, store->names[RECORDS]);
+    Py_XDECREF(ttls);
+    if (store->ttls == NULL
         || !(store->records = PyObject_GetAttr(store->key_value_store, store->names[RECORDS])))
         return 0;
     PyObject *history = PyObject_GetAttr(store->key_value_store, store->names[HISTORY]);
@@ -381,18 +381,18 @@ static int open_store(Store *store)
     store->by_client = PyObject_GetAttr(store->sessions, store->names[BY_CLIENT]);
     store->lower_bounds = PyObject_GetAttr(store->records, store->names[LOWER_BOUNDS]);
     store->blocks = PyObject_GetAttr(store->records, store->names[BLOCKS]);
-    store->leased_bounds = PyObject_GetAttr(store->leases, store->names[LOWER_BOUNDS]);
-    store->leased_blocks = PyObject_GetAttr(store->leases, store->names[BLOCKS]);
+    store->ttl_bounds = PyObject_GetAttr(store->ttls, store->names[LOWER_BOUNDS]);
+    store->ttl_blocks = PyObject_GetAttr(store->ttls, store->names[BLOCKS]);
     if (store->by_client == NULL || store->lower_bounds == NULL || store->blocks == NULL
-        || store->leased_bounds == NULL || store->leased_blocks == NULL
+        || store->ttl_bounds == NULL || store->ttl_blocks == NULL
         || !take_lists(store)
         || !get_number(store->sessions, store->names[RESULTS_COUNT], &store->results_count)
         || !get_number(store->history, store->names[BLOCK_CHANGES], &store->block_changes)
         || !get_number(store->history, store->names[BLOCK_BYTES], &store->block_bytes))
         return 0;
     if (!PyDict_Check(store->by_client) || !PyList_Check(store->lower_bounds)
-        || !PyList_Check(store->blocks) || !PyList_Check(store->leased_bounds)
-        || !PyList_Check(store->leased_blocks)) {
+        || !PyList_Check(store->blocks) || !PyList_Check(store->ttl_bounds)
+        || !PyList_Check(store->ttl_blocks)) {
         PyErr_SetString(PyExc_TypeError, "the store has other types");
         return 0;
     }
@@ -421,13 +421,13 @@ static void release_store(Store *store)
 {
     Py_XDECREF(store->records);
     Py_XDECREF(store->history);
-    Py_XDECREF(store->leases);
+    Py_XDECREF(store->ttls);
     Py_XDECREF(store->previous_records);
     Py_XDECREF(store->by_client);
     Py_XDECREF(store->lower_bounds);
     Py_XDECREF(store->blocks);
-    Py_XDECREF(store->leased_bounds);
-    Py_XDECREF(store->leased_blocks);
+    Py_XDECREF(store->ttl_bounds);
+    Py_XDECREF(store->ttl_blocks);
     Py_XDECREF(store->changed_keys);
     Py_XDECREF(store->changed_records);
 }

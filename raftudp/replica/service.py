@@ -22,7 +22,7 @@ from raftudp.limits import (
 )
 from raftudp.replica.admin.admin_requests import Administration
 from raftudp.replica.admin.machine_comparison import MachineComparison
-from raftudp.replica.expiry.lease_expiry import LeaseExpiry
+from raftudp.replica.expiry.ttl_expiry import TtlExpiry
 from raftudp.replica.expiry.unapplied import LatestEntries, UnappliedCommands
 from raftudp.replica.guards.application_rights import ApplicationRights, visible_status
 from raftudp.replica.guards.data_limit import DataLimit
@@ -39,7 +39,7 @@ from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.replica.scheduling.alarms import Alarm, AlarmGroup
 from raftudp.replica.scheduling.budget import WorkBudget
 from raftudp.replica.scheduling.log_work import LogWork
-from raftudp.replica.scheduling.turns import Turns
+from raftudp.replica.scheduling.turns import WorkQueues
 from raftudp.replica.snapshots.backup_requests import Backups
 from raftudp.replica.snapshots.digest_requests import Digests
 from raftudp.store.keys.changes import Place
@@ -135,7 +135,7 @@ class ClientService:
         self._process = process
         self._state_machine = state_machine
         self._budget = budget
-        self.reading = Turns(budget, PENDING_READS_MAXIMUM)
+        self.reading = WorkQueues(budget, PENDING_READS_MAXIMUM)
         """Reads, watches and results that are being read from the store."""
         self._inputs: list[Input] = []
         """For the core, from the requests of this iteration."""
@@ -197,15 +197,15 @@ class ClientService:
             time_of_day_us=time_of_day_us,
             note_unversioned=self.door.note_command,
         )
-        self.lease_expiry = LeaseExpiry(state_machine, self.log_work)
-        self.shared_expiry = self._keyspace.expiry
+        self.ttl_expiry = TtlExpiry(state_machine, self.log_work)
+        self.lease_expiry = self._keyspace.expiry
         release = self.history_release = HistoryRelease(state_machine)
         self.reads = Reads(
             state_machine,
             self.responses,
             self.reports,
             backups,
-            self.lease_expiry,
+            self.ttl_expiry,
             keyspace=self._keyspace,
             large_messages=self.large_messages,
             turns=self.reading,
@@ -522,13 +522,13 @@ class ClientService:
             self.administration.refuse_pending()
             self.log_work.clear()
             self.intake.alarm.reset()
+            self.ttl_expiry.stop()
             self.lease_expiry.stop()
-            self.shared_expiry.stop()
             self.lock_queues.refuse_all(RefusalReason.NOT_LEADER)
         if status.role is Role.LEADER and (before.role, before.term) != (status.role, status.term):
+            self.ttl_expiry.lead()
             self.lease_expiry.lead()
-            self.shared_expiry.lead()
-            self.shared_expiry.inherited_index = status.last_log_index
+            self.lease_expiry.inherited_index = status.last_log_index
         return work
 
     def answer_due(self, now_us: int) -> int:

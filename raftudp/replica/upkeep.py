@@ -21,14 +21,14 @@ class Upkeep:
         self, state_machine: ReplicatedState, service: ClientService, snapshots: SnapshotWork
     ) -> None:
         self._state_machine = state_machine
-        self._lease_expiry, self._shared_expiry = service.lease_expiry, service.shared_expiry
+        self._ttl_expiry, self._lease_expiry = service.ttl_expiry, service.lease_expiry
         self._service = service
         self._switched_at = state_machine.switched_at
         self._release = service.history_release
         self._clean_up = Alarm(self._clean_up_deadline_us)
         steps: dict[Alarm, Callable[[list[Input], int], int]] = {
+            self._ttl_expiry.alarm: self._ttl_expiry.step,
             self._lease_expiry.alarm: self._lease_expiry.step,
-            self._shared_expiry.alarm: self._shared_expiry.step,
             self._clean_up: lambda *_: (
                 state_machine.dropped.free_some() or state_machine.store.clean_up()
             ),
@@ -44,10 +44,10 @@ class Upkeep:
         store = self._state_machine.store
         if self._state_machine.switched_at != self._switched_at:
             self._note_switch()
-        if store.leases.has_renewed:
+        if store.ttls.has_renewed:
+            self._ttl_expiry.note_renewals(now_us)
+        if store.leases.times.has_renewed:
             self._lease_expiry.note_renewals(now_us)
-        if store.shared_leases.times.has_renewed:
-            self._shared_expiry.note_renewals(now_us)
         if store.history.given_up != self._release.given_up:
             self._release.note_compact()
         if store.needs_clean_up or self._state_machine.dropped.parts:
@@ -57,8 +57,8 @@ class Upkeep:
         """A restore has replaced the store. Nothing may read the old one while it is freed."""
         self._switched_at = self._state_machine.switched_at
         self._service.drop_reading()
+        self._ttl_expiry.reload()
         self._lease_expiry.reload()
-        self._shared_expiry.reload()
 
     def run(self, inputs: list[Input], allowance: int, now_us: int) -> int:
         """Do steps until their work reaches `allowance`, and return it. Adds what the core must

@@ -27,7 +27,7 @@ from raftudp.serving.access.tokens import (
 from raftudp.serving.access.users_file import User
 from raftudp.serving.limited_names import LimitedNames
 from raftudp.serving.login_records import LoginRecords, StartTask
-from raftudp.serving.password_checks import Source
+from raftudp.serving.password_checks import AttemptSource
 from raftudp.serving.responses import HttpError
 from raftudp.serving.settings import ServerSettings
 from raftudp.serving.users import LoginKeys, Users, name_in_login
@@ -55,7 +55,7 @@ _LOGIN_ENDED: Final = (
 )
 
 
-class Names(NamedTuple):
+class CallerNames(NamedTuple):
     """What gives rights to a caller that sends no token."""
 
     common_name: str
@@ -71,7 +71,7 @@ class ValidToken(NamedTuple):
     rights: Rights
     sha256: bytes
     """Of the token, or of the slow hash of a user's password."""
-    names: Names | None = None
+    names: CallerNames | None = None
     """How it was found, if the caller has sent no token."""
     session: int = 0
     """The ID of its browser session, if it has sent a cookie."""
@@ -173,7 +173,7 @@ class Authenticator:
             and not token.has_expired(time.time())
         )
 
-    async def log_in(self, name: str, password: str, source: Source) -> ValidToken:
+    async def log_in(self, name: str, password: str, source: AttemptSource) -> ValidToken:
         """Check the password of a user, or a token with its name. Raises HttpError."""
         user = self.users.by_name.get(name)
         # The log gets this text. An unknown name may be a password in the wrong field.
@@ -231,7 +231,7 @@ class Authenticator:
                 await self.login_records.refresh(name)
         raise HttpError(401, _LOGIN_ENDED)
 
-    async def identify_by_name(self, names: Names) -> ValidToken:
+    async def identify_by_name(self, names: CallerNames) -> ValidToken:
         """Find the rights of a caller that has sent no token. Raises HttpError."""
         name = names.common_name
         if not self.limited.is_loaded:

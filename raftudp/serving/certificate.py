@@ -19,7 +19,7 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from raftudp.errors import ConfigurationError
 from raftudp.serving.client_rules import Revoked, first_revoked, has_allowed_name, read_revoked
 from raftudp.serving.settings import ServerSettings
-from raftudp.serving.tls_refusals import Reason, Refusal
+from raftudp.serving.tls_refusals import TlsReason, TlsRefusal
 
 WARNING_TIME_MAXIMUM: Final = timedelta(days=30)
 _PEM: Final = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
@@ -81,7 +81,7 @@ class Certificate:
         self._revoked = read_revoked(path)
         self.loads += 1
 
-    def check_new(self, connection: ssl.SSLObject, now_s: float) -> Refusal | None:
+    def check_new(self, connection: ssl.SSLObject, now_s: float) -> TlsRefusal | None:
         """Checks what the handshake that has just ended may not have checked.
 
         It can have begun before the files changed. If it resumed a session, it checked nothing.
@@ -90,14 +90,14 @@ class Certificate:
         if not peer:
             return None
         if connection.session_reused and ssl.cert_time_to_seconds(peer["notAfter"]) < now_s:
-            return Refusal(Reason.EXPIRED, "the certificate of its session has expired")
+            return TlsRefusal(TlsReason.EXPIRED, "the certificate of its session has expired")
         names, allowed = peer.get("subjectAltName", ()), self._settings.client_hostnames
         if allowed and not has_allowed_name(names, allowed):
             text = "its certificate has no name of --client-cert-allowed-hostname"
-            return Refusal(Reason.NAME_NOT_ALLOWED, text)
+            return TlsRefusal(TlsReason.NAME_NOT_ALLOWED, text)
         return self.check_open(connection)
 
-    def check_open(self, connection: ssl.SSLObject) -> Refusal | None:
+    def check_open(self, connection: ssl.SSLObject) -> TlsRefusal | None:
         """Whether the caller's certificate was revoked, or its authority may have been removed."""
         context, authorities = connection.context, self.context.authorities
         assert isinstance(context, _Context), "only those are used"
@@ -106,14 +106,14 @@ class Certificate:
         if not context.authorities <= authorities:
             chain = _chain(connection, "get_verified_chain") or [certificate]
             if not any(_is_signed_by(each, authorities) for each in chain):
-                return Refusal(Reason.UNKNOWN_AUTHORITY, "its authority was removed")
+                return TlsRefusal(TlsReason.UNKNOWN_AUTHORITY, "its authority was removed")
         if any(self._revoked.values()):
             chain = _chain(connection, "get_unverified_chain") or [certificate]
             if len(sent := _parsed(chain)) < len(chain):
                 text = "its certificate is malformed, so the revocation list can't be checked"
-                return Refusal(Reason.INVALID_CERTIFICATE, text)
+                return TlsRefusal(TlsReason.INVALID_CERTIFICATE, text)
             if revoked := first_revoked(self._revoked, sent, self._parsed_authorities):
-                return Refusal(Reason.REVOKED, f"the certificate {revoked} is revoked")
+                return TlsRefusal(TlsReason.REVOKED, f"the certificate {revoked} is revoked")
         return None
 
     def _new_context(self) -> _Context:

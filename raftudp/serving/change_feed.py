@@ -38,7 +38,7 @@ Encodings: TypeAlias = dict[Hashable, bytes]
 T = TypeVar("T")
 
 
-class Source(Protocol):
+class FeedSource(Protocol):
     """A watch at the replicas."""
 
     async def read(self, *, wait: bool = True) -> Changes:
@@ -183,7 +183,7 @@ class ChangeFeed:
 
     def __init__(
         self,
-        open_source: Callable[[int], Source],
+        open_source: Callable[[int], FeedSource],
         share: Share,
         pause_s: Callable[[Changes], float] | None = None,
     ) -> None:

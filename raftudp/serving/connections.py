@@ -32,7 +32,7 @@ from raftudp.limits import (
 from raftudp.serving.application import Application
 from raftudp.serving.certificate import Certificate
 from raftudp.serving.closed_connections import CloseReason
-from raftudp.serving.password_checks import Source
+from raftudp.serving.password_checks import AttemptSource
 from raftudp.serving.request_heads import (
     check_head,
     head_too_large,
@@ -44,7 +44,7 @@ from raftudp.serving.request_heads import (
 from raftudp.serving.requests import BODY
 from raftudp.serving.responses import HttpError
 from raftudp.serving.stall_timer import CHECKS_PER_TIMEOUT, PAUSE_S
-from raftudp.serving.tls_refusals import Reason
+from raftudp.serving.tls_refusals import TlsReason
 from raftudp.serving.turns import CALL_WORK, Share
 
 CONNECTION: Final = "raftudp.connection"
@@ -97,7 +97,7 @@ class Connections:
                 connection.transport.abort()
                 address = (connection.common_scope["client"] or ("",))[0]
                 server.tls_refusals.note(refusal, address, time.monotonic())
-                count += refusal.reason is Reason.UNKNOWN_AUTHORITY
+                count += refusal.reason is TlsReason.UNKNOWN_AUTHORITY
         if count:
             message = "An authority was removed. The connections of its clients were closed."
             server.log.info("authority_removed", message=message, closed=count)
@@ -322,9 +322,9 @@ class Connection(asyncio.Protocol):
 
     # -- state ------------------------------------------------------------------------------------
 
-    def source(self, address: str) -> Source:
+    def source(self, address: str) -> AttemptSource:
         """For the limits on passwords. `address` is the caller's, which a proxy may have told."""
-        return Source(address, self.common_scope["client"], self.is_connected)
+        return AttemptSource(address, self.common_scope["client"], self.is_connected)
 
     def is_connected(self) -> bool:
         """Whether the caller still waits. This asks the kernel: after a pause of this process, the

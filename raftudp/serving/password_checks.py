@@ -40,7 +40,7 @@ _NOBODY: Final = Password(b"", b"", is_plain=False)
 """Nothing matches it. Unknown users take as long as known ones."""
 
 
-class Source(NamedTuple):
+class AttemptSource(NamedTuple):
     """Where an attempt comes from. A proxy's connection has several addresses."""
 
     address: str
@@ -128,7 +128,7 @@ class PasswordChecks:
                     await self._hash(password, password.secret)
         return self._digests[password] if password.is_plain else password.secret
 
-    async def is_right(self, password: Password | None, text: bytes, source: Source) -> bool:
+    async def is_right(self, password: Password | None, text: bytes, source: AttemptSource) -> bool:
         """Check one attempt. Raises HttpError or ClientDisconnect."""
         password, connection = password or _NOBODY, (source.address, source.peer)
         async with self._turn(("connection", connection)) as own:
@@ -145,7 +145,7 @@ class PasswordChecks:
                     shared.prefer_newest()
                 return is_right
 
-    async def _attempt(self, password: Password, text: bytes, source: Source) -> bool:
+    async def _attempt(self, password: Password, text: bytes, source: AttemptSource) -> bool:
         """It counts as a failure until it has succeeded."""
         clock, key = asyncio.get_running_loop().time, (source.address, password)
         while self._due_s and next(iter(self._due_s.values())) <= clock():

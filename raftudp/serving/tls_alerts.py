@@ -17,12 +17,12 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM, ChaCha20Poly1305
 from cryptography.hazmat.primitives.hashes import SHA256, SHA384
 from cryptography.hazmat.primitives.kdf.hkdf import HKDFExpand
 
-from raftudp.serving.tls_refusals import Reason
+from raftudp.serving.tls_refusals import TlsReason
 
 _DESCRIPTIONS: Final = {
-    Reason.EXPIRED: ssl.ALERT_DESCRIPTION_CERTIFICATE_EXPIRED,
-    Reason.UNKNOWN_AUTHORITY: ssl.ALERT_DESCRIPTION_UNKNOWN_CA,
-    Reason.REVOKED: ssl.ALERT_DESCRIPTION_CERTIFICATE_REVOKED,
+    TlsReason.EXPIRED: ssl.ALERT_DESCRIPTION_CERTIFICATE_EXPIRED,
+    TlsReason.UNKNOWN_AUTHORITY: ssl.ALERT_DESCRIPTION_UNKNOWN_CA,
+    TlsReason.REVOKED: ssl.ALERT_DESCRIPTION_CERTIFICATE_REVOKED,
 }
 _FATAL: Final = 2
 _ALERT: Final = b"\x15"
@@ -60,7 +60,7 @@ class AlertWriter:
             if found := _SECRET.search(pipe.read() or b""):
                 self._secret = bytes.fromhex(found[1].decode())
 
-    def record(self, reason: Reason) -> bytes:
+    def record(self, reason: TlsReason) -> bytes:
         """It replaces the output of the handshake's last step, and nothing may follow it.
 
         Empty if it needs a key that is not known. See RFC 8446, sections 5.2 and 7.3.

@@ -19,7 +19,7 @@ from typing import Any, Final
 from raftudp.serving.certificate import Certificate
 from raftudp.serving.server_log import ServerLog
 from raftudp.serving.tls_alerts import AlertWriter
-from raftudp.serving.tls_refusals import WITHOUT_TLS, Refusal, TlsRefusals, refusal_of
+from raftudp.serving.tls_refusals import WITHOUT_TLS, TlsRefusal, TlsRefusals, refusal_of
 
 LINGER_S: Final = 1.0
 """A refused client may still be sending. A close would cause a reset, which discards the alert."""
@@ -31,7 +31,7 @@ _PLAIN_ANSWER: Final = (
     b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: text/plain\r\n"
     b"content-length: %d\r\n\r\n%b" % (len(_USE_TLS), _USE_TLS)
 )
-_ON_REFUSAL: Final[ContextVar[Callable[[Refusal], None]]] = ContextVar("on_refusal")
+_ON_REFUSAL: Final[ContextVar[Callable[[TlsRefusal], None]]] = ContextVar("on_refusal")
 """The event loop passes nothing else from a connection to its `wrap_bio`."""
 
 
@@ -64,7 +64,7 @@ class _Handshake:
         self._incoming.read()
         raise ssl.SSLWantReadError
 
-    def _continue(self) -> Refusal | None:
+    def _continue(self) -> TlsRefusal | None:
         """Raises SSLWantReadError until the handshake has a result."""
         try:
             with self._alerts.noting_secret() if self._certificate.has_rules else nullcontext():
@@ -153,7 +153,7 @@ class TlsListener:
         task.add_done_callback(self._handshakes.discard)
 
     async def _connect(self, tcp: socket.socket, address: str) -> None:
-        def on_refusal(refusal: Refusal) -> None:
+        def on_refusal(refusal: TlsRefusal) -> None:
             self._refusals.note(refusal, address, time.monotonic())
             timeout.reschedule(self._loop.time() + LINGER_S)
 

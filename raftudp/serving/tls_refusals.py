@@ -17,7 +17,7 @@ _ISSUER_ERRORS: Final = (2, 7, 18, 19, 20, 21)
 """OpenSSL's `X509_V_ERR_` numbers."""
 
 
-class Reason(StrEnum):
+class TlsReason(StrEnum):
     """The label of the metric."""
 
     EXPIRED = auto()
@@ -31,32 +31,38 @@ class Reason(StrEnum):
     PROTOCOL = auto()
 
 
-class Refusal(NamedTuple):
+class TlsRefusal(NamedTuple):
     """Why one caller is refused."""
 
-    reason: Reason
+    reason: TlsReason
     text: str
 
 
-WITHOUT_CERTIFICATE: Final = Refusal(Reason.NO_CERTIFICATE, "it has sent no certificate")
-WITHOUT_TLS: Final = Refusal(Reason.PLAIN_TEXT, "it does not use TLS. Give it a URL with https://")
+WITHOUT_CERTIFICATE: Final = TlsRefusal(TlsReason.NO_CERTIFICATE, "it has sent no certificate")
+WITHOUT_TLS: Final = TlsRefusal(
+    TlsReason.PLAIN_TEXT, "it does not use TLS. Give it a URL with https://"
+)
 
 
-def refusal_of(error: ssl.SSLError) -> Refusal:
+def refusal_of(error: ssl.SSLError) -> TlsRefusal:
     """Explains why OpenSSL has ended a handshake."""
     if isinstance(error, ssl.SSLCertVerificationError):
         if error.verify_code in _ISSUER_ERRORS:
             text = f"its authority is not in --tls-client-ca-file ({error.verify_message})"
-            return Refusal(Reason.UNKNOWN_AUTHORITY, text)
-        reason = Reason.EXPIRED if error.verify_code in _TIME_ERRORS else Reason.INVALID_CERTIFICATE
-        return Refusal(reason, f"its certificate is not valid ({error.verify_message})")
+            return TlsRefusal(TlsReason.UNKNOWN_AUTHORITY, text)
+        reason = (
+            TlsReason.EXPIRED
+            if error.verify_code in _TIME_ERRORS
+            else TlsReason.INVALID_CERTIFICATE
+        )
+        return TlsRefusal(reason, f"its certificate is not valid ({error.verify_message})")
     words = (error.reason or "unknown error").lower().replace("_", " ")
     if " alert " in words:
         text = f"it has ended the handshake ({words}). Check that it trusts this server"
-        return Refusal(Reason.CLIENT_ALERT, text)
+        return TlsRefusal(TlsReason.CLIENT_ALERT, text)
     if words in ("http request", "https proxy request", "wrong version number"):
         return WITHOUT_TLS
-    return Refusal(Reason.PROTOCOL, f"the handshake has failed ({words})")
+    return TlsRefusal(TlsReason.PROTOCOL, f"the handshake has failed ({words})")
 
 
 class TlsRefusals:
@@ -64,11 +70,11 @@ class TlsRefusals:
 
     def __init__(self, log: ServerLog) -> None:
         self._log = log
-        self.counts = dict.fromkeys(Reason, 0)
-        self._logged: defaultdict[Reason, set[str]] = defaultdict(set)
+        self.counts = dict.fromkeys(TlsReason, 0)
+        self._logged: defaultdict[TlsReason, set[str]] = defaultdict(set)
         self._interval_end_s = float("-inf")
 
-    def note(self, refusal: Refusal, address: str, now_s: float) -> None:
+    def note(self, refusal: TlsRefusal, address: str, now_s: float) -> None:
         """`now_s` is monotonic."""
         self.counts[refusal.reason] += 1
         if now_s >= self._interval_end_s:

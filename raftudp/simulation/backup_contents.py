@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
+from raftudp.store.keys.leases import lease_id
 from raftudp.store.keys.records import KeyValue, key_value_of
-from raftudp.store.keys.shared_leases import lease_id
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
 from raftudp.store.machine_slice import MachineSlice
 
 
@@ -29,9 +29,9 @@ def contents_of(slices: Iterable[object]) -> Contents:
     for one in slices:
         if isinstance(one, RecordsSlice):
             contents.keys.update(zip(one.keys, map(key_value_of, *one), strict=True))
-        elif isinstance(one, LeasesSlice):
+        elif isinstance(one, TtlsSlice):
             contents.timed.update(one.keys)
-        elif isinstance(one, SharedLeasesSlice):
+        elif isinstance(one, LeasesSlice):
             contents.leases += map(lease_id, one.names)
         elif isinstance(one, MachineSlice) and one.version:
             contents.machine = (contents.machine or b"") + one.data

@@ -26,12 +26,12 @@ from raftudp.client.results import (
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.client.session.request_transport import Outgoing
-from raftudp.client.session.roster import Source
+from raftudp.client.session.roster import AnswerSource
 from raftudp.congestion.runs import Run, cut, message_of
 from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.errors import ClientError, EnvelopeError, NotDone, OutcomeUnknown, StoreFull
 from raftudp.feature_level import FLOOR
-from raftudp.limits import LEASE_MS_MINIMUM
+from raftudp.limits import TTL_MS_MINIMUM
 from raftudp.replica.received import Origin, ReceivedRequest, UnversionedOrigin
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.epoch_record import is_before
@@ -44,7 +44,7 @@ from raftudp.simulation.previous_release import is_readable
 from raftudp.simulation.settings import BODY_BYTES
 from raftudp.simulation.tested_machine import TestedMachine
 from raftudp.simulation.transport import AnswerPacket, RequestPacket, Send, address_of, name_at
-from raftudp.store.commands import CompareAndSet, Delete, Put, PutLeased, RenewLease, Transaction
+from raftudp.store.commands import CompareAndSet, Delete, Put, PutWithTtl, RenewTtl, Transaction
 from raftudp.wire.batches import join_runs
 from raftudp.wire.client_messages import Request, Write
 from raftudp.wire.codec import decode_answer, encode_request
@@ -186,7 +186,7 @@ class SimulatedCaller(ABC):
             opened = self._decryptor.decrypt(data)
         except EnvelopeError:  # a repeated datagram
             return None
-        source = Source(address_of(name), opened.sender, opened.process, opened.cluster)
+        source = AnswerSource(address_of(name), opened.sender, opened.process, opened.cluster)
         return AnswerPacket(source, opened.receiver.instance_id, decode_answer(opened.body))
 
     def _ring(self, when_us: int) -> None:
@@ -346,26 +346,26 @@ class SimulatedClient(SimulatedCaller):
             return self._choose_transaction(key)
         value = self._new_value()
         if draw > 0.96:
-            return self._choose_leased(value)
+            return self._choose_with_ttl(value)
         if random.random() < self._large_share:
             value = enlarged(value, self._large_value_bytes())
         if draw < 0.74:
             return CompareAndSet(key, self._guess(), value)
         return Put(key, value)
 
-    def _choose_leased(self, value: bytes) -> Operation:
+    def _choose_with_ttl(self, value: bytes) -> Operation:
         """Write, renew or read a key that may expire at any time."""
         random = self._random
         key = LEASED_PREFIX + b"%d" % random.randrange(3)
         _, revision = self._known.get(key, (b"", 0))
-        ttl_ms = random.randrange(LEASE_MS_MINIMUM, 3 * LEASE_MS_MINIMUM)
+        ttl_ms = random.randrange(TTL_MS_MINIMUM, 3 * TTL_MS_MINIMUM)
         draw = random.random()
         if draw < 0.3 and revision:
-            return RenewLease(key, revision, ttl_ms)
+            return RenewTtl(key, revision, ttl_ms)
         if draw < 0.6:
             return Get(key)
         expected = random.choice((None, 0, revision))
-        return PutLeased(key, value, ttl_ms, expected, None)
+        return PutWithTtl(key, value, ttl_ms, expected, None)
 
     def _choose_transaction(self, key: bytes) -> Transaction:
         """A conditional delete, or a change of several keys. Most expectations may be met."""
@@ -451,7 +451,7 @@ class SimulatedClient(SimulatedCaller):
         """Remember a few values and keys, for what later operations expect."""
         if isinstance(operation, Put | CompareAndSet) and isinstance(value, Written | Swapped):
             self._last_values = [*self._last_values[-7:], operation.value]
-        if isinstance(operation, Put | PutLeased) and isinstance(value, Written):
+        if isinstance(operation, Put | PutWithTtl) and isinstance(value, Written):
             # Now and then it keeps the log index instead, which a lost write may have had.
             is_index = value.revision % 4 == 0
             revision = len(self._checks.committed) if is_index else value.revision
@@ -476,7 +476,7 @@ def _may_add_data(operation: Operation) -> bool:
     """Whether a full store may refuse an operation."""
     if isinstance(operation, Transaction):
         return bool(operation.puts)
-    return isinstance(operation, Put | CompareAndSet | PutLeased)
+    return isinstance(operation, Put | CompareAndSet | PutWithTtl)
 
 
 def _encode_large(request: Request) -> bytes:

@@ -35,15 +35,15 @@ from raftudp.store.keys.commands import (
     Compare,
     DeleteRange,
     Failure,
+    GetRange,
     GrantLease,
     PutKey,
-    Range,
     Relation,
     Target,
     Txn,
 )
+from raftudp.store.keys.leases import lease_name
 from raftudp.store.keys.records import KeyValue, key_value_of
-from raftudp.store.keys.shared_leases import lease_name
 from raftudp.wire.client_messages import (
     TxnAnswer,
     TxnRequest,
@@ -63,7 +63,7 @@ LEASE_MS: Final = 1_000
 REQUESTS: Final = 32
 """The watches or small reads that one process sends at once."""
 LONG_COMMANDS: Final = 10
-FIRST_KEYS: Final = Range(b"c", b"d", 2, True)
+FIRST_KEYS: Final = GetRange(b"c", b"d", 2, True)
 LONG_READ: Final = Txn((), (FIRST_KEYS,) * 8, ())
 VERY_LONG_READ: Final = Txn((), (FIRST_KEYS,) * 64, ())
 PAUSE_US: Final = 50_000
@@ -156,7 +156,7 @@ class Crowd(SimulatedCaller):
                 is_one_page = random.random() < 0.5
                 yield ListKeys(b"c", after, limit, server is not None, server, is_one_page)
                 continue
-            fetch = Range(*random.choice(RANGES), random.choice((None, 2)), True)
+            fetch = GetRange(*random.choice(RANGES), random.choice((None, 2)), True)
             revision = random.choice((0, max(0, latest - random.randrange(40))))
             yield ReadRange(fetch, revision, None, server is not None, server)
 
@@ -214,7 +214,7 @@ class Crowd(SimulatedCaller):
 
 
 def _check_range(
-    fetch: Range, revision: int, total: int, read: Sequence[KeyValue], model: Model
+    fetch: GetRange, revision: int, total: int, read: Sequence[KeyValue], model: Model
 ) -> None:
     keys = model.keyspace.at_revision(revision).keys
     items = [item._replace(value=b"") for item in select(keys, fetch.key, fetch.end)]

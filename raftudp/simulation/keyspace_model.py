@@ -18,7 +18,7 @@ _FIELDS: Final = ("key", "version", "create_revision", "mod_revision", "value", 
 _RELATIONS: Final[tuple[Any, ...]] = (operator.eq, operator.gt, operator.lt, operator.ne)
 
 
-class Moment(NamedTuple):
+class KeysAt(NamedTuple):
     """The keys from a log index on."""
 
     since: int
@@ -50,7 +50,7 @@ class KeyspaceModel:
         """`change` changes a key in the witness, which then calls `note_change`."""
         self._change = change
         self.keys: Keys = {}
-        self.moments = [Moment(0, 0, {})]
+        self.moments = [KeysAt(0, 0, {})]
         self.events: list[tuple[int, bytes, KeyValue | None, KeyValue | None]] = []
         """Revision, key, and the key after and before each change."""
         self.executions: dict[int, Execution | None] = {}
@@ -98,15 +98,15 @@ class KeyspaceModel:
         """This entry has the current revision from now on."""
         if self.moments[-1].since == index:
             self.moments.pop()
-        self.moments.append(Moment(index, index + self.offset, dict(self.keys)))
+        self.moments.append(KeysAt(index, index + self.offset, dict(self.keys)))
 
-    def between(self, first_index: int, last_index: int) -> Sequence[Moment]:
+    def between(self, first_index: int, last_index: int) -> Sequence[KeysAt]:
         """The states that the keys had at these log indexes."""
         first = bisect_right(self.moments, first_index, key=lambda moment: moment.since)
         last = bisect_right(self.moments, last_index, key=lambda moment: moment.since)
         return self.moments[first - 1 : last]
 
-    def at_revision(self, revision: int) -> Moment:
+    def at_revision(self, revision: int) -> KeysAt:
         """The state at a revision."""
         return self.moments[bisect_right(self.moments, revision, key=lambda one: one.revision) - 1]
 
@@ -127,7 +127,7 @@ class KeyspaceModel:
                 self._leases[lease] = index
             case commands.RevokeLease(lease):
                 self._end_lease(lease, index)
-            case commands.ExpireSharedLease(lease, at) if self._leases.get(lease) == at:
+            case commands.ExpireLease(lease, at) if self._leases.get(lease) == at:
                 self.expiries.setdefault(lease, []).append(index)
                 self._end_lease(lease, index)
             case commands.AdvanceEpoch(minimum, epoch, confirmed) if epoch > self.epoch:
@@ -224,7 +224,7 @@ class KeyspaceModel:
                 return None
         read = []
         for step in steps:
-            if isinstance(step, commands.Range):
+            if isinstance(step, commands.GetRange):
                 read.append(select(keys, step.key, step.end)[: step.limit])
             elif isinstance(step, commands.DeleteRange):
                 self._delete([item.key for item in select(keys, *step)], index)

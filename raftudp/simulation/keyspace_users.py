@@ -15,7 +15,7 @@ from raftudp.client.keys.calls import renewed_in_log
 from raftudp.client.results import Changes, Executed, LevelAtLeast, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
-from raftudp.replica.expiry.lease_expiry import SHARED_MARGIN_US
+from raftudp.replica.expiry.ttl_expiry import LEASE_MARGIN_US
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.checks.rising_revisions import Told
@@ -24,7 +24,7 @@ from raftudp.simulation.clients import CallerEnvironment, enlarged
 from raftudp.simulation.coroutine_caller import TIMEOUT_S, CoroutineCaller
 from raftudp.simulation.keyspace_model import Execution, Items, KeyspaceModel, select
 from raftudp.simulation.witness import Model
-from raftudp.store.keys.commands import AdvanceRevision, DeletePrefix, KeepLease, Range, Step
+from raftudp.store.keys.commands import AdvanceRevision, DeletePrefix, GetRange, KeepLease, Step
 
 KEYS: Final = tuple(b"e%d" % number for number in range(6))
 RANGES: Final = ((b"e", b"f"), (b"e1", b"e4"), (b"e2", b""), (b"\0", b"\0"), (b"k", b"l"))
@@ -222,13 +222,13 @@ class KeyspaceUser(CoroutineCaller):
             drawn = random.random()
             if drawn < 0.4 and unused_keys:
                 key, lease = unused_keys.pop(), random.choice((0, self._lease, self._lease))
-                return Range(key), api.PutKey(key, self._new_value(), lease)
+                return GetRange(key), api.PutKey(key, self._new_value(), lease)
             if drawn < 0.5:
                 deleted = random.choice(OWN_RANGES)
-                return Range(*deleted), api.DeleteRange(*deleted)
+                return GetRange(*deleted), api.DeleteRange(*deleted)
             if drawn < 0.65 and not is_nested:
                 return (self._draw_txn(unused_keys, is_nested=True),)
-            return (Range(*random.choice(RANGES), limit=random.randrange(3) or None),)
+            return (GetRange(*random.choice(RANGES), limit=random.randrange(3) or None),)
 
         success, failure = (
             tuple(step for _ in range(random.randrange(4)) for step in draw_steps())
@@ -316,7 +316,7 @@ class LateLeaseKeeper(KeyspaceUser):
         await self._grant(1)
         while self._lease and not self._is_finishing:
             early_us = self._random.randrange(self._random.choice((4_000, 40_000)))
-            await self._sleep(1_000_000 + SHARED_MARGIN_US - early_us)
+            await self._sleep(1_000_000 + LEASE_MARGIN_US - early_us)
             await self._renew(1)
 
 
@@ -362,7 +362,7 @@ def _reads(txn: api.Txn, result: api.TxnResult) -> Iterator[Items]:
     """The keys of each range. A deletion follows a read of the same range."""
     outcomes, read = iter(result.outcomes), 0
     for step, done in zip(txn.steps(lambda _: next(outcomes)), result.steps, strict=True):
-        if isinstance(step, Range):
+        if isinstance(step, GetRange):
             read = len(done.items)
             yield tuple(done.items)
         elif isinstance(step, api.DeleteRange):

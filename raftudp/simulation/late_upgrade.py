@@ -14,7 +14,7 @@ from raftudp.consensus.state import State
 from raftudp.consensus.vocabulary import Entry, EntryKind, Role
 from raftudp.encoding.records import encode_command
 from raftudp.feature_level import FLOOR
-from raftudp.limits import LEASE_MS_MINIMUM
+from raftudp.limits import TTL_MS_MINIMUM
 from raftudp.simulation.clients import LARGE_VALUE_BYTES, enlarged
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.simulation.pods import Pods
@@ -25,7 +25,7 @@ from raftudp.store.commands import (
     OpenSession,
     Operation,
     Put,
-    PutLeased,
+    PutWithTtl,
     Transaction,
 )
 from raftudp.store.keys.commands import AdvanceRevision, PutKey, Txn
@@ -98,7 +98,7 @@ class LateUpgrade:
             Put(key, enlarged(value, LARGE_VALUE_BYTES)),
             Delete(key),
             Transaction(((key, last_index),), ((key, value),), ()),
-            PutLeased(key, value, LEASE_MS_MINIMUM, None, None),
+            PutWithTtl(key, value, TTL_MS_MINIMUM, None, None),
             Txn((), (PutKey(key, value, 0, False, False),), ()),
         )
         return self._random.choice(operations)

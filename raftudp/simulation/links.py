@@ -8,7 +8,7 @@ from random import Random
 from typing import NamedTuple
 
 
-class Link(NamedTuple):
+class Uplink(NamedTuple):
     """The uplink of each host."""
 
     rtt_us: int
@@ -20,10 +20,10 @@ class Link(NamedTuple):
     """The share of packets that are lost at random, in each direction."""
 
 
-class Links:
+class Uplinks:
     """The uplinks of all hosts."""
 
-    def __init__(self, link: Link, random: Random, size_of: Callable[[object], int]) -> None:
+    def __init__(self, link: Uplink, random: Random, size_of: Callable[[object], int]) -> None:
         """`size_of` returns the bytes that a packet takes on a link."""
         self._link = link
         self._random = random

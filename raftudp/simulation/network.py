@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.simulation.event_queue import EventQueue
-from raftudp.simulation.links import Links
+from raftudp.simulation.links import Uplinks
 from raftudp.simulation.path_sizes import PathSizes
 from raftudp.simulation.settings import DrawnFaults
 
@@ -78,7 +78,7 @@ class Network:
         self.handle_loss: Callable[[str, str, object], None] | None = None
         """Called with the source, the destination and the packet."""
         self.is_faulty = True
-        self.links: Links | None = None
+        self.links: Uplinks | None = None
         """Without them, packets arrive within milliseconds, however many there are."""
         self.path_sizes: PathSizes | None = None
         """Without them, packets of any size arrive. They stay when the faults end."""

@@ -22,8 +22,8 @@ from raftudp.store.commands import (
     CompareAndSet,
     Delete,
     Put,
-    PutLeased,
-    RenewLease,
+    PutWithTtl,
+    RenewTtl,
     RestoreMachine,
     Transaction,
 )
@@ -73,7 +73,7 @@ def _asked(done: Done) -> list[tuple[bytes, OperationKind, Argument]]:
         case Transaction():
             is_refused = isinstance(done.value, Transacted) and not done.value.done
             return list(_parts(done.operation, is_refused=is_refused))
-        case Call() | RestoreMachine() | AskMachine() | PutLeased() | RenewLease():
+        case Call() | RestoreMachine() | AskMachine() | PutWithTtl() | RenewTtl():
             return []  # the search knows only keys without a time to live
         case _:
             raise AssertionError("only commands send restores")

@@ -125,7 +125,7 @@ class RestoreModel:
         if self._pending is None:
             return False
         match operation:
-            case commands.RenewLease() | keyspace.KeepLease() if not self._is_closed:
+            case commands.RenewTtl() | keyspace.KeepLease() if not self._is_closed:
                 return False
             case commands.Delete(key) if key.startswith(TOKENS):
                 self._revoked |= {key}

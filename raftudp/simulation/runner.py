@@ -30,7 +30,7 @@ SEEDS_AHEAD = 2
 """Runs submitted ahead for each process, so that none is idle while another one is slow."""
 
 
-class Failure(IntEnum):
+class RunFailure(IntEnum):
     """The kinds of failures. The values are the exit statuses of `raftudp simulate`."""
 
     VIOLATION = 1
@@ -42,7 +42,7 @@ class Failed(NamedTuple):
     """A failed run."""
 
     seed: int
-    failure: Failure
+    failure: RunFailure
     check: str
     message: str
     recent_events: tuple[str, ...]
@@ -69,19 +69,19 @@ def run_world(world: World) -> RunResult | Failed:
         return Failed(world.seed, *describe(error), recent_events)
 
 
-def describe(error: Exception) -> tuple[Failure, str, str]:
+def describe(error: Exception) -> tuple[RunFailure, str, str]:
     """The kind of failure, the check and the message for an exception.
 
     Assertions of the core count as safety violations.
     """
     if isinstance(error, Violation):
-        return Failure.VIOLATION, error.check, str(error)
+        return RunFailure.VIOLATION, error.check, str(error)
     if isinstance(error, Stuck):
-        return Failure.STUCK, "progress", str(error)
+        return RunFailure.STUCK, "progress", str(error)
     where = "".join(traceback.format_exception(error)[-4:])
     if isinstance(error, AssertionError):
-        return Failure.VIOLATION, "assertion", where
-    return Failure.CRASH, type(error).__name__, where
+        return RunFailure.VIOLATION, "assertion", where
+    return RunFailure.CRASH, type(error).__name__, where
 
 
 def run_seeds(
@@ -190,7 +190,7 @@ class Report:
     def status(self) -> int:
         """The exit status: 0 without failures, otherwise that of the worst failure."""
         kinds = {failed.failure for failed in self.failed}
-        for failure in (Failure.VIOLATION, Failure.CRASH, Failure.STUCK):
+        for failure in (RunFailure.VIOLATION, RunFailure.CRASH, RunFailure.STUCK):
             if failure in kinds:
                 return failure
         return 0

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from raftudp.limits import ITERATION_SHARE_WORK
 from raftudp.replica.guards.data_limit import UNLIMITED
 from raftudp.replica.snapshots.compaction import Compaction
-from raftudp.simulation.links import Link
+from raftudp.simulation.links import Uplink
 from raftudp.store.keys.history import HistoryLimits
 
 FAULTS: Final = (
@@ -176,7 +176,7 @@ class DrawnFaults(NamedTuple):
     wants_encryption: bool
     wants_search: bool
     wants_keyspace: bool
-    link: Link | None = None
+    link: Uplink | None = None
     processor: Processor = Processor()
     large_share: float = LARGE_SHARE
     """The fraction of the clients' values that need several datagrams."""
@@ -240,9 +240,9 @@ def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
     )
 
 
-def _draw_link(random: Random) -> Link:
+def _draw_link(random: Random) -> Uplink:
     """The slowest link is so slow that a few large values fill its queue."""
-    return Link(
+    return Uplink(
         rtt_us=random.choice((2_000, 30_000, 150_000)),
         bytes_per_second=random.choice((125_000, 1_250_000)),
         queue_us=random.choice((20_000, 1_000_000)),

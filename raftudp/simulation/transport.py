@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, cast
 
-from raftudp.client.session.roster import Source
+from raftudp.client.session.roster import AnswerSource
 from raftudp.congestion.runs import cut_runs, split_segments
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.vocabulary import ANY_INSTANCE, ServerId
@@ -59,7 +59,7 @@ class RequestPacket(NamedTuple):
 class AnswerPacket(NamedTuple):
     """A replica's answer as an object, with the data that its envelope would contain."""
 
-    source: Source
+    source: AnswerSource
     receiver: bytes
     """The ID of the client's process."""
     answer: Answer
@@ -91,7 +91,7 @@ class PlainTransport:
         self._send = send
         self._opened: set[tuple[bytes, int]] = set()
         nobody = ServerId(process.name, ANY_INSTANCE)
-        self._source = Source(address_of(process.name), nobody, process.process_id, None)
+        self._source = AnswerSource(address_of(process.name), nobody, process.process_id, None)
 
     def take_identity(self, identity: ServerId) -> None:
         """The process continues as another server, which belongs to no cluster."""

@@ -40,13 +40,13 @@ from raftudp.store.commands import (
     CompareAndSet,
     CompareMachines,
     Delete,
-    ExpireLease,
+    ExpireKey,
     OpenSession,
     Operation,
     Outcome,
     Put,
-    PutLeased,
-    RenewLease,
+    PutWithTtl,
+    RenewTtl,
     RestoreMachine,
     Transaction,
     UseMachine,
@@ -54,7 +54,7 @@ from raftudp.store.commands import (
 from raftudp.store.keys.changes import KeyChange
 from raftudp.store.keys.commands import (
     AdvanceEpoch,
-    ExpireSharedLease,
+    ExpireLease,
     KeyspaceWrite,
     is_keyspace_operation,
 )
@@ -128,18 +128,18 @@ class Model:
         if isinstance(operation, UseMachine | CompareMachines):
             self.restores.has_machine = True
             return
-        if isinstance(operation, ExpireLease | ExpireSharedLease):
+        if isinstance(operation, ExpireKey | ExpireLease):
             self.first_expiries.setdefault(operation.renewed_at, index)
         if isinstance(operation, AdvanceEpoch):
             next_revision = index + self.keyspace.offset
             operation = self.restores.raised(operation, next_revision, self.keyspace.epoch)
-        if isinstance(operation, ExpireSharedLease | AdvanceEpoch):
+        if isinstance(operation, ExpireLease | AdvanceEpoch):
             timed = [*self._renewals] if isinstance(operation, AdvanceEpoch) else []
             self.keyspace.execute(index, operation)
             for key in timed:  # a key that got a new revision begins its time again
                 self._renewals.setdefault(key, index)
             return
-        if isinstance(operation, ExpireLease):
+        if isinstance(operation, ExpireKey):
             if self._renewals.get(operation.key) == operation.renewed_at:
                 self._change(operation.key, index, None)
             return
@@ -197,8 +197,8 @@ class Model:
         assert not isinstance(operation, RESTORE_OPERATIONS)
         if isinstance(operation, Call | RestoreMachine):
             return Outcome.ANSWERED
-        if isinstance(operation, PutLeased | RenewLease):
-            return self._run_leased(index, operation)
+        if isinstance(operation, PutWithTtl | RenewTtl):
+            return self._run_with_ttl(index, operation)
         if isinstance(operation, Transaction):
             for key, expected in operation.expected:
                 if not self._is_met(key, expected):
@@ -217,14 +217,14 @@ class Model:
             self._change(operation.key, index, operation.value)
         return Outcome.DONE
 
-    def _run_leased(self, index: int, operation: PutLeased | RenewLease) -> Outcome:
+    def _run_with_ttl(self, index: int, operation: PutWithTtl | RenewTtl) -> Outcome:
         key = operation.key
         if operation.expected is not None and not self._is_met(key, operation.expected):
-            is_for_lock = isinstance(operation, PutLeased) and operation.token_minimum is not None
+            is_for_lock = isinstance(operation, PutWithTtl) and operation.token_minimum is not None
             if is_for_lock and index > self.unified_at:
                 self.keyspace.note_moment(index)
             return Outcome.DIFFERENT
-        if isinstance(operation, PutLeased):
+        if isinstance(operation, PutWithTtl):
             value = operation.value
             if operation.token_minimum is not None:
                 self._latest_token = max(self._latest_token + 1, operation.token_minimum)
@@ -356,7 +356,7 @@ def _values_written(operation: Operation | Get | AskMachine) -> tuple[bytes, ...
     """The values that an operation may write. No other operation writes the same ones."""
     if isinstance(operation, Transaction):
         return tuple(value for _, value in operation.puts)
-    return (operation.value,) if isinstance(operation, Put | CompareAndSet | PutLeased) else ()
+    return (operation.value,) if isinstance(operation, Put | CompareAndSet | PutWithTtl) else ()
 
 
 def _check_write(

@@ -44,7 +44,7 @@ from raftudp.simulation.keyspace_users import (
     Observations,
 )
 from raftudp.simulation.late_upgrade import LateUpgrade
-from raftudp.simulation.links import Link, Links
+from raftudp.simulation.links import Uplink, Uplinks
 from raftudp.simulation.lockers import Locker, Resource
 from raftudp.simulation.machine_replay import MachineReplay
 from raftudp.simulation.nemesis import NAMES, Nemesis
@@ -382,9 +382,9 @@ class World:
                 raise Stuck("the cluster was not created")
         self.network.is_faulty = True
 
-    def set_links(self, link: Link) -> Links:
+    def set_links(self, link: Uplink) -> Uplinks:
         """Give each host such an uplink from now on."""
-        self.network.links = Links(link, Random(self._random.getrandbits(64)), packet_bytes)
+        self.network.links = Uplinks(link, Random(self._random.getrandbits(64)), packet_bytes)
         return self.network.links
 
     def _tell_path(self, source: str, destination: str) -> None:

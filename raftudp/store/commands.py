@@ -6,7 +6,7 @@ from typing import Final, NamedTuple, TypeAlias
 from raftudp.feature_level import RESTORES
 from raftudp.store.keys.commands import (
     AdvanceEpoch,
-    ExpireSharedLease,
+    ExpireLease,
     KeyspaceOperation,
     Txn,
 )
@@ -49,7 +49,7 @@ class Transaction(NamedTuple):
     """Keys to remove, if they exist."""
 
 
-class PutLeased(NamedTuple):
+class PutWithTtl(NamedTuple):
     """Set the value of `key` for a limited time: the key expires unless it is renewed."""
 
     key: bytes
@@ -66,7 +66,7 @@ class PutLeased(NamedTuple):
     """
 
 
-class RenewLease(NamedTuple):
+class RenewTtl(NamedTuple):
     """Start the time to live of `key` again, if the key was not written since."""
 
     key: bytes
@@ -75,7 +75,7 @@ class RenewLease(NamedTuple):
     ttl_ms: int
 
 
-class ExpireLease(NamedTuple):
+class ExpireKey(NamedTuple):
     """Delete `key`, because its time to live is over. Only a leader proposes this.
 
     It belongs to no session. If the key was renewed or written since, nothing happens.
@@ -134,9 +134,9 @@ Operation: TypeAlias = (
     | Delete
     | CompareAndSet
     | Transaction
-    | PutLeased
-    | RenewLease
-    | ExpireLease
+    | PutWithTtl
+    | RenewTtl
+    | ExpireKey
     | OpenSession
     | Call
     | UseMachine
@@ -145,9 +145,9 @@ Operation: TypeAlias = (
     | KeyspaceOperation
     | RestoreOperation
 )
-LEASE_OPERATIONS: Final = (PutLeased, RenewLease, ExpireLease)
+TTL_OPERATIONS: Final = (PutWithTtl, RenewTtl, ExpireKey)
 MACHINE_OPERATIONS: Final = (Call, UseMachine, CompareMachines, RestoreMachine)
-OF_LEADERS: Final = (ExpireLease, UseMachine, CompareMachines, ExpireSharedLease, AdvanceEpoch)
+OF_LEADERS: Final = (ExpireKey, UseMachine, CompareMachines, ExpireLease, AdvanceEpoch)
 """Operations that a leader appends by itself. No client can request them."""
 BRANCH_PART_WORK: Final = 3
 _LEVELS: Final[dict[type[Operation], int]] = dict.fromkeys(RESTORE_OPERATIONS, RESTORES)

@@ -33,7 +33,7 @@ def is_executed(operation: commands.Operation, *, is_closed: bool) -> bool:
     either, so no outcome may say that a key, a lease or a revision is absent.
     """
     match operation:
-        case commands.RenewLease(key):
+        case commands.RenewTtl(key):
             return not is_closed or key.startswith(OPEN_PREFIXES)
         case keyspace.KeepLease() | keyspace.Compact():
             return not is_closed
@@ -41,7 +41,7 @@ def is_executed(operation: commands.Operation, *, is_closed: bool) -> bool:
             commands.Put(key)
             | commands.Delete(key)
             | commands.CompareAndSet(key)
-            | commands.PutLeased(key)
+            | commands.PutWithTtl(key)
             | keyspace.PlainPut(key)
             | keyspace.DeletePrefix(key)
         ):

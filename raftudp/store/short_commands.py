@@ -17,15 +17,15 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from raftudp.store.commands import (
     CompareAndSet,
     Delete,
-    ExpireLease,
+    ExpireKey,
     Outcome,
     Put,
-    PutLeased,
-    RenewLease,
+    PutWithTtl,
+    RenewTtl,
     Transaction,
 )
 from raftudp.store.keys.commands import PlainPut
-from raftudp.store.keys.executor import Changes, KeyspaceExecutor
+from raftudp.store.keys.executor import KeyspaceExecutor, KeyWrites
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.work import CHANGE_WORK, Steps
 
@@ -33,9 +33,9 @@ if TYPE_CHECKING:
     from typing_extensions import TypeIs
 
 ShortCommand: TypeAlias = (
-    Put | PlainPut | Delete | CompareAndSet | Transaction | PutLeased | RenewLease | ExpireLease
+    Put | PlainPut | Delete | CompareAndSet | Transaction | PutWithTtl | RenewTtl | ExpireKey
 )
-_Translation: TypeAlias = Changes | Outcome
+_Translation: TypeAlias = KeyWrites | Outcome
 """What a command would change now, or why it would change nothing."""
 
 _DONE: Final = Outcome.DONE
@@ -52,9 +52,9 @@ def execute(executor: KeyspaceExecutor, operation: ShortCommand, index: int) -> 
     changes = _TRANSLATORS[type(operation)](executor.store, operation)
     if type(operation) is Transaction and operation.expected:
         yield len(operation.expected)
-    elif type(operation) is PutLeased and operation.token_minimum is not None:
+    elif type(operation) is PutWithTtl and operation.token_minimum is not None:
         changes = _with_token(executor.store, changes, operation.token_minimum, index)
-    if not isinstance(changes, Changes):
+    if not isinstance(changes, KeyWrites):
         return changes
     if type(operation) is Transaction:
         yield from executor.change_in_steps(changes, index)
@@ -66,7 +66,7 @@ def execute(executor: KeyspaceExecutor, operation: ShortCommand, index: int) -> 
 def growth_of(executor: KeyspaceExecutor, operation: ShortCommand) -> int:
     """How much memory the operation would add now. Negative if it would free some."""
     changes = _TRANSLATORS[type(operation)](executor.store, operation)
-    return executor.growth_of_changes(changes) if isinstance(changes, Changes) else 0
+    return executor.growth_of_changes(changes) if isinstance(changes, KeyWrites) else 0
 
 
 def work_of(operation: ShortCommand) -> int:
@@ -75,13 +75,13 @@ def work_of(operation: ShortCommand) -> int:
 
 
 def _put(_: KeyValueStore, put: Put | PlainPut) -> _Translation:
-    return Changes(puts=(put,), deletes=(), times_to_live=())
+    return KeyWrites(puts=(put,), deletes=(), times_to_live=())
 
 
 def _delete(store: KeyValueStore, delete: Delete) -> _Translation:
     is_absent = store.records.get(delete.key) is None
     return (
-        Outcome.ABSENT if is_absent else Changes(puts=(), deletes=(delete.key,), times_to_live=())
+        Outcome.ABSENT if is_absent else KeyWrites(puts=(), deletes=(delete.key,), times_to_live=())
     )
 
 
@@ -89,7 +89,7 @@ def _compare_and_set(store: KeyValueStore, operation: CompareAndSet) -> _Transla
     key, expected, value = operation
     if not store.has_value(key, expected):
         return _DIFFERENT
-    return Changes(puts=((key, value),), deletes=(), times_to_live=())
+    return KeyWrites(puts=((key, value),), deletes=(), times_to_live=())
 
 
 def _transaction(store: KeyValueStore, transaction: Transaction) -> _Translation:
@@ -97,40 +97,40 @@ def _transaction(store: KeyValueStore, transaction: Transaction) -> _Translation
     for key, content in expected:
         if not _is_met(store, key, content):
             return _DIFFERENT
-    return Changes(puts=puts, deletes=deletes, times_to_live=())
+    return KeyWrites(puts=puts, deletes=deletes, times_to_live=())
 
 
-def _put_leased(store: KeyValueStore, operation: PutLeased) -> _Translation:
+def _put_with_ttl(store: KeyValueStore, operation: PutWithTtl) -> _Translation:
     key, value, ttl_ms, expected, _ = operation
     if expected is not None and not _is_met(store, key, expected):
         return _DIFFERENT
-    return Changes(puts=((key, value),), deletes=(), times_to_live=((key, ttl_ms),))
+    return KeyWrites(puts=((key, value),), deletes=(), times_to_live=((key, ttl_ms),))
 
 
 def _with_token(store: KeyValueStore, put: _Translation, minimum: int, index: int) -> _Translation:
     """An attempt to take a lock. The value begins with a new fencing token."""
-    if not isinstance(put, Changes):
+    if not isinstance(put, KeyWrites):
         if store.revisions.since:
             store.changed_at = index  # this revision is its place in the lock's queue
         return put
     ((key, value),), _, times_to_live = put
-    value = b"%d %b" % (store.leases.next_token(minimum), value)
-    return Changes(puts=((key, value),), deletes=(), times_to_live=times_to_live)
+    value = b"%d %b" % (store.ttls.next_token(minimum), value)
+    return KeyWrites(puts=((key, value),), deletes=(), times_to_live=times_to_live)
 
 
-def _renew(store: KeyValueStore, renewal: RenewLease) -> _Translation:
+def _renew(store: KeyValueStore, renewal: RenewTtl) -> _Translation:
     key, expected, ttl_ms = renewal
-    if store.leases.get(key) is None or not _is_met(store, key, expected):
+    if store.ttls.get(key) is None or not _is_met(store, key, expected):
         return _DIFFERENT
-    return Changes(puts=(), deletes=(), times_to_live=((key, ttl_ms),))
+    return KeyWrites(puts=(), deletes=(), times_to_live=((key, ttl_ms),))
 
 
-def _expire(store: KeyValueStore, expiry: ExpireLease) -> _Translation:
+def _expire(store: KeyValueStore, expiry: ExpireKey) -> _Translation:
     """The key stays if it was written or renewed since the leader decided this."""
-    lease = store.leases.get(expiry.key)
-    if lease is None or lease.renewed_at != expiry.renewed_at:
+    ttl = store.ttls.get(expiry.key)
+    if ttl is None or ttl.renewed_at != expiry.renewed_at:
         return _DIFFERENT
-    return Changes(puts=(), deletes=(expiry.key,), times_to_live=())
+    return KeyWrites(puts=(), deletes=(expiry.key,), times_to_live=())
 
 
 def _is_met(store: KeyValueStore, key: bytes, expected: bytes | int) -> bool:
@@ -146,7 +146,7 @@ _TRANSLATORS: Final[dict[type, Callable[[KeyValueStore, Any], _Translation]]] = 
     Delete: _delete,
     CompareAndSet: _compare_and_set,
     Transaction: _transaction,
-    PutLeased: _put_leased,
-    RenewLease: _renew,
-    ExpireLease: _expire,
+    PutWithTtl: _put_with_ttl,
+    RenewTtl: _renew,
+    ExpireKey: _expire,
 }

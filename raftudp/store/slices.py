@@ -1,7 +1,7 @@
 """The slices in which a frozen state machine is read out and loaded again.
 
 They come in this order: all sessions by last use, a user's own state machine with the results of
-its commands, all keys in order, the times to live of keys, shared leases, a pending restore with
+its commands, all keys in order, the times to live of keys, leases, a pending restore with
 its blocks, revisions, then the parts of an incomplete large command.
 """
 
@@ -11,19 +11,19 @@ from collections.abc import Sequence
 from typing import NamedTuple, TypeAlias
 
 from raftudp.store.keys.revisions import Revisions
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
 from raftudp.store.machine_slice import MachineSlice
 from raftudp.store.restores.commands import BeginRestore, RestoreBlock
 
 __all__ = [
     "CallResultsSlice",
     "FrozenSession",
+    "LeasesSlice",
     "MachineSlice",
     "PartsSlice",
     "RestoreSlice",
     "RevisionsSlice",
     "SessionsSlice",
-    "SharedLeasesSlice",
     "Slice",
     "slice_work",
 ]
@@ -84,8 +84,8 @@ Slice: TypeAlias = (
     | MachineSlice
     | CallResultsSlice
     | RecordsSlice
+    | TtlsSlice
     | LeasesSlice
-    | SharedLeasesSlice
     | RestoreSlice
     | RestoreBlock
     | RevisionsSlice
@@ -98,7 +98,7 @@ def slice_work(content: Slice) -> int:
     match content:
         case SessionsSlice(sessions):
             return sum(2 + len(session.results) // 3 for session in sessions)
-        case RecordsSlice() | LeasesSlice() | SharedLeasesSlice():
+        case RecordsSlice() | TtlsSlice() | LeasesSlice():
             return len(content.records)
         case RestoreBlock():
             return content.work

@@ -13,17 +13,17 @@ from typing import Final, assert_never
 
 from raftudp.compat.data.formats import format_at
 from raftudp.feature_level import RESTORES
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.store.keys.slices import RecordsSlice, TtlsSlice
 from raftudp.store.restores.commands import RestoreBlock
 from raftudp.store.slices import (
     CallResultsSlice,
     FrozenSession,
+    LeasesSlice,
     MachineSlice,
     PartsSlice,
     RestoreSlice,
     RevisionsSlice,
     SessionsSlice,
-    SharedLeasesSlice,
     Slice,
 )
 
@@ -40,7 +40,7 @@ class StateDigest:
         self._machine: hashlib._Hash | None = None
         """Of a user's own state machine; None if there is none."""
         self._call_results = hashlib.sha256()
-        self._leases = hashlib.sha256()
+        self._ttls = hashlib.sha256()
         self._latest_token = 0
         self._keyspace = hashlib.sha256()
         self.keys_count = 0
@@ -60,10 +60,10 @@ class StateDigest:
             case CallResultsSlice(revisions, results):
                 for revision, result in zip(revisions, results, strict=True):
                     self._call_results.update(b"".join(_framed(revision, result)))
-            case LeasesSlice(latest_token, keys, records):
+            case TtlsSlice(latest_token, keys, records):
                 self._latest_token = latest_token
-                self._leases.update(b"".join(_framed(*chain(*zip(keys, records, strict=True)))))
-            case SharedLeasesSlice(names, records):
+                self._ttls.update(b"".join(_framed(*chain(*zip(keys, records, strict=True)))))
+            case LeasesSlice(names, records):
                 self._keyspace.update(b"".join(_framed(*chain(*zip(names, records, strict=True)))))
             case RevisionsSlice(revisions, changed_at):
                 self._keyspace.update(b"".join(_framed(*revisions.numbers(), changed_at)))
@@ -102,8 +102,8 @@ class StateDigest:
         has_times_to_live, has_versions, *_ = format_at(level)
         if has_versions:
             parts.append(self._keyspace.digest())
-        leases = (self._latest_token, self._leases.digest()) if has_times_to_live else ()
-        return hashlib.sha256(b"".join(_framed(index, level, *parts, *leases))).digest()
+        ttls = (self._latest_token, self._ttls.digest()) if has_times_to_live else ()
+        return hashlib.sha256(b"".join(_framed(index, level, *parts, *ttls))).digest()
 
 
 def _digest_of(block: RestoreBlock) -> bytes:

@@ -47,8 +47,8 @@ from raftudp.store.keys.executor import KeyspaceExecutor
 from raftudp.store.keys.history import ChangeHistory, HistoryLimits
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.leases import Leases
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.store.keys.slices import RecordsSlice, TtlsSlice
+from raftudp.store.keys.times_to_live import TimesToLive
 from raftudp.store.keys.visibility import RESTORE_LOCK
 from raftudp.store.machines.own_machine import OwnMachine
 from raftudp.store.machines.runner import MachineOutOfMemory, MachineRunner
@@ -68,12 +68,12 @@ from raftudp.store.sessions import Sessions
 from raftudp.store.short_commands import is_short
 from raftudp.store.slices import (
     CallResultsSlice,
+    LeasesSlice,
     MachineSlice,
     PartsSlice,
     RestoreSlice,
     RevisionsSlice,
     SessionsSlice,
-    SharedLeasesSlice,
     Slice,
 )
 from raftudp.store.state_digest import StateDigest
@@ -296,7 +296,7 @@ class ReplicatedState:
     def memory_bytes(self) -> int:
         """An estimate of the memory that the keys and values take."""
         store = self.store
-        count = store.records.key_count + store.shared_leases.times.records.key_count
+        count = store.records.key_count + store.leases.times.records.key_count
         return store.size_bytes + KEY_MEMORY_BYTES * count
 
     def growth_of(self, operation: Operation) -> int:
@@ -326,9 +326,9 @@ class ReplicatedState:
         return self.store.history
 
     @property
-    def leases(self) -> Leases:
+    def ttls(self) -> TimesToLive:
         """The keys that have a time to live."""
-        return self.store.leases
+        return self.store.ttls
 
     def get(self, key: bytes) -> Item | None:
         """Return the item of `key`, or None if it is absent."""
@@ -363,8 +363,8 @@ class ReplicatedState:
         for content in self._machine_slices():
             digest.add(content)
         digest.add(self.store.all_records())
-        digest.add(self.leases.all_records())
-        digest.add(SharedLeasesSlice(*self.store.shared_leases.times.all_records()[1:]))
+        digest.add(self.ttls.all_records())
+        digest.add(LeasesSlice(*self.store.leases.times.all_records()[1:]))
         for pending in self._restore_slices():
             digest.add(pending)
         digest.add(RevisionsSlice(self.store.revisions, self.store.changed_at))
@@ -421,10 +421,10 @@ class ReplicatedState:
                 self._sessions.load_call_results(loaded)
             case RecordsSlice():
                 self.store.load(loaded)
+            case TtlsSlice():
+                self.ttls.load(loaded)
             case LeasesSlice():
-                self.leases.load(loaded)
-            case SharedLeasesSlice():
-                self.store.shared_leases.times.load(LeasesSlice(0, *loaded))
+                self.store.leases.times.load(TtlsSlice(0, *loaded))
             case RestoreSlice():
                 self.restore = PendingRestore(*loaded)
             case RestoreBlock():
@@ -639,8 +639,8 @@ class FrozenState:
         self._sessions = sessions
         has_times_to_live, has_versions, *_ = format_at(level)
         self._frozen_keys = store.freeze()
-        self._frozen_leases = store.leases.freeze() if has_times_to_live else None
-        self._frozen_shared = store.shared_leases.times.freeze() if has_versions else None
+        self._frozen_ttls = store.ttls.freeze() if has_times_to_live else None
+        self._frozen_leases = store.leases.times.freeze() if has_versions else None
         self._frozen_sessions = sessions.freeze()
         self._with_sessions = with_sessions
         self._extra = extra
@@ -666,14 +666,14 @@ class FrozenState:
         records = self._frozen_keys.read(SNAPSHOT_SLICE_BYTES)
         if records is not None:
             return records
+        if self._frozen_ttls is not None:
+            ttls = self._frozen_ttls.read(SNAPSHOT_SLICE_BYTES)
+            if ttls is not None:
+                return ttls
         if self._frozen_leases is not None:
             leases = self._frozen_leases.read(SNAPSHOT_SLICE_BYTES)
             if leases is not None:
-                return leases
-        if self._frozen_shared is not None:
-            shared = self._frozen_shared.read(SNAPSHOT_SLICE_BYTES)
-            if shared is not None:
-                return SharedLeasesSlice(shared.keys, shared.records)
+                return LeasesSlice(leases.keys, leases.records)
         return self._last.popleft() if self._last else None
 
     def release(self) -> None:

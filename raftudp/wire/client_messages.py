@@ -14,7 +14,7 @@ from typing import Final, NamedTuple, TypeAlias
 from raftudp.consensus.vocabulary import Cluster, Membership
 from raftudp.store.commands import CallStatus, Outcome
 from raftudp.store.keys.changes import Loss, Place
-from raftudp.store.keys.commands import Failure, Page, Range, StoredEvent
+from raftudp.store.keys.commands import Failure, GetRange, Page, StoredEvent
 from raftudp.store.keys.intervals import range_after
 
 PROTOCOL: Final = 1
@@ -371,7 +371,7 @@ class RangePages(NamedTuple):
 
     request: int
     stale: bool
-    fetch: Range
+    fetch: GetRange
     revision: int
     """0: the current one."""
     entries: int | None
@@ -421,7 +421,7 @@ class TxnAnswer(NamedTuple):
 
 
 class LeaseRequest(NamedTuple):
-    """Ask the leader about a shared lease."""
+    """Ask the leader about a lease."""
 
     request: int
     lease: int
@@ -444,7 +444,7 @@ RENEWALS_MAXIMUM: Final = 90
 
 
 class RenewLeases(NamedTuple):
-    """Start the times to live of shared leases again, without a log entry."""
+    """Start the times to live of leases again, without a log entry."""
 
     request: int
     names: bytes
@@ -468,7 +468,7 @@ class RenewalAnswer(NamedTuple):
 
 
 class LeaseAnswer(NamedTuple):
-    """The time to live of a shared lease, and one page of its keys."""
+    """The time to live of a lease, and one page of its keys."""
 
     request: int
     failure: Failure
@@ -480,7 +480,7 @@ class LeaseAnswer(NamedTuple):
 
 
 class LeasesRequest(NamedTuple):
-    """Request the IDs of shared leases: the first ones, or those that follow `after`."""
+    """Request the IDs of leases: the first ones, or those that follow `after`."""
 
     request: int
     after: int | None

@@ -12,7 +12,7 @@ from typing import Final
 
 from raftudp.congestion.flight import Flight, single
 from raftudp.congestion.path import LOSSY_FROM, NEVER, Path
-from raftudp.congestion.pieces import Progress
+from raftudp.congestion.pieces import PieceProgress
 from raftudp.congestion.ranges import Ranges
 from raftudp.congestion.runs import RUN_BYTES_MAXIMUM, RUN_PIECES_MAXIMUM, Run, run_of
 from raftudp.limits import (
@@ -42,7 +42,7 @@ _NUMBER_BITS: Final = PARTS_MAXIMUM.bit_length()
 """The key of a part in the `Flight` is its transfer, followed by its number in so many bits."""
 
 
-class OutgoingParts(Progress):
+class OutgoingParts(PieceProgress):
     """A large message, and what has become of its parts."""
 
     __slots__ = (

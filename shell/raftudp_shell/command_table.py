@@ -172,12 +172,12 @@ _FORMAT = _detail("--format", "jsonl, json, env, consul or etcd", "FORMAT")
 _FOR_MACHINE = (_EXACT, CommandOption("--raw", "print the result only, byte for byte"))
 _LEASE = Argument("ID", ArgumentKind.LEASE, "a lease, in hexadecimal, as 'lease list' shows it")
 _LEASES = (
-    ShellCommand(("lease",), (), "the same as 'lease list'", "shared_leases"),
+    ShellCommand(("lease",), (), "the same as 'lease list'", "leases"),
     ShellCommand(
         ("lease", "grant"),
         (Argument("TIME", ArgumentKind.NUMBER, "its time to live: 30 (seconds), 10m, 2h"),),
         "create a lease for 'put --lease'",
-        "shared_leases:grant",
+        "leases:grant",
         options=(CommandOption("--raw", "print only the ID"),),
         changes_state=True,
     ),
@@ -185,27 +185,27 @@ _LEASES = (
         ("lease", "run"),
         (Argument("COMMAND", ArgumentKind.FILE, "see 'raftudp lease run --help'", repeated=True),),
         "run a program with a new lease",
-        "shared_leases:run_program",
+        "leases:run_program",
         options=(_detail("--ttl", "the time to live of the lease", "TIME"),),
     ),
-    ShellCommand(("lease", "renew"), (_LEASE,), "start its time again", "shared_leases:renew"),
+    ShellCommand(("lease", "renew"), (_LEASE,), "start its time again", "leases:renew"),
     ShellCommand(
         ("lease", "keep-alive"),
         (_LEASE,),
         "renew it until Ctrl-C",
-        "shared_leases:keep_alive",
+        "leases:keep_alive",
         is_endless=True,
     ),
     ShellCommand(
         ("lease", "revoke"),
         (_LEASE,),
         "end it, and delete its keys",
-        "shared_leases:revoke",
+        "leases:revoke",
         options=(_YES,),
         changes_state=True,
     ),
-    ShellCommand(("lease", "show"), (_LEASE,), "its times and its keys", "shared_leases:show"),
-    ShellCommand(("lease", "list"), (), "the IDs of all leases", "shared_leases"),
+    ShellCommand(("lease", "show"), (_LEASE,), "its times and its keys", "leases:show"),
+    ShellCommand(("lease", "list"), (), "the IDs of all leases", "leases"),
 )
 _MORE = (
     ShellCommand(

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Final, NoReturn
 
 from raftudp.client.calls import TIMEOUT_S
-from raftudp.common.connection import Connection, find_connection
+from raftudp.common.connection import ConnectionSettings, find_connection
 from raftudp.common.standard_streams import run_guarded
 from raftudp.common.start import loading
 from raftudp.common.user_text import unusual_characters
@@ -91,7 +91,7 @@ def _run_directly(given: ProgramArguments, name: str) -> ExitStatus | None:
     return run_connected(client, connection, timeout_s, commands, as_json=as_json, program=typed)
 
 
-def connection_in(given: ProgramArguments) -> Connection:
+def connection_in(given: ProgramArguments) -> ConnectionSettings:
     """The cluster that these options mean. Raises ConfigurationError."""
     options = dict(given.options)
     return find_connection(

@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 
 from raftudp.client.calls import TIMEOUT_S
-from raftudp.common.connection import Connection
+from raftudp.common.connection import ConnectionSettings
 from raftudp.common.program import (
     SETTINGS,
     examples,
@@ -65,7 +65,7 @@ def main(
     Commands are typed at a prompt, given as arguments or with -c, or read from a pipe. 'help' lists
     them. `raftudp-shell` is the same as `raftudp shell`.
     """
-    connection = Connection(servers, None if key_file is None else str(key_file), marker)
+    connection = ConnectionSettings(servers, None if key_file is None else str(key_file), marker)
     try:
         client_addresses(servers)  # its errors name the option
         client = connect(connection, timeout)

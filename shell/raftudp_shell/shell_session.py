@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, cast
 
 from raftudp.client.calls import TIMEOUT_S
 from raftudp.client.udp_client import Client
-from raftudp.common.connection import Connection
+from raftudp.common.connection import ConnectionSettings
 from raftudp.common.start import start_collecting
 from raftudp.common.user_text import Chunks, read_lines
 from raftudp.diagnosis.commands import NOWHERE, Places, Prompt
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from raftudp_shell.screen import Screen
 
 
-def connect(connection: Connection, timeout_s: float) -> Client:
+def connect(connection: ConnectionSettings, timeout_s: float) -> Client:
     """A client of the cluster. Nothing is sent yet. Raises `RaftudpError` for wrong settings."""
     servers, key_file, marker = connection
     return Client(servers, key_file=key_file, marker=marker, timeout=timeout_s)
@@ -44,7 +44,7 @@ def connect(connection: Connection, timeout_s: float) -> Client:
 
 def run_connected(
     client: Client,
-    connection: Connection,
+    connection: ConnectionSettings,
     timeout_s: float,
     commands: Sequence[str | Words],
     *,

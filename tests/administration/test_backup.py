@@ -27,7 +27,7 @@ from raftudp.consensus.vocabulary import Cluster, Member, Membership, SnapshotHe
 from raftudp.encoding.snapshots import SnapshotEncoder
 from raftudp.errors import BackupError, BackupGone, ClientError, NoAnswer, NotDone
 from raftudp.store.keys.items import Item
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.store.keys.slices import RecordsSlice, TtlsSlice
 from raftudp.store.slices import MachineSlice, PartsSlice
 from raftudp.wire.client_messages import BackupBlock
 
@@ -40,7 +40,7 @@ def stream(
     opened: Cluster | None = CLUSTER,
     held: Sequence[Item] = ITEMS,
     machine: Sequence[MachineSlice] = (),
-    leases: Sequence[LeasesSlice] = (),
+    leases: Sequence[TtlsSlice] = (),
 ) -> bytes:
     """A snapshot of some items, and perhaps of a user's own state machine and of times to live."""
     encoder = SnapshotEncoder()

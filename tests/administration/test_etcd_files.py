@@ -31,11 +31,11 @@ from raftudp.limits import (
 )
 from raftudp.marker.file_marker import FileMarker
 from raftudp.store.keys.items import Item
-from raftudp.store.keys.leases import lease_from
+from raftudp.store.keys.leases import lease_id
 from raftudp.store.keys.records import KeyValue, key_value_of
 from raftudp.store.keys.revisions import ETCD_LEAD
-from raftudp.store.keys.shared_leases import lease_id
 from raftudp.store.keys.slices import RecordsSlice
+from raftudp.store.keys.times_to_live import ttl_from
 from tests.administration.etcd_files import (
     PAGE_BYTES,
     Pairs,
@@ -81,7 +81,7 @@ def read(source: bytes | BackupSource) -> tuple[BackupFacts, list[KeyValue]]:
                 keys += map(key_value_of, *one)
             else:
                 leases |= {
-                    lease_id(name): lease_from(it).ttl_ms for name, it in zip(*one, strict=True)
+                    lease_id(name): ttl_from(it).ttl_ms for name, it in zip(*one, strict=True)
                 }
         assert backup.facts.leases == len(leases)
         return backup.facts._replace(leases=leases), keys

@@ -16,17 +16,17 @@ import pytest
 
 from raftudp.administration import backup_file
 from raftudp.administration.backup_places import InMemory, StandardOutput
-from raftudp.administration.comparison import Comparison
+from raftudp.administration.comparison import BackupComparison
 from raftudp.administration.replacement import new_name
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import BackupError, NoAnswer
 from raftudp.marker.file_marker import FileMarker
 from raftudp.store.commands import Delete, Outcome, Put
 from raftudp.store.keys.items import Item
+from raftudp.store.keys.leases import lease_name
 from raftudp.store.keys.records import KeyValue
 from raftudp.store.keys.revisions import STEP
-from raftudp.store.keys.shared_leases import lease_name
-from raftudp.store.keys.slices import RecordsSlice, SharedLeasesSlice
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
 from raftudp.store.restores.commands import BeginRestore, RestoreBlock
 from tests.administration.test_backup import CLUSTER, ITEMS, Source, backed_up, stream
 from tests.administration.test_restore import (
@@ -204,7 +204,7 @@ def test_the_comparison_does_not_depend_on_the_slices(place: Path) -> None:
 
     for _ in range(200):
         (old, present), (new, backup) = drawn(), drawn()
-        found = Comparison(present, backup)
+        found = BackupComparison(present, backup)
         assert (found.added.keys, found.deleted.keys) == (
             len(new.keys() - old),
             len(old.keys() - new),
@@ -268,8 +268,8 @@ def test_a_comparison_reads_each_side_once(
     facts = backup_file.verify(place / "backup")._replace(leases=2)
 
     def with_leases(leases: list[int]) -> SimpleNamespace:
-        slices = [SharedLeasesSlice([lease_name(one)], [b""]) for one in leases]
+        slices = [LeasesSlice([lease_name(one)], [b""]) for one in leases]
         passes = [iter([RecordsSlice([b"a"], [bytes(8)]), *slices])]
         return SimpleNamespace(facts=facts, slices=passes.pop, leased_keys=lambda: iter(()))
 
-    assert Comparison(with_leases(present), with_leases([1, 3])).is_restored() == is_restored
+    assert BackupComparison(with_leases(present), with_leases([1, 3])).is_restored() == is_restored

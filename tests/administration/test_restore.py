@@ -48,13 +48,13 @@ from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.marker.file_marker import FileMarker
 from raftudp.store.commands import Command, OpenSession, Operation, Outcome, Put
 from raftudp.store.keys.items import Item
+from raftudp.store.keys.leases import lease_name
 from raftudp.store.keys.records import KeyValue, key_value_of, record_of
 from raftudp.store.keys.revisions import STEP, Revisions
-from raftudp.store.keys.shared_leases import lease_name
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.store.keys.slices import RecordsSlice, TtlsSlice
 from raftudp.store.restores import commands
 from raftudp.store.restores.commands import BeginRestore, CancelRestore, RestoreBlock, SwitchRestore
-from raftudp.store.slices import MachineSlice, PartsSlice, RevisionsSlice, SharedLeasesSlice, Slice
+from raftudp.store.slices import LeasesSlice, MachineSlice, PartsSlice, RevisionsSlice, Slice
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import BackupBlock, Figure
 from tests.administration.fake_servers import Server
@@ -474,8 +474,8 @@ def stream_at_level_6(cluster: Cluster, saved: Sequence[KeyValue]) -> bytes:
     expiring = [key for key in keys if key in [one.key for one in (TTL, *SAVED[3:6])]]
     slices: list[Slice] = [
         RecordsSlice(keys, [record_of(3, item) for item in saved]),
-        LeasesSlice(77, expiring, times(5_000, len(expiring))),
-        SharedLeasesSlice([lease_name(7)], times(60_000, 1)),
+        TtlsSlice(77, expiring, times(5_000, len(expiring))),
+        LeasesSlice([lease_name(7)], times(60_000, 1)),
         RevisionsSlice(Revisions(offset=100, since=1), 8),
         PartsSlice(0, 0, b""),
     ]
@@ -488,10 +488,10 @@ def test_keys_come_with_their_numbers_and_a_second_run_changes_nothing(place: Pa
     backed_up(Source(data=stream_at_level_6(CLUSTER, SAVED)), place / "backup")
     run_restore(place, target := Target())
     revision = target.state.revision
-    assert revision >= MINIMUM + AHEAD and target.state.leases.latest_token >= 77
+    assert revision >= MINIMUM + AHEAD and target.state.ttls.latest_token >= 77
     wanted = [item._replace(mod_revision=revision) for item in (TTL, LEASED, PLAIN, TOKEN)]
     assert [*target.held.values()] == wanted
-    assert target.state.leases.get(TTL.key).ttl_ms == 5_000
+    assert target.state.ttls.get(TTL.key).ttl_ms == 5_000
     run_restore(place, target)
     assert target.steps == ["lock", BeginRestore, RestoreBlock, SwitchRestore, "lock"]
     assert not target.reported_backups, "a temporary backup must not silence the alert"

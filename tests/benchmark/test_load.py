@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.benchmark.load import OTHER_DESCRIPTORS, Level, Load
+from raftudp.benchmark.load import OTHER_DESCRIPTORS, Level, LoadGenerator
 from raftudp.benchmark.workload import Workload
 from raftudp.errors import ConfigurationError
 from tests.integration.scripted_servers import KEY, ScriptedServers
@@ -22,7 +22,7 @@ def test_each_operation_runs_once(tmp_path: Path, clients: int, outstanding: int
     key_file.write_text(KEY.hex())
     workload = Workload(16, 8, 0.5, 100)
     with ScriptedServers() as servers:
-        load = Load(servers.addresses, key_file, clients=clients, timeout_us=10_000_000)
+        load = LoadGenerator(servers.addresses, key_file, clients=clients, timeout_us=10_000_000)
         with closing(load):
             puts = workload.puts()
             assert load.open(iter(puts), lambda: None) is None
@@ -42,7 +42,7 @@ def test_servers_can_have_host_names(tmp_path: Path) -> None:
     key_file.write_text(KEY.hex())
     with ScriptedServers() as servers:
         named = [address.replace("127.0.0.1", "localhost") for address in servers.addresses]
-        with closing(Load(named, key_file, clients=2, timeout_us=30_000_000)) as load:
+        with closing(LoadGenerator(named, key_file, clients=2, timeout_us=30_000_000)) as load:
             assert load.open(iter(Workload(16, 8, 0.5, 100).puts()), lambda: None) is None
 
 
@@ -52,9 +52,9 @@ def test_the_limit_of_open_files_is_raised() -> None:
     try:
         resource.setrlimit(resource.RLIMIT_NOFILE, (OTHER_DESCRIPTORS, limits[1]))
         with pytest.raises(ConfigurationError, match="choose fewer --clients, or raise `ulimit"):
-            Load(["127.0.0.1:9"], None, clients=2**40, timeout_us=1)
+            LoadGenerator(["127.0.0.1:9"], None, clients=2**40, timeout_us=1)
         with suppress(ConfigurationError):  # this process may have many other files open
-            Load(["127.0.0.1:9"], None, clients=100, timeout_us=1).close()
+            LoadGenerator(["127.0.0.1:9"], None, clients=100, timeout_us=1).close()
         assert resource.getrlimit(resource.RLIMIT_NOFILE)[0] == OTHER_DESCRIPTORS + 100
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, limits)

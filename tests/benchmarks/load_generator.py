@@ -14,7 +14,7 @@ import time
 from itertools import cycle
 from pathlib import Path
 
-from raftudp.benchmark.load import Level, Load
+from raftudp.benchmark.load import Level, LoadGenerator
 from raftudp.benchmark.workload import Workload
 from tests.benchmarks.figures import Figure
 from tests.benchmarks.measuring import processor_s
@@ -27,7 +27,7 @@ def run(options: argparse.Namespace) -> Figure:
     is_read = options.kind == "read"
     workload = Workload(16, options.value_bytes, float(is_read), options.keys)
     replicas = [int(process) for process in options.processes.split(",")]
-    load = Load(
+    load = LoadGenerator(
         options.servers.split(","),
         options.key_file,
         clients=options.clients,

@@ -11,7 +11,7 @@ import pytest
 
 from raftudp import native
 from raftudp.cli import up
-from raftudp.common.connection import Connection
+from raftudp.common.connection import ConnectionSettings
 from raftudp_shell.output import Output
 from tests.command_runner import CommandRunner
 
@@ -46,7 +46,7 @@ def test_the_command_for_a_second_terminal(monkeypatch: pytest.MonkeyPatch) -> N
         key_file=Path("/a b/key"),
     )
     monkeypatch.setattr(up, "programs_directory", lambda: "/my venv/bin")
-    own = Connection("ss-0=127.0.0.1:6000,ss-1=127.0.0.1:6001", "/a b/key", None)
+    own = ConnectionSettings("ss-0=127.0.0.1:6000,ss-1=127.0.0.1:6001", "/a b/key", None)
     monkeypatch.setattr(up, "find_connection", lambda: own)
     short = up._second_terminal(cluster, is_recorded=True)
     assert short == "In another terminal: '/my venv/bin'/raftudp shell"

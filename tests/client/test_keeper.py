@@ -10,7 +10,7 @@ from contextlib import AsyncExitStack, ExitStack
 import pytest
 
 from raftudp import Client, LockLost, NotDone
-from raftudp.store.commands import RenewLease
+from raftudp.store.commands import RenewTtl
 from tests.client.test_hanging_calls import thread_paused
 from tests.client.test_kept_leases import TTL_S, Holder, with_holder
 from tests.gateway.memory_store import Pause
@@ -51,7 +51,7 @@ async def test_a_hanging_renewal_delays_no_other(client: Holder) -> None:
         stuck = await (lock := client.lock("stuck", ttl=TTL_S)).__aenter__()
         held = await blocks.enter_async_context(client.lock("other", ttl=TTL_S))
         lease = await blocks.enter_async_context(client.lease(TTL_S))
-        client.before = Pause(lambda one: isinstance(one, RenewLease) and b"stuck" in one.key)
+        client.before = Pause(lambda one: isinstance(one, RenewTtl) and b"stuck" in one.key)
         for _ in range(3):
             assert not stuck.lost.is_set()
             await client.pass_time(TTL_S // 3)

@@ -9,7 +9,7 @@ import pytest
 from raftudp.client import calls
 from raftudp.client.requests import Get
 from raftudp.client.results import Deleted, Found, Swapped, Written
-from raftudp.client.session.roster import Source
+from raftudp.client.session.roster import AnswerSource
 from raftudp.errors import ClientError
 from raftudp.store.commands import CompareAndSet, Delete, Put
 from tests.client.world import CLUSTER, MS, World
@@ -28,9 +28,9 @@ class RepeatingWorld(World):
         """`repetitions`: how many arrive again with each new answer, before it or after it."""
         super().__init__(seed=seed, loss=0.02, delay_us=(200, 2 * MS))
         self._repetitions = repetitions
-        self._earlier: list[tuple[Source, bytes]] = []
+        self._earlier: list[tuple[AnswerSource, bytes]] = []
 
-    def _travel_back(self, source: Source, answer: bytes) -> None:
+    def _travel_back(self, source: AnswerSource, answer: bytes) -> None:
         self._earlier.append((source, answer))
         super()._travel_back(source, answer)
         for _ in range(self._repetitions):

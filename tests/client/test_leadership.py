@@ -6,7 +6,7 @@ from itertools import count
 from random import Random
 
 from raftudp.client.session.leadership import ASKED_AT_A_TIME, LeaderSearch
-from raftudp.client.session.roster import KnownServer, Roster, Source
+from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
 from raftudp.client.session.timers import Timers
 from raftudp.consensus.vocabulary import ServerId
 from raftudp.wire.client_messages import Hello, HelloAnswer, LeaderHint, RefusalReason
@@ -44,7 +44,7 @@ class Search:
         address = f"host-{number}"
         request = next(h.request for server, h in reversed(self.asked) if server == address)
         name = f"ss-{number}"
-        source = Source(address, ServerId(name, bytes(16)), name.encode().ljust(16), CLUSTER)
+        source = AnswerSource(address, ServerId(name, bytes(16)), name.encode().ljust(16), CLUSTER)
         hint = NOBODY if leader is None else LeaderHint(f"ss-{leader}", f"host-{leader}")
         server = self.server(number)
         assert self.roster.admit(source, server, now_us)
@@ -145,7 +145,7 @@ def test_another_server_at_the_leaders_address_is_noticed() -> None:
     search = Search()
     search.answer(0, leader=2)
     assert search.roster.take_newly_silent() == set()
-    source = Source("host-2", ServerId("ss-0", bytes(16)), b"ss-0".ljust(16), CLUSTER)
+    source = AnswerSource("host-2", ServerId("ss-0", bytes(16)), b"ss-0".ljust(16), CLUSTER)
     request = next(h.request for server, h in reversed(search.asked) if server == "host-2")
     answer = HelloAnswer(request, source.process, LeaderHint("ss-2", "host-2"), True)
     search.roster.admit(source, search.server(2), SECOND)
@@ -180,7 +180,7 @@ def test_an_empty_server_with_the_leaders_name_is_not_the_leader() -> None:
     """It has the leader's old address, and knows the new leader."""
     search = Search()
     server, request = search.server(0), search.asked[0][1].request
-    source = Source("host-0", ServerId("ss-0", bytes(16)), b"blank".ljust(16), None)
+    source = AnswerSource("host-0", ServerId("ss-0", bytes(16)), b"blank".ljust(16), None)
     hint = LeaderHint("ss-0", "new place")
     search.roster.admit(source, server, SECOND)
     search.search.receive(server, source, HelloAnswer(request, source.process, hint, False), SECOND)

@@ -10,12 +10,12 @@ from raftudp.client.requests import Get, Operation, Release
 from raftudp.client.results import Swapped, Transacted
 from raftudp.encoding.records import encode_command
 from raftudp.errors import ClientError, NotDone, OutcomeUnknown
-from raftudp.store.commands import Command, Delete, OpenSession, PutLeased, Transaction
+from raftudp.store.commands import Command, Delete, OpenSession, PutWithTtl, Transaction
 from raftudp.wire.client_messages import Write
 from tests.client.world import CLUSTER, MS, RECOVERED, SECOND, World, expect, ignores
 
 KEY = key_of("nightly")
-ATTEMPT = PutLeased(KEY, b"me", 15_000, 0, 0)
+ATTEMPT = PutWithTtl(KEY, b"me", 15_000, 0, 0)
 
 
 def opened() -> World:
@@ -65,7 +65,7 @@ def test_a_lock_that_nobody_waits_for_is_released() -> None:
     assert world.session.is_ending_locks
     assert ends_free(world)
     assert [type(command.operation) for command in world.state.applied[-2:]] == [
-        PutLeased,
+        PutWithTtl,
         Transaction,
     ]
 

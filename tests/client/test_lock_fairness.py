@@ -17,16 +17,16 @@ from raftudp.client.results import Changes, Found, Swapped, Value
 from raftudp.compat.clients.changes import decode_changes
 from raftudp.compat.clients.door import Door, translate_answers
 from raftudp.compat.clients.messages import WAITS_FOR_LOCK, WatchAnswer, WatchRequest
-from raftudp.compat.levels import LEASES
+from raftudp.compat.levels import TIMES_TO_LIVE
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.replica.received import Origin
 from raftudp.replica.requests.lock_queues import LockQueues
 from raftudp.replica.requests.watch_requests import Watches
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.replica.scheduling.turns import Turns
+from raftudp.replica.scheduling.turns import WorkQueues
 from raftudp.simulation.event_queue import EventQueue
-from raftudp.store.commands import Command, OpenSession, Outcome, PutLeased, Transaction
+from raftudp.store.commands import Command, OpenSession, Outcome, PutWithTtl, Transaction
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import LeaderHint, LockTurn
 from tests.client.world import CLUSTER, MS, SECOND
@@ -61,7 +61,7 @@ class Leader:
         self._machine = ReplicatedState(decode_command)
         self._responses = ResponseBatcher(lambda _: 944)
         self._budget = WorkBudget(0)
-        self._turns = Turns(self._budget, 1_000)
+        self._turns = WorkQueues(self._budget, 1_000)
         self._watches = Watches(self._machine, self._responses, self._turns, self._budget)
         self._queues = LockQueues(self._machine, self._responses, self._budget)
         self._door = Door(self._machine, self._responses)
@@ -70,7 +70,7 @@ class Leader:
         self._numbers = count()
         self._due_us = 0
         """When the next iteration is due if nothing arrives."""
-        self._machine.apply_level(1, LEASES)
+        self._machine.apply_level(1, TIMES_TO_LIVE)
         self._apply(Command(SESSION, 0, 0, 0, OpenSession()))
 
     def forget_old_clients(self) -> None:
@@ -84,7 +84,7 @@ class Leader:
     def _receive(self, client: Looper, request: Operation) -> None:
         now_us = self.schedule.now_us
         match request:
-            case PutLeased(key, token_minimum=minimum):
+            case PutWithTtl(key, token_minimum=minimum):
                 if client.is_old or minimum == 0:
                     self._door.locks.note_attempt(key, now_us)
                 self.schedule.at(now_us + COMMIT_US, self._write, client, request)
@@ -112,11 +112,11 @@ class Leader:
         index = self._machine.last_applied + 1
         return self._machine.apply_command(index, 1, encode_command(command))[1].outcome
 
-    def _write(self, client: Looper, request: PutLeased | Transaction) -> None:
+    def _write(self, client: Looper, request: PutWithTtl | Transaction) -> None:
         self.writes += 1
         sequence = self._machine.last_applied
         outcome = self._apply(Command(SESSION, 2, sequence, sequence, request))
-        if isinstance(request, PutLeased):
+        if isinstance(request, PutWithTtl):
             answer = Swapped(outcome is Outcome.DONE, self._machine.last_applied, "")
             self.schedule.at(self.schedule.now_us + MS, client.take, answer)
         else:

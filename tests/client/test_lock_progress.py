@@ -28,8 +28,8 @@ from raftudp.client.requests import Get, ReadChanges, Release
 from raftudp.client.results import Changes, Deleted, Found, Renewed, Swapped, Transacted
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, ClientError, InvalidRequest, LockHeld, NoAnswer
-from raftudp.limits import KEY_BYTES_MAXIMUM, LEASE_MS_MINIMUM, OWNER_BYTES_MAXIMUM
-from raftudp.store.commands import Delete, PutLeased, RenewLease, Transaction
+from raftudp.limits import KEY_BYTES_MAXIMUM, OWNER_BYTES_MAXIMUM, TTL_MS_MINIMUM
+from raftudp.store.commands import Delete, PutWithTtl, RenewTtl, Transaction
 from raftudp.store.keys.changes import KeyChange
 from raftudp.store.keys.items import Item
 from tests.client.world import CLUSTER, RECOVERED, SECOND, World, expect
@@ -68,7 +68,7 @@ def test_a_free_lock_needs_two_requests() -> None:
     world = World()
     lock = progress()
     sent_us = world.now_us
-    assert isinstance(step(world, lock), PutLeased)
+    assert isinstance(step(world, lock), PutWithTtl)
     assert not lock.is_held
     assert isinstance(step(world, lock), Get)
     assert lock.is_held
@@ -85,7 +85,7 @@ def test_a_renewal_counts_from_before_it_was_sent() -> None:
     assert until_us - TTL_US < lock.due_us < until_us - TTL_US // 2
     world.run_for(lock.due_us - world.now_us)
     sent_us = world.now_us
-    assert isinstance(step(world, lock), RenewLease)
+    assert isinstance(step(world, lock), RenewTtl)
     assert world.now_us >= sent_us + SECOND
     assert lock.until_us == sent_us + TTL_US
 
@@ -98,7 +98,7 @@ def test_a_failed_renewal_does_not_extend_the_lock() -> None:
     lock.next_request(lock.due_us, CLUSTER)
     lock.fail(NoAnswer("no leader", "no-leader"), lock.due_us)
     assert lock.is_held and lock.until_us == until_us
-    assert isinstance(lock.next_request(lock.due_us, CLUSTER), RenewLease)
+    assert isinstance(lock.next_request(lock.due_us, CLUSTER), RenewTtl)
 
 
 def test_a_deleted_key_ends_the_lock() -> None:
@@ -115,12 +115,12 @@ def test_a_client_that_waits_tries_after_the_release_only() -> None:
     """It writes nothing until then. It also notices a release that comes before its watch."""
     world = World()
     first, second = held(world), progress(2)
-    assert isinstance(step(world, second), PutLeased)
+    assert isinstance(step(world, second), PutWithTtl)
     assert second.is_waiting
     assert world.ask(expect(first.release(0), Release))
     assert isinstance(step(world, second), ReadChanges)
     world.run_for(SPREAD_US_MAXIMUM)
-    assert isinstance(step(world, second), PutLeased)
+    assert isinstance(step(world, second), PutWithTtl)
     step(world, second)
     assert second.is_held and second.token > first.token
 
@@ -152,7 +152,7 @@ def test_a_revision_can_be_that_of_another_lock() -> None:
     assert other.is_held and other.revision == first.revision
     assert not recovered.ask(expect(first.release(0), Release))
     assert not recovered.ask(calls.transact(Held("nightly", first).condition, put={"a": "1"}))
-    assert isinstance(step(recovered, first), RenewLease)
+    assert isinstance(step(recovered, first), RenewTtl)
     assert first.is_lost
     assert isinstance(step(recovered, early), Get)
     assert not early.is_held
@@ -172,7 +172,7 @@ def test_a_revision_of_an_earlier_epoch_means_nothing() -> None:
         found = expect(recovered.ask(lock.next_request(0, CLUSTER)), Found)
         lock.receive(found, 0, RECOVERED)
         assert not lock.is_held
-    assert isinstance(lock.next_request(0, RECOVERED), PutLeased)
+    assert isinstance(lock.next_request(0, RECOVERED), PutWithTtl)
 
 
 @pytest.mark.parametrize("known", [CLUSTER, None])
@@ -195,7 +195,7 @@ def test_a_lock_is_renewed_first_if_the_answers_took_too_long() -> None:
     world.run_for(TTL_US)
     assert isinstance(step(world, lock), Get)
     assert not lock.is_held and lock.release(0) is not None
-    assert isinstance(step(world, lock), RenewLease)
+    assert isinstance(step(world, lock), RenewTtl)
     assert lock.is_held and lock.until_us > world.now_us
 
     late = LockProgress(key_of("late"), b"me", TTL_MS, Random(1))
@@ -203,9 +203,9 @@ def test_a_lock_is_renewed_first_if_the_answers_took_too_long() -> None:
     world.run_for(TTL_US)
     step(world, late)
     world.ask(Delete(key_of("late")))
-    assert isinstance(step(world, late), RenewLease)
+    assert isinstance(step(world, late), RenewTtl)
     assert not late.is_held and not late.is_lost and late.release(0) is None
-    assert isinstance(step(world, late), PutLeased)
+    assert isinstance(step(world, late), PutWithTtl)
 
 
 def test_a_lock_that_expired_before_its_token_was_read_is_not_held() -> None:
@@ -217,7 +217,7 @@ def test_a_lock_that_expired_before_its_token_was_read_is_not_held() -> None:
     held(world)
     assert [step(world, lock) for _ in range(2)] == [Get(KEY, stale=True), Get(KEY)]
     assert not lock.is_held
-    assert isinstance(step(world, lock), PutLeased)
+    assert isinstance(step(world, lock), PutWithTtl)
     assert lock.is_waiting
 
 
@@ -229,7 +229,7 @@ def test_lost_changes_lead_to_another_attempt() -> None:
     step(world, lock)
     assert isinstance(lock.next_request(world.now_us, CLUSTER), ReadChanges)
     lock.fail(ChangesLost("lost"), world.now_us)
-    assert isinstance(lock.next_request(lock.due_us, CLUSTER), PutLeased)
+    assert isinstance(lock.next_request(lock.due_us, CLUSTER), PutWithTtl)
 
 
 def test_clients_that_wait_spread_their_attempts() -> None:
@@ -252,7 +252,7 @@ def test_clients_that_wait_spread_their_attempts() -> None:
         lock.receive(Changes((taken,), revision + 1, False), now_us)
         assert isinstance(lock.next_request(now_us + SECOND, CLUSTER), ReadChanges)
     lock.receive(Changes((free,), 50, False), SECOND * 9)
-    assert isinstance(lock.next_request(SECOND * 9 + SPREAD_US_MINIMUM, CLUSTER), PutLeased)
+    assert isinstance(lock.next_request(SECOND * 9 + SPREAD_US_MINIMUM, CLUSTER), PutWithTtl)
     lock.receive(Swapped(False, 52, ""), SECOND * 9)
     assert lock.releases_missed == 4
 
@@ -262,14 +262,14 @@ def test_a_hold_begins_when_the_lock_is_used() -> None:
     world = World()
     lock = progress(hold_ms=60_000)
     taken = step(world, lock)
-    assert isinstance(taken, PutLeased) and taken.ttl_ms == TTL_MS
+    assert isinstance(taken, PutWithTtl) and taken.ttl_ms == TTL_MS
     step(world, lock)
     assert not lock.is_held
     released = lock.release(world.now_us)
     assert released is not None and isinstance(released.write, Transaction)
     began_us = world.now_us
     renewal = step(world, lock)
-    assert isinstance(renewal, RenewLease) and renewal.ttl_ms == 60_000
+    assert isinstance(renewal, RenewTtl) and renewal.ttl_ms == 60_000
     assert lock.is_held and lock.until_us == began_us + 60 * SECOND
     assert lock.due_us == began_us + TTL_US // 3
 
@@ -285,7 +285,7 @@ def test_renewals_never_shorten_a_hold() -> None:
     while world.now_us < end_us:
         world.run_for(lock.due_us - world.now_us)
         sent_us = world.now_us
-        renewal = expect(step(world, lock), RenewLease)
+        renewal = expect(step(world, lock), RenewTtl)
         assert 0 <= sent_us + renewal.ttl_ms * 1_000 - max(end_us, sent_us + TTL_US) < 1_000
         assert lock.until_us == sent_us + renewal.ttl_ms * 1_000
 
@@ -298,12 +298,12 @@ def test_a_lock_with_a_hold_is_not_released_before() -> None:
         step(world, lock)
     end_us = lock.until_us
     kept = lock.release(end_us - 3 * SECOND)
-    assert isinstance(kept.write, RenewLease) and kept.write.ttl_ms == 3_000
+    assert isinstance(kept.write, RenewTtl) and kept.write.ttl_ms == 3_000
     world.ask(kept)
     found = world.ask(Get(KEY))
     assert isinstance(found, Found) and found.item is not None
     kept = lock.release(end_us - 1)
-    assert isinstance(kept.write, RenewLease) and kept.write.ttl_ms == LEASE_MS_MINIMUM
+    assert isinstance(kept.write, RenewTtl) and kept.write.ttl_ms == TTL_MS_MINIMUM
     released = lock.release(end_us)
     assert released is not None
     assert isinstance(released.write, Transaction) and world.ask(released)
@@ -363,7 +363,7 @@ def test_the_last_attempt_is_not_given_up_at_once(monkeypatch: pytest.MonkeyPatc
     assert attempt.next()[0] < ATTEMPT_S  # for changes
     lock.fail(ChangesLost("lost"), 0)
     wait_s, request = attempt.next()
-    assert isinstance(request, PutLeased) and wait_s == ATTEMPT_S
+    assert isinstance(request, PutWithTtl) and wait_s == ATTEMPT_S
 
 
 def test_no_time_left_is_not_the_fault_of_the_servers() -> None:

@@ -23,7 +23,7 @@ from raftudp.wire import client_messages as wire
 from raftudp.wire.replica_states import CATCHING_UP
 from tests.client.world import CLUSTER, MS, SECOND, World, expect, for_kind, refuses
 
-PUT, LEASES = Put(b"k", b"v"), Question(wire.LeasesRequest(0, None))
+PUT, TIMES_TO_LIVE = Put(b"k", b"v"), Question(wire.LeasesRequest(0, None))
 MEMBER_DOWN = refuses(
     wire.RefusalReason.VERSION_UNKNOWN, wire.Admin, hint=wire.LeaderHint("ss-2", "host-2:6000")
 )
@@ -45,7 +45,11 @@ def below_the_floor(version: str = "0.6.0", *, is_member_down: bool = False) -> 
 
 @pytest.mark.parametrize(
     ("operation", "kind"),
-    [(PUT, Written), (LEASES, wire.LeasesAnswer), (new_watch("", 1).next_request(1), RangeKeys)],
+    [
+        (PUT, Written),
+        (TIMES_TO_LIVE, wire.LeasesAnswer),
+        (new_watch("", 1).next_request(1), RangeKeys),
+    ],
 )
 def test_the_level_is_raised_once(operation: Operation, kind: type) -> None:
     """By the first write, or by a read that needs it."""
@@ -70,9 +74,9 @@ def test_a_member_that_is_down_stops_only_what_needs_the_floor() -> None:
     for operation in (PUT, calls.put("lock", "1", 5), PUT):
         expect(world.ask(operation, 50 * MS), Written)
     assert len(world.received(wire.Admin)) == 1
-    for operation in (LEASES, Put(bytes(2_000), b"")):
+    for operation in (TIMES_TO_LIVE, Put(bytes(2_000), b"")):
         expect(world.ask(operation, 3 * SECOND), NotDone, "ss-2 has not answered")
-    world.ask(LEASES, 20 * MS)
+    world.ask(TIMES_TO_LIVE, 20 * MS)
     world.run_for(SECOND)
     datagrams = world.datagrams
     world.run_for(10 * SECOND)

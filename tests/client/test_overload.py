@@ -24,7 +24,7 @@ from raftudp.compat.clients.messages import WatchRequest
 from raftudp.encoding.records import decode_command
 from raftudp.errors import ClientError, NoAnswer, NotDone
 from raftudp.limits import LIST_ITEMS_MAXIMUM, LONG_CALLS_AT_A_TIME
-from raftudp.store.commands import Put, RenewLease, Transaction
+from raftudp.store.commands import Put, RenewTtl, Transaction
 from raftudp.wire.client_messages import (
     Answer,
     Hello,
@@ -227,13 +227,13 @@ def test_renewals_go_first_and_alone(backlog: int) -> None:
     for _ in range(backlog):
         world.submit(PUT, 60 * SECOND)
     for _ in range(40):
-        renewal = RenewLease(b"lock", written.revision, 10_000)
+        renewal = RenewTtl(b"lock", written.revision, 10_000)
         handles = [world.submit(operation) for operation in [PUT, renewal] * 30][1::2]
         world.run_for(20 * MS)
         assert all(expect(world.completed.get(handle), Renewed).done for handle in handles)
     for write in world.received(Write):
         kinds = [type(decode_command(data).operation) for data in write.commands]
-        assert RenewLease not in kinds or kinds == [RenewLease]
+        assert RenewTtl not in kinds or kinds == [RenewTtl]
 
 
 def test_a_lost_renewal_does_not_wait_for_other_repetitions() -> None:
@@ -243,7 +243,7 @@ def test_a_lost_renewal_does_not_wait_for_other_repetitions() -> None:
     for _ in range(400):
         world.submit(PUT)
     world.run_for(SECOND)
-    handle = world.submit(RenewLease(b"lock", written.revision, 10_000))
+    handle = world.submit(RenewTtl(b"lock", written.revision, 10_000))
     world.loss = 1
     world.run_for(10 * MS)
     world.loss = 0
@@ -251,7 +251,7 @@ def test_a_lost_renewal_does_not_wait_for_other_repetitions() -> None:
     expect(world.completed.get(handle), Renewed)
 
 
-def test_renewals_of_shared_leases_do_not_wait_for_other_questions() -> None:
+def test_renewals_of_leases_do_not_wait_for_other_questions() -> None:
     """Not even for those with the same message."""
     world = opened()
     world.change(script=ignores(LeaseRequest))

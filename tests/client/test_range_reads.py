@@ -11,12 +11,19 @@ import pytest
 from raftudp.client.requests import ListKeys, ReadRange
 from raftudp.client.results import Listing, RangeKeys
 from raftudp.client.session.range_reads import STARTS_MAXIMUM, VERY_LONG_READS_MAXIMUM
-from raftudp.compat.levels import KEYSPACE, LEASES, ONE_REVISION
+from raftudp.compat.levels import KEYSPACE, ONE_REVISION, TIMES_TO_LIVE
 from raftudp.encoding.records import decode_command
 from raftudp.errors import Compacted, FutureRevision, NoAnswer
 from raftudp.limits import KEY_BYTES_MAXIMUM
 from raftudp.store.commands import Command, Operation, Put, Transaction
-from raftudp.store.keys.commands import AdvanceEpoch, AdvanceRevision, Compact, Failure, Page, Range
+from raftudp.store.keys.commands import (
+    AdvanceEpoch,
+    AdvanceRevision,
+    Compact,
+    Failure,
+    GetRange,
+    Page,
+)
 from raftudp.store.keys.history import HistoryLimits
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.range_reads import WINDOW_KEYS
@@ -26,7 +33,7 @@ from tests.client.world import MS, World, expect, for_kind
 from tests.store.applying import CLIENT, SHORT_HISTORY, apply, opening, write
 
 KEYS = [b"k%02d" % number for number in range(20)]
-ALL = Range(b"k", b"l", None, False)
+ALL = GetRange(b"k", b"l", None, False)
 READS = wire.RangePages
 
 
@@ -73,7 +80,7 @@ class Changing(World):
         return listing
 
 
-@pytest.mark.parametrize("level", [LEASES, KEYSPACE, ONE_REVISION])
+@pytest.mark.parametrize("level", [TIMES_TO_LIVE, KEYSPACE, ONE_REVISION])
 @pytest.mark.parametrize(
     "wanted",
     [
@@ -113,7 +120,7 @@ def test_later_pages_need_no_requests() -> None:
     assert len(world.received(READS)) == 2
 
 
-@pytest.mark.parametrize("level", [LEASES, KEYSPACE, ONE_REVISION])
+@pytest.mark.parametrize("level", [TIMES_TO_LIVE, KEYSPACE, ONE_REVISION])
 def test_pages_that_pass_the_revision_on_show_one_moment(level: int) -> None:
     """Each may be read by a new client, as in a gateway."""
     world = Changing(level)
@@ -263,5 +270,5 @@ def test_pages_end_with_keys_of_the_largest_size() -> None:
         world.execute(Put(key, b""))
     assert len(world.listing(ListKeys(b"\xff")).items) == len(keys)
     assert not world.listing(ListKeys(b"", keys[-1])).items
-    found = expect(world.ask(ReadRange(Range(b"\xff", b"\0", None, False))), RangeKeys)
+    found = expect(world.ask(ReadRange(GetRange(b"\xff", b"\0", None, False))), RangeKeys)
     assert [item.key for item in found.items] == keys

@@ -12,7 +12,7 @@ from raftudp.client.keys.renewals import REQUESTS_MAXIMUM, Renewals
 from raftudp.client.results import Executed
 from raftudp.errors import NoAnswer
 from raftudp.store.keys.commands import Failure, KeepLease, Receipt
-from raftudp.store.keys.shared_leases import lease_id
+from raftudp.store.keys.leases import lease_id
 from raftudp.wire import client_messages as w
 
 ABSENT, EXPIRING = 404, 405

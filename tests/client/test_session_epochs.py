@@ -14,7 +14,7 @@ from raftudp.client.results import Found, Listing, Swapped, Transacted, Written
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.records import decode_command
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
-from raftudp.store.commands import Put, PutLeased
+from raftudp.store.commands import Put, PutWithTtl
 from raftudp.store.keys.commands import Compare, DeleteRange, Relation, Target, Txn
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import (
@@ -450,7 +450,7 @@ def test_a_change_that_was_never_sent_is_made_in_the_new_epoch() -> None:
     operations = [
         calls.transact(put={"a": "1"}),
         calls.put("b", "1", 5),
-        PutLeased(key_of("nightly"), b"me", 5_000, 0, 0),
+        PutWithTtl(key_of("nightly"), b"me", 5_000, 0, 0),
         calls.transact({"first": 2}, {"first": "lost"}),
     ]
     handles = [world.submit(each) for each in operations]

@@ -14,7 +14,7 @@ from raftudp.client import calls
 from raftudp.client.requests import Get, Question
 from raftudp.client.results import Found, Written
 from raftudp.client.session.refusals import TEXTS
-from raftudp.client.session.roster import Condition, Roster, Source
+from raftudp.client.session.roster import AnswerSource, Condition, Roster
 from raftudp.compat.clients.messages import PartsReceived
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.encoding.records import decode_command
@@ -418,9 +418,9 @@ def test_servers_that_lost_their_data_after_a_refusal_are_empty() -> None:
     roster = Roster(("host-0", "host-1"))
     server = roster.servers["host-0"]
     identity = ServerId("ss-0", bytes(16))
-    roster.admit(Source("host-0", identity, b"before", CLUSTER), server, 1)
+    roster.admit(AnswerSource("host-0", identity, b"before", CLUSTER), server, 1)
     roster.note_refusal(server, RefusalReason.NOT_LEADER, NOBODY)
-    roster.admit(Source("host-0", identity, b"after", None), server, 2)
+    roster.admit(AnswerSource("host-0", identity, b"after", None), server, 2)
     failure = roster.explain(0)
     assert failure.reason == "blank"
     assert "only empty servers answered (ss-0)" in str(failure)

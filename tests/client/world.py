@@ -16,7 +16,7 @@ from raftudp.client.requests import Operation
 from raftudp.client.results import Value, Written
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.fast_path import FastPathSession
-from raftudp.client.session.roster import Source
+from raftudp.client.session.roster import AnswerSource
 from raftudp.compat.clients.messages import LEVEL_SEQUENCE, PartsReceived, WatchRequest
 from raftudp.congestion.runs import Run, cut
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, ServerId
@@ -252,8 +252,8 @@ class Replica:
     def identity(self) -> ServerId:
         return ServerId(self.name, self.name.encode().ljust(16, b"."))
 
-    def source(self) -> Source:
-        return Source(self.address, self.identity, self.process, self.cluster)
+    def source(self) -> AnswerSource:
+        return AnswerSource(self.address, self.identity, self.process, self.cluster)
 
     @property
     def leads(self) -> bool:
@@ -354,7 +354,7 @@ class Replica:
 
     def _answer_query(self, request: Ask | LifetimeRequest) -> Answer:
         if isinstance(request, LifetimeRequest):
-            lease = self.state.machine.leases.get(request.key)
+            lease = self.state.machine.ttls.get(request.key)
             return LifetimeAnswer(request.request, None if lease is None else lease.ttl_ms * 1_000)
         answer = self.state.machine.own_machine.read(request.query)
         assert answer is not None
@@ -553,7 +553,7 @@ class World:
         for answer in replica.take(body, cluster):
             self._travel_back(source, answer)
 
-    def _travel_back(self, source: Source, answer: bytes) -> None:
+    def _travel_back(self, source: AnswerSource, answer: bytes) -> None:
         arrived: list[bool] = []
 
         def arrive() -> None:

@@ -7,10 +7,10 @@ from typing import Final
 
 from raftudp.congestion.flight import Flight, single
 from raftudp.congestion.path import NEVER, Path
-from raftudp.congestion.pieces import Progress
+from raftudp.congestion.pieces import PieceProgress
 from raftudp.congestion.ranges import Ranges
 from raftudp.simulation.event_queue import EventQueue
-from raftudp.simulation.links import Link, Links
+from raftudp.simulation.links import Uplink, Uplinks
 
 DATAGRAM_BYTES: Final = 1_200
 MBIT: Final = 125_000
@@ -19,17 +19,17 @@ MBIT: Final = 125_000
 class Bottleneck:
     """One uplink, and the time."""
 
-    def __init__(self, link: Link, seed: int = 0) -> None:
+    def __init__(self, link: Uplink, seed: int = 0) -> None:
         self.schedule = EventQueue()
         self.random = Random(seed)
         self.queues_us: list[int] = []
         """How long each datagram waited for the link."""
         self.change(link)
 
-    def change(self, link: Link) -> None:
+    def change(self, link: Uplink) -> None:
         """Another route from now on."""
         self.link = link
-        self._links = Links(link, self.random, lambda _: DATAGRAM_BYTES)
+        self._links = Uplinks(link, self.random, lambda _: DATAGRAM_BYTES)
 
     def answer_us(self) -> int | None:
         """Send a datagram now. Returns when it is acknowledged; None if it is lost."""
@@ -58,7 +58,7 @@ class Stream:
         self._answer_loss = answer_loss
         self.path = Path(DATAGRAM_BYTES)
         self._flight = Flight(self.path)
-        self._pieces = Progress(total_bytes // DATAGRAM_BYTES)
+        self._pieces = PieceProgress(total_bytes // DATAGRAM_BYTES)
         self._received = Ranges()
         self._timer_us = NEVER
         self._paused_until_us = 0

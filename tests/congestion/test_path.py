@@ -14,7 +14,7 @@ from raftudp.congestion.path import (
     Path,
 )
 from raftudp.limits import IN_FLIGHT_BYTES_MAXIMUM
-from raftudp.simulation.links import Link
+from raftudp.simulation.links import Uplink
 from tests.congestion.streams import DATAGRAM_BYTES, MBIT, Bottleneck, RenoStream, Stream
 
 
@@ -31,7 +31,7 @@ def shares(bottleneck: Bottleneck, streams: list[Stream | RenoStream], seconds: 
 @pytest.mark.parametrize("loss", [0.0, 0.01, 0.05])
 def test_a_stream_fills_the_link_with_a_short_queue(rtt_ms: int, loss: float) -> None:
     """Random loss costs little, and a queue of one second is not filled."""
-    bottleneck = Bottleneck(Link(rtt_ms * 1_000, 10 * MBIT, 1_000_000, loss))
+    bottleneck = Bottleneck(Uplink(rtt_ms * 1_000, 10 * MBIT, 1_000_000, loss))
     stream = Stream(bottleneck)
     bottleneck.run(1 + rtt_ms / 100)
     assert shares(bottleneck, [stream], 4)[0] > 0.87 - 2 * loss
@@ -41,7 +41,7 @@ def test_a_stream_fills_the_link_with_a_short_queue(rtt_ms: int, loss: float) ->
 
 def test_a_short_queue_does_not_overflow_all_the_time() -> None:
     """The sender can't see such a queue in the round trip, only in the losses."""
-    bottleneck = Bottleneck(Link(60_000, 20 * MBIT, 3_000))
+    bottleneck = Bottleneck(Uplink(60_000, 20 * MBIT, 3_000))
     stream = Stream(bottleneck)
     bottleneck.run(2)
     before_bytes = stream.sent_bytes
@@ -53,7 +53,7 @@ def test_a_short_queue_does_not_overflow_all_the_time() -> None:
 @pytest.mark.parametrize("rtt_ms", [5, 30, 100])
 def test_streams_share_a_link_and_do_not_drive_the_queue_up(rtt_ms: int) -> None:
     """Later streams take the queue of the earlier ones for a part of the round trip at first."""
-    bottleneck = Bottleneck(Link(rtt_ms * 1_000, 5 * MBIT, 1_000_000))
+    bottleneck = Bottleneck(Uplink(rtt_ms * 1_000, 5 * MBIT, 1_000_000))
     streams: list[Stream | RenoStream] = []
     for _ in range(3):
         streams.append(Stream(bottleneck))
@@ -65,7 +65,7 @@ def test_streams_share_a_link_and_do_not_drive_the_queue_up(rtt_ms: int) -> None
 @pytest.mark.parametrize("rtt_ms", [10, 30, 100])
 def test_a_tcp_stream_gets_a_third_of_the_link_and_leaves_some(rtt_ms: int) -> None:
     """TCP fills the queue. That must not silence a sender that looks at the delay."""
-    bottleneck = Bottleneck(Link(rtt_ms * 1_000, 10 * MBIT))
+    bottleneck = Bottleneck(Uplink(rtt_ms * 1_000, 10 * MBIT))
     stream = Stream(bottleneck)
     bottleneck.run(1)
     ours, theirs = shares(bottleneck, [stream, RenoStream(bottleneck)], 10)
@@ -76,7 +76,7 @@ def test_a_tcp_stream_gets_a_third_of_the_link_and_leaves_some(rtt_ms: int) -> N
 @pytest.mark.parametrize(("rtt_ms", "queue_ms"), [(10, 5), (30, 5), (30, 10)])
 def test_a_tcp_stream_gets_a_fair_share_of_a_short_queue(rtt_ms: int, queue_ms: int) -> None:
     """The queue is too short to slow down a sender that only looks at the delay."""
-    bottleneck = Bottleneck(Link(rtt_ms * 1_000, 10 * MBIT, queue_ms * 1_000))
+    bottleneck = Bottleneck(Uplink(rtt_ms * 1_000, 10 * MBIT, queue_ms * 1_000))
     stream = Stream(bottleneck)
     bottleneck.run(1)
     reno = RenoStream(bottleneck)
@@ -89,7 +89,7 @@ def test_a_fast_path_gets_runs_and_its_socket_buffer_does_not_overflow() -> None
     acknowledges each datagram alone.
     """
     rate = 1_600 * MBIT
-    bottleneck = Bottleneck(Link(200, rate, 135_000 * 1_000_000 // rate))
+    bottleneck = Bottleneck(Uplink(200, rate, 135_000 * 1_000_000 // rate))
     stream = Stream(bottleneck)
     bottleneck.run(0.06)
     stream.runs.clear()
@@ -104,7 +104,7 @@ def test_a_fast_path_gets_runs_and_its_socket_buffer_does_not_overflow() -> None
 @pytest.mark.parametrize("is_cut", [False, True])
 def test_the_window_shrinks_after_timeouts_unless_the_receiver_only_paused(is_cut: bool) -> None:
     """RFC 9002, section 7.6. Then it grows as at the start."""
-    link = Link(30_000, 20 * MBIT)
+    link = Uplink(30_000, 20 * MBIT)
     bottleneck = Bottleneck(link)
     stream = Stream(bottleneck)
     bottleneck.run(1)
@@ -125,10 +125,10 @@ def test_the_window_shrinks_after_timeouts_unless_the_receiver_only_paused(is_cu
 @pytest.mark.parametrize(("before_ms", "after_ms"), [(1, 100), (30, 45), (100, 10)])
 def test_a_stream_follows_a_change_of_the_route(before_ms: int, after_ms: int) -> None:
     """A longer route looks like a queue. On a shorter one, nearly the whole window is lost."""
-    bottleneck = Bottleneck(Link(before_ms * 1_000, 20 * MBIT))
+    bottleneck = Bottleneck(Uplink(before_ms * 1_000, 20 * MBIT))
     stream = Stream(bottleneck)
     bottleneck.run(1.5)
-    bottleneck.change(Link(after_ms * 1_000, 20 * MBIT))
+    bottleneck.change(Uplink(after_ms * 1_000, 20 * MBIT))
     bottleneck.run(2)
     assert shares(bottleneck, [stream], 2)[0] > 0.8
 
@@ -169,7 +169,7 @@ def test_the_window_has_a_limit() -> None:
 
 def test_a_heartbeat_does_not_measure_the_base_before_the_queue_is_drained() -> None:
     """It would take the queue for the base, and the window would double."""
-    bottleneck = Bottleneck(Link(90_000, 10 * MBIT, 1_000_000))
+    bottleneck = Bottleneck(Uplink(90_000, 10 * MBIT, 1_000_000))
     path = Stream(bottleneck).path
     bottleneck.run(1)
     while 1.5 * path.window_bytes > path.in_flight_bytes:

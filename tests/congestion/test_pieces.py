@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.congestion.pieces import Joiner, Progress
+from raftudp.congestion.pieces import Joiner, PieceProgress
 
 
 @given(st.binary(min_size=1, max_size=60), st.integers(1, 9), st.data())
@@ -36,7 +36,7 @@ def test_pieces_of_another_size_or_beyond_the_end_do_not_fit(numbers: range, siz
 
 def test_only_sent_pieces_are_acknowledged_and_these_are_not_sent_again():
     """An acknowledgement may come after its piece has counted as lost."""
-    progress = Progress(10)
+    progress = PieceProgress(10)
     assert progress.take_new(8) == range(8)
     progress.lost.add(range(1, 6))
     assert progress.acknowledge(range(4, 99)) == [range(4, 8)]

@@ -20,7 +20,7 @@ from raftudp.administration.cluster_creation import (
 )
 from raftudp.administration.quorum_recovery import Recovered, recover
 from raftudp.client.inspection import explanation
-from raftudp.client.session.roster import Roster, Source
+from raftudp.client.session.roster import AnswerSource, Roster
 from raftudp.consensus.vocabulary import ServerId
 from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.own_state import LEADER_MISSED_US, OwnStateJudge
@@ -55,7 +55,7 @@ def error_of(situation: Situation) -> str:
     for name, server in zip(situation.servers, roster.servers.values(), strict=True):
         if answer := situation.answer(name):
             roster.admit(
-                Source(server.address, ServerId(name, b""), b"", answer.cluster), server, 0
+                AnswerSource(server.address, ServerId(name, b""), b"", answer.cluster), server, 0
             )
             roster.note_names(answer.membership)
             usual = "not-open" if situation.leader else "not-leader" if answer.cluster else "empty"

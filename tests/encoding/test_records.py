@@ -35,7 +35,7 @@ from raftudp.store.commands import (
     OpenSession,
     Operation,
     Put,
-    RenewLease,
+    RenewTtl,
     RestoreMachine,
     Transaction,
     UseMachine,
@@ -280,7 +280,7 @@ def test_a_keyspace_command_with_wrong_fields_is_refused(
 
 @pytest.mark.parametrize(
     "operation",
-    [Transaction(((b"a", 7),), (), ()), RenewLease(b"a", 7, 5_000), KeepLease(7)],
+    [Transaction(((b"a", 7),), (), ()), RenewTtl(b"a", 7, 5_000), KeepLease(7)],
     ids=lambda operation: type(operation).__name__,
 )
 def test_a_command_has_only_one_encoding(operation: Operation):

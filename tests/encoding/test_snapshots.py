@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.compat.levels import KEYSPACE, LEASES, MACHINES, ONE_REVISION
+from raftudp.compat.levels import KEYSPACE, MACHINES, ONE_REVISION, TIMES_TO_LIVE
 from raftudp.compat.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE_BYTES_OLD
 from raftudp.consensus.vocabulary import Member, Membership, SnapshotHead
 from raftudp.encoding import cbor
@@ -23,19 +23,19 @@ from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
-    LEASE_MS_MAXIMUM,
-    LEASE_MS_MINIMUM,
     SESSION_OUTSTANDING_MAXIMUM,
     SESSIONS_MAXIMUM,
     SNAPSHOT_RECORD_BYTES_MAXIMUM,
     SNAPSHOT_SLICE_BYTES,
     SNAPSHOT_SLICE_RESULTS,
+    TTL_MS_MAXIMUM,
+    TTL_MS_MINIMUM,
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp.store.commands import CallStatus, Outcome
 from raftudp.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM
 from raftudp.store.keys.revisions import Revisions
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.store.keys.slices import RecordsSlice, TtlsSlice
 from raftudp.store.slices import (
     CallResultsSlice,
     FrozenSession,
@@ -273,17 +273,17 @@ def lease_record(renewed_at: int, ttl_ms: int = 5_000) -> bytes:
     return renewed_at.to_bytes(8) + ttl_ms.to_bytes(8)
 
 
-LEASED_HEAD = HEAD._replace(level=LEASES)
-LEASED_FIELDS = (0, FORMAT_VERSION + LEASES, *HEAD[:-1])
+LEASED_HEAD = HEAD._replace(level=TIMES_TO_LIVE)
+LEASED_FIELDS = (0, FORMAT_VERSION + TIMES_TO_LIVE, *HEAD[:-1])
 LEASED = (b"a", b"b"), (lease_record(1), lease_record(INDEX))
 
 
 def test_times_to_live_come_back_equal():
     """From their feature level on, a snapshot has them. Before, it is rejected."""
-    slices: list[Slice] = [LeasesSlice(77, *LEASED), LeasesSlice(77, (), ()), NO_PARTS]
+    slices: list[Slice] = [TtlsSlice(77, *LEASED), TtlsSlice(77, (), ()), NO_PARTS]
     assert plain(decode(stream_of(slices, LEASED_HEAD))[1]) == plain(slices)
     with pytest.raises(DecodeError):
-        decode(stream_of(slices, LEASED_HEAD._replace(level=LEASES - 1)))
+        decode(stream_of(slices, LEASED_HEAD._replace(level=TIMES_TO_LIVE - 1)))
 
 
 @pytest.mark.parametrize(
@@ -295,8 +295,8 @@ def test_times_to_live_come_back_equal():
         (1, (b"a", b"a"), LEASED[1]),
         (1, (b"a",), (lease_record(0),)),
         (1, (b"a",), (lease_record(INDEX + 1),)),
-        (1, (b"a",), (lease_record(1, LEASE_MS_MINIMUM - 1),)),
-        (1, (b"a",), (lease_record(1, LEASE_MS_MAXIMUM + 1),)),
+        (1, (b"a",), (lease_record(1, TTL_MS_MINIMUM - 1),)),
+        (1, (b"a",), (lease_record(1, TTL_MS_MAXIMUM + 1),)),
         (1, (b"a",), (lease_record(1)[:-1],)),
     ],
 )

@@ -13,7 +13,7 @@ from raftudp.etcd.loading import etcd_api
 from raftudp.limits import SYSTEM_PREFIX
 from raftudp.serving import authentication
 from raftudp.serving.access.tokens import ADMINISTRATOR, record_key
-from raftudp.serving.authentication import Names
+from raftudp.serving.authentication import CallerNames
 from raftudp.serving.responses import HttpError
 from raftudp.store.commands import Delete
 from raftudp.store.keys.commands import DeletePrefix
@@ -64,7 +64,9 @@ def with_certificates(world: World, anonymous: str | None = None, **settings: An
 def writable(world: World, server: Served, name: str) -> tuple[bytes, ...] | None:
     """The prefixes of a certificate, at a server where unknown names get all rights."""
     try:
-        found = world.run(server.server.authenticator.identify_by_name(Names(name, ADMINISTRATOR)))
+        found = world.run(
+            server.server.authenticator.identify_by_name(CallerNames(name, ADMINISTRATOR))
+        )
     except HttpError as error:
         if error.status != 401:
             raise

@@ -16,7 +16,7 @@ from jh2.settings import SettingCodes
 
 from raftudp.etcd.http2.compression import Decoder, encode
 from raftudp.etcd.http2.connection import WINDOW_BYTES, Http2Connection
-from raftudp.etcd.http2.frames import Violation
+from raftudp.etcd.http2.frames import ProtocolViolation
 from raftudp.etcd.http2.stream import Stream
 from tests.etcd_api import raw_http2 as raw
 from tests.etcd_api.test_http2_rules import CONNECTION_ERRORS, MALFORMED, STREAM_ERRORS, VALID
@@ -214,7 +214,7 @@ def check_blocks(data: bytes) -> None:
             wanted = [tuple(field) for field in other.decode(block, raw=True)]
         try:
             assert own.decode(block) == wanted
-        except Violation:
+        except ProtocolViolation:
             assert wanted is None or has_a_padded_number(block)
             return
 

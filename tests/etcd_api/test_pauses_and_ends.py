@@ -9,7 +9,7 @@ import pytest
 
 from raftudp.errors import NoAnswer
 from raftudp.etcd.http2.floods import Credit
-from raftudp.etcd.http2.frames import Violation
+from raftudp.etcd.http2.frames import ProtocolViolation
 from raftudp.limits import HTTP_IDLE_TIMEOUT_S, MIB
 from raftudp.serving import connections
 from raftudp.store.commands import Put
@@ -41,7 +41,7 @@ def test_a_steady_flood_of_resets_is_no_pause() -> None:
     """If many connections flood, the server reads only some thousand per second from each."""
     credit = Credit()
     credit.begin(0)
-    with pytest.raises(Violation):  # noqa: PT012  # any round may raise it
+    with pytest.raises(ProtocolViolation):  # noqa: PT012  # any round may raise it
         for number in range(5_000):
             credit.spend_on_cancel(number / 2_000)
 

@@ -14,7 +14,7 @@ from raftudp.encoding.records import encode_command
 from raftudp.limits import INTEGER_MAXIMUM, PARTS_MAXIMUM, PARTS_MISSING_MAXIMUM
 from raftudp.store.commands import Command, CompareAndSet, Delete, OpenSession, Outcome, Put
 from raftudp.store.keys.changes import KeyChange, Place
-from raftudp.store.keys.commands import Failure, Page, Range
+from raftudp.store.keys.commands import Failure, GetRange, Page
 from raftudp.store.keys.items import Item
 from raftudp.wire import client_messages as w
 from raftudp.wire.codec import encode_answer, encode_request
@@ -205,7 +205,7 @@ class FalseRequests:
 
     def _range_pages(self) -> w.RangePages:
         number, yes = self._number, self._yes
-        fetch = Range(self._key(), self._key(), self._random.choice([None, number()]), yes())
+        fetch = GetRange(self._key(), self._key(), self._random.choice([None, number()]), yes())
         entries = self._random.choice([None, number()])
         return w.RangePages(number(), yes(), fetch, number(), entries, yes(), number(999))
 

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftudp.client.requests import Administer, Get, ListKeys
-from raftudp.client.session.roster import Source
+from raftudp.client.session.roster import AnswerSource
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.errors import DecodeError
 from raftudp.store.commands import Put
@@ -58,7 +58,7 @@ def test_every_operation_ends_once_whatever_is_answered(seed: int) -> None:
                 cluster=random.choice(OTHER_CLUSTERS), process=random.choice(processes)
             )
         if random.random() < 0.1:
-            source = Source("", ServerId("stranger", b"s" * 16), b"x" * 16, CLUSTER)
+            source = AnswerSource("", ServerId("stranger", b"s" * 16), b"x" * 16, CLUSTER)
         body = encode_answer(false_requests.answer())
         if random.random() < 0.1:
             body = body[:-1]

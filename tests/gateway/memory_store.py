@@ -10,7 +10,7 @@ from raftudp import AsyncClient
 from raftudp.client.connection.link import Link
 from raftudp.client.results import Listing
 from raftudp.client.session.request_transport import Outgoing
-from raftudp.client.session.roster import Source
+from raftudp.client.session.roster import AnswerSource
 from raftudp.common.clock import monotonic_us
 from raftudp.congestion.runs import Run
 from raftudp.consensus.vocabulary import Cluster
@@ -52,7 +52,7 @@ class MemoryStore:
         return None if item is None else item.value
 
     def ttl_s(self, key: bytes) -> float:
-        return self.state.leases.get(key).ttl_ms / 1_000
+        return self.state.ttls.get(key).ttl_ms / 1_000
 
     def write(self, operation: Any) -> None:
         """Execute a command at once."""
@@ -85,7 +85,7 @@ class MemoryStore:
         for each in answers:
             if link := self.links.get(each.origin):
                 link.deliver(
-                    Source(ADDRESS, node.identity, node.process, self.cluster), each.answer
+                    AnswerSource(ADDRESS, node.identity, node.process, self.cluster), each.answer
                 )
 
 
@@ -96,10 +96,10 @@ class MemoryLink(Link):
         super().__init__([ADDRESS], None, places, wake, lambda _: None)
         self._store, self._wake = store, wake
         self._origin = Origin(("127.0.0.1", len(store.links) + 1), self._identity.instance_id)
-        self._arrived: list[tuple[Source, bytes]] = []
+        self._arrived: list[tuple[AnswerSource, bytes]] = []
         store.links[self._origin] = self
 
-    def deliver(self, source: Source, answer: Answer | bytes) -> None:
+    def deliver(self, source: AnswerSource, answer: Answer | bytes) -> None:
         self._arrived.append((source, answer if type(answer) is bytes else encode_answer(answer)))
         self._wake()
 

@@ -9,7 +9,7 @@ import pytest
 
 from raftudp.client.requests import Get, Release
 from raftudp.errors import NoAnswer, NotDone, OutcomeUnknown
-from raftudp.store.commands import Put, PutLeased, RenewLease, Transaction
+from raftudp.store.commands import Put, PutWithTtl, RenewTtl, Transaction
 from tests.gateway.memory_store import Pause, failing
 from tests.gateway.world import Served, World
 
@@ -18,7 +18,7 @@ LOST = OutcomeUnknown("no answer", "request")
 
 
 def sets_a_ttl(operation: Any) -> bool:
-    return isinstance(operation, PutLeased | RenewLease)
+    return isinstance(operation, PutWithTtl | RenewTtl)
 
 
 def test_take_renew_and_release(http: Served, world: World) -> None:

@@ -16,8 +16,8 @@ from raftudp.serving.password_checks import (
     REMEMBERED_S,
     WAIT_S_MAXIMUM,
     WAITING_MAXIMUM,
+    AttemptSource,
     PasswordChecks,
-    Source,
 )
 from raftudp.serving.responses import HttpError
 from tests.gateway.world import World
@@ -51,7 +51,7 @@ class Callers:
         self.settle()
 
     def begin(self, text: bytes, address: str = "a", port: int = 0) -> asyncio.Task[bool]:
-        work = self.checks.is_right(PASSWORD, text, Source(address, port, lambda: True))
+        work = self.checks.is_right(PASSWORD, text, AttemptSource(address, port, lambda: True))
         self._tasks.append(self.world.loop.create_task(work))
         return self._tasks[-1]
 

@@ -116,7 +116,7 @@ def test_reads_in_a_transaction_see_its_earlier_steps(cluster: LocalCluster) -> 
     async def check(space: Keyspace, _: AsyncClient) -> None:
         old = (await space.put(PutKey(b"a", b"1"))).revision
         is_old = (Compare(b"a", b"", Target.VALUE, Relation.EQUAL, b"1"),)
-        read = commands.Range(b"a")
+        read = commands.GetRange(b"a")
         steps = (read, PutKey(b"a", b"2"), Txn(is_old, (read,)), DeleteRange(b"x"))
         result = await space.txn(Txn(is_old, steps))
         new = result.revision
@@ -176,7 +176,9 @@ def test_results_can_be_larger_than_a_message(cluster: LocalCluster) -> None:
         items = (await space.range(Range(*ALL))).items
         assert [item.key for item in items] == keys + large
         watch = space.watch(*ALL, after=revision - 1, with_previous=True)
-        read, deleted = (await space.txn(Txn((), (commands.Range(*ALL), DeleteRange(*ALL))))).steps
+        read, deleted = (
+            await space.txn(Txn((), (commands.GetRange(*ALL), DeleteRange(*ALL))))
+        ).steps
         assert (tuple(read.items), deleted.total) == (items, len(items))
         assert (await space.range(Range(*ALL, revision=revision))).items == items
         events = await events_of(watch, 1 + len(items))
@@ -247,12 +249,12 @@ def test_a_transaction_that_reads_begins_again_if_its_revision_is_lost(
         assert [item.key for item in found.items] == keys
         assert found.revision == await space.revision()
         (in_txn,) = (
-            await Forgetful(client, 1).keys.txn(Txn((), (commands.Range(*wanted[:2]),)))
+            await Forgetful(client, 1).keys.txn(Txn((), (commands.GetRange(*wanted[:2]),)))
         ).steps
         assert tuple(in_txn.items) == found.items
         busy = Forgetful(client, 99).keys
         with pytest.raises(NoAnswer, match="Read a smaller range"):
-            await busy.txn(Txn((), (commands.Range(*wanted[:2]),)))
+            await busy.txn(Txn((), (commands.GetRange(*wanted[:2]),)))
 
     run(cluster, check)
 
@@ -262,7 +264,7 @@ def test_a_write_whose_result_is_lost_is_not_repeated(cluster: LocalCluster) -> 
 
     async def check(space: Keyspace, client: AsyncClient) -> None:
         await write_pages(space)
-        txn = Txn((), (PutKey(b"once"), commands.Range(b"k", b"l"), DeleteRange(b"k", b"l")))
+        txn = Txn((), (PutKey(b"once"), commands.GetRange(b"k", b"l"), DeleteRange(b"k", b"l")))
         with pytest.raises(OutcomeUnknown, match="the write was committed"):
             await Forgetful(client, 1).keys.txn(txn)
         items = (await space.range(Range(b"k", b"p"))).items

@@ -18,9 +18,9 @@ from raftudp.store.commands import Command, OpenSession, Put
 from raftudp.store.keys.commands import (
     Compare,
     DeleteRange,
+    GetRange,
     PlainPut,
     PutKey,
-    Range,
     Relation,
     Target,
     Txn,
@@ -37,7 +37,7 @@ TXN = Txn(
         Compare(b"a", b"b", Target.VALUE, Relation.NOT_EQUAL, b"v"),
     ),
     (PutKey(b"k", b"v", 2**63 - 1, keeps_lease=True), DeleteRange(b"a", b"b")),
-    (Range(b"k"), Range(b"a", b"b", 7, keys_only=True)),
+    (GetRange(b"k"), GetRange(b"a", b"b", 7, keys_only=True)),
 )
 
 
@@ -65,7 +65,7 @@ def damaged() -> Iterator[bytes]:
 def at_the_limits() -> Iterator[bytes]:
     for more in range(3):
         key, value = bytes(KEY_BYTES_MAXIMUM + more), bytes(VALUE_BYTES_MAXIMUM + more)
-        steps = (PutKey(key), PutKey(b"k", value), Range(key), DeleteRange(b"", key), TXN)
+        steps = (PutKey(key), PutKey(b"k", value), GetRange(key), DeleteRange(b"", key), TXN)
         for txn in (
             *(Txn(success=(step,)) for step in steps),
             Txn((Compare(b"k", b"", Target.VALUE, Relation.LESS, value),)),

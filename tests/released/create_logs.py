@@ -47,7 +47,7 @@ def draw_txn(random: Random, depth: int) -> Any:
         keeps = (random.random() < 0.15 for _ in range(2))
         put = k.PutKey(choice(KEYS[:5]), choice(VALUES), choice((0, 0, *LEASES)), *keeps)
         nested = draw_txn(random, depth - 1) if depth else k.Refuse(k.Failure.COMPACTED)
-        steps = (put, k.DeleteRange(*key_range()), k.Range(*key_range(), None, False), nested)
+        steps = (put, k.DeleteRange(*key_range()), k.GetRange(*key_range(), None, False), nested)
         return random.choices(steps, (10, 2, 2, 1))[0]
 
     parts = (tuple(one() for _ in range(random.randrange(3))) for one in (compare, step, step))
@@ -74,9 +74,9 @@ def draw(random: Random, machine: ReplicatedState) -> Any:
         c.Delete(key),
         c.CompareAndSet(key, present, value),
         c.Transaction(((key, expected(key)),) * choice((0, 1, 2)), puts, tuple(changed[cut:])),
-        c.PutLeased(key, value, 1_000, choice((None, expected(key))), choice((None, 0, index))),
-        c.RenewLease(key, expected(key) or b"", 2_000),
-        c.ExpireLease(key, renewed_at(machine.leases.get(key))),
+        c.PutWithTtl(key, value, 1_000, choice((None, expected(key))), choice((None, 0, index))),
+        c.RenewTtl(key, expected(key) or b"", 2_000),
+        c.ExpireKey(key, renewed_at(machine.ttls.get(key))),
     )
     newer = (
         k.PlainPut(key, value),
@@ -87,7 +87,7 @@ def draw(random: Random, machine: ReplicatedState) -> Any:
         k.DeletePrefix(key[: random.randrange(15)]),
         k.KeepLease(lease),
         k.RevokeLease(lease),
-        k.ExpireSharedLease(lease, renewed_at(machine.store.shared_leases.get(lease))),
+        k.ExpireLease(lease, renewed_at(machine.store.leases.get(lease))),
         k.Compact(machine.store.revision + choice((-9, 0, 1)) if index > 9 else 0),
         choice((k.AdvanceRevision(index << 21), k.AdvanceEpoch(0, random.randrange(4)))),
         k.RestoreKey(key, present, value, choice((1, 1 << 30)), 3, choice((0, lease))),

@@ -25,10 +25,10 @@ from raftudp.marker.content import MarkerState
 from raftudp.marker.file_marker import FileMarker
 from raftudp.runtime.status.health import message_label
 from raftudp.store.keys.items import Item
-from raftudp.store.keys.leases import lease_from
-from raftudp.store.keys.shared_leases import lease_name
-from raftudp.store.keys.slices import LeasesSlice
-from raftudp.store.slices import SharedLeasesSlice
+from raftudp.store.keys.leases import lease_name
+from raftudp.store.keys.slices import TtlsSlice
+from raftudp.store.keys.times_to_live import ttl_from
+from raftudp.store.slices import LeasesSlice
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.codec import (
     decode_answer,
@@ -144,9 +144,9 @@ def test_backups_of_each_format(number: int) -> None:
     facts = backup.facts
     saved = [item for item in backup_file.items(file) if not item.key.startswith(LOCK_PREFIX)]
     ttls_ms = {
-        name: lease_from(record).ttl_ms
+        name: ttl_from(record).ttl_ms
         for one in backup.slices()
-        if isinstance(one, LeasesSlice | SharedLeasesSlice)
+        if isinstance(one, TtlsSlice | LeasesSlice)
         for name, record in zip(*one[-2:], strict=True)
     }
     version = min(number, 2)

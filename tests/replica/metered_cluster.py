@@ -36,10 +36,10 @@ from raftudp.replica.scheduling.budget import WorkBudget
 from raftudp.replica.snapshots.compaction import Compaction
 from raftudp.store.commands import Command, Operation, Outcome, Put
 from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.leases import lease_name
 from raftudp.store.keys.ordered_records import OrderedRecords
 from raftudp.store.keys.records import KeyValue, record_of
-from raftudp.store.keys.shared_leases import lease_name
-from raftudp.store.keys.slices import LeasesSlice
+from raftudp.store.keys.slices import TtlsSlice
 from raftudp.store.untracked import untracked
 from raftudp.store.work import BYTES_PER_KEY
 from raftudp.wire import client_messages as w
@@ -179,15 +179,15 @@ class MeteredCluster:
             if lease:
                 store.long_heads_bytes += (len(record) - len(value) - REVISION_BYTES) * len(keys)
                 name = lease_name(lease)
-                store.shared_leases.index.append([name + one for one in keys], [b""] * len(keys))
+                store.leases.index.append([name + one for one in keys], [b""] * len(keys))
 
-    def add_times(self, names: Sequence[bytes], ttl_ms: int, *, are_shared: bool) -> None:
-        """Times to live of keys or of shared leases. The leader learns of them like a new one."""
-        times = LeasesSlice(0, names, [(1).to_bytes(8) + ttl_ms.to_bytes(8)] * len(names))
+    def add_times(self, names: Sequence[bytes], ttl_ms: int, *, are_leases: bool) -> None:
+        """Times to live of keys or of leases. The leader learns of them like a new one."""
+        times = TtlsSlice(0, names, [(1).to_bytes(8) + ttl_ms.to_bytes(8)] * len(names))
         for store in self.stores:
-            (store.shared_leases.times if are_shared else store.leases).load(times)
+            (store.leases.times if are_leases else store.ttls).load(times)
         service = self.leader.replica.service
-        (service.shared_expiry if are_shared else service.lease_expiry).lead()
+        (service.lease_expiry if are_leases else service.ttl_expiry).lead()
 
     def add_history(self, keys: Iterable[bytes]) -> int:
         """Change these keys. Returns the revision before."""

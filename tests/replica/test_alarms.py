@@ -9,7 +9,7 @@ import pytest
 from raftudp.consensus.state import NEVER
 from raftudp.replica.scheduling.alarms import NOW, Alarm, AlarmGroup
 from raftudp.simulation.checks.violations import Violation
-from raftudp.store.commands import Put, PutLeased
+from raftudp.store.commands import Put, PutWithTtl
 from raftudp.store.keys.changes import Place
 from raftudp.wire.client_messages import GetRequest, LockWait, Read, watch_of
 from tests.replica.in_memory_cluster import InMemoryClient, Node
@@ -39,7 +39,7 @@ def test_a_put_leaves_no_alarm(client: InMemoryClient, leader: Node) -> None:
     "name",
     [
         "large_messages.alarm",
-        "lease_expiry.alarm",
+        "ttl_expiry.alarm",
         "lock_queues.alarm",
         "reading.alarm",
         "reads.alarm",
@@ -55,7 +55,7 @@ def test_a_forgotten_alarm_is_found(
     monkeypatch.setattr(Alarm, "set", lambda one, *at: one is forgotten or set_alarm(one, *at))
 
     def use_all_parts() -> None:
-        revision = client.result(PutLeased(b"k", bytes(5_000), 10_000, None, None)).revision
+        revision = client.result(PutWithTtl(b"k", bytes(5_000), 10_000, None, None)).revision
         watch, wait = watch_of(1, b"k", Place(revision), 1_000), LockWait(2, b"k", revision, 1_000)
         client.send(leader, watch, wait, Read(False, (GetRequest(3, b"k"),)))
 

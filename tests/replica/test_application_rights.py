@@ -51,8 +51,8 @@ def application(cluster: InMemoryCluster, client: InMemoryClient) -> InMemoryCli
         k.AdvanceRevision(5),
         k.FinishRestore(5, 0),
         c.CompareAndSet(SECRET, b"v", b"x"),
-        c.PutLeased(SECRET, b"x", 1000, None, None),
-        c.RenewLease(SECRET, b"v", 1000),
+        c.PutWithTtl(SECRET, b"x", 1000, None, None),
+        c.RenewTtl(SECRET, b"v", 1000),
         c.Transaction(((SECRET, b"v"),), ((b"k", b"x"),), ()),
         c.Transaction((), ((b"k", b"x"), (SECRET, b"x")), ()),
         c.Transaction((), (), (SECRET,)),
@@ -197,7 +197,7 @@ def test_reads_of_etcd_are_answered_without_secrets(
     """Ranges, transactions and watches. The count does not reveal them either."""
     application.command(leader, w.RaiseLevel(KEYSPACE))
     application.execute(c.Put(b"mine", b"x"))
-    fetch = k.Range(key, end, None, False)
+    fetch = k.GetRange(key, end, None, False)
     page = application.ask(
         leader, old_wire.RangeRequest(1, False, fetch, 0, None), old_wire.RangeAnswer
     ).page
@@ -214,7 +214,7 @@ def test_a_range_has_the_keys_that_its_client_may_see(
     """As with a list, only a range that lies within the keys of the system is refused."""
 
     def read(client: InMemoryClient, prefix: bytes, after: bytes | None = None) -> w.Answer:
-        fetch = k.Range(*range_after(prefix, after), None, False)
+        fetch = k.GetRange(*range_after(prefix, after), None, False)
         (answer,) = client.send(leader, w.RangePages(1, True, fetch, 0, None, False, 0))
         return answer
 

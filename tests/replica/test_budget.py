@@ -25,7 +25,7 @@ from raftudp.replica.snapshots.compaction import Compaction
 from raftudp.store.commands import Operation, Put, Transaction
 from raftudp.store.keys import commands as k
 from raftudp.store.keys.changes import Place
-from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.keys.leases import lease_name
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import work_of
 from raftudp.wire import client_messages as w
@@ -40,7 +40,7 @@ from tests.replica.in_memory_cluster import (
 
 SHARE = 32
 KEYS = [b"key-%03d" % number for number in range(200)]
-ALL_KEYS = k.Range(b"key", b"kez", None, False)
+ALL_KEYS = k.GetRange(b"key", b"kez", None, False)
 
 
 def small_shares(

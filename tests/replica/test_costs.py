@@ -32,16 +32,16 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
     WATCHES_MAXIMUM,
 )
-from raftudp.replica.expiry.lease_expiry import leader_command
+from raftudp.replica.expiry.ttl_expiry import leader_command
 from raftudp.replica.requests.intake import SMALL_COMMAND_BYTES
 from raftudp.replica.snapshots.compaction import Compaction
 from raftudp.store import commands as c
 from raftudp.store.commands import Operation, Outcome
 from raftudp.store.keys import commands as k
 from raftudp.store.keys.changes import Place
+from raftudp.store.keys.leases import lease_name
 from raftudp.store.keys.records import KeyValue, record_of
-from raftudp.store.keys.shared_leases import lease_name
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
 from raftudp.store.restores import commands as r
 from raftudp.store.slices import CallResultsSlice, FrozenSession, SessionsSlice
 from raftudp.wire import client_messages as w
@@ -159,7 +159,7 @@ def names(prefix: bytes, count: int) -> list[bytes]:
 def test_small_questions(start: Start) -> None:
     """A full batch of each kind, for the largest cluster."""
     cluster = start(CROWD, size=limits.VOTERS_MAXIMUM)
-    cluster.execute([c.PutLeased(b"a", b"", HOUR_MS, None, None)] * CROWD)
+    cluster.execute([c.PutWithTtl(b"a", b"", HOUR_MS, None, None)] * CROWD)
     assert all(one.is_open for one in each(cluster, w.Hello(0)))
     assert {len(one.followers) for one in each(cluster, w.Status(0))} == {6}
     history = w.HistoryRequest(0, limits.INTEGER_MAXIMUM, limits.LOG_ENTRIES_MAXIMUM)
@@ -289,7 +289,7 @@ def test_lists_of_many_pages(cluster: MeteredCluster) -> None:
 
 
 def range_of(start: bytes, end: bytes, revision: int = 0, limit: int | None = None) -> w.Request:
-    return old_wire.RangeRequest(0, False, k.Range(start, end, limit, False), revision, None)
+    return old_wire.RangeRequest(0, False, k.GetRange(start, end, limit, False), revision, None)
 
 
 @row(old_wire.RangeRequest)
@@ -317,7 +317,7 @@ def test_ranges_at_an_old_revision(cluster: MeteredCluster) -> None:
 def test_series_of_pages_at_an_old_revision(cluster: MeteredCluster) -> None:
     """Each page undoes many changes, in steps."""
     revision = cluster.add_history(map(key, range(MANY)))
-    fetch, most = k.Range(b"k", b"l", 3_000, False), limits.LIST_PAGES_BYTES_MAXIMUM
+    fetch, most = k.GetRange(b"k", b"l", 3_000, False), limits.LIST_PAGES_BYTES_MAXIMUM
     for for_etcd in (False, True):
         last = each(cluster, w.RangePages(0, False, fetch, revision, None, for_etcd, most), FEW)
         assert {(one.page.keys[-1], one.revision) for one in last} == {(key(2_999), revision)}
@@ -327,9 +327,9 @@ def test_series_of_pages_at_an_old_revision(cluster: MeteredCluster) -> None:
 
 COMPARED = limits.COMPARED_KEYS_MAXIMUM // (1 + VALUE_BYTES_MAXIMUM // limits.COMPARED_KEY_BYTES)
 READING = {
-    "counts": steps(*[k.Range(*EVERYTHING, 0, False)] * PARTS),
-    "pages": steps(*[k.Range(b"k", b"l", None, True)] * PARTS),
-    "large values": steps(*[k.Range(LARGE_KEYS[0], b"", None, False)] * PARTS),
+    "counts": steps(*[k.GetRange(*EVERYTHING, 0, False)] * PARTS),
+    "pages": steps(*[k.GetRange(b"k", b"l", None, True)] * PARTS),
+    "large values": steps(*[k.GetRange(LARGE_KEYS[0], b"", None, False)] * PARTS),
     "comparisons": k.Txn(tuple(exists(key(211 * n)) for n in range(PARTS)), (), ()),
     "compared keys": k.Txn((exists(key(0), key(limits.COMPARED_KEYS_MAXIMUM)),), (), ()),
     "compared values": k.Txn(
@@ -352,7 +352,7 @@ def test_transactions_that_read(start: Start, name: str) -> None:
 @row(w.TxnRequest)
 def test_small_transactions_that_read(cluster: MeteredCluster) -> None:
     """They are decoded for their estimate."""
-    transaction = encode_operation(steps(*[k.Range(b"a", b"", 0, False)] * 30))
+    transaction = encode_operation(steps(*[k.GetRange(b"a", b"", 0, False)] * 30))
     answers = each(cluster, w.TxnRequest(0, True, transaction))
     assert {len(decode_result(one.result)[1]) for one in answers} == {30}
 
@@ -362,7 +362,7 @@ def test_questions_about_leases(start: Start) -> None:
     """The longest pages, and the largest renewals."""
     cluster = start(CROWD)
     leases = [lease_name(number) for number in range(1, 5_000)]
-    cluster.add_times(leases, HOUR_MS, are_shared=True)
+    cluster.add_times(leases, HOUR_MS, are_leases=True)
     cluster.add_keys(LONG_KEYS, lease=1)
     pages = each(cluster, w.LeaseRequest(old_wire.NEW_CLIENT, 1, b"\0\0"), 64)
     assert {len(one.keys) for one in pages} == {limits.LIST_BYTES_MAXIMUM // KEY_BYTES_MAXIMUM}
@@ -534,27 +534,27 @@ def test_large_commands_with_followers(start: Start) -> None:
     assert outcomes(cluster.execute([c.Put(one, LARGEST) for one in LONG_KEYS])) == {Outcome.DONE}
 
 
-@row(c.CompareAndSet, c.PutLeased, c.RenewLease, c.Delete)
+@row(c.CompareAndSet, c.PutWithTtl, c.RenewTtl, c.Delete)
 def test_small_commands_for_large_values(cluster: MeteredCluster) -> None:
     """The values are not copied to compare them."""
     for make in (
         lambda one: c.CompareAndSet(one, b"", b""),
-        lambda one: c.PutLeased(one, b"", HOUR_MS, b"", 1),
-        lambda one: c.RenewLease(one, b"", HOUR_MS),
+        lambda one: c.PutWithTtl(one, b"", HOUR_MS, b"", 1),
+        lambda one: c.RenewTtl(one, b"", HOUR_MS),
     ):
         assert outcomes(cluster.execute([*map(make, LARGE_KEYS)])) == {Outcome.DIFFERENT}
     assert outcomes(cluster.execute([*map(c.Delete, LARGE_KEYS)])) == {Outcome.DONE}
 
 
-@row(c.PutLeased, c.RenewLease)
+@row(c.PutWithTtl, c.RenewTtl)
 def test_most_times_to_live(start: Start) -> None:
     """With fencing tokens, for which the leader encodes each command again."""
     cluster = start(FEW)
     size_bytes = limits.COMMAND_BYTES_MAXIMUM // COMMANDS_PER_REQUEST_MAXIMUM - 64
     keys = [one[-size_bytes:] for one in LONG_KEYS[:COMMANDS_PER_REQUEST_MAXIMUM]]
-    puts = [c.PutLeased(one, b"", HOUR_MS, None, 1) for one in keys]
+    puts = [c.PutWithTtl(one, b"", HOUR_MS, None, 1) for one in keys]
     assert outcomes(cluster.ask(cluster.writes(puts))) == {Outcome.DONE}
-    renewals = [c.RenewLease(one, cluster.store.get(one).revision, HOUR_MS) for one in keys]
+    renewals = [c.RenewTtl(one, cluster.store.get(one).revision, HOUR_MS) for one in keys]
     assert outcomes(cluster.ask(cluster.writes(renewals))) == {Outcome.DONE}
 
 
@@ -705,8 +705,8 @@ def largest_blocks() -> list[r.RestoreBlock]:
     singles = names(b"n", limits.RESTORE_BLOCK_SLICES_MAXIMUM)
     return [
         r.RestoreBlock(1, 0, (RecordsSlice(keys, records),)),
-        r.RestoreBlock(1, 1, (LeasesSlice(0, keys, times),)),
-        r.RestoreBlock(1, 2, (SharedLeasesSlice([*map(lease_name, numbers)], times),)),
+        r.RestoreBlock(1, 1, (TtlsSlice(0, keys, times),)),
+        r.RestoreBlock(1, 2, (LeasesSlice([*map(lease_name, numbers)], times),)),
         r.RestoreBlock(1, 3, tuple(RecordsSlice([one], records[:1]) for one in singles)),
     ]
 
@@ -731,15 +731,15 @@ def test_a_restore(start: Start) -> None:
 def with_huge_lease(start: Start, ttl_ms: int) -> MeteredCluster:
     cluster = start(2)
     cluster.add_keys(names(b"n", MANY), lease=1)
-    cluster.add_times([lease_name(1)], ttl_ms, are_shared=True)
+    cluster.add_times([lease_name(1)], ttl_ms, are_leases=True)
     return cluster
 
 
-@row(k.ExpireSharedLease)
+@row(k.ExpireLease)
 def test_a_huge_lease_expires(start: Start) -> None:
     """All its keys are deleted by one command."""
     cluster = with_huge_lease(start, 1_000)
-    cluster.run_until(lambda: cluster.store.shared_leases.get(1) is None)
+    cluster.run_until(lambda: cluster.store.leases.get(1) is None)
     state = cluster.leader.replica._state_machine
     cluster.run_until(lambda: not state.is_half_applied)  # the lease ends with its first keys
     assert len(cluster.store) == KEYS + len(LARGE_KEYS)
@@ -767,13 +767,13 @@ def test_the_rights_on_a_huge_lease(start: Start) -> None:
     assert {one.failure for one in receipts(results)} == {k.Failure.NONE}
 
 
-@row(c.ExpireLease, k.ExpireSharedLease)
+@row(c.ExpireKey, k.ExpireLease)
 def test_many_times_to_live_end_at_once(start: Start) -> None:
-    """Of keys and of shared leases."""
+    """Of keys and of leases."""
     cluster = start()
-    cluster.add_times([*map(key, range(MANY // 20))], 1_000, are_shared=False)
-    cluster.add_times([*map(lease_name, range(1, MANY // 20))], 1_000, are_shared=True)
-    cluster.run_until(lambda: not (cluster.store.leases or cluster.store.shared_leases.times))
+    cluster.add_times([*map(key, range(MANY // 20))], 1_000, are_leases=False)
+    cluster.add_times([*map(lease_name, range(1, MANY // 20))], 1_000, are_leases=True)
+    cluster.run_until(lambda: not (cluster.store.ttls or cluster.store.leases.times))
     assert cluster.store.get(key(0)) is None
 
 
@@ -781,13 +781,13 @@ def test_many_times_to_live_end_at_once(start: Start) -> None:
 def test_a_new_leader_takes_over(start: Start) -> None:
     """It reads all times to live, and the old one forgets them."""
     cluster = start(size=2)
-    cluster.add_times([*map(key, range(MANY))], HOUR_MS, are_shared=False)
+    cluster.add_times([*map(key, range(MANY))], HOUR_MS, are_leases=False)
     cluster.settle()
     successor = follower(cluster)
     cluster.administer(w.Transfer(successor.name))
     cluster.run_until(lambda: successor.replica.latest_status.role is Role.LEADER)
     cluster.settle()
-    assert len(successor.replica.service.lease_expiry._ends) == MANY
+    assert len(successor.replica.service.ttl_expiry._ends) == MANY
 
 
 @row(w.Write, w.Read, old_wire.WatchRequest)
@@ -818,7 +818,7 @@ def test_a_snapshot_is_made_loaded_and_freed(start: Start) -> None:
     cluster = start(CROWD, size=3, compaction=Compaction(entries=16))
     cluster.add_keys(LARGE_KEYS[:8], LARGEST)
     cluster.add_keys(names(b"n", MANY // 5), lease=1)
-    cluster.add_times([lease_name(1)], HOUR_MS, are_shared=True)
+    cluster.add_times([lease_name(1)], HOUR_MS, are_leases=True)
     behind = follower(cluster).replica
     old_store = behind._state_machine.store
     cluster.cluster.cut_off.add(behind.latest_status.identity.name)
@@ -834,8 +834,10 @@ def test_the_largest_steps_together(start: Start) -> None:
     """Transactions are taken in, applied and read, with a full batch of renewals."""
     cluster = in_trouble(start, 4)
     leases = [lease_name(number + 1) for number in range(w.RENEWALS_MAXIMUM)]
-    cluster.add_times(leases, HOUR_MS, are_shared=True)
-    reading = w.TxnRequest(0, True, encode_operation(steps(*[k.Range(b"", b"", 0, True)] * PARTS)))
+    cluster.add_times(leases, HOUR_MS, are_leases=True)
+    reading = w.TxnRequest(
+        0, True, encode_operation(steps(*[k.GetRange(b"", b"", 0, True)] * PARTS))
+    )
     writing = [cluster.write(one, [READING["comparisons"]]) for one in cluster.callers]
     results = cluster.ask([*writing, *[reading] * 4, *[w.renewal_of(b"".join(leases))] * 248])
     assert [*map(type, results)] == [w.Called] * 4 + [w.TxnAnswer] * 4 + [w.RenewalAnswer] * 248

@@ -48,7 +48,7 @@ class Store:
         return answer
 
     def page(self, first: bytes, revision: int = 0) -> w.RangePage:
-        fetch, entries = k.Range(first, b"l", None, False), 0 if revision else None
+        fetch, entries = k.GetRange(first, b"l", None, False), 0 if revision else None
         return self.ask(w.RangePages(NEW, False, fetch, revision, entries, True, 0))
 
     def watch(self, prefix: bytes, after: int) -> w.WatchPage:

@@ -91,7 +91,7 @@ def test_a_new_leader_starts_a_lease_again(
 def test_a_repeated_command_gets_its_first_result(client: InMemoryClient, leader: Node) -> None:
     """Also the values that it read, although they have changed since."""
     client.execute(Put(b"a", b"first"))
-    read = k.Txn((), (k.Range(b"a", b"", None, False), k.DeleteRange(b"a", b"")), ())
+    read = k.Txn((), (k.GetRange(b"a", b"", None, False), k.DeleteRange(b"a", b"")), ())
     first = client.ask(leader, client.write(leader, {50: read}), w.Called)
     client.execute(Put(b"a", b"second"))
     assert client.ask(leader, client.write(leader, {50: read}), w.Called) == first
@@ -166,7 +166,7 @@ def test_a_watch_is_told_where_the_history_begins() -> None:
 def test_a_late_repetition_gets_no_values_of_a_later_state() -> None:
     """If the history no longer has what the command has read, its result lacks the page."""
     machine = enabled(SHORT_HISTORY)
-    read = k.Txn((), (k.Range(b"a", b"", None, False),), ())
+    read = k.Txn((), (k.GetRange(b"a", b"", None, False),), ())
     execute(machine, Put(b"a", b"first"), read)
     requests = KeyspaceRequests(machine, LogWork(1), int)
     first, (page,) = decode_result(finish(requests.result_of(read, 4)))
@@ -245,7 +245,7 @@ def test_another_command_with_a_used_number_gets_the_first_receipt(
     client: InMemoryClient, leader: Node, first: k.KeyspaceWrite
 ) -> None:
     """Only a faulty client sends this. The receipt does not fit it, and the leader must go on."""
-    other, sequence = k.Txn(success=(k.Range(b"a"), k.Txn(), k.Txn())), next(client.sequences)
+    other, sequence = k.Txn(success=(k.GetRange(b"a"), k.Txn(), k.Txn())), next(client.sequences)
     receipts = [
         decode_result(answer.data)[0]
         for operation in (first, other)

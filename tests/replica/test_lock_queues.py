@@ -16,7 +16,7 @@ from raftudp.replica.requests.lock_queues import (
     LockQueues,
 )
 from raftudp.replica.requests.watch_requests import TICK_US
-from raftudp.store.commands import Delete, Put, PutLeased
+from raftudp.store.commands import Delete, Put, PutWithTtl
 from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.history import HistoryLimits
 from raftudp.wire.client_messages import (
@@ -181,7 +181,7 @@ def test_the_version_of_a_client_is_seen_in_its_attempt(
     queues = leader.replica.service.door.locks
     client.origin = UnversionedOrigin(*client.origin)
     for minimum, has_queue in ((None, True), (1, True), (0, False)):
-        attempt = PutLeased(KEY, b"me", 10_000, 0, minimum)
+        attempt = PutWithTtl(KEY, b"me", 10_000, 0, minimum)
         client.execute(attempt)
         assert queues.has_queue(KEY, cluster.now_us) is has_queue
 

@@ -8,7 +8,7 @@ from raftudp.compat.clients import messages as old_wire
 from raftudp.compat.clients.changes import decode_changes
 from raftudp.compat.levels import KEYSPACE, MACHINES, ONE_REVISION
 from raftudp.limits import ADVANCES_KEPT
-from raftudp.store.commands import Delete, Outcome, Put, PutLeased, RenewLease, Transaction
+from raftudp.store.commands import Delete, Outcome, Put, PutWithTtl, RenewTtl, Transaction
 from raftudp.store.keys import commands as k
 from raftudp.store.keys.revisions import STEP
 from raftudp.wire import client_messages as w
@@ -109,14 +109,14 @@ def test_all_answers_name_the_revision_of_etcd(client: InMemoryClient, leader: N
     assert listed.applied_index == HIGH + 2
     assert [item.revision for item in listed.items] == [before, HIGH + 1, HIGH + 2]
     assert client.ask(leader, first, w.WriteAnswer).results[0].revision == before
-    leased = client.result(PutLeased(b"b", b"4", 9_000, HIGH + 1, None))
-    assert client.result(RenewLease(b"b", leased.revision, 9_000))[1:] == leased[1:]
+    leased = client.result(PutWithTtl(b"b", b"4", 9_000, HIGH + 1, None))
+    assert client.result(RenewTtl(b"b", leased.revision, 9_000))[1:] == leased[1:]
     assert leased.outcome is Outcome.DONE
 
 
 def test_clients_that_wait_for_a_lock_get_rising_places(client: InMemoryClient) -> None:
     """The queue is in the order of these revisions, so each failed attempt has its own."""
-    places = [client.result(PutLeased(b"lock", b"", 9_000, 0, 1)).revision for _ in range(4)]
+    places = [client.result(PutWithTtl(b"lock", b"", 9_000, 0, 1)).revision for _ in range(4)]
     assert places == sorted(set(places)) and get(client, b"lock") == (places[0], places[-1])
 
 
@@ -234,7 +234,7 @@ def test_unconfirmed_writes_of_the_survivor_get_a_new_revision(level: int) -> No
     survivor = cluster.leader()
     cluster.cut_off = {survivor.name}
     leased = k.Txn((), (k.PutKey(b"leased", b"v", 7),))
-    unconfirmed = (PutLeased(b"timed", b"v", 900_000, None, None), Put(b"a", b"unseen"), leased)
+    unconfirmed = (PutWithTtl(b"timed", b"v", 900_000, None, None), Put(b"a", b"unseen"), leased)
     other.send(survivor, other.write(survivor, dict(enumerate(unconfirmed, 50))))
     cluster.run(2 * ELECTION_US)
     lost = client.result(Put(b"a", b"mine")).revision
@@ -249,7 +249,7 @@ def test_unconfirmed_writes_of_the_survivor_get_a_new_revision(level: int) -> No
     assert items.pop(b"confirmed").revision == confirmed
     assert {(item.revision, item.version) for item in items.values()} == {(store.revision, 1)}
     assert (items[b"a"].value, items[b"leased"].lease) == (b"unseen", 7)
-    assert store.leases.get(b"timed") is not None
+    assert store.ttls.get(b"timed") is not None
 
 
 def test_an_advance_long_after_a_recovery_changes_no_key() -> None:

@@ -18,7 +18,7 @@ from raftudp.feature_level import FLOOR
 from raftudp.replica.received import UnversionedOrigin
 from raftudp.store.commands import Put
 from raftudp.store.keys.changes import Place
-from raftudp.store.keys.commands import Range
+from raftudp.store.keys.commands import GetRange
 from raftudp.wire import client_messages as w
 from raftudp.wire.codec import decode_answer, decode_request, encode_answer
 from tests.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
@@ -84,7 +84,7 @@ def test_nothing_is_served_below_the_floor() -> None:
     assert only(client.execute(Put(b"a", b"")), w.WriteRefused).reason is w.RefusalReason.NOT_READY
     for asked in (
         w.Read(True, (w.GetRequest(1, b"a"),)),
-        w.RangePages(2, True, Range(b"a", b"", None, False), 0, None, False, 0),
+        w.RangePages(2, True, GetRange(b"a", b"", None, False), 0, None, False, 0),
         w.watch_of(3, b"", Place(1), 0),
         old.List(4, True, b"", None, 9),
     ):

@@ -7,7 +7,7 @@ from raftudp.compat.levels import KEYSPACE
 from raftudp.consensus.outputs import ReadGrant
 from raftudp.consensus.reading import ROUND_WAIT_US
 from raftudp.encoding.records import decode_command
-from raftudp.replica.expiry.lease_expiry import LeaseExpiry
+from raftudp.replica.expiry.ttl_expiry import TtlExpiry
 from raftudp.replica.expiry.unapplied import UnappliedCommands
 from raftudp.replica.received import Origin, ReceivedRequest, UnversionedOrigin
 from raftudp.replica.requests.history_release import HistoryRelease
@@ -17,7 +17,7 @@ from raftudp.replica.requests.read_requests import Reads
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.replica.scheduling.budget import WorkBudget
 from raftudp.replica.scheduling.log_work import LogWork
-from raftudp.replica.scheduling.turns import Turns
+from raftudp.replica.scheduling.turns import WorkQueues
 from raftudp.replica.snapshots.backup_requests import Backups
 from raftudp.store.commands import Put
 from raftudp.store.keys.records import NUMBERS
@@ -47,10 +47,10 @@ def test_a_granted_read_waits_until_its_index_is_applied() -> None:
         responses,
         [],
         Backups(store),
-        LeaseExpiry(store, LogWork(1)),
+        TtlExpiry(store, LogWork(1)),
         keyspace=KeyspaceRequests(store, LogWork(1), int),
         large_messages=LargeMessages(responses, lambda _: 1_000, budget),
-        turns=Turns(budget, 1),
+        turns=WorkQueues(budget, 1),
         budget=budget,
         unapplied=UnappliedCommands(store, lambda *_: (1, [])),
         release=HistoryRelease(store),

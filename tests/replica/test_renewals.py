@@ -1,4 +1,4 @@
-"""Renewals of shared leases without a log entry, on replicas in memory."""
+"""Renewals of leases without a log entry, on replicas in memory."""
 
 from __future__ import annotations
 
@@ -6,23 +6,23 @@ import pytest
 
 from raftudp.compat.levels import KEYSPACE
 from raftudp.errors import DecodeError
-from raftudp.limits import BODY_BYTES_MINIMUM, INTEGER_MAXIMUM, SHARED_LEASE_MS_MAXIMUM
-from raftudp.replica.expiry.lease_expiry import SHARED_MARGIN_US, SharedLeaseExpiry
+from raftudp.limits import BODY_BYTES_MINIMUM, INTEGER_MAXIMUM, LEASE_TTL_MS_MAXIMUM
+from raftudp.replica.expiry.ttl_expiry import LEASE_MARGIN_US, LeaseExpiry
 from raftudp.replica.received import ReceivedRequest
 from raftudp.replica.requests import read_requests
 from raftudp.replica.scheduling.log_work import LogWork
 from raftudp.store.keys import commands as k
-from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.keys.leases import lease_name
 from raftudp.wire import client_messages as w
 from raftudp.wire.codec import decode_request, encode_answer, encode_request
 from tests.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
 from tests.replica.test_keyspace_requests import GRANT, LEASED, SECOND, keys_count
-from tests.replica.test_lease_expiry import proposals
+from tests.replica.test_ttl_expiry import proposals
 from tests.store.applying import execute
 from tests.store.test_keyspace import enabled
 
 RENEWAL = w.renewal_of(lease_name(7))
-END_US = 10 * SECOND + SHARED_MARGIN_US
+END_US = 10 * SECOND + LEASE_MARGIN_US
 
 
 @pytest.fixture(autouse=True)
@@ -75,7 +75,7 @@ def test_a_lease_does_not_end_while_its_renewal_waits(
 def test_a_proposed_expiry_leaves_the_renewal_to_the_log() -> None:
     """The expiry may still be committed. After a renewal in the log it would change nothing."""
     state = enabled()
-    expiry = SharedLeaseExpiry(state, LogWork(1))
+    expiry = LeaseExpiry(state, LogWork(1))
     expiry.lead()
     execute(state, GRANT)
     proposals(expiry, 0)
@@ -88,7 +88,7 @@ def test_a_proposed_expiry_leaves_the_renewal_to_the_log() -> None:
 
 def test_a_renewal_is_not_answered_in_a_later_term() -> None:
     """The replica no longer knows which expiries it has proposed."""
-    expiry = SharedLeaseExpiry(enabled(), LogWork(1))
+    expiry = LeaseExpiry(enabled(), LogWork(1))
     expiry.lead()
     renewal = expiry.begin_renewal(RENEWAL, 0)
     expiry.stop()
@@ -111,7 +111,7 @@ def test_the_largest_renewal_fits_into_a_datagram() -> None:
     """So does its answer. More names, or a part of one, are invalid."""
     names, most = lease_name(7) * w.RENEWALS_MAXIMUM, INTEGER_MAXIMUM
     request = w.renewal_of(names)._replace(request=most)
-    answer = w.RenewalAnswer(most, most, (SHARED_LEASE_MS_MAXIMUM,) * w.RENEWALS_MAXIMUM)
+    answer = w.RenewalAnswer(most, most, (LEASE_TTL_MS_MAXIMUM,) * w.RENEWALS_MAXIMUM)
     assert decode_request(encode_request(request)) == request
     assert max(len(encode_request(request)), len(encode_answer(answer))) <= BODY_BYTES_MINIMUM
     for invalid in (names + lease_name(7), names[1:]):

@@ -14,11 +14,11 @@ from raftudp.replica.received import UnversionedOrigin
 from raftudp.replica.snapshots.compaction import Compaction
 from raftudp.runtime.log.restore_log import PLACEHOLDER_UPDATES, RestoreLog
 from raftudp.runtime.log.telemetry import Telemetry
-from raftudp.store.commands import Delete, Outcome, Put, PutLeased
+from raftudp.store.commands import Delete, Outcome, Put, PutWithTtl
 from raftudp.store.keys import commands as k
 from raftudp.store.keys.changes import Loss, Place
+from raftudp.store.keys.leases import lease_name
 from raftudp.store.keys.records import KeyValue, record_of
-from raftudp.store.keys.shared_leases import lease_name
 from raftudp.store.keys.slices import RecordsSlice
 from raftudp.store.keys.visibility import RESTORE_LOCK
 from raftudp.store.restores.commands import (
@@ -55,7 +55,7 @@ def cluster() -> InMemoryCluster:
 @pytest.fixture(autouse=True)
 def prepared(client: InMemoryClient, leader: Node) -> None:
     client.command(leader, w.RaiseLevel(RESTORES))
-    client.result(PutLeased(RESTORE_LOCK, b"owner", 600_000, 0, 1))
+    client.result(PutWithTtl(RESTORE_LOCK, b"owner", 600_000, 0, 1))
 
 
 def beginning(*, is_closed: bool = False, source: Source = Source.SAME_CLUSTER) -> BeginRestore:
@@ -64,7 +64,7 @@ def beginning(*, is_closed: bool = False, source: Source = Source.SAME_CLUSTER) 
 
 def pages(key: bytes, end: bytes, revision: int = 0, *, for_etcd: bool = False) -> w.RangePages:
     entries = 0 if revision else None
-    return w.RangePages(1, True, k.Range(key, end), revision, entries, for_etcd, 0)
+    return w.RangePages(1, True, k.GetRange(key, end), revision, entries, for_etcd, 0)
 
 
 def get(key: bytes, *, stale: bool = False) -> w.Read:
@@ -91,7 +91,7 @@ def test_refused_writes_reach_no_log(
     assert (leader.replica.last_applied, len(leader.watcher.reports)) == (applied, reports)
     assert client.ask(leader, early, w.WriteAnswer) == result
     assert client.get(leader, b"a") == b"earlier"
-    assert client.result(PutLeased(LOCK_PREFIX + b"x", b"me", 9_000, 0, 1)).outcome is Outcome.DONE
+    assert client.result(PutWithTtl(LOCK_PREFIX + b"x", b"me", 9_000, 0, 1)).outcome is Outcome.DONE
     cluster.run(ELECTION_US)
     follower = cluster.follower()
     refused = client.ask(follower, client.write(follower, {99: Put(b"a", b"")}), w.WriteRefused)
@@ -106,7 +106,7 @@ def test_refused_writes_reach_no_log(
         get(TOKEN_RECORD_PREFIX + b"app"),
         pages(b"", b"\0"),
         pages(b"a", b"", for_etcd=True),
-        w.TxnRequest(1, True, encode_operation(k.Txn((), (k.Range(b"a"),)))),
+        w.TxnRequest(1, True, encode_operation(k.Txn((), (k.GetRange(b"a"),)))),
         w.Ask(1, True, b""),
         w.LifetimeRequest(1, b"a"),
         w.LeaseRequest(1, 7, None),
@@ -163,7 +163,7 @@ def test_no_watch_and_no_list_continues_across_the_switch(
 ) -> None:
     """Waiting or new, from the very last revision too, and on a replica that got a snapshot."""
     client.execute(Put(b"a", b"earlier"), Put(b"gone", b""), beginning(source=source), BLOCK)
-    last = client.result(PutLeased(LOCK_PREFIX + b"x", b"me", 600_000, 0, 1)).revision - distance
+    last = client.result(PutWithTtl(LOCK_PREFIX + b"x", b"me", 600_000, 0, 1)).revision - distance
     watches = [w.watch_of(n, key, Place(last), 5_000) for n, key in enumerate((b"a", b"g", b"q"))]
     for number, keys in enumerate([(b"a", b""), (b"gone", b""), (b"a", b"z")], 3):
         watches.append(w.Watch(number, *keys, Place(last), True, True, False, 5_000))

@@ -11,9 +11,9 @@ from raftudp.feature_level import BACKUP_LEVEL, RESTORES
 from raftudp.limits import MIB, VALUE_BYTES_MAXIMUM
 from raftudp.replica.guards.data_limit import UNLIMITED
 from raftudp.replica.snapshots.compaction import Compaction
-from raftudp.store.commands import Operation, Outcome, Put, PutLeased
+from raftudp.store.commands import Operation, Outcome, Put, PutWithTtl
 from raftudp.store.keys.commands import GrantLease
-from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.keys.leases import lease_name
 from raftudp.store.keys.slices import RecordsSlice
 from raftudp.store.keys.visibility import RESTORE_LOCK
 from raftudp.store.restores.commands import CancelRestore, RestoreBlock
@@ -56,14 +56,14 @@ def large_block(number: int, size_bytes: int) -> RestoreBlock:
 
 def test_restored_times_to_live_are_whole_and_end() -> None:
     """Also of a key that was about to expire. The replaced store is freed."""
-    scene, leased = Scene(), PutLeased(b"a", b"", 5_000, None, None)
+    scene, leased = Scene(), PutWithTtl(b"a", b"", 5_000, None, None)
     scene.execute(leased, BEGIN, backup_of(state_with(leased, GrantLease(7, 5_000))))
     scene.replicas.run(5 * SECOND)
     scene.execute(SWITCH)
     scene.replicas.run(5 * SECOND)
-    assert scene.state.get(b"a") and scene.state.store.shared_leases.get(7)
+    assert scene.state.get(b"a") and scene.state.store.leases.get(7)
     scene.replicas.run(2 * SECOND)
-    assert not (scene.state.store or scene.state.store.shared_leases.times)
+    assert not (scene.state.store or scene.state.store.leases.times)
     assert not scene.state.dropped.parts
 
 
@@ -78,7 +78,7 @@ def test_a_closed_store_ends_no_lease_that_is_renewed_with_a_known_one() -> None
 def test_restored_data_must_fit_by_itself() -> None:
     """A full store gives the lock and takes a full backup, but not more than was announced."""
     scene = Scene(VALUE_BYTES_MAXIMUM + 161)
-    scene.execute(Put(b"a", bytes(VALUE_BYTES_MAXIMUM)), PutLeased(RESTORE_LOCK, b"", 5_000, 0, 0))
+    scene.execute(Put(b"a", bytes(VALUE_BYTES_MAXIMUM)), PutWithTtl(RESTORE_LOCK, b"", 5_000, 0, 0))
     scene.execute(BEGIN._replace(memory_bytes=3 * MIB), *[large_block(n, MIB) for n in range(3)])
     for too_much in (large_block(3, MIB), BEGIN._replace(memory_bytes=4 * MIB)):
         refused = only(scene.client.execute(too_much), w.WriteRefused)

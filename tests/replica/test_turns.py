@@ -6,7 +6,7 @@ from itertools import count
 
 from raftudp.limits import REPEATED_WITHIN_US, SMALL_WORK, WAITING_PER_CALLER_DIVISOR
 from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.replica.scheduling.turns import Turns
+from raftudp.replica.scheduling.turns import WorkQueues
 from raftudp.store.work import Steps
 
 ROOM = 400
@@ -18,7 +18,7 @@ class Jobs:
 
     def __init__(self) -> None:
         self.budget = WorkBudget(0)
-        self.turns = Turns(self.budget, ROOM)
+        self.turns = WorkQueues(self.budget, ROOM)
         self.work: dict[str, int] = {}
         self.ended: list[str] = []
         self.dropped: list[str] = []

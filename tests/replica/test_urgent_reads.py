@@ -6,9 +6,9 @@ import pytest
 
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import TOKEN_MARK_PREFIX, TOKEN_RECORD_PREFIX
-from raftudp.store.commands import CompareAndSet, Delete, Operation, Put, PutLeased, Transaction
+from raftudp.store.commands import CompareAndSet, Delete, Operation, Put, PutWithTtl, Transaction
 from raftudp.store.keys import commands as k
-from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.keys.leases import lease_name
 from raftudp.store.restores.commands import SwitchRestore
 from raftudp.wire import client_messages as w
 from tests.replica.in_memory_cluster import ELECTION_US, InMemoryClient, only
@@ -97,7 +97,7 @@ def test_the_read_of_a_token_does_not_wait_for_other_keys(busy: BusyLeader) -> N
     [
         (Put(TOKEN, b"new"), b"new"),
         (CompareAndSet(TOKEN, b"old", b"new"), b"new"),
-        (PutLeased(TOKEN, b"new", 60_000, None, None), b"new"),
+        (PutWithTtl(TOKEN, b"new", 60_000, None, None), b"new"),
         (k.RestoreKey(TOKEN, b"old", b"new", 1, 1, 0), b"new"),
         (Transaction((), ((TOKEN, b"new"),), ()), b"new"),
         (Transaction((), (), (TOKEN,)), None),

@@ -9,7 +9,7 @@ from raftudp.replica.received import Origin
 from raftudp.replica.requests.watch_requests import Watches
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.replica.scheduling.turns import Turns
+from raftudp.replica.scheduling.turns import WorkQueues
 from raftudp.store.commands import Operation
 from raftudp.store.keys.history import HistoryLimits
 from raftudp.wire.client_messages import Answer, ChangesRequest, LeaderHint, RefusalReason
@@ -25,7 +25,7 @@ class WatchedStore:
         self.machine = machine_with_session(limits)
         self.responses = ResponseBatcher(lambda _: 944)
         self.budget = WorkBudget(0)
-        self.turns = Turns(self.budget, PENDING_READS_MAXIMUM)
+        self.turns = WorkQueues(self.budget, PENDING_READS_MAXIMUM)
         self.watches = Watches(
             self.machine, self.responses, self.turns, self.budget, refusal=lambda: self.unable
         )

@@ -12,7 +12,7 @@ from raftudp.consensus.vocabulary import Cluster, Role
 from raftudp.errors import ClientError
 from raftudp.replica.snapshots.compaction import Compaction
 from raftudp.simulation.clients import CallerEnvironment, SimulatedCaller
-from raftudp.simulation.links import Link, Links
+from raftudp.simulation.links import Uplink, Uplinks
 from raftudp.simulation.process import Process
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.world import World
@@ -74,7 +74,7 @@ class LinkedCluster(World):
         (leader,) = (one for one in self.pods.running() if one.state.role is Role.LEADER)
         return leader
 
-    def use(self, link: Link) -> Links:
+    def use(self, link: Uplink) -> Uplinks:
         """Change the links, and let the replicas notice it."""
         links = self.set_links(link)
         self.wait(1)
@@ -96,7 +96,7 @@ class LinkedCluster(World):
 
     def fill(self, megabytes: float) -> None:
         """Put so much data into the store. Call this before `use`."""
-        self.set_links(Link(0, 100_000 * MBIT))
+        self.set_links(Uplink(0, 100_000 * MBIT))
         self.network._batch_interval_us = 1_000  # fewer steps, so that the test is faster
         caller = self.caller()
         for number in range(round(megabytes * 10)):

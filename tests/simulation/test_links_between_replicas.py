@@ -13,7 +13,7 @@ import pytest
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.diagnosis.path_figures import ROUND_TRIP, follower_losses, path_figures
 from raftudp.replica.snapshots.compaction import Compaction
-from raftudp.simulation.links import Link
+from raftudp.simulation.links import Uplink
 from raftudp.simulation.transport import PlainTransport
 from raftudp.store.commands import Put
 from raftudp.wire.client_messages import DiagnosisAnswer, Figure
@@ -26,7 +26,7 @@ SMALL = Put(b"key", bytes(100))
 
 
 def catch_up(
-    link: Link, megabytes: int, compaction: Compaction, pause_us: int = 0
+    link: Uplink, megabytes: int, compaction: Compaction, pause_us: int = 0
 ) -> tuple[float, float]:
     """The seconds until an empty replica has the data, and the bytes sent for each byte of it."""
     cluster = LinkedCluster(compaction)
@@ -45,15 +45,15 @@ def catch_up(
 @pytest.mark.parametrize(
     ("link", "megabytes", "limit_s", "sent_limit"),
     [
-        (Link(30_000, 10 * MBIT), 3, 1.3 * 2.6, 1.22),
-        (Link(30_000, 10 * MBIT), 10, 1.3 * 8.4, 1.22),
-        (Link(150_000, 100 * MBIT), 40, 1.3 * 4.8, 1.2),
-        (Link(150_000, 1_000 * MBIT), 20, 1.3 * 2, 1.2),
-        (Link(30_000, 100 * MBIT, loss=0.01), 20, 2 * 1.9, 1.3),
+        (Uplink(30_000, 10 * MBIT), 3, 1.3 * 2.6, 1.22),
+        (Uplink(30_000, 10 * MBIT), 10, 1.3 * 8.4, 1.22),
+        (Uplink(150_000, 100 * MBIT), 40, 1.3 * 4.8, 1.2),
+        (Uplink(150_000, 1_000 * MBIT), 20, 1.3 * 2, 1.2),
+        (Uplink(30_000, 100 * MBIT, loss=0.01), 20, 2 * 1.9, 1.3),
     ],
 )
 def test_a_snapshot_fills_the_link_and_is_sent_once(
-    link: Link, megabytes: int, limit_s: float, sent_limit: float
+    link: Uplink, megabytes: int, limit_s: float, sent_limit: float
 ) -> None:
     """Headers take 14%, and on a slow link the heartbeats 2%."""
     seconds, sent = catch_up(link, megabytes, SHORT_LOG)
@@ -64,7 +64,7 @@ def test_a_snapshot_fills_the_link_and_is_sent_once(
 @pytest.mark.parametrize("loss", [0.0, 0.05])
 def test_entries_fill_the_link_and_only_lost_ones_are_sent_again(loss: float) -> None:
     """Headers take a quarter, because a datagram has room for one part of a command."""
-    seconds, sent = catch_up(Link(30_000, 20 * MBIT, loss=loss), 2, Compaction())
+    seconds, sent = catch_up(Uplink(30_000, 20 * MBIT, loss=loss), 2, Compaction())
     assert seconds < 1.3 * (1 + 6 * loss)
     assert sent < 1.27 * (1 + 2.5 * loss)
 
@@ -72,7 +72,7 @@ def test_entries_fill_the_link_and_only_lost_ones_are_sent_again(loss: float) ->
 @pytest.mark.parametrize("compaction", [SHORT_LOG, Compaction()])
 def test_a_catch_up_with_loss_and_pauses_sends_little_twice(compaction: Compaction) -> None:
     """A pause must neither let the window overflow the queue, nor make datagrams seem lost."""
-    seconds, sent = catch_up(Link(12_000, 20 * MBIT, loss=0.02), 2, compaction, pause_us=60_000)
+    seconds, sent = catch_up(Uplink(12_000, 20 * MBIT, loss=0.02), 2, compaction, pause_us=60_000)
     assert seconds < 2 * 0.9
     assert sent < 1.3
 
@@ -86,7 +86,7 @@ def test_a_catch_up_at_most_doubles_the_time_of_a_small_write(
     """The link has a queue of one second. There is no election."""
     cluster = LinkedCluster(compaction)
     cluster.fill(2)
-    cluster.use(Link(rtt_ms * 1_000, 10 * MBIT, queue_us=1_000_000))
+    cluster.use(Uplink(rtt_ms * 1_000, 10 * MBIT, queue_us=1_000_000))
     caller = cluster.caller()
     caller.repeat(SMALL)
     cluster.wait(0.5)
@@ -104,7 +104,7 @@ def test_a_datagram_lost_between_replicas_hardly_delays_small_writes(
 ) -> None:
     """A write takes 60 ms without loss, and a repetition would take 35 ms more."""
     cluster = LinkedCluster()
-    cluster.use(Link(30_000, 100 * MBIT))
+    cluster.use(Uplink(30_000, 100 * MBIT))
     send, random = cluster.network.send, Random(1)
 
     def send_or_lose(source: str, destination: str, packet: object) -> None:
@@ -128,7 +128,7 @@ def test_a_datagram_lost_between_replicas_hardly_delays_small_writes(
 def test_pauses_of_the_processes_are_not_taken_for_a_queue(rtt_ms: int) -> None:
     """On a busy machine each replica stands still for up to 20 ms, again and again."""
     cluster = LinkedCluster()
-    cluster.use(Link(rtt_ms * 1_000, 20 * MBIT))
+    cluster.use(Uplink(rtt_ms * 1_000, 20 * MBIT))
     cluster.pause_often(20_000, 10_000, Random(1))
     caller = cluster.caller()
     caller.repeat(Put(b"key", bytes(20_000)), at_a_time=16)
@@ -139,7 +139,7 @@ def test_pauses_of_the_processes_are_not_taken_for_a_queue(rtt_ms: int) -> None:
 def test_the_leader_tells_round_trip_and_loss() -> None:
     """Also while nothing is written. A message or its answer is lost."""
     cluster = LinkedCluster()
-    cluster.use(Link(40_000, 100 * MBIT, loss=0.05))
+    cluster.use(Uplink(40_000, 100 * MBIT, loss=0.05))
     cluster.wait(30)
     status = cluster.leader.replica.status(cluster.leader.now_us())
     assert [each.smoothed_rtt_us for each in status.followers] == [pytest.approx(40_000, 0.02)] * 2
@@ -153,7 +153,7 @@ def test_the_leader_tells_round_trip_and_loss() -> None:
 def test_a_round_trip_that_makes_elections_slow_is_told(rtt_ms: int) -> None:
     """By the leader, which stays, and by the servers that try to elect the next one."""
     cluster = LinkedCluster()
-    cluster.use(Link(rtt_ms * 1_000, 100 * MBIT))
+    cluster.use(Uplink(rtt_ms * 1_000, 100 * MBIT))
     cluster.wait(8)
     leader, expected = cluster.leader, (pytest.approx(rtt_ms * 1_000, 0.02), 300_000)
     assert leader.replica.status(leader.now_us()).long_round_trip == expected

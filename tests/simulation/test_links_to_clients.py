@@ -17,17 +17,17 @@ from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
 from raftudp.limits import MIB
 from raftudp.replica.requests import large_messages
-from raftudp.simulation.links import Link
+from raftudp.simulation.links import Uplink
 from raftudp.store.commands import Put
 from raftudp.wire.client_messages import Backup, BackupSaved
 from tests.simulation.linked_cluster import MBIT, TIMEOUT_US, Caller, LinkedCluster
 
 pytestmark = pytest.mark.usefixtures("ethernet")
-FAST = Link(200, 10_000 * MBIT)
+FAST = Uplink(200, 10_000 * MBIT)
 MB = 1_000_000
 
 
-def tcp_s(link: Link, size_bytes: int) -> float:
+def tcp_s(link: Uplink, size_bytes: int) -> float:
     """What TCP with BBR needs on an open connection; on real links it is never faster.
 
     Its window begins with ten segments, and doubles in each round trip until the link is full.
@@ -128,7 +128,7 @@ def test_many_large_writes_reach_what_the_links_allow(
     at the leader is not sent again.
     """
     cluster = LinkedCluster()
-    links = cluster.use(Link(rtt_ms * 1_000, mbit * MBIT))
+    links = cluster.use(Uplink(rtt_ms * 1_000, mbit * MBIT))
     caller = cluster.caller()
     caller.repeat(Put(b"key", bytes(value_bytes)), 64)
     cluster.wait_until(lambda: len(caller.took_us) >= 5 * 64)
@@ -141,7 +141,7 @@ def test_many_large_writes_reach_what_the_links_allow(
 @pytest.mark.parametrize(("rtt_ms", "mbit"), [(150, 100), (300, 1_000), (1, 5)])
 def test_the_largest_value_takes_about_as_long_as_with_tcp(rtt_ms: int, mbit: int) -> None:
     """A write goes to the leader and then to two followers. A read needs a round trip to one."""
-    cluster, link = LinkedCluster(), Link(rtt_ms * 1_000, mbit * MBIT)
+    cluster, link = LinkedCluster(), Uplink(rtt_ms * 1_000, mbit * MBIT)
     cluster.use(link)
     caller = cluster.caller()
     put_s = cluster.call(caller, Put(b"a", bytes(MIB)))
@@ -156,7 +156,7 @@ def test_a_backup_fills_the_link(
     four_mb: LinkedCluster, rtt_ms: int, mbit: int, loss: float, tmp_path: Path
 ) -> None:
     """Little is sent twice."""
-    link = Link(rtt_ms * 1_000, mbit * MBIT, loss=loss)
+    link = Uplink(rtt_ms * 1_000, mbit * MBIT, loss=loss)
     links = four_mb.use(link)
     took_s = Reader(four_mb).back_up(tmp_path / "backup")
     assert took_s <= 1.3 * tcp_s(link, 4 * MB) + 3 * rtt_ms / 1e3  # to begin, and to report the end
@@ -165,7 +165,7 @@ def test_a_backup_fills_the_link(
 
 def test_a_backup_delays_small_writes_little(four_mb: LinkedCluster, tmp_path: Path) -> None:
     """The queue could hold one second. There is no election."""
-    four_mb.use(Link(30_000, 10 * MBIT, queue_us=1_000_000))
+    four_mb.use(Uplink(30_000, 10 * MBIT, queue_us=1_000_000))
     writer, term = four_mb.caller(), four_mb.leader.state.current_term
     alone_s = four_mb.call(writer, Put(b"small", b""))
     writer.repeat(Put(b"small", b""))
@@ -179,7 +179,7 @@ def test_a_backup_delays_small_writes_little(four_mb: LinkedCluster, tmp_path: P
 @pytest.mark.parametrize("loss", [0, 0.02])
 def test_a_list_does_not_wait_for_each_page(four_mb: LinkedCluster, loss: float) -> None:
     """It waits only after the first one. Watches read their first contents in the same way."""
-    link = Link(300_000, 100 * MBIT, loss=loss)
+    link = Uplink(300_000, 100 * MBIT, loss=loss)
     links = four_mb.use(link)
     reader = Reader(four_mb)
     began_s = reader.now_s()
@@ -208,7 +208,7 @@ def test_many_clients_get_their_answers_within_the_memory_limit(
     """There is memory for a tenth of the answers. The others are asked for again."""
     monkeypatch.setattr(large_messages, "TRANSFER_BYTES_MAXIMUM", 200_000)
     cluster = LinkedCluster()
-    cluster.use(Link(10_000, 100 * MBIT))
+    cluster.use(Uplink(10_000, 100 * MBIT))
     cluster.call(cluster.caller(), Put(b"a", bytes(10_000)))
     callers, term = [cluster.caller() for _ in range(200)], cluster.leader.state.current_term
     messages, sizes = cluster.leader.replica.service.large_messages, []
@@ -232,7 +232,7 @@ def test_many_large_answers_at_once_cause_no_election() -> None:
     cluster.use(FAST)
     cluster.call(cluster.caller(), Put(b"a", bytes(40_000)))
     writer, *readers = (cluster.caller() for _ in range(81))
-    cluster.use(Link(30_000, 20 * MBIT, queue_us=1_000_000))
+    cluster.use(Uplink(30_000, 20 * MBIT, queue_us=1_000_000))
     term = cluster.leader.state.current_term
     writer.repeat(Put(b"small", b""))
     for reader in readers:
@@ -249,7 +249,7 @@ def test_a_lost_write_is_repeated_soon(loss: float, p99_ms: int) -> None:
     took_us: list[int] = []
     for seed in (1, 2, 3):  # one run has only ten writes above the percentile
         cluster = LinkedCluster(seed=seed)
-        cluster.use(Link(30_000, 100 * MBIT, loss=loss))
+        cluster.use(Uplink(30_000, 100 * MBIT, loss=loss))
         callers = [cluster.caller() for _ in range(4)]
         for caller in callers:
             caller.repeat(Put(b"small", b""))

@@ -8,13 +8,13 @@ from raftudp.store.commands import (
     Command,
     CompareAndSet,
     Delete,
-    ExpireLease,
+    ExpireKey,
     OpenSession,
     Operation,
     Outcome,
     Put,
-    PutLeased,
-    RenewLease,
+    PutWithTtl,
+    RenewTtl,
     Result,
     Transaction,
 )
@@ -48,10 +48,10 @@ class Model:
         """Apply the command that is complete at `index`."""
         if isinstance(command.operation, OpenSession):
             return self._open(command.client_id, index)
-        levels = {Transaction: 1, PutLeased: 2, RenewLease: 2, ExpireLease: 2}
+        levels = {Transaction: 1, PutWithTtl: 2, RenewTtl: 2, ExpireKey: 2}
         if self.level < levels.get(type(command.operation), 0):
             return Result(Outcome.INVALID, index)
-        if isinstance(command.operation, ExpireLease):
+        if isinstance(command.operation, ExpireKey):
             return Result(self._expire(command.operation), index)
         session = self.sessions.get(command.client_id)
         if session is None or session.opened_at != command.opened_at:
@@ -72,7 +72,7 @@ class Model:
             session.results[command.sequence] = Result(outcome, index)
         return session.results[command.sequence]
 
-    def _expire(self, operation: ExpireLease) -> Outcome:
+    def _expire(self, operation: ExpireKey) -> Outcome:
         if self.renewals.get(operation.key, (None,))[0] != operation.renewed_at:
             return Outcome.DIFFERENT
         del self.items[operation.key], self.renewals[operation.key]
@@ -91,7 +91,7 @@ class Model:
         if isinstance(operation, Transaction):
             return self._transact(operation, index)
         item = self.items.get(operation.key)
-        if isinstance(operation, PutLeased | RenewLease):
+        if isinstance(operation, PutWithTtl | RenewTtl):
             return self._lease(operation, item, index)
         if isinstance(operation, Delete):
             self.items.pop(operation.key, None)
@@ -104,8 +104,8 @@ class Model:
         self.items[operation.key] = Item(operation.key, operation.value, index)
         return Outcome.DONE
 
-    def _lease(self, operation: PutLeased | RenewLease, item: Item | None, index: int) -> Outcome:
-        if isinstance(operation, RenewLease):
+    def _lease(self, operation: PutWithTtl | RenewTtl, item: Item | None, index: int) -> Outcome:
+        if isinstance(operation, RenewTtl):
             if operation.key not in self.renewals:
                 return Outcome.DIFFERENT
             if item is None or operation.expected not in (item.value, item.revision):

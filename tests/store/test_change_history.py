@@ -21,7 +21,7 @@ from raftudp.store.keys import change_log, event_reads, ordered_records
 from raftudp.store.keys import range_reads as keyspace_reads
 from raftudp.store.keys.change_log import ChangesMissing
 from raftudp.store.keys.changes import KeyChange, Place
-from raftudp.store.keys.commands import Range
+from raftudp.store.keys.commands import GetRange
 from raftudp.store.keys.event_reads import read_events
 from raftudp.store.keys.history import HistoryLimits, default_history_bytes
 from raftudp.store.keys.intervals import Interval
@@ -137,7 +137,9 @@ def test_a_read_shows_one_revision(limits: HistoryLimits, may_miss: int) -> None
         revision = changing.random.choice([-1, changing.random.randrange(len(changing.states))])
         revision %= len(changing.states)
         (start, end), limit = changing.interval(), changing.random.choice([None, 0, 1, 3])
-        steps = read_page(changing.store, Range(start, end, limit, False), Place(revision), 10_000)
+        steps = read_page(
+            changing.store, GetRange(start, end, limit, False), Place(revision), 10_000
+        )
         page = changing.interrupted(steps)
         expected = sorted(one for one in changing.states[revision].items() if start <= one[0] < end)
         assert page.total == len(expected)
@@ -239,7 +241,7 @@ def test_of_a_deleted_range_with_large_values_the_keys_are_kept(is_frozen: bool)
     with pytest.raises(ChangesMissing):
         finish(read_events(store, [everything], Place(1), with_previous=True, bytes_maximum=100))
     with pytest.raises(ChangesMissing):
-        finish(read_page(store, Range(*everything, None, False), Place(1), 1_000))
+        finish(read_page(store, GetRange(*everything, None, False), Place(1), 1_000))
 
 
 @pytest.mark.parametrize("prefix", [b"quiet", b"quiet/1", b"absent"])
@@ -272,7 +274,7 @@ def test_a_search_costs_as_much_as_its_own_keys() -> None:
     for revision in range(1, 100_001):
         key = b"own" if revision % 25_000 == 0 else b"%d" % (revision * 7_919 % 50_000)
         store.put(key, b"%d" % revision, revision)
-    own, fetch = [(b"own", b"owo")], Range(b"own", b"", None, False)
+    own, fetch = [(b"own", b"owo")], GetRange(b"own", b"", None, False)
     assert len(finish(read_changes(store, own, 0, 1_000))[0]) == 4
     assert sum(read_changes(store, own, 0, 1_000)) < 100
     assert sum(read_page(store, fetch, Place(1), 1_000)) < 100

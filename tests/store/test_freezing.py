@@ -16,7 +16,7 @@ from raftudp.store import sessions as sessions_module
 from raftudp.store import state_machine
 from raftudp.store.commands import Command, Delete, Outcome, Put, Result
 from raftudp.store.keys import ordered_records
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.store.keys.slices import RecordsSlice, TtlsSlice
 from raftudp.store.slices import PartsSlice, SessionsSlice, Slice
 from raftudp.store.state_digest import StateDigest
 from raftudp.store.state_machine import ReplicatedState
@@ -99,14 +99,14 @@ def test_slices_are_in_order_and_bounded(log: list[Step]):
     slices = read_all(source.machine.freeze())
     assert isinstance(slices[-1], PartsSlice)
     kinds = [type(each) for each in slices[:-1]]
-    assert kinds == sorted(kinds, key=[SessionsSlice, RecordsSlice, LeasesSlice].index)
+    assert kinds == sorted(kinds, key=[SessionsSlice, RecordsSlice, TtlsSlice].index)
     keys = [key for each in slices if isinstance(each, RecordsSlice) for key in each.keys]
     assert keys == sorted(set(keys))
     for each in slices:
         if isinstance(each, SessionsSlice):
             results = [len(session.results) // 3 for session in each.sessions]
             assert sum(results[:-1]) + len(results) - 1 < SLICE_RESULTS
-        elif isinstance(each, RecordsSlice | LeasesSlice) and len(each.keys) > 1:
+        elif isinstance(each, RecordsSlice | TtlsSlice) and len(each.keys) > 1:
             assert sum(map(len, [*each.keys, *each.records])) <= SLICE_BYTES
 
 

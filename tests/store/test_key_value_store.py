@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from raftudp.limits import REVISION_BYTES
 from raftudp.store.keys import ordered_records, range_reads
 from raftudp.store.keys.changes import Place
-from raftudp.store.keys.commands import Range
+from raftudp.store.keys.commands import GetRange
 from raftudp.store.keys.intervals import range_after
 from raftudp.store.keys.items import Item, item_of
 from raftudp.store.keys.key_value_store import KeyValueStore
@@ -49,7 +49,7 @@ OVERHEAD_BYTES = range_reads.ITEM_OVERHEAD_BYTES + REVISION_BYTES
 def page_of(
     store: KeyValueStore, prefix: bytes, after: bytes | None, limit: int, limit_bytes: int
 ) -> tuple[list[Item], bool]:
-    fetch, place = Range(*range_after(prefix, after), limit, False), Place(store.changed_at)
+    fetch, place = GetRange(*range_after(prefix, after), limit, False), Place(store.changed_at)
     with patch.object(range_reads, "LIST_BYTES_MAXIMUM", limit_bytes):
         total, keys, records = finish(range_reads.read_page(store, fetch, place, counts=False))
     return [*map(item_of, keys, records, map(revision_of, records))], total > len(keys)

@@ -20,7 +20,7 @@ from raftudp.errors import DecodeError
 from raftudp.limits import COMPARED_KEY_BYTES, LOCK_PREFIX, SYSTEM_PREFIX, TRANSACTION_DEPTH_MAXIMUM
 from raftudp.simulation.keyspace_model import select
 from raftudp.simulation.witness import Model
-from raftudp.store.commands import Delete, Operation, Outcome, Put, PutLeased
+from raftudp.store.commands import Delete, Operation, Outcome, Put, PutWithTtl
 from raftudp.store.keys import commands as k
 from raftudp.store.keys import executor as keyspace
 from raftudp.store.keys import ordered_records
@@ -67,7 +67,7 @@ operations: st.SearchStrategy[Operation] = st.one_of(
     st.builds(Put, keys | st.just(LOCK_PREFIX), values),
     st.builds(k.PlainPut, keys, values),
     st.builds(Delete, keys),
-    st.builds(PutLeased, keys, values, st.just(1_000), st.none(), st.none()),
+    st.builds(PutWithTtl, keys, values, st.just(1_000), st.none(), st.none()),
     st.builds(k.Txn, st.lists(compares, max_size=1).map(tuple), steps, steps, st.none()),
     st.builds(k.GrantLease, leases.filter(bool), st.just(1_000)),
     st.builds(k.RevokeLease, leases, st.none()),
@@ -129,7 +129,7 @@ def cleaned(machine: ReplicatedState) -> ReplicatedState:
     return machine
 
 
-def page_of(store: KeyValueStore, fetch: k.Range, place: Place, bytes_maximum: int) -> k.Page:
+def page_of(store: KeyValueStore, fetch: k.GetRange, place: Place, bytes_maximum: int) -> k.Page:
     return finish(read_page(store, fetch, place, bytes_maximum))
 
 
@@ -178,9 +178,7 @@ def test_a_snapshot_and_a_replay_give_the_same_state(
             machine.store.records.check()
             assert items_of(machine) == expected
             assert machine.size_bytes == sum(len(i.key) + len(i.value) for i in expected.values())
-            assert len(machine.store.shared_leases.index) == sum(
-                bool(i.lease) for i in expected.values()
-            )
+            assert len(machine.store.leases.index) == sum(bool(i.lease) for i in expected.values())
 
 
 @given(programs, keys, ends, st.sampled_from([1, 1_000]))
@@ -194,7 +192,7 @@ def test_the_history_has_earlier_states_and_all_changes(
         machine = ReplicatedState(decode_command, TINY)
         apply_up_to(machine, log, len(log))
     for since, _, held in model.moments:
-        page = page_of(machine.store, k.Range(key, end, 3, False), Place(since), 1_000)
+        page = page_of(machine.store, k.GetRange(key, end, 3, False), Place(since), 1_000)
         expected = select(held, key, end)
         assert (page.total, *map(key_value_of, page.keys, page.records)) == (
             len(expected),
@@ -249,8 +247,8 @@ def test_an_earlier_state_is_not_read_without_the_previous_values() -> None:
     execute(machine, Put(b"b", b""), Delete(b"a"), Delete(b"b"))
     cleaned(machine)
     with pytest.raises(ChangesMissing):
-        page_of(machine.store, k.Range(*ALL, None, False), Place(3), 1_000)
-    page = page_of(machine.store, k.Range(b"b", b"\0", None, False), Place(3), 1_000)
+        page_of(machine.store, k.GetRange(*ALL, None, False), Place(3), 1_000)
+    page = page_of(machine.store, k.GetRange(b"b", b"\0", None, False), Place(3), 1_000)
     assert page.keys == (b"b",)
 
 
@@ -285,9 +283,9 @@ def test_a_write_can_keep_the_time_to_live_of_a_key(keeps_lease: bool) -> None:
     """For etcd's clients, the time to live of a single key is like a lease."""
     machine = enabled()
     write_again = k.Txn((), (k.PutKey(b"a", b"new", 0, False, keeps_lease),), ())
-    execute(machine, PutLeased(b"a", b"old", 1_000, None, None), write_again)
+    execute(machine, PutWithTtl(b"a", b"old", 1_000, None, None), write_again)
     assert items_of(machine)[b"a"].value == b"new"
-    assert machine.leases.get(b"a") == ((4, 1_000) if keeps_lease else None)
+    assert machine.ttls.get(b"a") == ((4, 1_000) if keeps_lease else None)
 
 
 @pytest.mark.parametrize(

@@ -75,7 +75,7 @@ def test_the_outcome_does_not_depend_on_the_clean_up(program: list[Operation]) -
             assert eager.keyspace.receipt_at(last) == lazy.keyspace.receipt_at(last)
         expected = Model(log).keyspace.keys
         assert items_of(eager) == items_of(cleaned(lazy)) == expected
-        assert len(lazy.store.shared_leases.index) == len(expected)
+        assert len(lazy.store.leases.index) == len(expected)
 
 
 @pytest.mark.parametrize("foreign", [b"a", b"own", b"own0", b"p", b"z\xff"])
@@ -104,12 +104,12 @@ def test_deleted_keys_are_no_obstacle_and_are_passed_once() -> None:
     """The index still has the keys of a large deleted range, with one that exists among them."""
     machine = with_lease([b"k%04d" % number for number in range(3_000)])
     execute(machine, k.DeletePrefix(b"k"), leased_put(b"k2000", k.ANY_KEY))
-    assert machine.store.shared_leases.count_keys(7) == 3_000
+    assert machine.store.leases.count_keys(7) == 3_000
     assert cost(machine, leased_put(b"own/a", OWN))[0] is k.Failure.LEASE_FORBIDDEN
     execute(machine, k.DeletePrefix(b"k"))
     first, second = (cost(machine, leased_put(b"own/a", OWN)) for _ in range(2))
     assert first[0] is second[0] is k.Failure.NONE and second[1] < 500 < first[1]
-    assert len(cleaned(machine).store.shared_leases.index) == 1
+    assert len(cleaned(machine).store.leases.index) == 1
 
 
 @pytest.mark.parametrize("operation", [k.RevokeLease(7, OWN), leased_put(b"a", OWN)])

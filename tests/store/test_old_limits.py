@@ -34,8 +34,8 @@ KEYS: list[Field] = [
     lambda x: c.Transaction(((x, 0),), (), ()),
     lambda x: c.Transaction((), ((x, b""),), ()),
     lambda x: c.Transaction((), (), (x,)),
-    lambda x: c.PutLeased(x, b"", 1_000, None, None),
-    lambda x: c.RenewLease(x, 1, 1_000),
+    lambda x: c.PutWithTtl(x, b"", 1_000, None, None),
+    lambda x: c.RenewTtl(x, 1, 1_000),
     lambda x: k.PlainPut(x, b""),
     k.DeletePrefix,
     lambda x: k.RestoreKey(x, None, b"", 1, 1, 0),
@@ -44,7 +44,7 @@ KEYS: list[Field] = [
 BOUNDS: list[Field] = [
     lambda x: nested(compare(key=x)),
     lambda x: nested(compare(end=x)),
-    lambda x: nested(step=k.Range(x, b"", None, False)),
+    lambda x: nested(step=k.GetRange(x, b"", None, False)),
     lambda x: nested(step=k.DeleteRange(b"", x)),
 ]
 VALUES: list[Field] = [
@@ -53,10 +53,10 @@ VALUES: list[Field] = [
     lambda x: c.CompareAndSet(b"k", None, x),
     lambda x: c.Transaction(((b"k", x),), (), ()),
     lambda x: c.Transaction((), ((b"k", x),), ()),
-    lambda x: c.PutLeased(b"k", x, 1_000, None, None),
-    lambda x: c.PutLeased(b"k", b"", 1_000, x, 1),
-    lambda x: c.PutLeased(b"k", x[TOKEN_BYTES_MAXIMUM:], 1_000, None, 1),
-    lambda x: c.RenewLease(b"k", x, 1_000),
+    lambda x: c.PutWithTtl(b"k", x, 1_000, None, None),
+    lambda x: c.PutWithTtl(b"k", b"", 1_000, x, 1),
+    lambda x: c.PutWithTtl(b"k", x[TOKEN_BYTES_MAXIMUM:], 1_000, None, 1),
+    lambda x: c.RenewTtl(b"k", x, 1_000),
     lambda x: k.PlainPut(b"k", x),
     lambda x: k.RestoreKey(b"k", x, b"", 1, 1, 0),
     lambda x: k.RestoreKey(b"k", None, x, 1, 1, 0),
@@ -100,4 +100,4 @@ def test_a_restored_key_has_its_time_to_live_only_at_level_6() -> None:
     assert apply(machine_at(KEYSPACE), command).outcome is Outcome.INVALID
     apply(machine := machine_at(ONE_REVISION), command)
     (item,) = machine.store.items()
-    assert (item.create_revision, item.version, machine.leases.get(b"k")) == (2, 7, (3, 5_000))
+    assert (item.create_revision, item.version, machine.ttls.get(b"k")) == (2, 7, (3, 5_000))

@@ -26,7 +26,7 @@ from raftudp.store.commands import Operation, Outcome
 from raftudp.store.keys import commands as k
 from raftudp.store.keys.records import KeyValue, key_value_of, record_of
 from raftudp.store.keys.revisions import ETCD_LEAD, STEP
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
 from raftudp.store.machine_slice import MachineSlice
 from raftudp.store.machines.runner import MachineOutOfMemory, MachineRunner
 from raftudp.store.restores.commands import (
@@ -119,7 +119,7 @@ def test_a_new_restore_replaces_the_pending_one() -> None:
     "operation",
     [
         *(c.Put(b"a", b"1"), c.Put(b"a", b""), k.PlainPut(b"a", b""), c.Delete(b"old")),
-        *(c.CompareAndSet(b"a", None, b""), c.PutLeased(b"a", b"", 5_000, None, None)),
+        *(c.CompareAndSet(b"a", None, b""), c.PutWithTtl(b"a", b"", 5_000, None, None)),
         *(c.Transaction((), ((LOCK, b""),), (b"old",)), k.Txn((), (k.PutKey(b"a"),))),
         *(k.DeletePrefix(b""), k.GrantLease(1, 5_000), k.RevokeLease(1), k.AdvanceRevision(5)),
         *(k.RestoreKey(b"a", None, b"", 1, 1, 0), k.FinishRestore(1, 0), c.Call(b"a")),
@@ -141,18 +141,18 @@ def test_locks_and_ended_access_go_on_and_outlast_the_switch() -> None:
     """The locks of the backup are dropped, and its endings are added."""
     logins, mark, token = LOGIN_RECORD_PREFIX + b"a", TOKEN_MARK_PREFIX, TOKEN_RECORD_PREFIX
     ended = [encode_logins(LoginRecord({}, sessions)) for sessions in ((1,), (2,), (1, 2))]
-    locks = [c.PutLeased(key, b"then", 9_000, 0, 0) for key in (LOCK, LOCK + b"2")]
+    locks = [c.PutWithTtl(key, b"then", 9_000, 0, 0) for key in (LOCK, LOCK + b"2")]
     saved = backup_of(state_with(*locks, c.Put(logins, ended[0]), c.Put(mark, b"1")))
     state = state_with(
-        *(c.Put(token, b"1"), BEGIN, saved, c.PutLeased(LOCK, b"now", 5_000, 0, 0)),
+        *(c.Put(token, b"1"), BEGIN, saved, c.PutWithTtl(LOCK, b"now", 5_000, 0, 0)),
         *(c.Put(logins, ended[1]), c.Put(mark, b"2"), c.Delete(token), c.Put(CODE_PREFIX, b"")),
     )
-    held = state.get(LOCK), state.leases.get(LOCK)
+    held = state.get(LOCK), state.ttls.get(LOCK)
     run(state, SWITCH._replace(latest_token=70))
     assert values(state) == {LOCK: b"1 now", logins: ended[2], mark: b"2", CODE_PREFIX: b""}
     assert state.size_bytes == sum(len(key + value) for key, value in values(state).items())
-    assert (state.get(LOCK), state.leases.get(LOCK)) == held
-    assert (len(state.leases), state.leases.latest_token) == (1, 70)
+    assert (state.get(LOCK), state.ttls.get(LOCK)) == held
+    assert (len(state.ttls), state.ttls.latest_token) == (1, 70)
 
 
 @pytest.mark.parametrize("source", [Source.SAME_CLUSTER, Source.OTHER_CLUSTER])
@@ -180,11 +180,11 @@ def test_the_revoked_tokens_are_in_the_digest_and_fit_into_a_snapshot() -> None:
 
 
 @pytest.mark.parametrize(
-    "operation", [k.KeepLease(7), c.RenewLease(b"a", b"", 5_000), k.Compact(900)]
+    "operation", [k.KeepLease(7), c.RenewTtl(b"a", b"", 5_000), k.Compact(900)]
 )
 def test_no_command_shows_that_a_closed_store_is_empty(operation: Operation) -> None:
     """A program would give up a lease that the backup has. Locks can be renewed."""
-    lock = c.PutLeased(LOCK, b"", 5_000, None, None), c.RenewLease(LOCK, b"", 5_000)
+    lock = c.PutWithTtl(LOCK, b"", 5_000, None, None), c.RenewTtl(LOCK, b"", 5_000)
     closed = state_with(BEGIN._replace(expects_empty=True), *lock)
     assert run(closed, operation) == [Outcome.RESTORING] != run(state_with(BEGIN), operation)
 
@@ -193,10 +193,10 @@ def test_in_the_same_cluster_only_changed_keys_get_a_new_revision() -> None:
     """A key that has got a time to live has changed. Revisions don't jump."""
     state = state_with(*[c.Put(key, b"") for key in (b"a", b"b", b"c", b"d")])
     saved = backup_of(state)
-    run(state, c.Put(b"b", b""), c.Put(b"c", b"2"), c.PutLeased(b"d", b"", 5_000, None, None))
+    run(state, c.Put(b"b", b""), c.Put(b"c", b"2"), c.PutWithTtl(b"d", b"", 5_000, None, None))
     run(state, BEGIN._replace(source=Source.SAME_CLUSTER), saved, SWITCH)
     assert [item.revision for item in state.store.items()] == [3, 7, 12, 12]
-    assert state.revision == 12 and not state.leases
+    assert state.revision == 12 and not state.ttls
 
 
 @pytest.mark.parametrize("source", Source)
@@ -214,10 +214,10 @@ def test_revisions_continue_above_those_of_the_backup(source: Source) -> None:
 def test_times_to_live_begin_at_the_switch() -> None:
     """So an expiry that was proposed before it ends nothing."""
     leased = k.Txn((), (k.PutKey(b"a", b"", 7),))
-    state = state_with(k.GrantLease(7, 5_000), leased, c.PutLeased(b"b", b"", 6_000, None, None))
+    state = state_with(k.GrantLease(7, 5_000), leased, c.PutWithTtl(b"b", b"", 6_000, None, None))
     run(state, BEGIN, backup_of(state), SWITCH)
-    assert state.store.shared_leases.get(7) == (state.last_applied, 5_000)
-    assert state.leases.get(b"b") == (state.last_applied, 6_000)
+    assert state.store.leases.get(7) == (state.last_applied, 5_000)
+    assert state.ttls.get(b"b") == (state.last_applied, 6_000)
     run(state, k.RevokeLease(7))
     assert values(state) == {b"b": b""}
 
@@ -305,8 +305,8 @@ def test_the_limits_of_the_commands(excess: int) -> None:
         RecordsSlice([b"a"], []),
         *[RecordsSlice([b"a"], [one]) for one in (b"", b"\x40" + bytes(38), b"\x80" + bytes(39))],
         RecordsSlice([b"a"], [record_of(1, KeyValue(b"a", b"", 1, 1, 2**64 - 1, 0))]),
-        LeasesSlice(0, [b"a"], [bytes(16)]),
-        *[SharedLeasesSlice([name], [(5_000).to_bytes(16)]) for name in (b"a", bytes(8))],
+        TtlsSlice(0, [b"a"], [bytes(16)]),
+        *[LeasesSlice([name], [(5_000).to_bytes(16)]) for name in (b"a", bytes(8))],
         MachineSlice("Words", 0, b""),
     ],
 )

@@ -27,13 +27,13 @@ from raftudp.store.commands import (
     CommandKey,
     CompareAndSet,
     Delete,
-    ExpireLease,
+    ExpireKey,
     OpenSession,
     Operation,
     Outcome,
     Put,
-    PutLeased,
-    RenewLease,
+    PutWithTtl,
+    RenewTtl,
     Result,
     Transaction,
 )
@@ -100,7 +100,7 @@ operations: st.SearchStrategy[Operation] = st.one_of(
     st.builds(Delete, keys),
     st.builds(CompareAndSet, keys, st.none() | values, values),
     leased_puts := st.builds(
-        PutLeased,
+        PutWithTtl,
         keys,
         values,
         st.sampled_from([1_000, 2_000]),
@@ -108,7 +108,7 @@ operations: st.SearchStrategy[Operation] = st.one_of(
         st.none() | st.sampled_from([0, 5, 9]),
     ),
     leased_puts,
-    st.builds(RenewLease, keys, values | indexes.filter(bool), st.just(3_000)),
+    st.builds(RenewTtl, keys, values | indexes.filter(bool), st.just(3_000)),
 )
 commands = st.one_of(
     st.builds(Command, st.sampled_from(CLIENTS), st.just(0), st.just(0), st.just(0),
@@ -117,7 +117,7 @@ commands = st.one_of(
     st.builds(Command, st.sampled_from(CLIENTS), st.integers(0, 1), st.integers(1, 9),
               st.integers(0, 9), operations),
     st.builds(Command, st.sampled_from(CLIENTS), st.just(0), st.just(0), st.just(0),
-              st.builds(ExpireLease, keys, indexes)),
+              st.builds(ExpireKey, keys, indexes)),
 )  # fmt: skip
 steps = st.lists(
     st.one_of(
@@ -166,7 +166,7 @@ class Log:
     def take_command(self, step: CommandStep) -> None:
         command = step.command
         opened = self.sessions_opened[command.client_id]
-        if not isinstance(command.operation, OpenSession | ExpireLease):
+        if not isinstance(command.operation, OpenSession | ExpireKey):
             generation = command.opened_at
             opened_at = opened[-1 - generation] if generation < len(opened) else 999_999
             command = command._replace(opened_at=opened_at)
@@ -190,8 +190,8 @@ class Log:
         assert [*self.machine.store.items()] == sorted(self.model.items.values())
         for key in (b"", b"a", b"ab", b"b", b"absent"):
             assert self.machine.get(key) == self.model.items.get(key)
-            assert self.machine.leases.get(key) == self.model.renewals.get(key)
-        assert self.machine.leases.latest_token == self.model.latest_token
+            assert self.machine.ttls.get(key) == self.model.renewals.get(key)
+        assert self.machine.ttls.latest_token == self.model.latest_token
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -513,8 +513,8 @@ def test_a_transaction_below_its_feature_level_is_invalid():
     assert machine.digest() == released.digest()
 
 
-def leased(expected: bytes | int | None = None, token_minimum: int | None = None) -> PutLeased:
-    return PutLeased(b"a", b"me", 5_000, expected, token_minimum)
+def leased(expected: bytes | int | None = None, token_minimum: int | None = None) -> PutWithTtl:
+    return PutWithTtl(b"a", b"me", 5_000, expected, token_minimum)
 
 
 def machine_with_leases() -> ReplicatedState:
@@ -526,7 +526,7 @@ def machine_with_leases() -> ReplicatedState:
 
 
 def expire(renewed_at: int) -> Command:
-    return Command(bytes(16), 0, 0, 0, ExpireLease(b"a", renewed_at))
+    return Command(bytes(16), 0, 0, 0, ExpireKey(b"a", renewed_at))
 
 
 def test_a_key_expires_only_after_its_latest_renewal():
@@ -534,7 +534,7 @@ def test_a_key_expires_only_after_its_latest_renewal():
     ordinary deletion for watches.
     """
     machine = machine_with_leases()
-    assert apply(machine, write(2, RenewLease(b"a", 3, 5_000))) == Result(Outcome.DONE, 4)
+    assert apply(machine, write(2, RenewTtl(b"a", 3, 5_000))) == Result(Outcome.DONE, 4)
     assert apply(machine, expire(3)) == Result(Outcome.DIFFERENT, 5)
     assert machine.get(b"a") == Item(b"a", b"me", 3)
     assert apply(machine, expire(4)) == Result(Outcome.DONE, 6)
@@ -553,8 +553,8 @@ def test_an_ordinary_write_ends_the_time_to_live(change: Operation):
     """The key then stays, and can't be renewed."""
     machine = machine_with_leases()
     apply(machine, write(2, change))
-    assert machine.leases.get(b"a") is None
-    assert apply(machine, write(3, RenewLease(b"a", 4, 5_000))).outcome is Outcome.DIFFERENT
+    assert machine.ttls.get(b"a") is None
+    assert apply(machine, write(3, RenewTtl(b"a", 4, 5_000))).outcome is Outcome.DIFFERENT
     for index in range(5):
         apply(machine, expire(index))
     assert machine.get(b"a") == Item(b"a", b"me", 4)
@@ -574,6 +574,6 @@ def test_operations_with_a_lease_below_their_feature_level_are_invalid():
     """Versions that don't know them take them for invalid bytes, and so must this one."""
     machine = machine_with_session()
     machine.apply_level(2, 1)
-    for command in (write(1, leased()), write(1, RenewLease(b"a", 3, 5_000)), expire(3)):
+    for command in (write(1, leased()), write(1, RenewTtl(b"a", 3, 5_000)), expire(3)):
         assert apply(machine, command).outcome is Outcome.INVALID
     assert machine.get(b"a") is None

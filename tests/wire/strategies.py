@@ -26,8 +26,6 @@ from raftudp.limits import (
     EVENT_DETAIL_CHARACTERS,
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
-    LEASE_MS_MAXIMUM,
-    LEASE_MS_MINIMUM,
     LIST_ITEMS_MAXIMUM,
     LOG_ENTRIES_MAXIMUM,
     MACHINE_VERSION_MAXIMUM,
@@ -37,6 +35,8 @@ from raftudp.limits import (
     SNAPSHOT_PIECES_MAXIMUM,
     SNAPSHOT_RUNS_MAXIMUM,
     TOKEN_MINIMUM_MAXIMUM,
+    TTL_MS_MAXIMUM,
+    TTL_MS_MINIMUM,
     WATCH_WAIT_MS_MAXIMUM,
 )
 from raftudp.store import commands as c
@@ -58,7 +58,7 @@ addresses = st.builds(
 )
 keys = st.one_of(st.binary(max_size=8), st.binary(max_size=KEY_BYTES_MAXIMUM))
 values = st.binary(max_size=200)
-times_to_live = st.integers(LEASE_MS_MINIMUM, LEASE_MS_MAXIMUM)
+times_to_live = st.integers(TTL_MS_MINIMUM, TTL_MS_MAXIMUM)
 
 server_ids = st.builds(ServerId, names, instance_ids)
 clusters = st.builds(Cluster, instance_ids, integers, identifiers)
@@ -210,7 +210,7 @@ def transactions(draw: st.DrawFn) -> c.Transaction:
 signed = st.integers(-INTEGER_MAXIMUM - 1, INTEGER_MAXIMUM)
 leases = signed.filter(bool)
 revisions = st.integers(1, 2**52)
-fetches = st.builds(k.Range, keys, keys, st.none() | integers, st.booleans())
+fetches = st.builds(k.GetRange, keys, keys, st.none() | integers, st.booleans())
 compares = st.one_of(
     st.builds(k.Compare, keys, keys, st.just(k.Target.VALUE), st.sampled_from(k.Relation), values),
     st.builds(k.Compare, keys, keys, st.just(k.Target.LEASE), st.sampled_from(k.Relation), signed),
@@ -250,7 +250,7 @@ keyspace_writes = st.one_of(
         revisions,
         revisions,
         signed,
-        st.sampled_from([0, LEASE_MS_MINIMUM, LEASE_MS_MAXIMUM]),
+        st.sampled_from([0, TTL_MS_MINIMUM, TTL_MS_MAXIMUM]),
         st.just(0) | revisions,
     ),
     st.builds(k.FinishRestore, revisions, st.integers(0, 2**63 - 1)),
@@ -263,14 +263,14 @@ writes = st.one_of(
     transactions(),
     st.builds(c.Call, values),
     st.builds(
-        c.PutLeased,
+        c.PutWithTtl,
         keys,
         values,
         times_to_live,
         st.none() | integers | values,
         st.none() | st.integers(0, TOKEN_MINIMUM_MAXIMUM),
     ),
-    st.builds(c.RenewLease, keys, values | st.integers(1, INTEGER_MAXIMUM), times_to_live),
+    st.builds(c.RenewTtl, keys, values | st.integers(1, INTEGER_MAXIMUM), times_to_live),
 )
 machines = st.one_of(
     st.builds(c.UseMachine, st.just("Bank"), st.integers(1, MACHINE_VERSION_MAXIMUM)),
@@ -288,8 +288,8 @@ commands = st.one_of(
         integers,
         st.just(0),
         integers,
-        st.builds(c.ExpireLease, keys, integers)
-        | st.builds(k.ExpireSharedLease, leases, integers)
+        st.builds(c.ExpireKey, keys, integers)
+        | st.builds(k.ExpireLease, leases, integers)
         | st.builds(k.AdvanceEpoch, revisions, integers, st.none() | integers),
     ),
 )

@@ -191,7 +191,7 @@ def test_the_largest_command():
     assert len(encoded) <= COMMAND_BYTES_MAXIMUM
     key = operation.key
     compare = k.Compare(key, b"", k.Target.VALUE, k.Relation.EQUAL, value)
-    put, read = k.PutKey(key, value, GREATEST, False, False), k.Range(key, b"", None, False)
+    put, read = k.PutKey(key, value, GREATEST, False, False), k.GetRange(key, b"", None, False)
     transaction = Command(ID, GREATEST, GREATEST, GREATEST, k.Txn((compare,), (put,), (read,)))
     assert len(encode_command(transaction)) <= COMMAND_BYTES_MAXIMUM
 

@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import Any, Final, TypeAlias
 
 from raftudp.errors import DecodeError
-from raftudp.limits import SHARED_LEASE_MS_MAXIMUM
+from raftudp.limits import LEASE_TTL_MS_MAXIMUM
 
 Fields: TypeAlias = list[Any]
 _NUMBER, _BYTES = 0, 2
@@ -77,7 +77,7 @@ def lease_from(name: bytes, record: bytes) -> tuple[int, int]:
     """The ID of a lease, and its whole time to live in milliseconds."""
     lease, ttl_s, _remaining_s = _fields(record, [0, 0, 0])
     ttl_ms = 1_000 * max(ttl_s, _LEASE_S_MINIMUM)
-    if not lease or name != lease.to_bytes(8, signed=True) or ttl_ms > SHARED_LEASE_MS_MAXIMUM:
+    if not lease or name != lease.to_bytes(8, signed=True) or ttl_ms > LEASE_TTL_MS_MAXIMUM:
         raise DecodeError(f"the lease {name[:8].hex()} is invalid")
     return lease, ttl_ms
 

@@ -38,10 +38,10 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp.store.keys.intervals import prefix_end
+from raftudp.store.keys.leases import lease_name
 from raftudp.store.keys.records import KeyValue, record_of
-from raftudp.store.keys.shared_leases import lease_name
 from raftudp.store.keys.slices import RecordsSlice
-from raftudp.store.slices import SharedLeasesSlice
+from raftudp.store.slices import LeasesSlice
 
 NAMES_MAXIMUM: Final = 20
 """So many keys are named for each reason to refuse them."""
@@ -119,7 +119,7 @@ def _row_from(
 
 
 class EtcdSnapshot:
-    """A `Backup` that etcd has made."""
+    """A `CheckedBackup` that etcd has made."""
 
     def __init__(self, name: str, file: IO[bytes], index: sqlite3.Connection) -> None:
         self._name = name
@@ -145,7 +145,7 @@ class EtcdSnapshot:
     def __str__(self) -> str:
         return self._name
 
-    def slices(self) -> Iterator[RecordsSlice | SharedLeasesSlice]:
+    def slices(self) -> Iterator[RecordsSlice | LeasesSlice]:
         """The keys and then the leases, in order. Raises BackupError if the file has changed."""
         with _explaining(self._name):
             yield from self._key_slices()
@@ -168,12 +168,12 @@ class EtcdSnapshot:
         if keys:
             yield RecordsSlice(keys, stored)
 
-    def _lease_slices(self) -> Iterator[SharedLeasesSlice]:
+    def _lease_slices(self) -> Iterator[LeasesSlice]:
         granted_at = _LOG_INDEX.to_bytes(REVISION_BYTES)
         for half in ("id > 0", "id < 0"):  # as names, negative IDs come last
             rows = self._index.execute(f"SELECT * FROM leases WHERE {half} ORDER BY id")  # noqa: S608  # only constants
             while leases := rows.fetchmany(_SLICE_LEASES):
-                yield SharedLeasesSlice(
+                yield LeasesSlice(
                     [lease_name(lease) for lease, _ in leases],
                     [granted_at + ttl_ms.to_bytes(8) for _, ttl_ms in leases],
                 )

@@ -18,7 +18,7 @@ from raftudp.client.session.client_session import Completion
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.client.session.refusals import TEXTS
 from raftudp.client.session.request_transport import Outgoing
-from raftudp.client.session.roster import Source
+from raftudp.client.session.roster import AnswerSource
 from raftudp.common.clock import monotonic_us
 from raftudp.congestion.path import NEVER
 from raftudp.congestion.runs import Run, split_segments
@@ -283,7 +283,7 @@ class Link:
             and self._paths.acknowledge(address, answer, time_us)
         ):
             return False
-        source = Source(server, sender, process, cluster)
+        source = AnswerSource(server, sender, process, cluster)
         try:  # noqa: SIM105  # a context manager is slow, and this runs for each datagram
             session.receive_answer(source, answer, time_us)
         except RemoteError:

@@ -66,8 +66,8 @@ from raftudp.feature_level import FLOOR
 from raftudp.limits import (
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
-    LEASE_MS_MINIMUM,
-    SHARED_LEASE_MS_MAXIMUM,
+    LEASE_TTL_MS_MAXIMUM,
+    TTL_MS_MINIMUM,
 )
 from raftudp.store.keys import commands
 from raftudp.store.keys.commands import (
@@ -83,13 +83,13 @@ from raftudp.store.keys.commands import (
 )
 from raftudp.store.keys.intervals import ABOVE_ALL_KEYS, prefix_end
 from raftudp.store.keys.items import Item
+from raftudp.store.keys.leases import lease_name
 from raftudp.store.keys.records import KeyValue
-from raftudp.store.keys.shared_leases import lease_name
 from raftudp.store.keys.visibility import USER_KEYS
 from raftudp.wire import client_messages as wire
 
 _NOTHING: Final = Txn()
-_NO_KEYS: Final = commands.Range(b"", b"", 0, False)
+_NO_KEYS: Final = commands.GetRange(b"", b"", 0, False)
 
 Outcomes: TypeAlias = Sequence[Value | ClientError]
 Receiver: TypeAlias = Callable[[Value | ClientError], None]
@@ -397,8 +397,8 @@ class Keyspace:
 
     async def grant(self, ttl_s: int, lease: int = 0, *, timeout: float | None = None) -> LeaseInfo:
         """Create a lease. Without an ID, it gets a random one."""
-        if not LEASE_MS_MINIMUM <= ttl_s * 1_000 <= SHARED_LEASE_MS_MAXIMUM:
-            most = SHARED_LEASE_MS_MAXIMUM // 1_000
+        if not TTL_MS_MINIMUM <= ttl_s * 1_000 <= LEASE_TTL_MS_MAXIMUM:
+            most = LEASE_TTL_MS_MAXIMUM // 1_000
             raise InvalidRequest(f"a lease lasts 1 to {most:,} seconds, not {ttl_s:,}")
         while True:
             chosen = lease or new_lease_id()

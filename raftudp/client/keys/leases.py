@@ -14,7 +14,15 @@ from raftudp.client import calls
 from raftudp.client.calls import CLOSED, value_or_raise
 from raftudp.client.keys.calls import new_lease_id
 from raftudp.client.keys.failures import error_of
-from raftudp.client.locks.jobs import GIVEN_UP_S, RELEASE_TIMEOUT_S, Ask, Job, Pause, Renew, Steps
+from raftudp.client.locks.jobs import (
+    GIVEN_UP_S,
+    RELEASE_TIMEOUT_S,
+    AskCluster,
+    Job,
+    Pause,
+    Renew,
+    Steps,
+)
 from raftudp.client.locks.lock_progress import RENEWALS_PER_TTL, RETRY_US
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.locks.thread_keeper import LostEvent
@@ -24,7 +32,7 @@ from raftudp.client.results import Executed, Value
 from raftudp.common.clock import boot_us
 from raftudp.errors import ClientError, InvalidRequest, LeaseNotFound, NotDone
 from raftudp.store.keys.commands import Failure, GrantLease, KeepLease, Receipt, RevokeLease
-from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.keys.leases import lease_name
 from raftudp.wire.client_messages import RenewalAnswer, renewal_of
 from raftudp.wire.forks import fork_count
 
@@ -155,7 +163,7 @@ class _LeaseJob(Job):
         lease, sent_us = self._lease, boot_us()
         self._must_revoke = True
         try:
-            _receipt((yield Ask(GrantLease(lease.id, lease.ttl * 1_000), self.timeout_s)))
+            _receipt((yield AskCluster(GrantLease(lease.id, lease.ttl * 1_000), self.timeout_s)))
         except (NotDone, InvalidRequest):
             self._must_revoke = False
             raise
@@ -165,7 +173,7 @@ class _LeaseJob(Job):
         """After a slow answer, renew the lease before the block begins."""
         self._confirm(sent_us)
         if (sent_us := boot_us()) > self._due_us and self.is_wanted:  # for example in an election
-            _receipt((yield Ask(KeepLease(self._lease.id), self.timeout_s)))
+            _receipt((yield AskCluster(KeepLease(self._lease.id), self.timeout_s)))
             self._confirm(sent_us)
 
     def _confirm(self, sent_us: int) -> None:
@@ -202,7 +210,9 @@ class _LeaseJob(Job):
             yield from self._revoke()
 
     def _revoke(self) -> Steps:
-        yield Ask(Release(RevokeLease(self._lease.id), None), self.end_s, is_cancellable=False)
+        yield AskCluster(
+            Release(RevokeLease(self._lease.id), None), self.end_s, is_cancellable=False
+        )
 
 
 class _ChosenLeaseJob(_LeaseJob):
@@ -213,7 +223,7 @@ class _ChosenLeaseJob(_LeaseJob):
     def _obtain(self) -> Steps:
         lease, sent_us = self._lease, boot_us()
         grant = GrantLease(lease.id, lease.ttl * 1_000)
-        _receipt((yield Ask(grant, self.timeout_s, is_cancellable=False)))
+        _receipt((yield AskCluster(grant, self.timeout_s, is_cancellable=False)))
         self._must_revoke = True
         self._confirm(sent_us)
         lease.check()
@@ -221,7 +231,7 @@ class _ChosenLeaseJob(_LeaseJob):
     def _revoke(self) -> Steps:
         if (left_s := self._confirmed_s) > 0:
             release = Release(RevokeLease(self._lease.id), None, outlives_timeout=False)
-            yield Ask(release, min(left_s, REQUEST_TIMEOUT_S_MAXIMUM), is_cancellable=False)
+            yield AskCluster(release, min(left_s, REQUEST_TIMEOUT_S_MAXIMUM), is_cancellable=False)
 
 
 class _ExistingLeaseJob(_LeaseJob):
@@ -233,10 +243,10 @@ class _ExistingLeaseJob(_LeaseJob):
 
     def _obtain(self) -> Steps:
         lease, sent_us = self._lease, boot_us()
-        answer = yield Ask(Question(renewal_of(lease_name(lease.id))), self.timeout_s)
+        answer = yield AskCluster(Question(renewal_of(lease_name(lease.id))), self.timeout_s)
         ttl_ms = value_or_raise(answer, RenewalAnswer).ttls_ms[0]
         if ttl_ms is None:  # the leader has not applied its grant or its end yet
-            ttl_ms = _receipt((yield Ask(KeepLease(lease.id), self.timeout_s))).numbers[0]
+            ttl_ms = _receipt((yield AskCluster(KeepLease(lease.id), self.timeout_s))).numbers[0]
         if not ttl_ms:
             raise error_of(Failure.LEASE_NOT_FOUND)
         lease.ttl = ttl_ms // 1_000

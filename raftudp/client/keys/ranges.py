@@ -70,16 +70,16 @@ def bounds(key: bytes, end: bytes) -> tuple[bytes, bytes]:
     return key[: KEY_BYTES_MAXIMUM + 1], end[: KEY_BYTES_MAXIMUM + 1]
 
 
-def fetch_of(wanted: Range) -> commands.Range:
+def fetch_of(wanted: Range) -> commands.GetRange:
     """The keys that are needed for the result."""
     limit = wanted.limit if wanted.limit > 0 and not needs_all(wanted) else None
     keys_only = wanted.keys_only and wanted.sort_by != Target.VALUE
-    return commands.Range(
+    return commands.GetRange(
         *bounds(wanted.key, wanted.end), 0 if wanted.count_only else limit, keys_only
     )
 
 
-def rest_of(fetch: commands.Range, first: Page) -> commands.Range | None:
+def rest_of(fetch: commands.GetRange, first: Page) -> commands.GetRange | None:
     """What is left to read after the first page of a range. None if nothing is."""
     total, keys, _ = first
     if len(keys) >= (total if fetch.limit is None else min(total, fetch.limit)):

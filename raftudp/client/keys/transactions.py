@@ -22,10 +22,10 @@ from raftudp.errors import ClientError, InvalidRequest
 from raftudp.limits import RESERVED_PREFIX
 from raftudp.store.keys.commands import (
     Compare,
+    GetRange,
     Page,
     Prefixes,
     PutKey,
-    Range,
     Receipt,
     Relation,
     Target,
@@ -99,7 +99,7 @@ def result_of(txn: Txn, receipt: Receipt) -> tuple[TxnResult, Reads]:
     reads: Reads = {}
     steps = txn.steps(lambda _: next(outcomes))
     for step, changes, deleted in zip(steps, receipt.changes, receipt.numbers, strict=True):
-        if isinstance(step, Range):
+        if isinstance(step, GetRange):
             reads[len(results)] = ReadRange(step, receipt.before, changes)
         results.append(StepResult(receipt.revision if changes else receipt.before, (), deleted))
     return TxnResult(receipt.revision, receipt.succeeded, tuple(results)), reads

@@ -79,7 +79,7 @@ class LeaseInfo(NamedTuple):
 
 
 class LeaseList(NamedTuple):
-    """The IDs of all shared leases."""
+    """The IDs of all leases."""
 
     revision: int
     leases: tuple[int, ...]

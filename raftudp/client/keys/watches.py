@@ -28,14 +28,14 @@ from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, InvalidRequest
 from raftudp.limits import INTEGER_MAXIMUM, RESERVED_PREFIX
 from raftudp.store.keys.changes import KeyChange
-from raftudp.store.keys.commands import Failure, Range
+from raftudp.store.keys.commands import Failure, GetRange
 from raftudp.store.keys.items import Item
 
 BUSY_WAIT_MS: Final = 100
 """Replaces `WAIT_MS` after a change, so that a lost answer does not delay the next ones long."""
 
 _POSITION: Final = re.compile(r"([0-9a-f]{32})-([0-9]{1,19})-([0-9a-f]{32})-([0-9]{1,19})")
-NO_HISTORY: Final = Range(RESERVED_PREFIX, b"", 0, False)
+NO_HISTORY: Final = GetRange(RESERVED_PREFIX, b"", 0, False)
 """It can be read at any revision, without the history. But the read refuses a revision from before
 a recovery or restore, and tells the cluster. So it turns a revision into a position.
 """

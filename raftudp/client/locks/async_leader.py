@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 
 from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock
 from raftudp.client.locks.leader_loop import Candidate, WrongFunction, check_function
-from raftudp.client.locks.termination import EARLIER_HANDLER_S, Handler
+from raftudp.client.locks.termination import EARLIER_HANDLER_S, SigtermHandler
 
 T = TypeVar("T")
 
@@ -68,7 +68,7 @@ async def _run_until_lost(work: asyncio.Future[Any], held: AsyncHeld) -> None:
             raise cancellation
 
 
-class _AsyncTermination(Handler):
+class _AsyncTermination(SigtermHandler):
     """Handles SIGTERM for all calls in the main thread: they are cancelled, and when all have
     released their locks, the signal is passed on.
     """

@@ -8,7 +8,7 @@ from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
-from raftudp.client.locks.jobs import GIVEN_UP_S, RELEASE_TIMEOUT_S, Ask, Job, Pause, Steps
+from raftudp.client.locks.jobs import GIVEN_UP_S, RELEASE_TIMEOUT_S, AskCluster, Job, Pause, Steps
 from raftudp.client.locks.keeper import Keeper
 from raftudp.client.locks.lock_attempt import CLOCK_TOLERANCE_S, LockAttempt, LockWanted
 from raftudp.client.locks.lock_progress import LockProgress
@@ -188,7 +188,7 @@ class _LockJob(Job, Generic[HeldT]):
             if request is None:
                 yield Pause(boot_us() + wait_s * 1_000_000)
             else:
-                self.attempt.take((yield Ask(request, wait_s)))
+                self.attempt.take((yield AskCluster(request, wait_s)))
         if self._progress.is_held:
             self._note_own()
             self.held = self._kind(self._wanted.name, self._progress)
@@ -205,7 +205,7 @@ class _LockJob(Job, Generic[HeldT]):
             if progress.due_us > (now_us := boot_us()):
                 yield Pause(min(progress.due_us, progress.until_us))
                 continue
-            answer = yield Ask(progress.next_request(now_us, None), left_s)
+            answer = yield AskCluster(progress.next_request(now_us, None), left_s)
             if isinstance(answer, ClientError):
                 progress.fail(answer, boot_us())
             else:
@@ -223,7 +223,7 @@ class _LockJob(Job, Generic[HeldT]):
             self.held.lost.set()
         self._wanted.own_locks.end(self._progress, boot_us())
         if request := self._progress.release(boot_us(), self._wanted.cluster()):
-            yield Ask(request, self.end_s, is_cancellable=False)
+            yield AskCluster(request, self.end_s, is_cancellable=False)
 
 
 class _HandoverJob(_LockJob[AsyncHeld]):

@@ -17,7 +17,7 @@ GIVEN_UP_S: Final = 0.25
 """The same if the block was not entered. The release goes on in the background."""
 
 
-class Ask(NamedTuple):
+class AskCluster(NamedTuple):
     """Send a request. The job gets its value, or a ClientError."""
 
     operation: Operation
@@ -43,7 +43,7 @@ class Pause(NamedTuple):
     """It may end so much earlier, together with another such pause. So jobs share requests."""
 
 
-Step: TypeAlias = Ask | Renew | Pause
+Step: TypeAlias = AskCluster | Renew | Pause
 Steps: TypeAlias = Generator[Step, Any, None]
 
 

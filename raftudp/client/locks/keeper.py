@@ -13,14 +13,14 @@ from functools import partial
 from math import inf
 from typing import Final, TypeAlias
 
-from raftudp.client.locks.jobs import Ask, Job, Pause, Renew, Step, Steps
+from raftudp.client.locks.jobs import AskCluster, Job, Pause, Renew, Step, Steps
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.requests import Operation, Question
 from raftudp.client.results import Value
 from raftudp.common.clock import boot_us
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
-from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.keys.leases import lease_name
 from raftudp.wire.client_messages import RENEWALS_MAXIMUM, RenewalAnswer, renewal_of
 
 CHECK_S: Final = 1.0
@@ -155,7 +155,7 @@ class Keeper(ABC):
     def _interrupt(self, job: Job) -> None:
         """Let a job see that its caller has left, or that the client was closed."""
         step = self._current.get(job)
-        if isinstance(step, Ask):
+        if isinstance(step, AskCluster):
             # The job still gets the outcome: a write may have taken a lock at this moment.
             if job.has_left and step.is_cancellable:
                 self._cancels[job]()

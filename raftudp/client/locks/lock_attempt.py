@@ -12,7 +12,7 @@ from raftudp.client.results import Value
 from raftudp.common.clock import boot_us
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, ClientError, LockHeld, NoAnswer, NotDone, OutcomeUnknown
-from raftudp.store.commands import PutLeased
+from raftudp.store.commands import PutWithTtl
 
 ATTEMPT_S: Final = 0.1
 """How long the last attempt of a client that waits may take at least. Otherwise it would often be
@@ -68,7 +68,7 @@ class LockAttempt:
         if progress.due_us > now_us:
             return min((progress.due_us - now_us) / 1_000_000, left_s), None
         request = progress.next_request(now_us, self._wanted.cluster())
-        self._is_writing = isinstance(request, PutLeased)
+        self._is_writing = isinstance(request, PutWithTtl)
         if progress.has_waited and self._is_writing:
             left_s = max(left_s, ATTEMPT_S)
         if isinstance(request, ReadChanges):  # the leader must not wait for a client that gave up

@@ -29,9 +29,9 @@ from raftudp.client.requests import WAIT_MS, Get, ReadChanges, Release
 from raftudp.client.results import Changes, Found, Renewed, Swapped, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, ClientError, InvalidRequest
-from raftudp.limits import KEY_BYTES_MAXIMUM, LEASE_MS_MINIMUM, OWNER_BYTES_MAXIMUM
+from raftudp.limits import KEY_BYTES_MAXIMUM, OWNER_BYTES_MAXIMUM, TTL_MS_MINIMUM
 from raftudp.limits import LOCK_PREFIX as LOCK_PREFIX  # noqa: PLC0414  # exported
-from raftudp.store.commands import PutLeased, RenewLease, Transaction
+from raftudp.store.commands import PutWithTtl, RenewTtl, Transaction
 from raftudp.store.keys.items import Item
 
 RENEWALS_PER_TTL: Final = 3
@@ -50,7 +50,7 @@ KNOWS_QUEUES: Final = 1
 it would tell a leader that the client does not wait in its queue.
 """
 
-LockRequest: TypeAlias = PutLeased | Get | ReadChanges | RenewLease
+LockRequest: TypeAlias = PutWithTtl | Get | ReadChanges | RenewTtl
 
 
 class Holder(NamedTuple):
@@ -204,16 +204,16 @@ class LockProgress:
                 self._read_up_to = 0
             self._cluster = cluster
             self._asked_us = self._ttl_ms * 1_000
-            return PutLeased(self.key, self._owner, self._ttl_ms, 0, KNOWS_QUEUES)
+            return PutWithTtl(self.key, self._owner, self._ttl_ms, 0, KNOWS_QUEUES)
         if self._phase is _Phase.BEGINNING and self._hold_ms:
             self._stays_until_us = now_us + self._hold_ms * 1_000
         return self._renewal(now_us, self._ttl_ms)
 
-    def _renewal(self, now_us: int, least_ms: int) -> RenewLease:
+    def _renewal(self, now_us: int, least_ms: int) -> RenewTtl:
         """Renew the lock for the rest of its hold, or for longer."""
         ttl_ms = max(-(-(self._stays_until_us - now_us) // 1_000), least_ms)
         self._asked_us = ttl_ms * 1_000
-        return RenewLease(self.key, self.value, ttl_ms)
+        return RenewTtl(self.key, self.value, ttl_ms)
 
     def release(self, now_us: int, cluster: Cluster | None = None) -> Release | None:
         """The request that releases the lock, if this client may have it. `cluster` is the one that
@@ -224,7 +224,7 @@ class LockProgress:
         if not self.revision or self.is_lost or not (self.value or self._is_in(cluster)):
             return None
         if self.is_held and now_us < self._stays_until_us:
-            return Release(self._renewal(now_us, LEASE_MS_MINIMUM), None)
+            return Release(self._renewal(now_us, TTL_MS_MINIMUM), None)
         where = None if self.value else self._cluster
         expected = ((self.key, self.value or self.revision),)
         return Release(Transaction(expected, (), (self.key,)), where)

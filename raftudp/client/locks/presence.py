@@ -14,13 +14,13 @@ from math import inf
 from typing import Final
 
 from raftudp.client import calls
-from raftudp.client.locks.jobs import RELEASE_TIMEOUT_S, Ask, Job, Pause, Steps
+from raftudp.client.locks.jobs import RELEASE_TIMEOUT_S, AskCluster, Job, Pause, Steps
 from raftudp.client.locks.lock_progress import RENEWALS_PER_TTL
 from raftudp.client.requests import Operation
 from raftudp.client.results import Swapped, Value, Written
 from raftudp.common.clock import boot_us
 from raftudp.errors import ClientError, OutcomeUnknown
-from raftudp.store.commands import RenewLease, Transaction
+from raftudp.store.commands import RenewTtl, Transaction
 
 RETRY_S: Final = 1.0
 """The longest pause after a failed request."""
@@ -32,7 +32,7 @@ class Presence:
 
     def __init__(self, key: str | bytes, value: str | bytes, ttl: float) -> None:
         self._value = calls.in_bytes(value)
-        self._renew = RenewLease(calls.in_bytes(key), self._value, calls.in_ms(ttl))
+        self._renew = RenewTtl(calls.in_bytes(key), self._value, calls.in_ms(ttl))
         self._create = calls.compare_and_set(key, None, value, ttl)
         self._interval_s = ttl / RENEWALS_PER_TTL
         self._is_failing = False
@@ -91,7 +91,7 @@ class PresenceJob(Job):
 
     def begin(self) -> Steps:
         """Write the key."""
-        self._presence.begin((yield Ask(self._presence.first, self.timeout_s)))
+        self._presence.begin((yield AskCluster(self._presence.first, self.timeout_s)))
 
     def keep(self) -> Steps:
         """Renew it, or create it again."""
@@ -99,7 +99,7 @@ class PresenceJob(Job):
         while self.is_wanted:
             yield Pause(boot_us() + presence.pause_s * 1_000_000)
             if self.is_wanted:
-                answer = yield Ask(presence.request, presence.timeout_s)
+                answer = yield AskCluster(presence.request, presence.timeout_s)
                 if self.is_wanted:
                     presence.receive(answer)
                 else:  # a request that was given up needs no warning
@@ -110,4 +110,4 @@ class PresenceJob(Job):
     def end(self) -> Steps:
         """Delete it, if it was written."""
         if self.error is None:
-            yield Ask(self._presence.last, self.end_s, is_cancellable=False)
+            yield AskCluster(self._presence.last, self.end_s, is_cancellable=False)

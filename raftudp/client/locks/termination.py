@@ -26,7 +26,7 @@ for example for a flag that it sets.
 """
 
 
-class Handler(ABC):
+class SigtermHandler(ABC):
     """Takes the place of the program's handler for SIGTERM, and calls it later."""
 
     def __init__(self) -> None:
@@ -76,7 +76,7 @@ class _StopWaiting(SystemExit):
     """Ends the wait for a lock, which gives back a lock that arrives at this moment."""
 
 
-class Termination(Handler):
+class Termination(SigtermHandler):
     """Handles SIGTERM during a `with` block of the blocking client."""
 
     def __init__(self) -> None:

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Final, NamedTuple, TypeVar
 
 from raftudp.client.session.pending import PendingRequests
-from raftudp.client.session.roster import Source
+from raftudp.client.session.roster import AnswerSource
 from raftudp.wire.client_messages import AddressAnswer, AddressRequest
 
 K = TypeVar("K")
@@ -64,7 +64,7 @@ class AddressRequests:
             _remember(self._asked, number, server)
             _remember(self._asked_us, server, now_us)
 
-    def receive(self, source: Source, answer: AddressAnswer) -> None:
+    def receive(self, source: AnswerSource, answer: AddressAnswer) -> None:
         """Keep the address for `take_reported`, unless it is empty or was not asked for."""
         server = self._asked.pop(answer.request, None)
         if server is not None and answer.address:

@@ -21,7 +21,7 @@ from raftudp.client.session.pending import PendingRequest, Submission
 from raftudp.client.session.refusals import NOT_THE_LEADER, OF_VERSIONS, RETRY_LATER, refusal_text
 from raftudp.client.session.request_table import REQUESTS
 from raftudp.client.session.response_timer import ResponseTimer
-from raftudp.client.session.roster import KnownServer, Source
+from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.errors import NoAnswer, NotDone, OutcomeUnknown
 from raftudp.wire.client_messages import (
     Action,
@@ -157,7 +157,7 @@ class PendingAction(PendingRequest):
         """Whether the request may run a second time, if an open attempt was executed."""
         return not (isinstance(self.action, Transfer) and self._open_attempts)
 
-    def receive(self, source: Source, answer: Answer, _now_us: int) -> None:
+    def receive(self, source: AnswerSource, answer: Answer, _now_us: int) -> None:
         """Process a challenge, or the answer that the request was executed."""
         requests, challenger = self.requests, self._challenger
         if isinstance(answer, AdminAnswer) and answer.request in self._open_attempts:
@@ -172,7 +172,9 @@ class PendingAction(PendingRequest):
             self._open_attempts[message.request] = self._latest
             self.enqueue()
 
-    def refused(self, source: Source, answer: RequestRefused, number: int, now_us: int) -> None:
+    def refused(
+        self, source: AnswerSource, answer: RequestRefused, number: int, now_us: int
+    ) -> None:
         """Process a refusal. With PENDING_LOST, the request may have been executed."""
         attempt = self._open_attempts.get(number)
         if attempt is not None:
@@ -185,7 +187,9 @@ class PendingAction(PendingRequest):
         elif attempt in (None, self._latest) and self._challenger is not None:
             self._act_on_refusal(self._challenger, answer, now_us)
 
-    def _note_refusal(self, attempt: ActionAttempt, source: Source, reason: RefusalReason) -> None:
+    def _note_refusal(
+        self, attempt: ActionAttempt, source: AnswerSource, reason: RefusalReason
+    ) -> None:
         """Record what a refusal shows about an attempt."""
         self._close(attempt)
         if source.process != attempt.process:

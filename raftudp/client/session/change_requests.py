@@ -24,9 +24,9 @@ from raftudp.client.results import Changes
 from raftudp.client.session.pending import PendingRequest, PendingRequests, Submission
 from raftudp.client.session.refusals import PERMANENT, overloaded, refusal_text, restore_in_progress
 from raftudp.client.session.request_table import REQUESTS
-from raftudp.client.session.roster import KnownServer, Source
+from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.client.session.timers import Deadlines
-from raftudp.client.session.window import Window
+from raftudp.client.session.window import RequestWindow
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.changes import decode_page
 from raftudp.errors import ChangesLost, NoAnswer, NotDone
@@ -81,7 +81,9 @@ class WatchedServers:
         self._requests = requests
         self._timers = requests.response_timers.timers
         self.random = random
-        self.window: Window[PendingRequest] = Window(self._timers, INTEGER_MAXIMUM, INTEGER_MAXIMUM)
+        self.window: RequestWindow[PendingRequest] = RequestWindow(
+            self._timers, INTEGER_MAXIMUM, INTEGER_MAXIMUM
+        )
         self.current: KnownServer | None = None
         """The server that answered last."""
         self.answered_us = 0
@@ -290,7 +292,7 @@ class PendingChanges(PendingRequest):
         timer = self.response_timer
         return server is (self._late_at or self._held_from if timer is None else timer.server)
 
-    def receive(self, source: Source, answer: Answer, now_us: int) -> None:
+    def receive(self, source: AnswerSource, answer: Answer, now_us: int) -> None:
         """Process changes, or this client's turn to get a lock. Raises DecodeError."""
         server, after = self.requests.roster.server_of(source), self.wanted.after
         self._watched.answered_us = now_us
@@ -350,7 +352,9 @@ class PendingChanges(PendingRequest):
                 self._avoid(server)
                 self.enqueue()
 
-    def refused(self, source: Source, answer: RequestRefused, _number: int, now_us: int) -> None:
+    def refused(
+        self, source: AnswerSource, answer: RequestRefused, _number: int, now_us: int
+    ) -> None:
         """Ask another server, also if this one does not know of a recovery yet."""
         server, theirs = self.requests.roster.server_of(source), source.cluster
         if server is None:

@@ -46,7 +46,7 @@ from raftudp.client.session.read_ahead import ReadAhead
 from raftudp.client.session.request_table import SCOPES, Scope
 from raftudp.client.session.request_transport import Outgoing, RequestTransport
 from raftudp.client.session.response_timer import ResponseTimers
-from raftudp.client.session.roster import KnownServer, Roster, Source
+from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
 from raftudp.client.session.timers import Deadlines, Timers
 from raftudp.client.session.writes import RECOVERED, RENEWALS, PendingWrite, Writes
 from raftudp.compat.clients import previous_replicas
@@ -214,11 +214,11 @@ class Session:
         first = self._all_writes[0]
         return first if first.has_session(client_id) else self._writes
 
-    def receive(self, source: Source, body: bytes, now_us: int) -> None:
+    def receive(self, source: AnswerSource, body: bytes, now_us: int) -> None:
         """Process the body of an authentic answer. Raises DecodeError if it is not valid."""
         self.receive_answer(source, decode_answer(body), now_us)
 
-    def receive_answer(self, source: Source, answer: Answer, now_us: int) -> None:
+    def receive_answer(self, source: AnswerSource, answer: Answer, now_us: int) -> None:
         """Process an authentic answer that is already decoded."""
         if type(answer) in previous_replicas.CHANGED_ANSWERS:
             answer = previous_replicas.current_answer(answer)
@@ -244,7 +244,7 @@ class Session:
         self._dispatch(server, source, answer, now_us)
 
     def _dispatch(  # noqa: C901, PLR0912  # one case for each answer
-        self, server: KnownServer | None, source: Source, answer: Answer, now_us: int
+        self, server: KnownServer | None, source: AnswerSource, answer: Answer, now_us: int
     ) -> None:
         """Give an answer to its request. Only answers without a number in `pending` have a case."""
         match answer:
@@ -283,7 +283,7 @@ class Session:
                     request.receive(source, answer, now_us)
 
     def _learn(
-        self, server: KnownServer | None, source: Source, answer: Answer, now_us: int
+        self, server: KnownServer | None, source: AnswerSource, answer: Answer, now_us: int
     ) -> None:
         """Record what an answer shows about the servers, also if no request waits for it."""
         if server is not None and isinstance(answer, HelloAnswer | StatusAnswer):
@@ -297,7 +297,7 @@ class Session:
             self._note_process(source, now_us)
             self._member_discovery.receive(answer)
 
-    def _server_of(self, source: Source, answer: Answer) -> KnownServer | None:
+    def _server_of(self, source: AnswerSource, answer: Answer) -> KnownServer | None:
         """The server that answered. For a Hello, the one that was asked."""
         asked: KnownServer | None = None
         if isinstance(answer, HelloAnswer):
@@ -310,7 +310,7 @@ class Session:
         # It may have been dropped since it was asked. A leader must be in the roster.
         return self.roster.server_at(asked.address)
 
-    def _note_process(self, source: Source, now_us: int) -> None:
+    def _note_process(self, source: AnswerSource, now_us: int) -> None:
         """If the server was restarted, stop using its old process ID. Messages for the old process
         would be lost.
         """
@@ -319,7 +319,7 @@ class Session:
             self._search.abandon(server, now_us)
             self.roster.forget_process(server)
 
-    def _receive_refusal(self, source: Source, answer: RequestRefused, now_us: int) -> None:
+    def _receive_refusal(self, source: AnswerSource, answer: RequestRefused, now_us: int) -> None:
         for number in answer.requests:
             if self._search.asked(number) is not None:
                 self._search.receive_refusal(number, answer.reason, now_us)
@@ -328,20 +328,20 @@ class Session:
         self._pass_refusal(source, answer, now_us)
 
     def _pass_refusal(
-        self, source: Source, answer: RequestRefused, now_us: int, only: Scope | None = None
+        self, source: AnswerSource, answer: RequestRefused, now_us: int, only: Scope | None = None
     ) -> None:
         for number in answer.requests:
             request = self._requests.by_number.get(number)
             if request is not None and only in (None, request.kind.scope):
                 request.refused(source, answer, number, now_us)
 
-    def _receive_whole(self, source: Source, answer: Answer, now_us: int) -> None:
+    def _receive_whole(self, source: AnswerSource, answer: Answer, now_us: int) -> None:
         """Process an answer that was received in parts. Parts inside it are ignored."""
         if not isinstance(answer, Part | PartsArrived):
             self.receive_answer(source, answer, now_us)
 
     def _receive_hello(
-        self, server: KnownServer | None, source: Source, answer: HelloAnswer, now_us: int
+        self, server: KnownServer | None, source: AnswerSource, answer: HelloAnswer, now_us: int
     ) -> None:
         if self._search.asked(answer.request) is None or server is None:
             return
@@ -351,12 +351,12 @@ class Session:
         if not answer.leader.name:
             self._member_discovery.has_no_leader(server)
 
-    def _served(self, source: Source) -> None:
+    def _served(self, source: AnswerSource) -> None:
         """Record that the source's cluster accepts clients in this recovery epoch."""
         is_new = self.roster.remember(source.cluster, is_open=True)
         assert not is_new, "a new epoch was noted before"
 
-    def _note_epoch(self, source: Source, now_us: int) -> None:
+    def _note_epoch(self, source: AnswerSource, now_us: int) -> None:
         """After a recovery of the cluster, discard the state of the older epoch."""
         if not self.roster.remember(source.cluster, is_open=False):
             return

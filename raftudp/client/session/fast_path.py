@@ -18,7 +18,7 @@ from raftudp.client.session.pending import Submission
 from raftudp.client.session.questions import PendingGet, expect_answers, found
 from raftudp.client.session.request_transport import Delivery, Outgoing
 from raftudp.client.session.response_timer import SentRequest
-from raftudp.client.session.roster import KnownServer, Source
+from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.client.session.writes import WriteSession
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.encoding.records import encode_put
@@ -81,7 +81,7 @@ class _Request:
 class FastPathSession(Session):
     """A session that uses the fast path when possible. It is used like `Session`."""
 
-    _source: Source | None = None
+    _source: AnswerSource | None = None
     """The sender of the latest answer outside the fast path."""
     _path: _Route | None = None
     """None while the fast path is not used."""
@@ -168,7 +168,7 @@ class FastPathSession(Session):
         request.due_us = min(now_us + self._response_timers.soonest_us, request.deadline_us)
         return path.leader.address, cluster, message
 
-    def receive_answer(self, source: Source, answer: Answer, now_us: int) -> None:
+    def receive_answer(self, source: AnswerSource, answer: Answer, now_us: int) -> None:
         """Process an authentic answer, like `Session.receive_answer`."""
         sender = (source.identity, source.process, source.cluster)
         if self.take_usual_answer(sender, answer, now_us):

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from random import Random
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.client.session.roster import KnownServer, Roster, Source
+from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
 from raftudp.client.session.timers import RoundTrips, Timer, Timers, retry_us
 from raftudp.diagnosis.failed_request import Condition
 from raftudp.wire.client_messages import Hello, HelloAnswer, LeaderHint, RefusalReason
@@ -254,7 +254,7 @@ class LeaderSearch:
         self._on_lost(self._since_us)
 
     def receive(
-        self, server: KnownServer, source: Source, answer: HelloAnswer, now_us: int
+        self, server: KnownServer, source: AnswerSource, answer: HelloAnswer, now_us: int
     ) -> None:
         """Process a server's answer: who it is, and who leads in its view."""
         asked_now = self._asked.get(answer.request)

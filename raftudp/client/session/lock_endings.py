@@ -14,7 +14,7 @@ from typing import Final, TypeGuard
 
 from raftudp.client.results import Swapped, Value
 from raftudp.errors import ClientError
-from raftudp.store.commands import PutLeased, Transaction
+from raftudp.store.commands import PutWithTtl, Transaction
 
 ENDING_US: Final = 600_000_000
 """For how long the session asks for the outcome after the caller's time is over. Without an answer,
@@ -22,9 +22,9 @@ the lock ends by itself.
 """
 
 
-def wants_lock(operation: object) -> TypeGuard[PutLeased]:
+def wants_lock(operation: object) -> TypeGuard[PutWithTtl]:
     """Whether this write takes a lock if it is free."""
-    return isinstance(operation, PutLeased) and operation.token_minimum is not None
+    return isinstance(operation, PutWithTtl) and operation.token_minimum is not None
 
 
 class LockEndings:
@@ -33,7 +33,7 @@ class LockEndings:
     def __init__(self) -> None:
         self.releases: dict[int, int] = {}
         """Releases with a caller that waits, and for how long each goes on after its timeout."""
-        self._writes: dict[int, PutLeased | None] = {}
+        self._writes: dict[int, PutWithTtl | None] = {}
         """None for a release."""
         self._next: list[Transaction] = []
         """Releases that must be submitted."""

@@ -17,8 +17,8 @@ from raftudp.client.session.refusals import not_sent, overloaded
 from raftudp.client.session.request_table import Receiver, RequestKind
 from raftudp.client.session.request_transport import RequestTransport
 from raftudp.client.session.response_timer import ResponseTimer, ResponseTimers
-from raftudp.client.session.roster import KnownServer, Roster, Source
-from raftudp.client.session.window import Window
+from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
+from raftudp.client.session.window import RequestWindow
 from raftudp.errors import ClientError, NoAnswer
 from raftudp.wire.client_messages import Answer, RefusalReason, Request, RequestRefused
 
@@ -54,7 +54,7 @@ class PendingRequests:
         """What the next `flush` sends, in order."""
         self.leaderless: dict[PendingRequest, None] = {}
         """What waits for a leader. It is not in the queue, so that not every `flush` checks it."""
-        self._windows: dict[object, Window[PendingRequest]] = {}
+        self._windows: dict[object, RequestWindow[PendingRequest]] = {}
 
     @cached_property
     def compat(self) -> OldReplicas:
@@ -65,12 +65,12 @@ class PendingRequests:
 
     def window_for(
         self, kind: object, size: int, growth: int = GROWTH_MAXIMUM
-    ) -> Window[PendingRequest]:
+    ) -> RequestWindow[PendingRequest]:
         """The window of this kind of request. A cheap kind never waits for an expensive one."""
         window = self._windows.get(kind)
         if window is None:
             timers = self.response_timers.timers
-            window = self._windows[kind] = Window(timers, size, growth * size)
+            window = self._windows[kind] = RequestWindow(timers, size, growth * size)
         return window
 
     def __iter__(self) -> Iterator[PendingRequest]:
@@ -160,7 +160,7 @@ class PendingRequest(PendingOperation):
         *,
         stale: bool = False,
         number: int | None = None,
-        window: Window[PendingRequest] | None = None,
+        window: RequestWindow[PendingRequest] | None = None,
     ) -> None:
         requests = self.requests = submission.requests
         self.handle, self.submitted_us = submission.handle, submission.time_us
@@ -181,11 +181,13 @@ class PendingRequest(PendingOperation):
         """Send the next message."""
 
     @abstractmethod
-    def receive(self, source: Source, answer: Answer, now_us: int) -> None:
+    def receive(self, source: AnswerSource, answer: Answer, now_us: int) -> None:
         """Process an answer that has the number of this request."""
 
     @abstractmethod
-    def refused(self, source: Source, answer: RequestRefused, number: int, now_us: int) -> None:
+    def refused(
+        self, source: AnswerSource, answer: RequestRefused, number: int, now_us: int
+    ) -> None:
         """Process the refusal of the message with this number."""
 
     @abstractmethod

@@ -22,7 +22,7 @@ from raftudp.client.session.refusals import (
 )
 from raftudp.client.session.request_table import REQUESTS, Scope
 from raftudp.client.session.request_transport import Delivery
-from raftudp.client.session.roster import KnownServer, Source
+from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.errors import BackupGone, NoAnswer, NotDone
 from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM, RIGHTS_PREFIXES
 from raftudp.store.keys.items import Item
@@ -86,20 +86,20 @@ class PendingQuestion(PendingRequest):
         delivery = self.requests.transport.send(server.address, message, now_us)
         expect_answers([self], server, delivery, now_us)
 
-    def receive(self, source: Source, answer: Answer, now_us: int) -> None:
+    def receive(self, source: AnswerSource, answer: Answer, now_us: int) -> None:
         """Process the answer, if it is of the kind in the table."""
         if type(answer) in self.kind.answers:
             self._note_answer(source, now_us)
             self._take(source, answer, now_us)
 
-    def _note_answer(self, source: Source, now_us: int) -> None:
+    def _note_answer(self, source: AnswerSource, now_us: int) -> None:
         server, timer = self.requests.roster.server_of(source), self.response_timer
         if self.is_for_leader:
             self.requests.search.confirm(server)
         if self.window is not None and timer is not None and timer.server is server:
             self.window.round_trips.note_unless_lost(now_us - self.asked_us)
 
-    def _take(self, source: Source, answer: Answer, _now_us: int) -> None:
+    def _take(self, source: AnswerSource, answer: Answer, _now_us: int) -> None:
         roster, address = self.requests.roster, self.directed_to
         if isinstance(answer, StatusAnswer) and address is not None:
             if any(
@@ -115,7 +115,9 @@ class PendingQuestion(PendingRequest):
         else:
             self.finish(answer)
 
-    def refused(self, source: Source, answer: RequestRefused, _number: int, now_us: int) -> None:
+    def refused(
+        self, source: AnswerSource, answer: RequestRefused, _number: int, now_us: int
+    ) -> None:
         """Ask again if that can help."""
         roster, timer, reason = self.requests.roster, self.response_timer, answer.reason
         if timer is None or roster.server_of(source) not in (None, timer.server):

@@ -9,9 +9,9 @@ from raftudp.client.results import Listing, RangeKeys, Value
 from raftudp.client.session.pending import GROWTH_MAXIMUM, PendingRequest, Submission
 from raftudp.client.session.questions import QUESTIONS_AT_A_TIME, PendingQuestion
 from raftudp.client.session.request_table import REQUESTS
-from raftudp.client.session.roster import KnownServer, Source
+from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.client.session.timers import Deadlines
-from raftudp.client.session.window import Window
+from raftudp.client.session.window import RequestWindow
 from raftudp.errors import ClientError, Compacted, FutureRevision, NoAnswer
 from raftudp.limits import (
     INTEGER_MAXIMUM,
@@ -20,7 +20,7 @@ from raftudp.limits import (
     LONG_CALLS_AT_A_TIME,
     SHORT_READ_KEYS,
 )
-from raftudp.store.keys.commands import Failure, Page, Range
+from raftudp.store.keys.commands import Failure, GetRange, Page
 from raftudp.store.keys.intervals import range_after
 from raftudp.store.keys.items import item_of
 from raftudp.store.keys.records import index_of, key_value_of, page_bytes, revision_of
@@ -90,7 +90,9 @@ class PendingRange(PendingQuestion):
         """The number of keys that the sink has got."""
         self._begin()
 
-    def _window(self, name: str, size: int, growth: int = GROWTH_MAXIMUM) -> Window[PendingRequest]:
+    def _window(
+        self, name: str, size: int, growth: int = GROWTH_MAXIMUM
+    ) -> RequestWindow[PendingRequest]:
         return self.requests.window_for((name, self.wanted.stale), size, growth)
 
     def _begin(self) -> None:
@@ -146,14 +148,14 @@ class PendingRange(PendingQuestion):
             size_bytes = 0 if self._first is None else LIST_PAGES_BYTES_MAXIMUM
         else:
             size_bytes = min(max(size_bytes - self._size_bytes, 0), LIST_PAGES_BYTES_MAXIMUM)
-        fetch = Range(self._start, end, limit, keys_only)
+        fetch = GetRange(self._start, end, limit, keys_only)
         return wire.RangePages(
             self.number, stale, fetch, self._revision, entries, self._for_etcd, size_bytes
         )
 
     # ---- answers
 
-    def receive(self, source: Source, answer: wire.Answer, now_us: int) -> None:
+    def receive(self, source: AnswerSource, answer: wire.Answer, now_us: int) -> None:
         """Process a page, and those that have waited for it."""
         timer = self.response_timer
         server = self.requests.roster.server_of(source) or (timer.server if timer else None)
@@ -260,7 +262,7 @@ class PendingRange(PendingQuestion):
 
     # ---- waiting
 
-    def _wait_in(self, window: Window[PendingRequest]) -> None:
+    def _wait_in(self, window: RequestWindow[PendingRequest]) -> None:
         assert self.window is not None, "a read without a window never waits"
         self.renumber()
         self.requests.queue.pop(self, None)
@@ -311,7 +313,7 @@ class PendingList(PendingRange):
     def __init__(self, submission: Submission, wanted: ListKeys, deadlines: Deadlines) -> None:
         self._list = wanted
         key, end = range_after(wanted.prefix, wanted.after)
-        fetch = Range(key, b"" if wanted.is_one_key else end, wanted.limit, False)
+        fetch = GetRange(key, b"" if wanted.is_one_key else end, wanted.limit, False)
         entries = 0 if wanted.continues else None
         size_bytes = wanted.page_bytes if wanted.is_one_page else None
         read = ReadRange(fetch, wanted.revision, entries, wanted.stale, wanted.server, size_bytes)

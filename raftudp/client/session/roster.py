@@ -18,7 +18,7 @@ is the leader.
 """
 
 
-class Source(NamedTuple):
+class AnswerSource(NamedTuple):
     """The sender of an answer, as its envelope authenticates it."""
 
     server: str
@@ -98,13 +98,13 @@ class Roster:
         self._turn = 0
         self._newly_silent: set[str] = set()
 
-    def server_of(self, source: Source) -> KnownServer | None:
+    def server_of(self, source: AnswerSource) -> KnownServer | None:
         """Return the server that answered. The process ID counts first, because addresses can be
         translated.
         """
         return self._by_process.get(source.process) or self.servers.get(source.server)
 
-    def admit(self, source: Source, server: KnownServer | None, now_us: int) -> bool:
+    def admit(self, source: AnswerSource, server: KnownServer | None, now_us: int) -> bool:
         """Record that a server answered. Returns whether the session may use the answer.
 
         Answers from another cluster, or from an epoch older than one already seen, are rejected:
@@ -174,7 +174,7 @@ class Roster:
         server = self.servers.get(address)
         return bool(server and server.checked_process and not server.unanswered_count)
 
-    def handle_hello(self, server: KnownServer, source: Source, answer: HelloAnswer) -> bool:
+    def handle_hello(self, server: KnownServer, source: AnswerSource, answer: HelloAnswer) -> bool:
         """Process the answer to a Hello. Returns True if the server's process is a new one."""
         changed = server.process != source.process
         if changed:

@@ -38,7 +38,7 @@ GIVEN_UP_KEPT_US: Final = 1_000_000
 T = TypeVar("T")
 
 
-class Window(Generic[T]):
+class RequestWindow(Generic[T]):
     """The requests of one kind, from their submission to their end."""
 
     def __init__(self, timers: Timers, size: int, size_maximum: int) -> None:

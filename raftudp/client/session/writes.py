@@ -39,8 +39,8 @@ from raftudp.client.session.refusals import (
 )
 from raftudp.client.session.request_transport import Delivery
 from raftudp.client.session.response_timer import ResponseTimer, SentRequest
-from raftudp.client.session.roster import KnownServer, Source
-from raftudp.client.session.window import Window
+from raftudp.client.session.roster import AnswerSource, KnownServer
+from raftudp.client.session.window import RequestWindow
 from raftudp.encoding.keyspace import decode_result
 from raftudp.encoding.records import encode_command, encode_put
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown, SessionExpired, StoreFull
@@ -57,13 +57,13 @@ from raftudp.store.commands import (
     CompareAndSet,
     CompareMachines,
     Delete,
-    ExpireLease,
+    ExpireKey,
     OpenSession,
     Operation,
     Outcome,
     Put,
-    PutLeased,
-    RenewLease,
+    PutWithTtl,
+    RenewTtl,
     RestoreMachine,
     Transaction,
     UseMachine,
@@ -100,7 +100,7 @@ this many are sent at the same moment, they share Writes with each other.
 """
 LONG_WRITES_MINIMUM: Final = 2
 """The first size of their window, and its size after a caller has given up."""
-RENEWALS: Final = (RenewLease, KeepLease)
+RENEWALS: Final = (RenewTtl, KeepLease)
 """These writes go before all others. If they are late, a lock or a key is lost."""
 
 RECOVERED: Final = (
@@ -162,25 +162,25 @@ class PendingWrite(PendingOperation):
         if is_keyspace_operation(self.operation):  # a Called answers all but PlainPut
             return Written(result.revision, self.request_id)
         match self.operation:
-            case PutLeased(expected=None):
+            case PutWithTtl(expected=None):
                 return Written(result.revision, self.request_id)
             case Delete():
                 found = result.outcome is not Outcome.ABSENT
                 return Deleted(found, result.revision, self.request_id)
-            case CompareAndSet() | PutLeased():
+            case CompareAndSet() | PutWithTtl():
                 swapped = result.outcome is not Outcome.DIFFERENT
                 return Swapped(swapped, result.revision, self.request_id)
             case Transaction():
                 done = result.outcome is not Outcome.DIFFERENT
                 return Transacted(done, result.revision, self.request_id)
-            case RenewLease():
+            case RenewTtl():
                 done = result.outcome is not Outcome.DIFFERENT
                 return Renewed(done, result.revision, self.request_id)
             case BeginRestore() | RestoreBlock() | SwitchRestore() | CancelRestore():
                 return RestoreResult(result.outcome, result.revision)
             case Call() | RestoreMachine():
                 raise AssertionError("a Called answers it")
-            case OpenSession() | UseMachine() | CompareMachines() | ExpireLease():
+            case OpenSession() | UseMachine() | CompareMachines() | ExpireKey():
                 raise AssertionError("no caller waits for the opening of a session")
 
     def value_of_call(self, answer: Called) -> Executed | Replied:
@@ -295,9 +295,11 @@ class Writes:
         self._sessions = {client_id: self._current}
         """The current session, and earlier ones that still have pending writes, by client ID."""
         timers, size = self._response_timers.timers, SESSION_OUTSTANDING_MAXIMUM
-        self.renewals: Window[PendingWrite] = Window(timers, size, size)
-        self.others: Window[PendingWrite] = Window(timers, size, size)
-        self.long: Window[PendingWrite] = Window(timers, LONG_WRITES_MINIMUM, LONG_CALLS_AT_A_TIME)
+        self.renewals: RequestWindow[PendingWrite] = RequestWindow(timers, size, size)
+        self.others: RequestWindow[PendingWrite] = RequestWindow(timers, size, size)
+        self.long: RequestWindow[PendingWrite] = RequestWindow(
+            timers, LONG_WRITES_MINIMUM, LONG_CALLS_AT_A_TIME
+        )
         self._windows = (self.renewals, self.others, self.long)
         """A write gets its sequence number when it gets a place in one of these."""
         self._count = 0
@@ -311,7 +313,7 @@ class Writes:
         self._quiet_since_us = 0
         """When the latest result arrived, or a message in parts was repeated for lack of one."""
 
-    def window_of(self, operation: Operation) -> Window[PendingWrite]:
+    def window_of(self, operation: Operation) -> RequestWindow[PendingWrite]:
         """Long writes have their own small window, so that small ones never wait for many."""
         if type(operation) is Put or type(operation) is PlainPut:  # the most frequent operations
             return self.others if len(operation.value) < LONG_VALUE_BYTES else self.long
@@ -459,7 +461,7 @@ class Writes:
             session.add(opening, 0)
             self._queue(opening)
 
-    def _give_sequences(self, window: Window[PendingWrite], now_us: int) -> None:
+    def _give_sequences(self, window: RequestWindow[PendingWrite], now_us: int) -> None:
         session = self._current
         while session.opened_at and (writes := window.take_new(now_us, session.room())):
             for write in writes:
@@ -601,7 +603,7 @@ class Writes:
 
     # -- outcomes ---------------------------------------------------------------------------------
 
-    def receive_results(self, source: Source, answer: messages.WriteAnswer) -> None:
+    def receive_results(self, source: AnswerSource, answer: messages.WriteAnswer) -> None:
         """Process results. They come from the replica that led when the commands were applied."""
         session = self._sessions.get(answer.client_id)
         server = self._roster.server_of(source)
@@ -615,7 +617,7 @@ class Writes:
                     self._note_round_trip(write, server)
                 self._take_result(write, result)
 
-    def receive_session(self, source: Source, answer: messages.SessionOpened) -> None:
+    def receive_session(self, source: AnswerSource, answer: messages.SessionOpened) -> None:
         """Process the result of an OpenSession."""
         if answer.client_id == self._current.client_id:
             self._gate.learn(answer)
@@ -633,7 +635,7 @@ class Writes:
             self._answered_up_to_us = max(self._answered_up_to_us, first.delivery.progress_us)
             self._quiet_since_us = server.answered_us or 0
 
-    def receive_call(self, source: Source, answer: Called) -> None:
+    def receive_call(self, source: AnswerSource, answer: Called) -> None:
         """Process the answer of the user's own state machine, or the receipt of a key command. It
         takes the place of a result. Raises DecodeError.
         """
@@ -720,7 +722,7 @@ class Writes:
         self._ready = deque(write for write in self._ready if write.session is not None)
         self._forget_if_done(old)
 
-    def receive_refusal(self, source: Source, answer: WriteRefused, now_us: int) -> None:
+    def receive_refusal(self, source: AnswerSource, answer: WriteRefused, now_us: int) -> None:
         """Process a refusal. With PENDING_LOST, the replica does not know the outcome."""
         session = self._sessions.get(answer.client_id)
         if session is None:
@@ -897,7 +899,7 @@ def _names_revision(operation: Operation) -> bool:
     match operation:
         case Transaction(expected):
             return any(isinstance(content, int) and content for _, content in expected)
-        case PutLeased() | RenewLease():
+        case PutWithTtl() | RenewTtl():
             return isinstance(operation.expected, int) and operation.expected > 0
         case Txn():
             return any(

@@ -15,9 +15,9 @@ from raftudp.compat.clients.locks import OldLocks
 from raftudp.limits import LOCK_PREFIX
 from raftudp.replica.received import AdaptedOrigin, AnswerTo, Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.store.commands import CommandKey, Operation, Outcome, PutLeased
+from raftudp.store.commands import CommandKey, Operation, Outcome, PutWithTtl
 from raftudp.store.keys.changes import Place
-from raftudp.store.keys.commands import Range, RevokeLease, Txn
+from raftudp.store.keys.commands import GetRange, RevokeLease, Txn
 from raftudp.store.keys.intervals import range_after
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire import client_messages as wire
@@ -72,7 +72,7 @@ class Door:
         self, origin: Origin, key: CommandKey, operation: Operation, now_us: int
     ) -> None:
         """A command of an old client is proposed."""
-        if type(operation) is PutLeased:
+        if type(operation) is PutWithTtl:
             if operation.token_minimum == 0:  # versions after 0.3.0 want a token from 1 on
                 self.locks.note_attempt(operation.key, now_us)
         elif type(operation) is Txn or type(operation) is RevokeLease:
@@ -122,7 +122,7 @@ def _current(request: Any) -> Any:  # noqa: PLR0911  # one for each old form
         case old.RangeRequest():
             return wire.RangePages(*request, for_etcd=True, size_bytes=0)
         case old.List() | old.ListPages():
-            fetch = Range(*range_after(request.prefix, request.after), request.limit, False)
+            fetch = GetRange(*range_after(request.prefix, request.after), request.limit, False)
             # Version 0.6.0 may need another revision, which it could not name. It asks again.
             is_series = type(request) is old.ListPages and not request.request & old.NEW_CLIENT
             size_bytes = request[-1] if is_series else 0

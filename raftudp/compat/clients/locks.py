@@ -26,7 +26,7 @@ SPREAD_MS: Final = 200
 """A client that believes a lock to be free asks to wait for at most this time."""
 
 
-class Waiter:
+class OldWaiter:
     """An old client that watches the key of a lock."""
 
     def __init__(self, now_us: int) -> None:
@@ -61,7 +61,7 @@ class OldLocks:
     def __init__(self) -> None:
         self._tried_us: dict[bytes, int] = {}
         """The latest attempt by key, the oldest one first."""
-        self._waiters: dict[tuple[bytes, bytes], Waiter] = {}
+        self._waiters: dict[tuple[bytes, bytes], OldWaiter] = {}
         """By process and key, the oldest one first."""
 
     def note_attempt(self, key: bytes, now_us: int) -> None:
@@ -76,9 +76,9 @@ class OldLocks:
         tried_us = self._tried_us.get(key)
         return tried_us is None or tried_us + OLD_CLIENT_US <= now_us
 
-    def waiter(self, process: bytes, key: bytes, now_us: int) -> Waiter:
+    def waiter(self, process: bytes, key: bytes, now_us: int) -> OldWaiter:
         """The client that watches this key."""
-        waiter = self._waiters.pop((process, key), None) or Waiter(now_us)
+        waiter = self._waiters.pop((process, key), None) or OldWaiter(now_us)
         self._waiters[process, key] = waiter
         if len(self._waiters) > WATCHES_MAXIMUM:
             del self._waiters[next(iter(self._waiters))]

@@ -14,7 +14,7 @@ from raftudp.limits import (
     WATCH_WAIT_MS_MAXIMUM,
 )
 from raftudp.store.keys.changes import Place
-from raftudp.store.keys.commands import Failure, Page, Range
+from raftudp.store.keys.commands import Failure, GetRange, Page
 from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import ArrivedParts, PartsArrived
 from raftudp.wire.field_checks import Row, array_of, bytes_up_to, in_range, or_none, record, row
@@ -159,7 +159,7 @@ class RangeRequest(NamedTuple):
 
     request: int
     stale: bool
-    fetch: Range
+    fetch: GetRange
     revision: int
     """0: the current one."""
     entries: int | None

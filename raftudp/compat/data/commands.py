@@ -6,14 +6,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.compat.levels import KEYSPACE, LEASES, MACHINES, ONE_REVISION, TRANSACTIONS
+from raftudp.compat.levels import KEYSPACE, MACHINES, ONE_REVISION, TIMES_TO_LIVE, TRANSACTIONS
 from raftudp.compat.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE_BYTES_OLD
 from raftudp.limits import TOKEN_BYTES_MAXIMUM
 from raftudp.store.commands import (
-    LEASE_OPERATIONS,
     MACHINE_OPERATIONS,
+    TTL_OPERATIONS,
     Operation,
-    PutLeased,
+    PutWithTtl,
     Transaction,
 )
 from raftudp.store.keys.commands import (
@@ -27,7 +27,7 @@ from raftudp.store.keys.commands import (
 
 _LEVELS: Final[dict[type[Operation], int]] = {
     Transaction: TRANSACTIONS,
-    **dict.fromkeys(LEASE_OPERATIONS, LEASES),
+    **dict.fromkeys(TTL_OPERATIONS, TIMES_TO_LIVE),
     **dict.fromkeys(MACHINE_OPERATIONS, MACHINES),
     **dict.fromkeys(KEYSPACE_OPERATIONS, KEYSPACE),
     FinishRestore: ONE_REVISION,
@@ -73,7 +73,7 @@ def _has_large_field(part: object) -> bool:
         keys = [getattr(part, name, b"") for name in ("key", "end", "prefix")]
         values = [getattr(part, name, b"") for name in ("value", "expected", "operand")]
         key_maximum += hasattr(part, "end")  # a range may begin or end just above the longest key
-    if type(part) is PutLeased and part.token_minimum is not None:
+    if type(part) is PutWithTtl and part.token_minimum is not None:
         if len(part.value) + TOKEN_BYTES_MAXIMUM > value_maximum:
             return True
     return max(map(len, keys), default=0) > key_maximum or any(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from raftudp.compat.levels import KEYSPACE, LEASES, ONE_REVISION
+from raftudp.compat.levels import KEYSPACE, ONE_REVISION, TIMES_TO_LIVE
 from raftudp.compat.limits import (
     COMMAND_BYTES_OLD,
     ENTRY_DATA_BYTES_MAXIMUM,
@@ -22,7 +22,7 @@ class StateFormat(NamedTuple):
 
     has_times_to_live: bool = True
     has_versions: bool = True
-    """Long records, shared leases, and the record of revisions."""
+    """Long records, leases, and the record of revisions."""
     has_advances: bool = True
     """Without them, that record has four numbers."""
     key_bytes_maximum: int = KEY_BYTES_MAXIMUM
@@ -35,4 +35,4 @@ def format_at(level: int) -> StateFormat:
     if level >= ONE_REVISION:
         return StateFormat()
     limits = KEY_BYTES_OLD, VALUE_BYTES_OLD, COMMAND_BYTES_OLD
-    return StateFormat(level >= LEASES, level >= KEYSPACE, False, *limits)
+    return StateFormat(level >= TIMES_TO_LIVE, level >= KEYSPACE, False, *limits)

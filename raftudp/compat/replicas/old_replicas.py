@@ -13,7 +13,7 @@ from weakref import WeakKeyDictionary
 from raftudp.client.session.administrative_requests import PendingAction
 from raftudp.client.session.pending import PendingRequest, PendingRequests
 from raftudp.client.session.request_table import REQUESTS, Scope
-from raftudp.client.session.roster import KnownServer, Source
+from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.client.session.writes import PendingWrite
 from raftudp.compat.releases import is_too_old, too_old_text
 from raftudp.compat.replicas.floor import Floor
@@ -48,7 +48,7 @@ class OldReplicas:
             self._requests.send_once(server.address, wire.Status, now_us)
 
     def takes(
-        self, server: KnownServer | None, source: Source, answer: wire.Answer, now_us: int
+        self, server: KnownServer | None, source: AnswerSource, answer: wire.Answer, now_us: int
     ) -> bool:
         """See an answer before its request does. Returns whether the request must not get it."""
         requests = self._requests

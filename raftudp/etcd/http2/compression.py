@@ -9,7 +9,7 @@ from hpack.exceptions import HPACKDecodingError
 from hpack.huffman_table import decode_huffman
 from hpack.table import HeaderTable
 
-from raftudp.etcd.http2.frames import Reason, Violation
+from raftudp.etcd.http2.frames import ProtocolViolation, Reason
 
 Field: TypeAlias = tuple[bytes, bytes]
 """The name and the value of a header."""
@@ -100,8 +100,8 @@ def _string(block: bytes, at: int) -> tuple[bytes, int]:
     return decode_huffman(block[start:end]) if block[at] & 0x80 else block[start:end], end
 
 
-def _invalid() -> Violation:
-    return Violation(Reason.COMPRESSION_ERROR, "a block of headers can't be decoded")
+def _invalid() -> ProtocolViolation:
+    return ProtocolViolation(Reason.COMPRESSION_ERROR, "a block of headers can't be decoded")
 
 
 def encode(fields: Iterable[Field]) -> bytes:

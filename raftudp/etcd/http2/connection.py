@@ -28,9 +28,9 @@ from raftudp.etcd.http2.frames import (
     PADDED,
     PREFACE,
     SETTING,
+    ProtocolViolation,
     Reason,
     Setting,
-    Violation,
 )
 from raftudp.etcd.http2.heads import Head, Heads
 from raftudp.etcd.http2.sender import Sender
@@ -121,7 +121,7 @@ class Http2Connection:
             if not self._has_preface:
                 self._read_preface()
             self._read_frames()
-        except Violation as violation:
+        except ProtocolViolation as violation:
             self.close(violation.reason, str(violation))
         if self._at == len(self._input):
             self._input, self._at = b"", 0
@@ -229,7 +229,7 @@ class Http2Connection:
 
     def _read_preface(self) -> None:
         if not self._input.startswith(PREFACE):
-            raise Violation(Reason.PROTOCOL_ERROR, "this is not the preface of HTTP/2")
+            raise ProtocolViolation(Reason.PROTOCOL_ERROR, "this is not the preface of HTTP/2")
         self._has_preface, self._at = True, len(PREFACE)
         self._credit.begin(self._now_s)
 
@@ -239,7 +239,9 @@ class Http2Connection:
             length_and_kind, flags, stream_id = HEAD.unpack_from(data, at)
             length, kind = length_and_kind >> 8, length_and_kind & 0xFF
             if length > FRAME_BYTES_MAXIMUM:
-                raise Violation(Reason.FRAME_SIZE_ERROR, "a frame is larger than 16,384 bytes")
+                raise ProtocolViolation(
+                    Reason.FRAME_SIZE_ERROR, "a frame is larger than 16,384 bytes"
+                )
             end = at + HEAD_BYTES + length
             if end > len(data):
                 self._needed_bytes = HEAD_BYTES + length
@@ -250,7 +252,7 @@ class Http2Connection:
             if self._block is not None:
                 self._read_continuation(kind, flags, stream_id, payload)
             elif not self._has_settings and (kind != frames.SETTINGS or flags & ACK):
-                raise Violation(Reason.PROTOCOL_ERROR, "the first frame must be SETTINGS")
+                raise ProtocolViolation(Reason.PROTOCOL_ERROR, "the first frame must be SETTINGS")
             elif kind == DATA:
                 self._read_data(flags, stream_id, payload)
             elif kind == HEADERS:
@@ -263,7 +265,9 @@ class Http2Connection:
         """None if it is closed. Frames may have been on their way then, so they are ignored."""
         stream = self.streams.get(stream_id)
         if stream is None and (stream_id > self._last_stream_id or not stream_id & 1):
-            raise Violation(Reason.PROTOCOL_ERROR, "a frame names a stream that was not opened")
+            raise ProtocolViolation(
+                Reason.PROTOCOL_ERROR, "a frame names a stream that was not opened"
+            )
         return stream
 
     def _refuse(self, stream: Stream, reason: Reason) -> None:
@@ -275,7 +279,9 @@ class Http2Connection:
         stream, size_bytes = self._stream(stream_id), len(payload)
         self._receive_window -= size_bytes
         if self._receive_window < 0:
-            raise Violation(Reason.FLOW_CONTROL_ERROR, "the connection's window was exceeded")
+            raise ProtocolViolation(
+                Reason.FLOW_CONTROL_ERROR, "the connection's window was exceeded"
+            )
         if flags & PADDED:
             payload = frames.without_padding(payload)
         if not payload and not flags & END_STREAM:
@@ -308,12 +314,14 @@ class Http2Connection:
 
     def _read_headers(self, flags: int, stream_id: int, payload: bytes) -> None:
         if not stream_id & 1:
-            raise Violation(Reason.PROTOCOL_ERROR, "a client's streams have odd numbers")
+            raise ProtocolViolation(Reason.PROTOCOL_ERROR, "a client's streams have odd numbers")
         if flags & PADDED:
             payload = frames.without_padding(payload)
         if flags & frames.HAS_PRIORITY:
             if len(payload) < frames.PRIORITY_BYTES:
-                raise Violation(Reason.FRAME_SIZE_ERROR, "a frame is too short for its priority")
+                raise ProtocolViolation(
+                    Reason.FRAME_SIZE_ERROR, "a frame is too short for its priority"
+                )
             payload = payload[frames.PRIORITY_BYTES :]
         if flags & END_HEADERS:
             self._read_block(flags, stream_id, payload)
@@ -324,10 +332,10 @@ class Http2Connection:
         assert self._block is not None, "the caller has checked it"
         first_id, first_flags, block = self._block
         if kind != frames.CONTINUATION or stream_id != first_id:
-            raise Violation(Reason.PROTOCOL_ERROR, "a block of headers was interrupted")
+            raise ProtocolViolation(Reason.PROTOCOL_ERROR, "a block of headers was interrupted")
         self._credit.spend(floods.FRAME_COST, self._now_s)
         if len(block) + len(payload) > self._block_bytes_maximum:
-            raise Violation(Reason.ENHANCE_YOUR_CALM, "the headers are far too large")
+            raise ProtocolViolation(Reason.ENHANCE_YOUR_CALM, "the headers are far too large")
         self._block = first_id, first_flags, block + payload
         if flags & END_HEADERS:
             self._block = None
@@ -342,7 +350,9 @@ class Http2Connection:
             self._open(flags, stream_id, head)
         elif (stream := self.streams.get(stream_id)) is None:
             if head.is_request:
-                raise Violation(Reason.PROTOCOL_ERROR, "the numbers of new streams must rise")
+                raise ProtocolViolation(
+                    Reason.PROTOCOL_ERROR, "the numbers of new streams must rise"
+                )
             self._credit.spend(floods.RESET_COST, self._now_s)
         elif stream.has_all:
             self._refuse(stream, Reason.STREAM_CLOSED)
@@ -370,9 +380,13 @@ class Http2Connection:
 
     def _read_control(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
         if kind in _LENGTHS and len(payload) != _LENGTHS[kind]:
-            raise Violation(Reason.FRAME_SIZE_ERROR, f"a frame of type {kind} has a wrong length")
+            raise ProtocolViolation(
+                Reason.FRAME_SIZE_ERROR, f"a frame of type {kind} has a wrong length"
+            )
         if kind in (_OF_CONNECTION if stream_id else _OF_STREAM) or kind in _UNEXPECTED:
-            raise Violation(Reason.PROTOCOL_ERROR, f"a frame of type {kind} is not allowed here")
+            raise ProtocolViolation(
+                Reason.PROTOCOL_ERROR, f"a frame of type {kind} is not allowed here"
+            )
         if kind == frames.WINDOW_UPDATE:
             self._read_window_update(stream_id, int.from_bytes(payload) & NUMBER_MAXIMUM)
         elif kind == frames.RST_STREAM:
@@ -388,14 +402,14 @@ class Http2Connection:
                 self.sender.add(frames.PING, ACK, 0, payload)
         elif kind == frames.GOAWAY:
             if len(payload) < 8:
-                raise Violation(Reason.FRAME_SIZE_ERROR, "GOAWAY is too short")
+                raise ProtocolViolation(Reason.FRAME_SIZE_ERROR, "GOAWAY is too short")
             # It is about streams of the server. The client still waits for its own ones.
             self.is_ending = True
 
     def _read_window_update(self, stream_id: int, size_bytes: int) -> None:
         if not stream_id:
             if not size_bytes:
-                raise Violation(Reason.PROTOCOL_ERROR, "a window was widened by 0")
+                raise ProtocolViolation(Reason.PROTOCOL_ERROR, "a window was widened by 0")
             self.sender.widen(size_bytes)
         elif (stream := self._stream(stream_id)) is not None:
             if not size_bytes:
@@ -412,7 +426,7 @@ class Http2Connection:
 
     def _read_settings(self, flags: int, payload: bytes) -> None:
         if len(payload) % SETTING.size or (flags & ACK and payload):
-            raise Violation(Reason.FRAME_SIZE_ERROR, "SETTINGS has a wrong length")
+            raise ProtocolViolation(Reason.FRAME_SIZE_ERROR, "SETTINGS has a wrong length")
         self._credit.spend(floods.SETTINGS_COST + len(payload) // SETTING.size, self._now_s)
         if flags & ACK:
             self._knows_our_settings = True
@@ -421,12 +435,14 @@ class Http2Connection:
         for name, value in SETTING.iter_unpack(payload):
             if name == Setting.INITIAL_WINDOW_SIZE:
                 if value > NUMBER_MAXIMUM:
-                    raise Violation(Reason.FLOW_CONTROL_ERROR, "the initial window is too large")
+                    raise ProtocolViolation(
+                        Reason.FLOW_CONTROL_ERROR, "the initial window is too large"
+                    )
                 window = value
             elif name == Setting.HEADER_TABLE_SIZE:
                 self.sender.limit_table(value)
             elif value not in _VALID_SETTINGS.get(name, (value,)):
-                raise Violation(Reason.PROTOCOL_ERROR, f"the setting {name} is not valid")
+                raise ProtocolViolation(Reason.PROTOCOL_ERROR, f"the setting {name} is not valid")
         self._work += len(self.streams) // 8
         self.sender.set_initial_window(window, self.streams.values())
         self.sender.add(frames.SETTINGS, ACK, 0)

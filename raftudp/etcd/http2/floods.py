@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.etcd.http2.frames import Reason, Violation
+from raftudp.etcd.http2.frames import ProtocolViolation, Reason
 
 CREDIT_MAXIMUM: Final = 2_048
 CREDIT_PER_SECOND: Final = 512
@@ -60,4 +60,6 @@ class Credit:
         self._left = min(self._left + earned, self.maximum) - cost
         self.earned, self._spent_at_s = 0, now_s
         if self._left < 0:
-            raise Violation(Reason.ENHANCE_YOUR_CALM, "too many frames that ask for nothing")
+            raise ProtocolViolation(
+                Reason.ENHANCE_YOUR_CALM, "too many frames that ask for nothing"
+            )

@@ -66,7 +66,7 @@ class Reason(IntEnum):
     ENHANCE_YOUR_CALM = 11
 
 
-class Violation(Exception):
+class ProtocolViolation(Exception):
     """The client has broken a rule that ends the connection. It gets the text in GOAWAY."""
 
     def __init__(self, reason: Reason, text: str) -> None:
@@ -82,7 +82,7 @@ def frame(kind: int, flags: int, stream_id: int, payload: bytes = b"") -> bytes:
 def without_padding(payload: bytes) -> bytes:
     """The payload of a frame that has the flag PADDED."""
     if not payload:
-        raise Violation(Reason.FRAME_SIZE_ERROR, "a padded frame is empty")
+        raise ProtocolViolation(Reason.FRAME_SIZE_ERROR, "a padded frame is empty")
     if payload[0] >= len(payload):
-        raise Violation(Reason.PROTOCOL_ERROR, "the padding is longer than its frame")
+        raise ProtocolViolation(Reason.PROTOCOL_ERROR, "the padding is longer than its frame")
     return payload[1 : len(payload) - payload[0]]

@@ -18,8 +18,8 @@ from raftudp.etcd.http2.frames import (
     HEAD_BYTES,
     HEADERS,
     NUMBER_MAXIMUM,
+    ProtocolViolation,
     Reason,
-    Violation,
     frame,
 )
 from raftudp.etcd.http2.stream import Stream
@@ -133,7 +133,9 @@ class Sender:
         """Add to the window of the connection. Raises Violation."""
         self._window += size_bytes
         if self._window > NUMBER_MAXIMUM:
-            raise Violation(Reason.FLOW_CONTROL_ERROR, "the connection's window is too large")
+            raise ProtocolViolation(
+                Reason.FLOW_CONTROL_ERROR, "the connection's window is too large"
+            )
 
     def widen_stream(self, stream: Stream, size_bytes: int) -> bool:
         """Add to the window of a stream. False if it is too large now."""
@@ -146,7 +148,9 @@ class Sender:
         """The difference counts for the open streams too. Raises Violation."""
         difference, self.initial_window = size_bytes - self.initial_window, size_bytes
         if difference and not all(self.widen_stream(each, difference) for each in streams):
-            raise Violation(Reason.FLOW_CONTROL_ERROR, "the window of a stream is too large")
+            raise ProtocolViolation(
+                Reason.FLOW_CONTROL_ERROR, "the window of a stream is too large"
+            )
 
     def limit_table(self, size_bytes: int) -> None:
         """The server uses no table of headers, but must confirm a smaller one (RFC 7541, 4.2)."""

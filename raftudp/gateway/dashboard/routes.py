@@ -18,9 +18,9 @@ from raftudp.gateway.dashboard.monitor import Monitor
 from raftudp.gateway.request_input import Query, json_body, require_known
 from raftudp.gateway.routing import WithoutToken, route
 from raftudp.gateway.shared_state import Gateway
-from raftudp.limits import KIB, LEASE_MS_MINIMUM
+from raftudp.limits import KIB, TTL_MS_MINIMUM
 from raftudp.local.local_cluster import LocalCluster
-from raftudp.replica.expiry.lease_expiry import MARGIN_DIVISOR
+from raftudp.replica.expiry.ttl_expiry import MARGIN_DIVISOR
 from raftudp.serving.access.rights import Right
 from raftudp.serving.responses import DONE, UNKNOWN, HttpError, json_response
 from raftudp.timeline.bundle import Bundle, bundle
@@ -73,7 +73,7 @@ async def _time_to_live(gateway: Gateway, request: Request, caller: Caller) -> R
         return json_response({"ttl_s": None})
     # The leader adds a margin to each time to live. Without this, each save would prolong the key.
     ttl_s = left_s * MARGIN_DIVISOR / (MARGIN_DIVISOR + 1)
-    return json_response({"ttl_s": max(round(ttl_s, 3), LEASE_MS_MINIMUM / 1_000)})
+    return json_response({"ttl_s": max(round(ttl_s, 3), TTL_MS_MINIMUM / 1_000)})
 
 
 async def _act(controls: Controls, request: Request, caller: Caller) -> Response:

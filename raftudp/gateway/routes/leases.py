@@ -15,7 +15,7 @@ from raftudp.gateway.request_input import Query, lease_in, query_without_body
 from raftudp.gateway.routes.once import once
 from raftudp.gateway.routes.pages import continued
 from raftudp.gateway.routing import route
-from raftudp.limits import HTTP_SMALL_BYTES, INTEGER_MAXIMUM, SHARED_LEASE_MS_MAXIMUM
+from raftudp.limits import HTTP_SMALL_BYTES, INTEGER_MAXIMUM, LEASE_TTL_MS_MAXIMUM
 from raftudp.serving.responses import DONE, HttpError, json_response
 
 
@@ -48,7 +48,7 @@ async def _show(request: Request, caller: Caller) -> Response:
 
 async def _grant(request: Request, caller: Caller) -> Response:
     query = await query_without_body(request, "ttl")
-    ttl_s = query.seconds("ttl", 1, SHARED_LEASE_MS_MAXIMUM // 1_000)
+    ttl_s = query.seconds("ttl", 1, LEASE_TTL_MS_MAXIMUM // 1_000)
     if ttl_s is None or ttl_s % 1:
         raise HttpError(400, "a lease needs a time to live in whole seconds: write ?ttl=SECONDS")
     return json_response({"outcome": DONE, **lease_fields(await caller.grant_lease(int(ttl_s)))})

@@ -218,8 +218,8 @@ _TTL: Final = _parameter(
     "ttl",
     {
         **_NUMBER,
-        "minimum": limits.LEASE_MS_MINIMUM // 1_000,
-        "maximum": limits.LEASE_MS_MAXIMUM // 1_000,
+        "minimum": limits.TTL_MS_MINIMUM // 1_000,
+        "maximum": limits.TTL_MS_MAXIMUM // 1_000,
     },
     "The time to live, in seconds.",
 )
@@ -347,7 +347,7 @@ _PATHS: Final = {
             _required(
                 _parameter(
                     "ttl",
-                    {**_INTEGER, "minimum": 1, "maximum": limits.SHARED_LEASE_MS_MAXIMUM // 1_000},
+                    {**_INTEGER, "minimum": 1, "maximum": limits.LEASE_TTL_MS_MAXIMUM // 1_000},
                     "The time to live, in seconds.",
                 )
             ),

@@ -9,7 +9,7 @@ from starlette.requests import Request
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.gateway.caller import PageWanted
 from raftudp.gateway.request_input import Query
-from raftudp.gateway.versioned_keys import Page
+from raftudp.gateway.versioned_keys import VersionedPage
 
 
 def page_wanted(request: Request) -> PageWanted:
@@ -19,7 +19,7 @@ def page_wanted(request: Request) -> PageWanted:
     return PageWanted(prefix, after, query.limit(), query.revision())
 
 
-def page_fields(wanted: PageWanted, page: Page, key_prefix: bytes = b"") -> JsonObject:
+def page_fields(wanted: PageWanted, page: VersionedPage, key_prefix: bytes = b"") -> JsonObject:
     """The revision of a page, and how to go on. The caller does not see `key_prefix`."""
     revision, following = page.position.revision, None
     if page.more:

@@ -33,7 +33,7 @@ from raftudp.encoding.records import encode_command
 from raftudp.feature_level import RESTORES
 from raftudp.limits import CHALLENGES_MAXIMUM, IDENTIFIER_BYTES
 from raftudp.replica.admin.machine_comparison import NO_CLIENT
-from raftudp.replica.expiry.lease_expiry import leader_command
+from raftudp.replica.expiry.ttl_expiry import leader_command
 from raftudp.replica.received import Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.store.commands import Command

@@ -19,20 +19,20 @@ from raftudp.limits import RIGHTS_PREFIXES, SYSTEM_PREFIX
 from raftudp.store.commands import Operation, Transaction, decoding_work
 from raftudp.store.keys.commands import (
     DeletePrefix,
-    ExpireSharedLease,
+    ExpireLease,
     GrantLease,
     RevokeLease,
     Txn,
 )
+from raftudp.store.keys.leases import lease_name
 from raftudp.store.keys.records import lease_of
-from raftudp.store.keys.shared_leases import lease_name
 from raftudp.store.restores.commands import RestoreBlock, SwitchRestore
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import COMMAND_WORK, work_of
 
 LatestEntries: TypeAlias = Callable[[Index, int], tuple[Index, list[Entry]]]
 """`Server.latest_entries`."""
-_ALWAYS_DECODED: Final = frozenset({GrantLease, RevokeLease, ExpireSharedLease, DeletePrefix})
+_ALWAYS_DECODED: Final = frozenset({GrantLease, RevokeLease, ExpireLease, DeletePrefix})
 _GRANT, _END, _TOKEN = range(3)
 _ANY_TOKEN: Final = (_TOKEN, b"")
 
@@ -113,7 +113,7 @@ def _changes_of(operation: Operation) -> list[tuple[int, bytes]]:
     match operation:
         case GrantLease(lease):
             return [(_GRANT, lease_name(lease))]
-        case RevokeLease(lease) | ExpireSharedLease(lease):
+        case RevokeLease(lease) | ExpireLease(lease):
             return [(_END, lease_name(lease))]
         case DeletePrefix(prefix):  # a shorter prefix leaves the keys of the system out
             return [_ANY_TOKEN] if prefix.startswith(SYSTEM_PREFIX) else []

@@ -98,8 +98,8 @@ def may_run(operation: Operation) -> bool:
             commands.Put()
             | commands.Delete()
             | commands.CompareAndSet()
-            | commands.PutLeased()
-            | commands.RenewLease()
+            | commands.PutWithTtl()
+            | commands.RenewTtl()
             | keyspace.PlainPut()
         ):
             return application_may_change(operation.key)

@@ -23,7 +23,7 @@ from raftudp.limits import (
     TOKEN_RECORD_PREFIX,
     UNCOMMITTED_BYTES_MAXIMUM,
 )
-from raftudp.store.commands import CommandKey, CompareAndSet, Operation, Put, PutLeased
+from raftudp.store.commands import CommandKey, CompareAndSet, Operation, Put, PutWithTtl
 from raftudp.store.keys.visibility import RESTORE_LOCK
 from raftudp.store.restores.commands import BeginRestore, RestoreBlock
 from raftudp.store.restores.pending import memory_of
@@ -129,7 +129,7 @@ class DataLimit:
 
 def _reserve_for(operation: Operation) -> int:
     """Any token can cause records of requests and logins. So they get only half of the reserve."""
-    key = operation.key if isinstance(operation, Put | CompareAndSet | PutLeased) else b""
+    key = operation.key if isinstance(operation, Put | CompareAndSet | PutWithTtl) else b""
     if key == RESTORE_LOCK:  # a restore must be possible however far the data is above the limit
         return UNLIMITED
     if key.startswith(_WITH_RESERVE):

@@ -13,8 +13,8 @@ from __future__ import annotations
 from typing import Final
 
 from raftudp.limits import LOCK_PREFIX, SYSTEM_PREFIX, TOKEN_RECORD_PREFIX
-from raftudp.replica.expiry.lease_expiry import Renewal
-from raftudp.store.keys.shared_leases import lease_id
+from raftudp.replica.expiry.ttl_expiry import Renewal
+from raftudp.store.keys.leases import lease_id
 from raftudp.store.keys.visibility import USER_KEYS, View
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire import client_messages as wire
@@ -35,8 +35,8 @@ def refuses_read(state: ReplicatedState, read: object) -> bool:
             view = USER_KEYS if read.for_etcd else _DATA
             return bool((key or end) and view.of_range(key, end))
         case wire.LeaseRequest(lease=lease) | wire.LeaseCheck(lease=lease):
-            return store.shared_leases.get(lease) is None
+            return store.leases.get(lease) is None
         case Renewal(names=names):
-            return any(store.shared_leases.get(lease_id(name)) is None for name in names)
+            return any(store.leases.get(lease_id(name)) is None for name in names)
         case _:
             return True

@@ -45,7 +45,7 @@ class TokenAudit:
             case (
                 commands.Put()
                 | commands.CompareAndSet()
-                | commands.PutLeased()
+                | commands.PutWithTtl()
                 | PlainPut()
                 | RestoreKey()
             ):

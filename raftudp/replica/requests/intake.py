@@ -15,7 +15,7 @@ from raftudp.replica.requests.large_messages import parts_work
 from raftudp.replica.scheduling.alarms import NOW, Alarm
 from raftudp.replica.scheduling.budget import WorkBudget
 from raftudp.replica.scheduling.log_work import LogWork
-from raftudp.replica.scheduling.turns import Turns
+from raftudp.replica.scheduling.turns import WorkQueues
 from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, Steps, work_of
 from raftudp.wire.client_messages import (
     Backup,
@@ -72,9 +72,9 @@ class Intake:
         self._budget = budget
         self._log_work = log_work
         self._handle = handle
-        self._arrived = Turns(budget, WAITING_WORK_MAXIMUM)
+        self._arrived = WorkQueues(budget, WAITING_WORK_MAXIMUM)
         """Requests that an iteration had no budget for."""
-        self._long_commands = Turns(budget, WAITING_WORK_MAXIMUM)
+        self._long_commands = WorkQueues(budget, WAITING_WORK_MAXIMUM)
         """These wait until the log has room."""
         self._left = 0
         """Of the allowance, during `take_in`."""

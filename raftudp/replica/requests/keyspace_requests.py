@@ -23,7 +23,7 @@ from raftudp.limits import (
     LIST_ITEMS_MAXIMUM,
     SMALL_WORK,
 )
-from raftudp.replica.expiry.lease_expiry import SHARED_MARGIN_US, SharedLeaseExpiry, leader_command
+from raftudp.replica.expiry.ttl_expiry import LEASE_MARGIN_US, LeaseExpiry, leader_command
 from raftudp.replica.scheduling.log_work import LogWork
 from raftudp.store.commands import decoding_work
 from raftudp.store.keys.change_log import ChangesMissing
@@ -31,16 +31,16 @@ from raftudp.store.keys.changes import Place
 from raftudp.store.keys.commands import (
     AdvanceEpoch,
     Failure,
+    GetRange,
     KeyspaceOperation,
     Page,
-    Range,
     Receipt,
     Txn,
 )
+from raftudp.store.keys.leases import lease_id, lease_name
 from raftudp.store.keys.range_reads import ITEM_OVERHEAD_BYTES, SEEK_WORK, read_page
 from raftudp.store.keys.records import lease_of
 from raftudp.store.keys.revisions import revision_by_clock
-from raftudp.store.keys.shared_leases import lease_id, lease_name
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Steps, work_of
 from raftudp.wire.client_messages import (
@@ -61,19 +61,19 @@ RETRY_US: Final = 100_000
 SHORT_LEASE_PAGE_KEYS: Final = 16
 CHECK_WORK: Final = 2 * (SEEK_WORK + 2 * SHORT_LEASE_PAGE_KEYS)
 _PAGE_OVERHEAD_BYTES: Final = 16
-_Fetches: TypeAlias = list[tuple[Range, int]]
+_Fetches: TypeAlias = list[tuple[GetRange, int]]
 """The reads of a transaction that were executed, each with the number of its changes before."""
 
 
 class KeyspaceRequests:
-    """Makes the answers, in steps of which the first is an estimate (`Turns`)."""
+    """Makes the answers, in steps of which the first is an estimate (`WorkQueues`)."""
 
     def __init__(
         self, state_machine: ReplicatedState, log_work: LogWork, time_of_day_us: Callable[[], int]
     ) -> None:
         self._state_machine = state_machine
         self._time_of_day_us = time_of_day_us
-        self.expiry: Final = SharedLeaseExpiry(state_machine, log_work)
+        self.expiry: Final = LeaseExpiry(state_machine, log_work)
         self.epoch = FIRST_EPOCH
         """The recovery epoch of this replica."""
         self._may_lead = False
@@ -186,9 +186,7 @@ class KeyspaceRequests:
                 return (yield from self._lease(request, now_us))
             case LeasesRequest(number, after):
                 yield LIST_ITEMS_MAXIMUM
-                names, more = store.shared_leases.times.page(
-                    None if after is None else lease_name(after)
-                )
+                names, more = store.leases.times.page(None if after is None else lease_name(after))
                 revision, leases = store.revision, tuple(map(lease_id, names))
                 yield SEEK_WORK + len(leases)
                 return LeasesAnswer(number, Failure.NONE, revision, leases, more)
@@ -199,7 +197,7 @@ class KeyspaceRequests:
         """Whether the answer to a check of rights takes `CHECK_WORK` at most. It takes more if the
         index still has many deleted keys.
         """
-        keys, following = self._state_machine.store.shared_leases.keys_of(
+        keys, following = self._state_machine.store.leases.keys_of(
             request.lease, request.first_key, SHORT_LEASE_PAGE_KEYS
         )
         return bool(keys) or following is None
@@ -220,15 +218,15 @@ class KeyspaceRequests:
     def _lease(self, request: LeaseRequest | LeaseCheck, now_us: int) -> Steps[Answer]:
         store = self._state_machine.store
         number, lease, first_key = request
-        found = store.shared_leases.get(lease)
+        found = store.leases.get(lease)
         if found is None:
             return LeaseAnswer(number, Failure.LEASE_NOT_FOUND, store.revision, 0, 0, (), False)
-        left_us = max(0, (self.expiry.left_us(lease_name(lease), now_us) or 0) - SHARED_MARGIN_US)
+        left_us = max(0, (self.expiry.left_us(lease_name(lease), now_us) or 0) - LEASE_MARGIN_US)
         keys: list[bytes] = []
         revision = store.revision
         count = _lease_page_keys(request)
         while first_key is not None and not keys:  # the index may still have deleted keys
-            keys, first_key = store.shared_leases.keys_of(lease, first_key, count)
+            keys, first_key = store.leases.keys_of(lease, first_key, count)
             revision, visited = store.revision, len(keys) if first_key is None else count
             count = LIST_ITEMS_MAXIMUM
             yield work_of(SEEK_WORK + 2 * visited, sum(map(len, keys)))
@@ -237,7 +235,7 @@ class KeyspaceRequests:
         return LeaseAnswer(number, Failure.NONE, revision, found.ttl_ms, left_us, tuple(keys), more)
 
     def left_us(self, key: bytes, now_us: int) -> int | None:
-        """How long a key with a shared lease lives at most. None for all other keys."""
+        """How long a key with a lease lives at most. None for all other keys."""
         record = self._state_machine.store.records.get(key)
         return None if record is None else self.expiry.left_us(lease_name(lease_of(record)), now_us)
 

@@ -32,7 +32,7 @@ def one_page(
     wanted: RangePages,
     release: HistoryRelease | None = None,
 ) -> Steps[RangePage]:
-    """The answer, in steps of which the first is an estimate (`Turns`)."""
+    """The answer, in steps of which the first is an estimate (`WorkQueues`)."""
     view = _view(origin, wanted)
     _, revision, offset = _numbers(state, wanted)
     yield estimate_page(state.store, wanted.fetch, Place(revision - offset), view)

@@ -33,7 +33,7 @@ from raftudp.limits import (
     SMALL_WORK,
     SYSTEM_PREFIX,
 )
-from raftudp.replica.expiry.lease_expiry import LeaseExpiry, Renewal
+from raftudp.replica.expiry.ttl_expiry import Renewal, TtlExpiry
 from raftudp.replica.expiry.unapplied import UnappliedCommands
 from raftudp.replica.guards.restore_refusals import refuses_read
 from raftudp.replica.received import Origin, RequestReport
@@ -45,11 +45,11 @@ from raftudp.replica.requests.write_requests import RENEWALS_RESERVE, SLOW_US
 from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
 from raftudp.replica.scheduling.alarms import NOW, Alarm
 from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.replica.scheduling.turns import Turns
+from raftudp.replica.scheduling.turns import WorkQueues
 from raftudp.replica.snapshots.backup_requests import Backups
 from raftudp.store.keys.intervals import ABOVE_ALL_KEYS
+from raftudp.store.keys.leases import FIND_WORK, lease_name
 from raftudp.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, NUMBERS_AT
-from raftudp.store.keys.shared_leases import FIND_WORK, lease_name
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import (
     BYTES_PER_KEY,
@@ -122,11 +122,11 @@ class Reads:
         responses: ResponseBatcher,
         reports: list[RequestReport],
         backups: Backups,
-        lease_expiry: LeaseExpiry,
+        ttl_expiry: TtlExpiry,
         *,
         keyspace: KeyspaceRequests,
         large_messages: LargeMessages,
-        turns: Turns,
+        turns: WorkQueues,
         budget: WorkBudget,
         unapplied: UnappliedCommands,
         release: HistoryRelease,
@@ -140,7 +140,7 @@ class Reads:
         self._state_machine = state_machine
         self._backups = backups
         self._has_saved_backup = False
-        self._lease_expiry = lease_expiry
+        self._ttl_expiry = ttl_expiry
         self._responses = responses
         self.batches: dict[int, _Batch] = {}
         """By token: those that wait for their read index, or until it is applied."""
@@ -471,12 +471,12 @@ class Reads:
     def _tell_lifetime(self, origin: Origin, one: LifetimeRequest, now_us: int) -> int:
         """Returns the work."""
         self.served += 1
-        if (left_us := self._lease_expiry.left_us(one.key, now_us)) is not None:
+        if (left_us := self._ttl_expiry.left_us(one.key, now_us)) is not None:
             self._responses.add(origin, LifetimeAnswer(one.request, left_us))
             return COMMAND_WORK
         # The names of the system's keys are hidden from applications.
         end = SYSTEM_PREFIX if one.key < SYSTEM_PREFIX else ABOVE_ALL_KEYS
-        following = self._state_machine.store.leases.records.first_between(one.key, end) or end
+        following = self._state_machine.store.ttls.records.first_between(one.key, end) or end
         left_us = self._keyspace.left_us(one.key, now_us)
         self._responses.add(origin, LifetimeAnswer(one.request, left_us, following[:_BOUND_BYTES]))
         return COMMAND_WORK + FIND_WORK

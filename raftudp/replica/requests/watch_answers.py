@@ -38,7 +38,7 @@ class Search(NamedTuple):
     wants_whole_revisions: bool
 
 
-class Found(NamedTuple):
+class WatchResult(NamedTuple):
     """The result of a search."""
 
     answer: ChangesAnswer
@@ -71,7 +71,7 @@ def search_of(request: Watch, origin: Origin, revisions: Revisions, searched: in
     return Search(tuple(intervals), place, False, WatchPage, revisions, is_whole)
 
 
-def failure_of(machine: ReplicatedState, request: Watch, search: Search) -> Found | None:
+def failure_of(machine: ReplicatedState, request: Watch, search: Search) -> WatchResult | None:
     """The answer to a watch of etcd's API that can't start at its place."""
     if not request.for_etcd:
         return None
@@ -82,11 +82,11 @@ def failure_of(machine: ReplicatedState, request: Watch, search: Search) -> Foun
         first = revisions.compacted
         if first == revisions.floor + 1 == machine.history.begins_after + revisions.offset:
             first += 1  # callers resume here, and the switch of a restore has no events
-        return Found(EventsAnswer(0, Failure.COMPACTED, first, place, ()))
+        return WatchResult(EventsAnswer(0, Failure.COMPACTED, first, place, ()))
     return None
 
 
-def find(machine: ReplicatedState, search: Search, asked: Place) -> Steps[Found]:
+def find(machine: ReplicatedState, search: Search, asked: Place) -> Steps[WatchResult]:
     """The next changes. `asked` is the place in the request. Only an answer without news depends
     on it.
     """
@@ -96,7 +96,7 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Steps[Found]
     if form is EventsAnswer:
         current, revision_of = store.revision, revisions.offset.__add__
     if place.after < (known := revisions.first_known):
-        return Found(_lacking(form, Loss.DROPPED, revision_of(known)))
+        return WatchResult(_lacking(form, Loss.DROPPED, revision_of(known)))
     try:
         if is_whole:
             events, reached = yield from read_revisions(store, intervals, place, WATCH_ANSWER_BYTES)
@@ -110,7 +110,9 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Steps[Found]
             )
     except ChangesMissing as missing:
         begins_after = max(store.history.begins_after, missing.index)
-        return Found(_lacking(form, _loss_of(machine, place, missing), revision_of(begins_after)))
+        return WatchResult(
+            _lacking(form, _loss_of(machine, place, missing), revision_of(begins_after))
+        )
     if has_more := reached.after < changed_at:
         end = reached._replace(after=revision_of(reached.after))
     else:
@@ -119,13 +121,13 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Steps[Found]
         events = [StoredEvent(revision_of(event[0]), *event[1:]) for event in events]
     quiet_until = None if events else changed_at
     if form is EventsAnswer:
-        return Found(
+        return WatchResult(
             EventsAnswer(0, Failure.NONE, current, end, tuple(events)), quiet_until, has_more
         )
     changes = list(map(change_of, events))
     data = encode_page(changes)
     yield work_of(len(changes), len(data)) * (3 if is_whole else 1)  # it is translated too
-    return Found(WatchPage(0, Loss.NONE, current, end, data), quiet_until, has_more)
+    return WatchResult(WatchPage(0, Loss.NONE, current, end, data), quiet_until, has_more)
 
 
 def _loss_of(machine: ReplicatedState, place: Place, missing: ChangesMissing) -> Loss:

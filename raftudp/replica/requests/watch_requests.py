@@ -23,8 +23,8 @@ from raftudp.replica.guards.restore_refusals import refuses_read
 from raftudp.replica.received import Origin
 from raftudp.replica.requests.history_release import HistoryRelease
 from raftudp.replica.requests.watch_answers import (
-    Found,
     Search,
+    WatchResult,
     failure_of,
     find,
     index_after,
@@ -33,7 +33,7 @@ from raftudp.replica.requests.watch_answers import (
 from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
 from raftudp.replica.scheduling.alarms import NOW, Alarm
 from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.replica.scheduling.turns import Turns
+from raftudp.replica.scheduling.turns import WorkQueues
 from raftudp.store.keys.intervals import common_prefix
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import CHANGE_WORK, PASSED_PER_KEY, Steps
@@ -69,7 +69,7 @@ class Watches:
         self,
         state_machine: ReplicatedState,
         responses: ResponseBatcher,
-        turns: Turns,
+        turns: WorkQueues,
         budget: WorkBudget,
         release: HistoryRelease | None = None,
         *,
@@ -95,7 +95,7 @@ class Watches:
         """Watches that wait for a turn, by prefix. They have no changes up to this revision."""
         self._ends: dict[int, list[_Watch]] = {}
         """By time: watches whose waiting ends then."""
-        self._shared: dict[Search, Found] = {}
+        self._shared: dict[Search, WatchResult] = {}
         """The latest results with changes. They are dropped when the store changes."""
         self._refusal = refusal
         self.alarm: Final = Alarm(self._deadline_us)
@@ -260,7 +260,7 @@ class Watches:
                 return encoding_work(answer)
         return 0
 
-    def _search(self, watch: _Watch) -> Steps[Found]:
+    def _search(self, watch: _Watch) -> Steps[WatchResult]:
         """The changes that a watch does not have yet. There may be none."""
         machine, request = self._state_machine, watch.request
         search = search_of(request, watch.origin, machine.store.revisions, watch.after)

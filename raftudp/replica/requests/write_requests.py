@@ -31,7 +31,7 @@ from raftudp.replica.requests.lock_queues import LockQueues
 from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
 from raftudp.replica.scheduling.budget import WorkBudget
 from raftudp.replica.scheduling.log_work import LogWork
-from raftudp.replica.scheduling.turns import Turns
+from raftudp.replica.scheduling.turns import WorkQueues
 from raftudp.store.commands import (
     OF_LEADERS,
     CallStatus,
@@ -41,8 +41,8 @@ from raftudp.store.commands import (
     Operation,
     Outcome,
     Put,
-    PutLeased,
-    RenewLease,
+    PutWithTtl,
+    RenewTtl,
     RestoreMachine,
     Result,
     Transaction,
@@ -85,7 +85,7 @@ FAILURES: Final = frozenset(Outcome) - {
 
 RENEWALS_RESERVE: Final = 4_096
 """So many renewals can still wait when other requests are refused."""
-_RENEWALS: Final = (RenewLease, KeepLease)
+_RENEWALS: Final = (RenewTtl, KeepLease)
 _PUTS: Final = (Put, PlainPut)
 _BYTES_PER_KEY: Final = 384
 """The bytes of a command count more than others: they go to each follower and to the disk."""
@@ -124,7 +124,7 @@ class WriteRequests:
         lock_queues: LockQueues,
         keyspace: KeyspaceRequests,
         log_work: LogWork,
-        turns: Turns,
+        turns: WorkQueues,
         budget: WorkBudget,
         time_of_day_us: Callable[[], int],
         note_unversioned: Callable[[Origin, CommandKey, Operation, int], None],
@@ -332,7 +332,7 @@ class WriteRequests:
         """The command as it is proposed."""
         if type(operation) is Transaction and self._lock_queues.by_key:
             self._lock_queues.expect_releases(operation.deletes, now_us)
-        elif type(operation) is PutLeased:
+        elif type(operation) is PutWithTtl:
             return self._with_time(data, operation)
         elif type(operation) is SwitchRestore:
             switch = operation._replace(clock_revision=revision_by_clock(self._time_of_day_us()))
@@ -358,7 +358,7 @@ class WriteRequests:
         """If a write wants a fencing token, raise its minimum to the time of day. So tokens rise
         even if data was lost, or if there is a new cluster.
         """
-        if not isinstance(operation, PutLeased) or operation.token_minimum is None:
+        if not isinstance(operation, PutWithTtl) or operation.token_minimum is None:
             return data
         minimum = max(operation.token_minimum, self._time_of_day_us())
         minimum = min(minimum, TOKEN_MINIMUM_MAXIMUM)

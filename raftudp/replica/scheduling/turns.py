@@ -52,7 +52,7 @@ class _Queue:
         self.size = 0
 
 
-class Turns:
+class WorkQueues:
     """Work that waits. The first step of a job only yields an estimate of its work. The job returns
     the work of its last step, with that of encoding its answer.
     """

@@ -24,7 +24,7 @@ def check_announced(server: str, replica: Replica, state: ReplicatedState, now_u
     overlooked = {
         "answers": not service.responses.is_empty,
         "reads": any(index is not None and index <= state.last_applied for index in indexes),
-        "renewals": store.leases.has_renewed or store.shared_leases.times.has_renewed,
+        "renewals": store.ttls.has_renewed or store.leases.times.has_renewed,
         "a Compact": store.history.given_up != service.history_release.given_up,
     }
     for name, is_overlooked in overlooked.items():

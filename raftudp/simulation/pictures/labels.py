@@ -9,7 +9,7 @@ from raftudp.consensus.messages import Message
 from raftudp.consensus.vocabulary import Entry, EntryKind
 from raftudp.encoding.records import decode_command
 from raftudp.errors import DecodeError
-from raftudp.store.commands import CompareAndSet, Delete, Put, PutLeased
+from raftudp.store.commands import CompareAndSet, Delete, Put, PutWithTtl
 from raftudp.timeline.details import MessageKind
 
 CHARACTERS_MAXIMUM: Final = 16
@@ -28,6 +28,12 @@ _WORDS: Final[dict[type, str]] = {
     messages.ChallengeResponse: "I am",
     messages.PiecesReceived: "got it",
 }
+_RELEASED_NAMES: Final = {
+    "RenewTtl": "RenewLease",
+    "ExpireKey": "ExpireLease",
+    "ExpireLease": "ExpireSharedLease",
+}
+"""What timelines call these commands."""
 
 
 def entry_text(entry: Entry) -> str:
@@ -39,11 +45,12 @@ def entry_text(entry: Entry) -> str:
     except DecodeError:  # a script proposes plain text, and the last part of a command is none
         text = entry.data.decode("ascii", "replace").partition(" ")[0]
         return _shortened(text) if text.isascii() and text.isprintable() else "part"
-    if isinstance(operation, Put | PutLeased | CompareAndSet):
+    if isinstance(operation, Put | PutWithTtl | CompareAndSet):
         return _shortened(f"{_text(operation.key)}={_text(operation.value)}")
     if isinstance(operation, Delete):
         return _shortened(f"del {_text(operation.key)}")
-    return type(operation).__name__
+    name = type(operation).__name__
+    return _RELEASED_NAMES.get(name, name)
 
 
 def _text(data: bytes) -> str:

@@ -10,7 +10,7 @@ from raftudp.limits import REVISION_BYTES
 from raftudp.replica.applier import AT_ONCE, Applier
 from raftudp.replica.scheduling.budget import WorkBudget
 from raftudp.replica.scheduling.log_work import LogWork
-from raftudp.replica.scheduling.turns import Turns
+from raftudp.replica.scheduling.turns import WorkQueues
 from raftudp.replica.service import ClientService
 from raftudp.replica.snapshots.snapshot_work import SnapshotWork
 from raftudp.simulation.checks import iteration_work
@@ -43,16 +43,16 @@ from raftudp.store.work import Steps
 _CROWDS: Final = SHORT._replace(seconds=2, rate=20, faults=("crowds",))
 _UNLIMITED: Final = 10**9
 _new_budget = WorkBudget.__init__
-_run = Turns.run
-_add = Turns.add
+_run = WorkQueues.run
+_add = WorkQueues.add
 _apply = Applier.apply
 _note_changes = ClientService.note_changes
 _begin = SnapshotWork._begin
 
 
 @bug("reads-without-budget", ["budget"], settings=_CROWDS)
-@replaces(Turns, "run")
-def _run_all(self: Turns, allowance: int, now_us: int) -> int:
+@replaces(WorkQueues, "run")
+def _run_all(self: WorkQueues, allowance: int, now_us: int) -> int:
     """A replica answers all reads and watches that wait in one iteration."""
     return _run(self, _UNLIMITED, now_us)
 
@@ -73,8 +73,8 @@ def _apply_all(self: Applier, entries: Sequence[Entry], allowance: int, now_us: 
 
 
 @bug("no-turns", ["bystander"], settings=_CROWDS)
-@replaces(Turns, "add")
-def _add_to_one_queue(self: Turns, caller: Hashable, *job: Any, **options: Any) -> bool:
+@replaces(WorkQueues, "add")
+def _add_to_one_queue(self: WorkQueues, caller: Hashable, *job: Any, **options: Any) -> bool:
     """All callers wait in one queue."""
     return _add(self, None, *job, **options)
 

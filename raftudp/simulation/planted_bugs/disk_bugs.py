@@ -16,8 +16,8 @@ from raftudp.disk import log_file
 from raftudp.disk.log_file import Segment
 from raftudp.disk.log_records import (
     HEAD_BYTES,
-    Place,
     Record,
+    RecordBoundary,
     RecordType,
     Writing,
     frame,
@@ -87,7 +87,9 @@ def _writing_without_cuts(outputs: Outputs, identity: ServerId) -> Writing:
 
 @bug("checksum-not-checked", ["durability"], script=part_schedules.changed_bit_on_a_disk)
 @replaces(log_file, "unframe")
-def _unframe_unchecked(batch: bytes, begin: int, place: Place) -> tuple[Record, int, Place]:
+def _unframe_unchecked(
+    batch: bytes, begin: int, place: RecordBoundary
+) -> tuple[Record, int, RecordBoundary]:
     """Records with a wrong checksum are accepted. The checksum is replaced by the right one."""
     head_end = begin + HEAD_BYTES
     length = int.from_bytes(batch[begin : begin + 4])

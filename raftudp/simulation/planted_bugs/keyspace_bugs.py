@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.replica.expiry.lease_expiry import SharedLeaseExpiry
+from raftudp.replica.expiry.ttl_expiry import LeaseExpiry
 from raftudp.replica.requests.keyspace_requests import KeyspaceRequests
 from raftudp.simulation.planted_bugs.planting import SHORT, bug, replaces
 from raftudp.store.keys.changes import Place
@@ -12,9 +12,9 @@ from raftudp.store.keys.commands import Prefixes
 from raftudp.store.keys.history import ChangeHistory
 from raftudp.store.keys.intervals import ABOVE_ALL_KEYS
 from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.leases import Lease
-from raftudp.store.keys.shared_leases import SharedLeases
+from raftudp.store.keys.leases import Leases
 from raftudp.store.keys.slices import RecordsSlice
+from raftudp.store.keys.times_to_live import TimeToLive
 from raftudp.store.work import Steps
 
 QUIET: Final = SHORT._replace(faults=(), uses_keyspace=True)
@@ -59,19 +59,19 @@ def _without_ranges(*_: object) -> None:
 def _load_without_index(self: KeyValueStore, loaded: RecordsSlice, **options: bool) -> None:
     """A replica that loaded a snapshot does not know which keys a lease has, and keeps them."""
     _load(self, loaded, **options)
-    self.shared_leases.index.cut(b"", ABOVE_ALL_KEYS)
+    self.leases.index.cut(b"", ABOVE_ALL_KEYS)
 
 
 @bug("lease-rights-of-first-key", ["keyspace", "store", "result", "watch"], settings=QUIET)
-@replaces(SharedLeases, "is_within")
-def _check_first_key(self: SharedLeases, lease: int, prefixes: Prefixes) -> Steps[bool]:
+@replaces(Leases, "is_within")
+def _check_first_key(self: Leases, lease: int, prefixes: Prefixes) -> Steps[bool]:
     """A command looks only at the first key of a lease."""
     yield 1
     return all(key.startswith(prefixes) for key in self.keys_of(lease, b"", 1)[0])
 
 
 @bug("shared-lease-ends-early", ["lease"], settings=QUIET._replace(seconds=10))
-@replaces(SharedLeaseExpiry, "_wait_us")
-def _wait_too_short(self: SharedLeaseExpiry, lease: Lease) -> int:
+@replaces(LeaseExpiry, "_wait_us")
+def _wait_too_short(self: LeaseExpiry, lease: TimeToLive) -> int:
     """The leader takes the time to live for a number of tenths of a millisecond."""
     return lease.ttl_ms * 100

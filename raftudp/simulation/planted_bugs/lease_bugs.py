@@ -8,7 +8,7 @@ from raftudp.client.locks.lock_progress import LockProgress
 from raftudp.client.results import Value
 from raftudp.consensus import replication
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.replica.expiry.lease_expiry import LeaseExpiry, SharedLeaseExpiry
+from raftudp.replica.expiry.ttl_expiry import LeaseExpiry, TtlExpiry
 from raftudp.replica.expiry.unapplied import UnappliedCommands
 from raftudp.replica.received import Origin
 from raftudp.replica.requests.read_requests import Reads
@@ -16,19 +16,19 @@ from raftudp.replica.requests.write_requests import WriteRequests
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, replaces
 from raftudp.simulation.schedules.renewal_schedules import renewals_behind_a_long_command
 from raftudp.store import short_commands
-from raftudp.store.commands import Delete, ExpireLease, Operation, Outcome
+from raftudp.store.commands import Delete, ExpireKey, Operation, Outcome
 from raftudp.store.keys.executor import KeyspaceExecutor
 from raftudp.store.short_commands import ShortCommand
 from raftudp.store.work import Steps
 from raftudp.wire.client_messages import LeaseRequest, LeasesRequest, LifetimeRequest, RenewLeases
 
-_begin = LeaseExpiry._begin
+_begin = TtlExpiry._begin
 _receive = LockProgress.receive
 _receive_lifetime = Reads.receive_lifetime
-_renew = SharedLeaseExpiry._renew
-_load = LeaseExpiry._load
+_renew = LeaseExpiry._renew
+_load = TtlExpiry._load
 _execute = short_commands.execute
-_stop = LeaseExpiry.stop
+_stop = TtlExpiry.stop
 
 RENEWING: Final = SHORT._replace(seconds=10, rate=5, faults=(), uses_keyspace=True)
 
@@ -36,7 +36,7 @@ RENEWING: Final = SHORT._replace(seconds=10, rate=5, faults=(), uses_keyspace=Tr
 def _expire_anyway(
     executor: KeyspaceExecutor, operation: ShortCommand, index: int
 ) -> Steps[Outcome]:
-    if isinstance(operation, ExpireLease):
+    if isinstance(operation, ExpireKey):
         operation = Delete(operation.key)
     return _execute(executor, operation, index)
 
@@ -47,8 +47,8 @@ def _expire_anyway(
     settings=SHORT._replace(seconds=10, faults=("transfers",)),
 )
 @also(Patch(short_commands, "execute", _expire_anyway))
-@replaces(LeaseExpiry, "_begin")
-def _begin_once(self: LeaseExpiry, key: bytes, now_us: int) -> None:
+@replaces(TtlExpiry, "_begin")
+def _begin_once(self: TtlExpiry, key: bytes, now_us: int) -> None:
     """The leader measures the time to live from the first write, and not from the renewals."""
     if key not in self._ends:
         _begin(self, key, now_us)
@@ -83,16 +83,16 @@ def _without_time(self: WriteRequests, data: bytes, operation: Operation) -> byt
 
 
 @bug("renewal-moves-no-end", ["lease"], settings=RENEWING)
-@replaces(SharedLeaseExpiry, "_renew")
-def _only_answer(self: SharedLeaseExpiry, name: bytes, now_us: int) -> int | None:
+@replaces(LeaseExpiry, "_renew")
+def _only_answer(self: LeaseExpiry, name: bytes, now_us: int) -> int | None:
     """The leader says that the lease is renewed, and counts on from the last command."""
-    lease = self._leases.get(name)
+    lease = self._ttls.get(name)
     return 0 if lease is None else lease.ttl_ms
 
 
 @bug("renewal-after-proposed-expiry", ["lease"], settings=RENEWING._replace(faults=("delay",)))
-@replaces(SharedLeaseExpiry, "_renew")
-def _renew_anyway(self: SharedLeaseExpiry, name: bytes, now_us: int) -> int | None:
+@replaces(LeaseExpiry, "_renew")
+def _renew_anyway(self: LeaseExpiry, name: bytes, now_us: int) -> int | None:
     """The leader renews a lease whose expiry is in its log, but not committed yet."""
     self._proposed.pop(name, None)
     return _renew(self, name, now_us)
@@ -104,7 +104,7 @@ def _renew_anyway(self: SharedLeaseExpiry, name: bytes, now_us: int) -> int | No
     settings=RENEWING._replace(seconds=20, faults=("partitions",)),
 )
 @also(Patch(replication, "heard_from_quorum_us", lambda _state, now_us: now_us))
-@also(Patch(SharedLeaseExpiry, "_takeover_us", 0))
+@also(Patch(LeaseExpiry, "_takeover_us", 0))
 @replaces(Reads, "receive_lifetime")
 def _answer_at_once(
     self: Reads,
@@ -145,7 +145,7 @@ def _never_changed(*_: object) -> bool:
     return False
 
 
-def _load_unknown(self: LeaseExpiry, now_us: int) -> int:
+def _load_unknown(self: TtlExpiry, now_us: int) -> int:
     kept = dict(self._ends)
     work = _load(self, now_us)
     self._ends |= kept
@@ -157,11 +157,11 @@ def _load_unknown(self: LeaseExpiry, now_us: int) -> int:
     ["lease"],
     settings=RENEWING._replace(seconds=20, faults=("transfers",)),
 )
-@also(Patch(LeaseExpiry, "_load", _load_unknown))
-@replaces(LeaseExpiry, "stop")
-def _keep_ends(self: LeaseExpiry) -> None:
+@also(Patch(TtlExpiry, "_load", _load_unknown))
+@replaces(TtlExpiry, "stop")
+def _keep_ends(self: TtlExpiry) -> None:
     """A leader that is elected again keeps its old ends, although others have renewed since."""
-    if isinstance(self, SharedLeaseExpiry):
+    if isinstance(self, LeaseExpiry):
         kept = self._ends, self._queue, self._queued
         _stop(self)
         self._ends, self._queue, self._queued = kept
@@ -175,9 +175,9 @@ def _keep_ends(self: LeaseExpiry) -> None:
     ["lease"],
     settings=RENEWING._replace(seconds=20, faults=("transfers",)),
 )
-@replaces(LeaseExpiry, "_load")
-def _load_as_older(self: LeaseExpiry, now_us: int) -> int:
-    """A new leader gives shared leases only a part of their time, as if the log told when they were
+@replaces(TtlExpiry, "_load")
+def _load_as_older(self: TtlExpiry, now_us: int) -> int:
+    """A new leader gives leases only a part of their time, as if the log told when they were
     renewed.
     """
-    return _load(self, now_us - 1_750_000 * isinstance(self, SharedLeaseExpiry))
+    return _load(self, now_us - 1_750_000 * isinstance(self, LeaseExpiry))

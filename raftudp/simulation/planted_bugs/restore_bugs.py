@@ -13,7 +13,7 @@ from raftudp.consensus.inputs import OpenRequested
 from raftudp.consensus.server import Server
 from raftudp.feature_level import FLOOR
 from raftudp.limits import ACCESS_PREFIX, LOCK_PREFIX
-from raftudp.replica.expiry.lease_expiry import LeaseExpiry
+from raftudp.replica.expiry.ttl_expiry import TtlExpiry
 from raftudp.replica.requests import read_requests
 from raftudp.replica.service import ClientService
 from raftudp.simulation.planted_bugs.planting import (
@@ -29,10 +29,10 @@ from raftudp.simulation.schedules import restore_schedules as schedules
 from raftudp.store import state_machine
 from raftudp.store.commands import Outcome
 from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.leases import Lease
 from raftudp.store.keys.records import restamped
 from raftudp.store.keys.revisions import Revisions
 from raftudp.store.keys.slices import RecordsSlice
+from raftudp.store.keys.times_to_live import TimeToLive
 from raftudp.store.restores import kept_keys, switch
 from raftudp.store.restores.commands import BeginRestore, RestoreBlock, Source, SwitchRestore
 from raftudp.store.restores.pending import PendingRestore
@@ -51,7 +51,7 @@ _open = Server._open
 _refuses = ReplicatedState.refuses
 _restore_slices = ReplicatedState._restore_slices
 _successor = KeyValueStore.successor
-_wait_us = LeaseExpiry._wait_us
+_wait_us = TtlExpiry._wait_us
 
 # ---- the feature level
 
@@ -251,7 +251,7 @@ def _token_of_backup(
 ) -> None:
     """Fencing tokens continue at that of the backup, also if the cluster is ahead."""
     _new_switch(self, present, restore, command, index)
-    self._new.leases.latest_token = command.latest_token
+    self._new.ttls.latest_token = command.latest_token
 
 
 @bug("revisions-below-the-backup", WRONG_DATA, script=EACH_KIND)
@@ -285,14 +285,14 @@ def _with_earlier_history(self: KeyValueStore, index: int) -> KeyValueStore:
 
 
 @bug("restored-lease-never-expires", [STUCK], script=EACH_KIND)
-@replaces(LeaseExpiry, "reload")
+@replaces(TtlExpiry, "reload")
 def _keep_timers(_: object) -> None:
     """The leader has no timers for the restored times to live."""
 
 
 @bug("restored-lease-ends-early", ["lease"], script=EACH_KIND)
-@replaces(LeaseExpiry, "_wait_us")
-def _without_time(self: LeaseExpiry, lease: Lease) -> int:
+@replaces(TtlExpiry, "_wait_us")
+def _without_time(self: TtlExpiry, lease: TimeToLive) -> int:
     """A restored key does not get its whole time to live, so its owner can't renew it."""
     return 0 if lease.renewed_at == self._state_machine.switched_at else _wait_us(self, lease)
 

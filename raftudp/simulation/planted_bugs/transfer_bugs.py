@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from raftudp.client.session.range_reads import PendingRange
-from raftudp.client.session.roster import Source
+from raftudp.client.session.roster import AnswerSource
 from raftudp.client.session.writes import PendingWrite, Writes
 from raftudp.replica.requests import range_requests
 from raftudp.simulation.planted_bugs.planting import SHORT, STUCK, bug, replaces
@@ -70,7 +70,7 @@ def _keep_the_transfer(
 
 @bug("pages-in-order-of-arrival", ["list"], script=transfer_schedules.pages_of_two_series)
 @replaces(PendingRange, "receive")
-def _append_each_page(self: PendingRange, _: Source, page: RangePage, now_us: int) -> None:
+def _append_each_page(self: PendingRange, _: AnswerSource, page: RangePage, now_us: int) -> None:
     """A client adds each page to its list, wherever the page begins."""
     self._add(page, now_us)
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from raftudp.administration.restore_steps import Stage
+from raftudp.administration.restore_steps import RestoreStage
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.simulation.checks.history import KnownEffect, OperationKind, Recorded
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.restore_model import Switched
-from raftudp.simulation.restores.commands import RestoreCommand, Sent, SimulatedCommand
-from raftudp.simulation.restores.files import ETCD_NAME, SimulatedFile
+from raftudp.simulation.restores.commands import RestoreCommand, SentCommand, SimulatedCommand
+from raftudp.simulation.restores.files import ETCD_NAME, SimulatedBackup
 from raftudp.simulation.witness import Model
 from raftudp.store.commands import Outcome
 from raftudp.store.restores.commands import SwitchRestore
@@ -46,11 +46,11 @@ def check_commands(commands: Sequence[SimulatedCommand], models: Mapping[Cluster
                 raise Violation("lease", f"a time to live of {command.file} has ended early")
     for restore_id, command in by_id.items():
         stage, is_finished = command.stage, restore_id in finished
-        if stage is not Stage.SWITCHING and is_finished != (stage is Stage.RESTORED):
+        if stage is not RestoreStage.SWITCHING and is_finished != (stage is RestoreStage.RESTORED):
             raise Violation("restore outcome", f"{command.name} wrongly reports {stage.name}")
 
 
-def _check_outcome(sent: Sent, model: Model) -> None:
+def _check_outcome(sent: SentCommand, model: Model) -> None:
     # The first two fields identify a command. The leader may change others.
     outcomes = [
         outcome
@@ -61,7 +61,7 @@ def _check_outcome(sent: Sent, model: Model) -> None:
         raise Violation("restore outcome", f"{sent}: the log has {outcomes}")
 
 
-def _check_backup(file: SimulatedFile, model: Model) -> None:
+def _check_backup(file: SimulatedBackup, model: Model) -> None:
     index = file.facts.index
     model.restores.check_open(index, index, file)
     keys = model.keyspace.between(index, index)[0].keys

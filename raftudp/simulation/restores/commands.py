@@ -20,14 +20,14 @@ from raftudp.client.results import Fetched, RestoreResult, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import BackupError, ClientError, NotDone, RestoreInProgress
 from raftudp.feature_level import RESTORES
-from raftudp.limits import LEASE_MS_MINIMUM
+from raftudp.limits import TTL_MS_MINIMUM
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment
 from raftudp.simulation.coroutine_caller import CoroutineCaller, suspend
 from raftudp.simulation.keyspace_users import SECOND_US_MINIMUM
-from raftudp.simulation.restores.files import SimulatedFile
-from raftudp.store.commands import Outcome, RenewLease
+from raftudp.simulation.restores.files import SimulatedBackup
+from raftudp.store.commands import Outcome, RenewTtl
 from raftudp.store.keys.visibility import RESTORE_LOCK
 from raftudp.store.restores.commands import (
     CancelRestore,
@@ -45,7 +45,7 @@ THINKING_US: Final = 300_000
 
 
 @dataclass
-class Sent:
+class SentCommand:
     """One of the four commands of the log, as its sender knows it."""
 
     operation: RestoreOperation
@@ -68,9 +68,9 @@ class SimulatedCommand(CoroutineCaller):
         """There is one before each request, and one while the request is on its way."""
         self.at_step: dict[int, Callable[[], None]] = {}
         """What happens at these steps."""
-        self.sent: list[Sent] = []
-        self.fetched: list[SimulatedFile] = []
-        self._open: dict[int, Sent] = {}
+        self.sent: list[SentCommand] = []
+        self.fetched: list[SimulatedBackup] = []
+        self._open: dict[int, SentCommand] = {}
         self._paused_until_us = 0
 
     @abstractmethod
@@ -116,7 +116,7 @@ class SimulatedCommand(CoroutineCaller):
         await self._before_request()
         now_us = self._schedule.now_us
         for operation in operations:
-            self.sent.append(Sent(operation, now_us))
+            self.sent.append(SentCommand(operation, now_us))
             self._open[self._session.submit(operation, now_us, now_us + TIMEOUT_US)] = self.sent[-1]
         self._settle()
         results: list[RestoreResult | ClientError] = [await suspend() for _ in operations]
@@ -134,7 +134,7 @@ class SimulatedCommand(CoroutineCaller):
             sent.outcome = value.outcome if isinstance(value, RestoreResult) else None
         super()._complete(handle, value, cluster)
 
-    async def _fetch(self) -> SimulatedFile:
+    async def _fetch(self) -> SimulatedBackup:
         """Make a backup."""
         await self._before_request()
         place, token = InMemory(f"backup of {self.name}"), self._random.randbytes(16)
@@ -149,7 +149,7 @@ class SimulatedCommand(CoroutineCaller):
             else:
                 await self._sleep(POLL_US)
         backup = OwnBackup(place, writer.finish())
-        self.fetched.append(SimulatedFile(str(place), backup.facts, backup.slices()))
+        self.fetched.append(SimulatedBackup(str(place), backup.facts, backup.slices()))
         return self.fetched[-1]
 
 
@@ -188,14 +188,14 @@ class RestoreCommand(SimulatedCommand):
         name: str,
         environment: CallerEnvironment,
         checks: Checks,
-        file: SimulatedFile,
+        file: SimulatedBackup,
         options: RestoreOptions,
     ) -> None:
         super().__init__(name, environment, checks)
         self.file, self.options = file, options
         self.restore_id = 1 + self._random.getrandbits(62)
         self.has_succeeded = False
-        self.saved: SimulatedFile | None = None
+        self.saved: SimulatedBackup | None = None
         """The earlier data, which the administrator keeps."""
         self.before_expiry: Moment | None = None
         """A moment at which no restored time to live can be over."""
@@ -205,9 +205,11 @@ class RestoreCommand(SimulatedCommand):
         self._schedule.after(RENEWAL_US, self._renew_meanwhile)
 
     @property
-    def stage(self) -> restore_steps.Stage:
+    def stage(self) -> restore_steps.RestoreStage:
         """What the command tells its user if it ends now."""
-        return restore_steps.Stage.UNCHANGED if self._restore is None else self._restore.stage
+        return (
+            restore_steps.RestoreStage.UNCHANGED if self._restore is None else self._restore.stage
+        )
 
     async def _work(self) -> None:
         await self._hold_lock()
@@ -219,7 +221,7 @@ class RestoreCommand(SimulatedCommand):
             await self._call(release)
 
     def _new_lock(self) -> LockProgress:
-        return LockProgress(RESTORE_LOCK, self.name.encode(), LEASE_MS_MINIMUM, self._random)
+        return LockProgress(RESTORE_LOCK, self.name.encode(), TTL_MS_MINIMUM, self._random)
 
     async def _hold_lock(self) -> None:
         """Take the lock, or renew it if that is due."""
@@ -245,7 +247,7 @@ class RestoreCommand(SimulatedCommand):
             return
         now_us = self._schedule.now_us
         if self._lock.is_held and now_us >= self._paused_until_us:
-            renewal = RenewLease(RESTORE_LOCK, self._lock.value, LEASE_MS_MINIMUM)
+            renewal = RenewTtl(RESTORE_LOCK, self._lock.value, TTL_MS_MINIMUM)
             self._renewals.add(self._session.submit(renewal, now_us, now_us + TIMEOUT_US))
             self._settle()
         self._schedule.after(RENEWAL_US, self._renew_meanwhile)
@@ -275,7 +277,7 @@ class RestoreCommand(SimulatedCommand):
                 else:
                     step = steps.send(result)
 
-    async def _do(self, step: restore_steps.Step) -> SimulatedFile | Outcome | None:
+    async def _do(self, step: restore_steps.Step) -> SimulatedBackup | Outcome | None:
         match step:
             case restore_steps.FetchPresent():
                 with suppress(RestoreInProgress):

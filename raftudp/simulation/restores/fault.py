@@ -89,13 +89,13 @@ class Restores:
         self.commands.append(command)
         return command
 
-    def restore(self, file: files.SimulatedFile, **options: Any) -> RestoreCommand:
+    def restore(self, file: files.SimulatedBackup, **options: Any) -> RestoreCommand:
         """Start a restore, with these fields of `RestoreOptions`."""
         chosen = RestoreOptions(is_pending=self.is_pending, **options)
         self._latest = self.run(partial(RestoreCommand, file=file, options=chosen))
         return self._latest
 
-    def file_from(self, source: Source) -> files.SimulatedFile:
+    def file_from(self, source: Source) -> files.SimulatedBackup:
         """An invented file, or one of the backups so far."""
         if source is Source.ETCD:
             return files.etcd_snapshot(self._random)
@@ -155,7 +155,7 @@ class Restores:
         else:
             self._restore_somehow(self._latest.file)
 
-    def _restore_somehow(self, file: files.SimulatedFile) -> None:
+    def _restore_somehow(self, file: files.SimulatedBackup) -> None:
         random, newest = self._random, self._checks.moment().cluster
         # The model can't tell whether a user's machine is new, which only another cluster asks.
         is_own = newest is not None and newest.cluster_id == file.facts.cluster.cluster_id

@@ -8,14 +8,14 @@ from typing import Final
 
 from raftudp.administration.backup_file import BackupFacts, EtcdFacts
 from raftudp.consensus.vocabulary import FIRST_EPOCH, Cluster
-from raftudp.limits import KEY_MEMORY_BYTES, LEASE_MS_MINIMUM
+from raftudp.limits import KEY_MEMORY_BYTES, TTL_MS_MINIMUM
 from raftudp.simulation.backup_contents import contents_of
 from raftudp.simulation.clients import KEYS, LARGE_VALUE_BYTES, enlarged
 from raftudp.simulation.lockers import LOCK
 from raftudp.simulation.restore_model import LOGINS, TOKENS, logins_value
+from raftudp.store.keys.leases import lease_name
 from raftudp.store.keys.records import KeyValue, record_of
-from raftudp.store.keys.shared_leases import lease_name
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
 from raftudp.store.slices import Slice
 
 SLICE_KEYS: Final = 4
@@ -32,11 +32,11 @@ ETCD_NAME: Final = "snapshot"
 _CLIENT_KEYS: Final = (*(b"k%d" % number for number in range(KEYS)), b"c1", b"c4", b"e1", b"e2")
 _REVISIONS: Final = (400_000, 900_000)
 """Above the log indexes of a run, and below its revisions after an advance."""
-_TIME_TO_LIVE: Final = (1).to_bytes(8) + LEASE_MS_MINIMUM.to_bytes(8)
+_TIME_TO_LIVE: Final = (1).to_bytes(8) + TTL_MS_MINIMUM.to_bytes(8)
 
 
-class SimulatedFile:
-    """A `Backup` in memory."""
+class SimulatedBackup:
+    """A `CheckedBackup` in memory."""
 
     def __init__(self, name: str, facts: BackupFacts, slices: Iterable[Slice]) -> None:
         self._name = name
@@ -48,11 +48,11 @@ class SimulatedFile:
         return self._name
 
     def slices(self) -> Iterator[Slice]:
-        """See `Backup`."""
+        """See `CheckedBackup`."""
         return iter(self._slices)
 
     def leased_keys(self) -> Iterator[bytes]:
-        """See `Backup`."""
+        """See `CheckedBackup`."""
         return iter(sorted(self.contents.timed))
 
 
@@ -64,13 +64,13 @@ def _shortened(one: Slice) -> Iterator[Slice]:
         yield RecordsSlice(one.keys[at : at + SLICE_KEYS], one.records[at : at + SLICE_KEYS])
 
 
-def etcd_snapshot(random: Random) -> SimulatedFile:
+def etcd_snapshot(random: Random) -> SimulatedBackup:
     """A snapshot of etcd, as its reader gives it."""
     facts = _facts(random)._replace(etcd=EtcdFacts(True, (), 1, 0, 0, False, (), (), 3, (), ""))
     return _invented(f"{ETCD_NAME}-{facts.revision}", facts, {}, random)
 
 
-def other_backup(random: Random, latest_token: int) -> SimulatedFile:
+def other_backup(random: Random, latest_token: int) -> SimulatedBackup:
     """The backup of another cluster, in which a client held the lock."""
     facts = _facts(random)._replace(latest_token=latest_token, leased_keys=2, dropped_keys=1)
     values = {
@@ -82,9 +82,9 @@ def other_backup(random: Random, latest_token: int) -> SimulatedFile:
     return _invented(f"backup-{facts.revision}", facts, values, random)
 
 
-def empty_backup(random: Random) -> SimulatedFile:
+def empty_backup(random: Random) -> SimulatedBackup:
     """The backup of another cluster without keys."""
-    return SimulatedFile("empty", _facts(random), ())
+    return SimulatedBackup("empty", _facts(random), ())
 
 
 def _facts(random: Random) -> BackupFacts:
@@ -97,7 +97,7 @@ def _facts(random: Random) -> BackupFacts:
 
 def _invented(
     name: str, facts: BackupFacts, values: dict[bytes, bytes], random: Random
-) -> SimulatedFile:
+) -> SimulatedBackup:
     """A file with these values, and with some keys that the clients of the run use."""
     for key in (*random.sample(_CLIENT_KEYS, 8), LEASED_KEY):
         value = b"%b-%b" % (name.encode(), key)
@@ -111,9 +111,9 @@ def _invented(
         records.append(record_of(1 if facts.etcd else modified, item))
     slices: list[Slice] = [RecordsSlice(keys, records)]
     if facts.leased_keys:
-        slices.append(LeasesSlice(facts.latest_token, [LOCK, TIMED_KEY], [_TIME_TO_LIVE] * 2))
-    slices.append(SharedLeasesSlice([lease_name(LEASE)], [_TIME_TO_LIVE]))
+        slices.append(TtlsSlice(facts.latest_token, [LOCK, TIMED_KEY], [_TIME_TO_LIVE] * 2))
+    slices.append(LeasesSlice([lease_name(LEASE)], [_TIME_TO_LIVE]))
     size_bytes = sum(map(len, (*keys, *values.values()))) + KEY_MEMORY_BYTES * (len(keys) + 1)
-    return SimulatedFile(
+    return SimulatedBackup(
         name, facts._replace(keys=len(keys), leases=1, memory_bytes=size_bytes), slices
     )

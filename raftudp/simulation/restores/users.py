@@ -11,7 +11,7 @@ from raftudp.client.requests import Get, ListKeys, Operation, ReadRange
 from raftudp.client.results import Found, Listing, RangeKeys, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError, RestoreInProgress
-from raftudp.limits import ETCD_SERVER_PREFIX, LEASE_MS_MINIMUM, TOKEN_MARK_PREFIX
+from raftudp.limits import ETCD_SERVER_PREFIX, TOKEN_MARK_PREFIX, TTL_MS_MINIMUM
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import KEYS, CallerEnvironment
@@ -20,8 +20,8 @@ from raftudp.simulation.keyspace_model import select
 from raftudp.simulation.restore_model import logins_value
 from raftudp.simulation.restores.files import LOGINS_KEY, TOKEN_KEY
 from raftudp.simulation.witness import Model
-from raftudp.store.commands import Delete, Put, PutLeased
-from raftudp.store.keys.commands import Failure, Range
+from raftudp.store.commands import Delete, Put, PutWithTtl
+from raftudp.store.keys.commands import Failure, GetRange
 
 _ALL: Final = (b"\0", b"\0")
 
@@ -66,7 +66,7 @@ class Reader(RestoreUser):
         reads: tuple[Operation, ...] = (
             Get(b"k%d" % self._random.randrange(KEYS), stale=True),
             ListKeys(stale=server is not None, server=server),
-            ReadRange(Range(*_ALL), stale=server is not None, server=server),
+            ReadRange(GetRange(*_ALL), stale=server is not None, server=server),
         )
         read = self._random.choice(reads)
         result = await self._result_of(read)
@@ -111,7 +111,7 @@ class AccessServer(RestoreUser):
             Delete(TOKEN_KEY),
             Put(TOKEN_MARK_PREFIX + b"token", value),
             Put(LOGINS_KEY, logins_value([now_us])),
-            PutLeased(ETCD_SERVER_PREFIX + b"server", value, LEASE_MS_MINIMUM, None, None),
+            PutWithTtl(ETCD_SERVER_PREFIX + b"server", value, TTL_MS_MINIMUM, None, None),
         )
         write = self._random.choice(writes)
         if isinstance(await self._result_of(write), RestoreInProgress) and write is not new_token:

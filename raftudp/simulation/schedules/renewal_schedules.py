@@ -12,7 +12,7 @@ from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment, SimulatedC
 from raftudp.simulation.schedules.crowd_schedules import CrowdedWorld
 from raftudp.store.commands import Delete, Put
 from raftudp.store.keys.commands import DeleteRange, GrantLease, RevokeLease, Txn
-from raftudp.store.keys.shared_leases import lease_name
+from raftudp.store.keys.leases import lease_name
 from raftudp.wire.client_messages import RenewalAnswer, renewal_of
 
 TOKEN = TOKEN_RECORD_PREFIX + b"app"

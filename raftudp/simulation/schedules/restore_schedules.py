@@ -8,14 +8,14 @@ from functools import partial
 from itertools import count
 from random import Random
 
-from raftudp.administration.restore_steps import Stage
+from raftudp.administration.restore_steps import RestoreStage
 from raftudp.consensus.vocabulary import Role
 from raftudp.marker.content import MarkerState
 from raftudp.replica.snapshots.compaction import Compaction
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.operators import Operator, creation, recovery
 from raftudp.simulation.restores.commands import BackupCommand, CancelCommand, RestoreCommand
-from raftudp.simulation.restores.files import SimulatedFile, empty_backup
+from raftudp.simulation.restores.files import SimulatedBackup, empty_backup
 from raftudp.simulation.restores.users import AccessServer, Reader, TokenRevoker
 from raftudp.simulation.schedules.world_schedules import ScriptedWorld
 from raftudp.simulation.settings import DrawnFaults
@@ -62,7 +62,7 @@ class RestoreWorld(ScriptedWorld):
         token = self._resource.highest_granted
         self.run_until(lambda: self._resource.highest_granted > token, step_us=10_000)
 
-    def restore(self, file: SimulatedFile) -> None:
+    def restore(self, file: SimulatedBackup) -> None:
         """Run a restore that nothing disturbs. It must succeed."""
         command = self.restores.restore(file)
         self.wait_for_commands()
@@ -149,7 +149,7 @@ def kill_at_every_step(seed: int, victim: Victim, source: Source, *, is_in_use: 
             command = restores.restore(file)
             command.at_step[step] = partial(world.kill, victim, command.end)
             world.wait_for_commands()
-            if command.stage is not Stage.RESTORED:
+            if command.stage is not RestoreStage.RESTORED:
                 world.restore(file)
             if step >= command.steps:
                 break
@@ -260,7 +260,7 @@ def lost_switch(seed: int) -> None:
     """
     with RestoreWorld(seed, is_in_use=False) as world:
         usual = world.restores.file_from(Source.ETCD)
-        file = SimulatedFile(str(usual), usual.facts._replace(revision=2**46), [*usual.slices()])
+        file = SimulatedBackup(str(usual), usual.facts._replace(revision=2**46), [*usual.slices()])
         survivor = next(one for one in world.pods.running() if one is not world.leader)
         others = [one for one in world.pods.running() if one is not survivor]
         world.restores.restore(file)

@@ -10,7 +10,7 @@ from raftudp.client.requests import ListKeys
 from raftudp.client.results import Listing
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.request_transport import Outgoing
-from raftudp.client.session.roster import Source
+from raftudp.client.session.roster import AnswerSource
 from raftudp.congestion.runs import Run, cut_runs
 from raftudp.consensus.vocabulary import ServerId
 from raftudp.errors import DecodeError, NotDone
@@ -25,7 +25,7 @@ from raftudp.wire.client_messages import PROTOCOL
 from raftudp.wire.codec import decode_request
 from raftudp.wire.parts import PartReceiver, first_part
 
-_LEADER = Source("a:6000", ServerId("a", b"i" * 16), b"p" * 16, CLUSTER)
+_LEADER = AnswerSource("a:6000", ServerId("a", b"i" * 16), b"p" * 16, CLUSTER)
 _CLIENT_ID = b"c" * 16
 _RECORD = (1).to_bytes(8) + b"value"
 _LATE_US = 60_000_000

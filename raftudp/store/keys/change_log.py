@@ -93,7 +93,7 @@ class Block:
         return found, (passed + len(unsorted) + len(self.ranges)) // PASSED_PER_KEY
 
 
-class Found(NamedTuple):
+class FoundChanges(NamedTuple):
     """The result of one step of a search."""
 
     block: Block
@@ -230,7 +230,7 @@ class ChangeLog:
             block = self.blocks[bisect_right(self.blocks, revision, key=_LAST_REVISION)]
         return block.first + bisect_right(block.records, revision, key=index_of)
 
-    def find(self, position: int, start: bytes, end: bytes) -> Found:
+    def find(self, position: int, start: bytes, end: bytes) -> FoundChanges:
         """One step of the search for changes in an interval. It ends with the first block that has
         any. Raises ChangesMissing if the change at `position` was dropped.
         """
@@ -241,7 +241,7 @@ class ChangeLog:
             position, work = block.first + len(block.keys), work + searched
             if entries or work >= STEP_WORK:
                 break
-        return Found(block, entries, position, work)
+        return FoundChanges(block, entries, position, work)
 
     def keys_from(self, position: int) -> list[bytes]:
         """The keys of all changes from a position on."""

@@ -70,7 +70,7 @@ class Compare(NamedTuple):
     """Bytes for `Target.VALUE`."""
 
 
-class Range(NamedTuple):
+class GetRange(NamedTuple):
     """Read a range. It sees the changes of earlier steps."""
 
     key: bytes
@@ -109,7 +109,7 @@ class Refuse(NamedTuple):
     failure: Failure
 
 
-Step: TypeAlias = Range | PutKey | DeleteRange | Refuse
+Step: TypeAlias = GetRange | PutKey | DeleteRange | Refuse
 Prefixes: TypeAlias = tuple[bytes, ...]
 ANY_KEY: Final[Prefixes] = (b"",)
 
@@ -186,13 +186,13 @@ class GrantLease(NamedTuple):
 
 
 class KeepLease(NamedTuple):
-    """Start the time to live of a shared lease again."""
+    """Start the time to live of a lease again."""
 
     lease: int
 
 
 class RevokeLease(NamedTuple):
-    """End a shared lease, and delete its keys."""
+    """End a lease, and delete its keys."""
 
     lease: int
     within: Prefixes | None = None
@@ -204,7 +204,7 @@ class RevokeLease(NamedTuple):
         return [self.lease]
 
 
-class ExpireSharedLease(NamedTuple):
+class ExpireLease(NamedTuple):
     """The same, unless the lease was renewed since. Only a leader proposes this, in no session."""
 
     lease: int
@@ -276,7 +276,7 @@ _OfClients: TypeAlias = (
 )
 KeyspaceWrite: TypeAlias = _OfClients | PlainPut
 """What clients send."""
-WithReceipt: TypeAlias = _OfClients | ExpireSharedLease | AdvanceEpoch
+WithReceipt: TypeAlias = _OfClients | ExpireLease | AdvanceEpoch
 KeyspaceOperation: TypeAlias = WithReceipt | PlainPut
 KEYSPACE_OPERATIONS: Final = frozenset(get_args(KeyspaceOperation))
 
@@ -301,17 +301,17 @@ class Receipt(NamedTuple):
     numbers: tuple[int, ...] = ()
     """For each step, how many keys it deleted. For a KeepLease, the time to live."""
 
-    def ranges_of(self, txn: Txn) -> list[tuple[Range, int]]:
+    def ranges_of(self, txn: Txn) -> list[tuple[GetRange, int]]:
         """Each read that was executed, with the number of the transaction's changes before it.
 
         A faulty client can repeat a number with another command. That must not stop the leader.
         """
         branch = txn.success if any(self.succeeded) else txn.failure
-        if len(self.succeeded) == 1 and Range not in map(type, branch):
+        if len(self.succeeded) == 1 and GetRange not in map(type, branch):
             return []  # it has neither a read nor a nested transaction
         outcomes = iter(self.succeeded)
         steps = zip(txn.steps(lambda _: next(outcomes, False)), self.changes, strict=False)
-        return [(step, entries) for step, entries in steps if isinstance(step, Range)]
+        return [(step, entries) for step, entries in steps if isinstance(step, GetRange)]
 
 
 class Page(NamedTuple):

@@ -29,7 +29,7 @@ from raftudp.store.keys.commands import (
     Compare,
     DeletePrefix,
     DeleteRange,
-    ExpireSharedLease,
+    ExpireLease,
     Failure,
     FinishRestore,
     GrantLease,
@@ -47,6 +47,7 @@ from raftudp.store.keys.commands import (
 )
 from raftudp.store.keys.intervals import Interval
 from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.leases import FIND_WORK, lease_name
 from raftudp.store.keys.range_reads import SEEK_WORK, window_at
 from raftudp.store.keys.records import (
     KeyValue,
@@ -59,7 +60,6 @@ from raftudp.store.keys.records import (
     revision_of,
     version_of,
 )
-from raftudp.store.keys.shared_leases import FIND_WORK, lease_name
 from raftudp.store.keys.visibility import USER_KEYS, deletable_intervals
 from raftudp.store.work import (
     BYTES_PER_KEY,
@@ -91,7 +91,7 @@ FORESEEN_PARTS_MAXIMUM: Final = 512
 """For the data limit, the leader makes the comparisons of a transaction up to this size."""
 
 
-class Changes(NamedTuple):
+class KeyWrites(NamedTuple):
     """Changes of single keys that can't fail. No key is written or deleted twice."""
 
     puts: Sequence[tuple[bytes, bytes]] = ()
@@ -217,7 +217,7 @@ class KeyspaceExecutor:
     def _is_permitted(self, restricted: list[tuple[int, Prefixes]]) -> Steps[bool]:
         """Whether the leases of a command have only keys that its sender may write."""
         for lease, prefixes in restricted:
-            if not (yield from self.store.shared_leases.is_within(lease, prefixes)):
+            if not (yield from self.store.leases.is_within(lease, prefixes)):
                 return False
         return True
 
@@ -251,8 +251,8 @@ class KeyspaceExecutor:
                 return self._work_of_txn(operation)
             case DeletePrefix():
                 return self._work_of_deletion(deletable_intervals(operation.prefix))
-            case RevokeLease(lease) | ExpireSharedLease(lease):
-                return 2 * SEEK_WORK + LEASED_KEY_WORK * self.store.shared_leases.count_keys(lease)
+            case RevokeLease(lease) | ExpireLease(lease):
+                return 2 * SEEK_WORK + LEASED_KEY_WORK * self.store.leases.count_keys(lease)
             case FinishRestore():
                 return work_of(
                     CHANGE_WORK + CHECKED_KEY_WORK * len(self.store), self.store.size_bytes
@@ -303,7 +303,7 @@ class KeyspaceExecutor:
 
     # ---- changes of single keys
 
-    def change(self, changes: Changes, index: int) -> None:
+    def change(self, changes: KeyWrites, index: int) -> None:
         """Make a few changes at this log index."""
         store = self.store
         puts, deletes, times_to_live = changes
@@ -312,9 +312,9 @@ class KeyspaceExecutor:
         for key in deletes:
             store.delete(key, index)
         for key, ttl_ms in times_to_live:
-            store.leases.begin(key, index, ttl_ms)
+            store.ttls.begin(key, index, ttl_ms)
 
-    def change_in_steps(self, changes: Changes, index: int) -> Steps[None]:
+    def change_in_steps(self, changes: KeyWrites, index: int) -> Steps[None]:
         """The same for any number of puts and deletes."""
         assert not changes.times_to_live, "no command has many"
         put, delete = self.store.put, self.store.delete
@@ -325,7 +325,7 @@ class KeyspaceExecutor:
             delete(key, index)
             yield CHANGE_WORK
 
-    def growth_of_changes(self, changes: Changes) -> int:
+    def growth_of_changes(self, changes: KeyWrites) -> int:
         """How much memory they would add now. Negative if they would free some."""
         added = sum(starmap(self.store.growth_of_put, changes.puts))
         return added - sum(map(self.store.memory_of, changes.deletes))
@@ -372,7 +372,7 @@ class KeyspaceExecutor:
                     return Failure.RESERVED_KEY
                 if (step.keeps_value or step.keeps_lease) and not self.store.records.get(step.key):
                     return Failure.KEY_NOT_FOUND
-                if step.lease and self.store.shared_leases.get(step.lease) is None:
+                if step.lease and self.store.leases.get(step.lease) is None:
                     return Failure.LEASE_NOT_FOUND
                 keeps_values |= step.keeps_value
             elif isinstance(step, Refuse):
@@ -396,14 +396,14 @@ class KeyspaceExecutor:
         """Returns the work."""
         store = self.store
         key, value, lease, keeps_value, keeps_lease = step
-        own_lease = store.leases.get(key) if keeps_lease else None
+        own_ttl = store.ttls.get(key) if keeps_lease else None
         # An earlier step may have deleted the key.
         if (keeps_value or keeps_lease) and (record := store.records.get(key)):
             value = record[head_bytes(record) :] if keeps_value else value
             lease = lease_of(record) if keeps_lease else lease
         store.put(key, value, index, lease)
-        if own_lease is not None:
-            store.leases.begin(key, index, own_lease.ttl_ms)
+        if own_ttl is not None:
+            store.ttls.begin(key, index, own_ttl.ttl_ms)
         return work_of(CHANGE_WORK, len(value))
 
     def _delete_intervals(self, intervals: list[Interval], index: int) -> Steps[int]:
@@ -426,10 +426,10 @@ class KeyspaceExecutor:
                     yield from self._delete_intervals(deletable_intervals(prefix), index)
                 )
             case GrantLease(lease, ttl_ms):
-                if store.shared_leases.get(lease) is not None:
+                if store.leases.get(lease) is not None:
                     return Failure.LEASE_EXISTS, 0
-                store.shared_leases.times.begin(lease_name(lease), index, ttl_ms)
-            case KeepLease() | RevokeLease() | ExpireSharedLease():
+                store.leases.times.begin(lease_name(lease), index, ttl_ms)
+            case KeepLease() | RevokeLease() | ExpireLease():
                 return (yield from self._change_lease(operation, index))
             case Compact(revision):
                 return self._compact(revision), 0
@@ -448,9 +448,9 @@ class KeyspaceExecutor:
         return Failure.NONE, 0
 
     def _change_lease(
-        self, operation: KeepLease | RevokeLease | ExpireSharedLease, index: int
+        self, operation: KeepLease | RevokeLease | ExpireLease, index: int
     ) -> Steps[tuple[Failure, int]]:
-        leases, name = self.store.shared_leases, lease_name(operation.lease)
+        leases, name = self.store.leases, lease_name(operation.lease)
         lease = leases.get(operation.lease)
         if lease is None:
             return Failure.LEASE_NOT_FOUND, 0
@@ -460,7 +460,7 @@ class KeyspaceExecutor:
             first: bytes | None = b""
             while first is not None:
                 keys, first = leases.keys_of(operation.lease, first, DELETED_PER_STEP)
-                self.change(Changes(deletes=keys), index)
+                self.change(KeyWrites(deletes=keys), index)
                 if keys:  # from here on, reads wait and renewals learn that the lease has ended
                     leases.times.end(name)
                 yield 2 * SEEK_WORK + LEASED_KEY_WORK * len(keys)
@@ -480,10 +480,10 @@ class KeyspaceExecutor:
             yield SEEK_WORK + len(keys)
             for after, record in zip(keys, records, strict=True):
                 if index_of(record) > confirmed:
-                    own_lease, item = store.leases.get(after), key_value_of(after, record)
+                    own_ttl, item = store.ttls.get(after), key_value_of(after, record)
                     store.write(item._replace(mod_revision=store.revision), index)
-                    if own_lease is not None:
-                        store.leases.begin(after, index, own_lease.ttl_ms)
+                    if own_ttl is not None:
+                        store.ttls.begin(after, index, own_ttl.ttl_ms)
                     yield work_of(LEASED_KEY_WORK, len(record))
 
     def _compact(self, revision: int) -> Failure:
@@ -519,7 +519,7 @@ class KeyspaceExecutor:
         key, expected, value, create_revision, version, lease, ttl_ms, kept = operation
         if not store.has_value(key, expected):
             return Failure.DIFFERENT
-        if lease and store.shared_leases.get(lease) is None:
+        if lease and store.leases.get(lease) is None:
             store.delete(key, index)  # the lease has expired during the restore
             return Failure.NONE
         revision = index + store.revisions.offset
@@ -527,5 +527,5 @@ class KeyspaceExecutor:
         item = KeyValue(key, value, min(create_revision, revision), revision, version, lease)
         store.write(item, index)
         if ttl_ms:
-            store.leases.begin(key, index, ttl_ms)
+            store.ttls.begin(key, index, ttl_ms)
         return Failure.NONE

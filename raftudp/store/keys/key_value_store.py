@@ -25,8 +25,8 @@ from raftudp.store.keys.records import (
     record_of,
 )
 from raftudp.store.keys.revisions import Revisions
-from raftudp.store.keys.shared_leases import SharedLeases
 from raftudp.store.keys.slices import RecordsSlice
+from raftudp.store.keys.times_to_live import TimesToLive
 from raftudp.store.work import PASSED_PER_KEY
 
 
@@ -43,9 +43,9 @@ class KeyValueStore:
         """See `key_records`. Only this class and the native module change them."""
         self.history = ChangeHistory(history_limits)
         """The latest changes. Each change of a key is recorded there, in order."""
-        self.leases = Leases()
+        self.ttls = TimesToLive()
         """The keys that have a time to live. An ordinary change ends it."""
-        self.shared_leases: Final = SharedLeases(self.records)
+        self.leases: Final = Leases(self.records)
         self.counts_versions = False
         """False only while entries from below the floor are applied: their records are short."""
         self.revisions = Revisions()
@@ -129,14 +129,14 @@ class KeyValueStore:
         block[key] = record
         self.changed_at = index
         self.history.changes.add(key, record, previous or b"")
-        if self.leases.records.size_bytes:
-            self.leases.end(key)
+        if self.ttls.records.size_bytes:
+            self.ttls.end(key)
         if previous is None:
             records.count_new_key(position, len(key) + len(record))
         else:
             records.size_bytes += len(record) - len(previous)
             if previous[0] & LONG_FLAG:
-                if record[0] & LONG_FLAG and not (lease or self.shared_leases.index.size_bytes):
+                if record[0] & LONG_FLAG and not (lease or self.leases.index.size_bytes):
                     return  # no count changes
                 self._uncount(key, previous)
         if record[0] & LONG_FLAG:
@@ -150,13 +150,13 @@ class KeyValueStore:
         """The key has got a long record."""
         self.long_heads_bytes += LONG_HEAD_BYTES - REVISION_BYTES
         if lease:
-            self.shared_leases.attach(lease, key)
+            self.leases.attach(lease, key)
 
     def _uncount(self, key: bytes, record: bytes) -> None:
         """The key has lost this long record."""
         self.long_heads_bytes -= LONG_HEAD_BYTES - REVISION_BYTES
         if lease := lease_of(record):
-            self.shared_leases.detach(lease, key)
+            self.leases.detach(lease, key)
 
     def delete(self, key: bytes, index: int) -> bool:
         """Remove `key`. Returns False if it was absent.
@@ -169,7 +169,7 @@ class KeyValueStore:
         if previous is None:
             return False
         self.history.add_deletion(key, index, previous)
-        self.leases.end(key)
+        self.ttls.end(key)
         self.changed_at = index
         if previous[0] & LONG_FLAG:
             self._uncount(key, previous)
@@ -192,7 +192,7 @@ class KeyValueStore:
             self._frozen.save_range((start, end), deleted.records)
         self.history.add_range((start, end), index, deleted)
         self._leftovers.add(deleted)
-        self._leftovers.unused.append(self.leases.end_between(start, end))
+        self._leftovers.unused.append(self.ttls.end_between(start, end))
         self.changed_at = index
         return count
 
@@ -259,8 +259,8 @@ class KeyValueStore:
     def release(self) -> None:
         """End the freeze."""
         self._frozen = None
-        self.leases.release()
-        self.shared_leases.times.release()
+        self.ttls.release()
+        self.leases.times.release()
 
     def load(self, loaded: RecordsSlice, *, may_have_leases: bool = True) -> None:
         """Append loaded keys. They must follow all keys that are already stored."""
@@ -268,7 +268,7 @@ class KeyValueStore:
         if long_count := count_long(loaded.records):
             self.long_heads_bytes += (LONG_HEAD_BYTES - REVISION_BYTES) * long_count
             for key, lease in leased_keys(*loaded) if may_have_leases else ():
-                self.shared_leases.attach(lease, key)
+                self.leases.attach(lease, key)
 
     def adopt(self, key: bytes, record: bytes) -> None:
         """Load one key in any place. It replaces a loaded one."""
@@ -298,9 +298,9 @@ class KeyValueStore:
         return (
             self.history.free_some(self._leftovers.unused)
             or self._leftovers.free_some()
-            or self.shared_leases.times.free_some()
-            or self.shared_leases.index.free_some()
-            or self.leases.free_some()
+            or self.leases.times.free_some()
+            or self.leases.index.free_some()
+            or self.ttls.free_some()
             or self.records.free_some()
         )
 

@@ -1,136 +1,99 @@
-"""Which keys have a time to live, and the latest fencing token.
-
-The store has no clock. It only counts renewals, by their log index: a leader measures the time and
-proposes that a key expires after a certain renewal. If there was a later one, nothing happens.
-"""
+"""Leases that several keys share, as in etcd."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Final, NamedTuple
+from itertools import islice
+from typing import Final
 
-from raftudp.limits import REVISION_BYTES
-from raftudp.store.keys.frozen_keys import FrozenKeys
-from raftudp.store.keys.ordered_records import OrderedRecords
-from raftudp.store.keys.slices import LeasesSlice
+from raftudp.limits import LEASE_ID_BYTES
+from raftudp.store.keys.commands import Prefixes
+from raftudp.store.keys.intervals import ABOVE_ALL_KEYS, prefix_end
+from raftudp.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM, OrderedRecords
+from raftudp.store.keys.records import lease_of
+from raftudp.store.keys.times_to_live import TimesToLive, TimeToLive
+from raftudp.store.work import PASSED_PER_KEY, Steps
+
+FIND_WORK: Final = BLOCK_KEYS_MAXIMUM // PASSED_PER_KEY
+"""To find the next key of a lease in the index."""
+_STALE_PER_STEP: Final = 256
 
 
-class Lease(NamedTuple):
-    """The time to live of a key."""
+def lease_name(lease: int) -> bytes:
+    """The ID of a lease as bytes."""
+    return lease.to_bytes(LEASE_ID_BYTES, signed=True)
 
-    renewed_at: int
-    """The log index of the latest renewal, or of the write."""
-    ttl_ms: int
+
+def lease_id(name: bytes) -> int:
+    """The reverse of `lease_name`."""
+    return int.from_bytes(name, signed=True)
 
 
 class Leases:
-    """The times to live of all keys that have one.
+    """The times to live of leases, and an index of their keys.
 
-    Like values, they are stored as bytes, so that the garbage collector does not visit them.
+    The record of a key says which lease it has. The index is only a means to find these keys: it is
+    not in snapshots, and may have more entries for a moment after a large range was deleted.
     """
 
-    def __init__(self) -> None:
-        self.records: Final = OrderedRecords()
-        """For each key `Lease.renewed_at` and `Lease.ttl_ms`, in 8 bytes each."""
-        self.latest_token = 0
-        """The highest fencing token that was given out. It never decreases."""
-        self._renewed: dict[bytes, None] = {}
-        """Keys that were written or renewed since `take_renewed`."""
-        self._frozen: FrozenKeys | None = None
+    def __init__(self, records: OrderedRecords) -> None:
+        """`records` are those of all keys."""
+        self._records = records
+        self.times: Final = TimesToLive()
+        """By `lease_name`."""
+        self.index: Final = OrderedRecords()
+        """Its keys are the name of a lease, followed by a key."""
 
-    def __len__(self) -> int:
-        return self.records.key_count
+    def get(self, lease: int) -> TimeToLive | None:
+        """The time to live of a lease, or None if there is no such lease."""
+        return self.times.get(lease_name(lease))
 
-    def get(self, key: bytes) -> Lease | None:
-        """The time to live of a key, or None if it has none."""
-        record = self.records.get(key)
-        return None if record is None else lease_from(record)
+    def attach(self, lease: int, key: bytes) -> None:
+        """The key was written with this lease."""
+        self.index.put(lease_name(lease) + key, b"")
 
-    def begin(self, key: bytes, index: int, ttl_ms: int) -> None:
-        """Begin the time to live of a key, or begin it again."""
-        if self._frozen is not None:
-            self._frozen.save_before_change(key)
-        self.records.put(key, b"".join(map(_encode, (index, ttl_ms))))
-        self._renewed[key] = None
+    def detach(self, lease: int, key: bytes) -> None:
+        """A record of the key with this lease was replaced or deleted."""
+        if not self._has(key, lease):
+            self.index.delete(lease_name(lease) + key)
 
-    def end(self, key: bytes) -> None:
-        """The key was deleted, or written without a time to live."""
-        if not self.records.key_count:
-            return
-        if self._frozen is not None:
-            self._frozen.save_before_change(key)
-        if self.records.delete(key) is not None:
-            self._renewed.pop(key, None)
+    def keys_of(self, lease: int, first: bytes, count: int) -> tuple[list[bytes], bytes | None]:
+        """The keys of a lease among `count` entries of the index, from `first` on and in order.
+        Also returns where to continue, or None. There may be no keys, although more follow.
+        """
+        name = lease_name(lease)
+        entries = self.index.keys_between(name + first, name + ABOVE_ALL_KEYS)
+        keys = [entry[LEASE_ID_BYTES:] for entry in islice(entries, count + 1)]
+        following = keys.pop() if len(keys) > count else None
+        return [key for key in keys if self._has(key, lease)], following
 
-    def end_between(self, start: bytes, end: bytes) -> OrderedRecords:
-        """A large range of keys was deleted. Returns their records, which the caller frees."""
-        ended = self.records.cut(start, end)
-        if self._frozen is not None and len(ended):
-            self._frozen.save_range((start, end), ended)
-        return ended
+    def is_within(self, lease: int, prefixes: Prefixes) -> Steps[bool]:
+        """Whether each key of a lease has one of the prefixes. It looks at one key for each prefix.
 
-    def next_token(self, minimum: int) -> int:
-        """A new fencing token, not below `minimum`."""
-        self.latest_token = max(self.latest_token + 1, minimum)
-        return self.latest_token
+        Replicas differ in the deleted keys that their index still has. These don't count. They are
+        dropped on the way, so only the first command that meets them takes longer.
+        """
+        name = start = lease_name(lease)
+        end = name + ABOVE_ALL_KEYS
+        while True:
+            entry = self.index.first_between(start, end)
+            yield FIND_WORK
+            if entry is None:
+                return True
+            key = entry[LEASE_ID_BYTES:]
+            if key.startswith(prefixes):
+                start = name + prefix_end(min(filter(key.startswith, prefixes)))
+            elif self._has(key, lease):
+                return False
+            else:
+                for stale in [*islice(self.index.keys_between(entry, end), _STALE_PER_STEP)]:
+                    self.detach(lease, stale[LEASE_ID_BYTES:])
+                yield FIND_WORK + 2 * _STALE_PER_STEP
 
-    @property
-    def has_renewed(self) -> bool:
-        """Whether `take_renewed` would return any keys."""
-        return bool(self._renewed)
+    def count_keys(self, lease: int) -> int:
+        """At most how many keys a lease has. They are not visited."""
+        name = lease_name(lease)
+        return self.index.count(name, name + ABOVE_ALL_KEYS)
 
-    def take_renewed(self) -> Sequence[bytes]:
-        """The keys that were written or renewed since the last call, in any order."""
-        renewed, self._renewed = self._renewed, {}
-        return tuple(renewed)
-
-    def page(self, after: bytes | None) -> tuple[Sequence[bytes], bool]:
-        """Some of the keys after `after`, and whether more follow."""
-        keys, _, more = self.records.page(after)
-        return keys, more
-
-    def all_records(self) -> LeasesSlice:
-        """The whole present state."""
-        keys, records = zip(*self.records.items(), strict=True) if len(self) else ((), ())
-        return LeasesSlice(self.latest_token, keys, records)
-
-    def freeze(self) -> FrozenLeases:
-        """Freeze the present state, so that it can be read while it changes."""
-        self._frozen = FrozenKeys(self.records)
-        return FrozenLeases(self._frozen, self.latest_token)
-
-    def release(self) -> None:
-        """End the freeze."""
-        self._frozen = None
-
-    def load(self, loaded: LeasesSlice) -> None:
-        """Append loaded ones. Their keys must follow all that are already stored."""
-        self.latest_token = loaded.latest_token
-        self.records.append(loaded.keys, loaded.records)
-
-    def free_some(self) -> int:
-        """Free some of the memory. Returns the work; 0 if nothing is left."""
-        self._renewed.clear()
-        return self.records.free_some()
-
-
-class FrozenLeases:
-    """The times to live as they were at the freeze, read once."""
-
-    def __init__(self, frozen: FrozenKeys, latest_token: int) -> None:
-        self._frozen = frozen
-        self._latest_token = latest_token
-
-    def read(self, bytes_maximum: int) -> LeasesSlice | None:
-        """The next slice, or None after the last one."""
-        records = self._frozen.read(bytes_maximum)
-        return None if records is None else LeasesSlice(self._latest_token, *records)
-
-
-def _encode(number: int) -> bytes:
-    return number.to_bytes(REVISION_BYTES)
-
-
-def lease_from(record: bytes) -> Lease:
-    """The time to live that a record of `Leases` has."""
-    return Lease(int.from_bytes(record[:REVISION_BYTES]), int.from_bytes(record[REVISION_BYTES:]))
+    def _has(self, key: bytes, lease: int) -> bool:
+        record = self._records.get(key)
+        return record is not None and lease_of(record) == lease

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 from raftudp.limits import LIST_BYTES_MAXIMUM, LIST_ITEMS_MAXIMUM, SMALL_WORK
 from raftudp.store.keys.change_log import Block, ChangesMissing
 from raftudp.store.keys.changes import Place
-from raftudp.store.keys.commands import Page, Range
+from raftudp.store.keys.commands import GetRange, Page
 from raftudp.store.keys.history import RANGE_KEY, range_overlaps
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM
@@ -31,7 +31,7 @@ SEEK_WORK: Final = BLOCK_KEYS_MAXIMUM // (2 * PASSED_PER_KEY)
 """To find the beginning of a range among the keys of a block."""
 
 
-class Window(NamedTuple):
+class KeyWindow(NamedTuple):
     """The first keys of an interval."""
 
     items: list[tuple[bytes, bytes]]
@@ -42,7 +42,7 @@ class Window(NamedTuple):
 
 def read_page(
     store: KeyValueStore,
-    fetch: Range,
+    fetch: GetRange,
     place: Place,
     bytes_maximum: int | None = None,
     *,
@@ -99,7 +99,9 @@ def _fitting(keys: list[bytes], records: list[bytes], room: int) -> tuple[int, i
     return bisect_right([*sizes], room), left
 
 
-def estimate_page(store: KeyValueStore, fetch: Range, place: Place, view: View = USER_KEYS) -> int:
+def estimate_page(
+    store: KeyValueStore, fetch: GetRange, place: Place, view: View = USER_KEYS
+) -> int:
     """About how much work `read_page` is. Up to two blocks of keys are counted for it."""
     if not fetch.end:
         return work_of(1, len(store.records.get(fetch.key) or b""))
@@ -112,7 +114,7 @@ def estimate_page(store: KeyValueStore, fetch: Range, place: Place, view: View =
 
 def window_at(
     store: KeyValueStore, start: bytes, end: bytes, place: Place, wanted: int = WINDOW_KEYS
-) -> Steps[Window]:
+) -> Steps[KeyWindow]:
     """The first keys that an interval had at a place. Raises ChangesMissing."""
     live, is_single = store.records, end == start + b"\0"
     if is_single:
@@ -120,7 +122,7 @@ def window_at(
         is_old = record is not None and index_of(record) <= place.after
         if is_old or place.after >= store.changed_at:
             yield 1
-            return Window([] if record is None else [(start, record)], end)
+            return KeyWindow([] if record is None else [(start, record)], end)
     is_current = place.after >= store.changed_at
     count = min(wanted, WINDOW_KEYS) if is_current else WINDOW_KEYS
     items = list(islice(live.items_between(start, end), count + 1))
@@ -140,7 +142,7 @@ def window_at(
             items = sorted([item for item in merged.items() if item[1]])
             work += len(merged)
     yield work
-    return Window(items, end)
+    return KeyWindow(items, end)
 
 
 def _was_unchanged(

@@ -45,7 +45,7 @@ class KeyValue(NamedTuple):
     version: int
     """The number of writes since the key was created."""
     lease: int
-    """The ID of its shared lease; 0 if it has none."""
+    """The ID of its lease; 0 if it has none."""
 
 
 def record_of(index: int, item: KeyValue) -> bytes:
@@ -122,7 +122,7 @@ def version_of(record: bytes) -> int:
 
 
 def lease_of(record: bytes) -> int:
-    """The ID of the key's shared lease; 0 if it has none."""
+    """The ID of the key's lease; 0 if it has none."""
     lease: int = _LONG_HEAD.unpack_from(record)[4] if record[0] & LONG_FLAG else 0
     return lease
 
@@ -131,7 +131,7 @@ def lease_of(record: bytes) -> int:
 
 
 def leased_keys(keys: Sequence[bytes], records: Sequence[bytes]) -> list[tuple[bytes, int]]:
-    """The keys that have a shared lease, each with its ID."""
+    """The keys that have a lease, each with its ID."""
     return [
         (key, lease_of(record))
         for key, record in zip(keys, records, strict=True)

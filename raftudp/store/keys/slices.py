@@ -14,7 +14,7 @@ class RecordsSlice(NamedTuple):
     records: Sequence[bytes]
 
 
-class LeasesSlice(NamedTuple):
+class TtlsSlice(NamedTuple):
     """The next keys that have a time to live, in order."""
 
     latest_token: int
@@ -24,9 +24,9 @@ class LeasesSlice(NamedTuple):
     """The log index of the latest renewal and the time to live in milliseconds, 8 bytes each."""
 
 
-class SharedLeasesSlice(NamedTuple):
-    """The next shared leases, in order."""
+class LeasesSlice(NamedTuple):
+    """The next leases, in order."""
 
     names: Sequence[bytes]
     records: Sequence[bytes]
-    """As in `LeasesSlice`."""
+    """As in `TtlsSlice`."""

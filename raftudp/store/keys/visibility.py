@@ -52,7 +52,7 @@ ALL_KEYS: Final = View()
 APPLICATION_KEYS: Final = View(SYSTEM_PREFIX)
 """For a client with the application key, and for the administrator's token."""
 USER_KEYS: Final = View(RESERVED_PREFIX)
-"""For etcd's API, and for all other tokens. Only these keys can have a shared lease."""
+"""For etcd's API, and for all other tokens. Only these keys can have a lease."""
 
 
 def view_of(*, is_application: bool) -> View:

@@ -3,10 +3,10 @@
 from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
 from raftudp.store.machine_slice import MachineSlice
 
-DataSlice: TypeAlias = MachineSlice | RecordsSlice | LeasesSlice | SharedLeasesSlice
+DataSlice: TypeAlias = MachineSlice | RecordsSlice | TtlsSlice | LeasesSlice
 """The slices of a backup that are restored."""
 
 

@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 from raftudp.limits import KEY_MEMORY_BYTES, RESTORE_REVOKED_BYTES_MAXIMUM
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.records import highest_revision, leased_keys, page_bytes
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
 from raftudp.store.machine_slice import MachineSlice
 from raftudp.store.restores.commands import BeginRestore, DataSlice, RestoreBlock
 from raftudp.store.work import PASSED_PER_KEY, Steps
@@ -22,7 +22,7 @@ def memory_of(block: RestoreBlock) -> int:
     for one in block.slices:
         if isinstance(one, RecordsSlice):
             size_bytes += page_bytes(*one)
-        if isinstance(one, RecordsSlice | SharedLeasesSlice):
+        if isinstance(one, RecordsSlice | LeasesSlice):
             size_bytes += KEY_MEMORY_BYTES * len(one.records)
     return size_bytes
 
@@ -49,7 +49,7 @@ class PendingRestore:
         """What they count for the data limit."""
         self.highest_revision = 0
         self._with_leases: set[bytes] = set()
-        """The first key of each slice in which a key has a shared lease."""
+        """The first key of each slice in which a key has a lease."""
         self.new_store: KeyValueStore | None = None
         """What the switch has built so far. It is freed with the blocks if a snapshot arrives."""
 
@@ -65,7 +65,7 @@ class PendingRestore:
                     self._with_leases.add(one.keys[0])
 
     def has_leases(self, one: RecordsSlice) -> bool:
-        """Whether a key of one of its slices has a shared lease. That is found out when the block
+        """Whether a key of one of its slices has a lease. That is found out when the block
         arrives, because other commands wait during the switch.
         """
         return not self._with_leases.isdisjoint(one.keys[:1])
@@ -88,7 +88,7 @@ class PendingRestore:
         for number in range(count):
             for one in self.blocks[number].slices:
                 if not isinstance(one, MachineSlice) and one.records:
-                    keys = one.keys if isinstance(one, RecordsSlice | LeasesSlice) else one.names
+                    keys = one.keys if isinstance(one, RecordsSlice | TtlsSlice) else one.names
                     if type(one) in last and keys[0] <= last[type(one)]:
                         return False
                     last[type(one)] = keys[-1]

@@ -27,7 +27,7 @@ from raftudp.store.keys.records import (
     restamped,
 )
 from raftudp.store.keys.revisions import ETCD_LEAD, STEP, Revisions
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, SharedLeasesSlice
+from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
 from raftudp.store.restores.commands import Source, SwitchRestore
 from raftudp.store.restores.kept_keys import is_kept, merged_access
 from raftudp.store.restores.pending import PendingRestore
@@ -79,17 +79,17 @@ class Switch:
         self._source = restore.begin.source
         new = self._new = restore.new_store = present.successor(index)
         new.revisions = revisions_after(present.revisions, restore, command.clock_revision, index)
-        new.leases.latest_token = max(present.leases.latest_token, command.latest_token)
+        new.ttls.latest_token = max(present.ttls.latest_token, command.latest_token)
 
     def build(self) -> Steps[KeyValueStore]:
         """Returns the new store. The restore has no blocks afterwards."""
         new, restore = self._new, self._restore
-        for shared in (yield from restore.slices_of(SharedLeasesSlice)):
-            new.shared_leases.times.records.append(shared.names, self._renewed(shared.records))
-            yield 1 + len(shared.names) // 2
-        times_to_live = yield from restore.slices_of(LeasesSlice)
+        for leases in (yield from restore.slices_of(LeasesSlice)):
+            new.leases.times.records.append(leases.names, self._renewed(leases.records))
+            yield 1 + len(leases.names) // 2
+        times_to_live = yield from restore.slices_of(TtlsSlice)
         for own in times_to_live:
-            new.leases.records.append(own.keys, self._renewed(own.records))
+            new.ttls.records.append(own.keys, self._renewed(own.records))
             yield 1 + len(own.keys) // 2
         for one in restore.take_slices():
             if isinstance(one, RecordsSlice):
@@ -120,7 +120,7 @@ class Switch:
     def _without_ended(self, saved: RecordsSlice, leased: list[tuple[bytes, int]]) -> RecordsSlice:
         """Leave out locks, records of processes, revoked tokens, and keys without their lease."""
         new, keys = self._new, saved.keys
-        ended = {key for key, lease in leased if new.shared_leases.get(lease) is None}
+        ended = {key for key, lease in leased if new.leases.get(lease) is None}
         if ended:  # so the keys are not exactly those of etcd's revision
             new.revisions = new.revisions._replace(restored=0)
         if keys[0] < _RESERVED_END and keys[-1] >= RESERVED_PREFIX:
@@ -136,7 +136,7 @@ class Switch:
         present, new = self._present, self._new
         chosen = earlier_if_same(present.records.get_sorted(keys), written)
         interval = keys[0], keys[-1] + b"\0"
-        if all(one.leases.records.first_between(*interval) is None for one in (present, new)):
+        if all(one.ttls.records.first_between(*interval) is None for one in (present, new)):
             return chosen
         return [
             record if _has_ttl(present, key) == _has_ttl(new, key) else changed
@@ -147,19 +147,19 @@ class Switch:
         """Drop the times to live of keys that were left out."""
         for key in keys:
             if self._new.records.get(key) is None:
-                self._new.leases.end(key)
+                self._new.ttls.end(key)
             yield 1
 
     def _carry_over(self) -> Steps[None]:
         """Add the present keys that outlast a restore, with their revisions and renewals."""
         present, new = self._present, self._new
         for key, record in present.records.items_between(RESERVED_PREFIX, _RESERVED_END):
-            time_to_live = present.leases.records.get(key)
+            time_to_live = present.ttls.records.get(key)
             is_revoked = key in self._restore.revoked  # in a full store, its record is emptied
             if is_revoked or is_kept(key, self._source, has_ttl=time_to_live is not None):
                 new.adopt(key, (yield from self._with_saved_endings(key, record)))
                 if time_to_live is not None:
-                    new.leases.records.put(key, time_to_live)
+                    new.ttls.records.put(key, time_to_live)
             yield CHANGE_WORK
 
     def _with_saved_endings(self, key: bytes, present: bytes) -> Steps[bytes]:
@@ -182,4 +182,4 @@ def _in_steps(saved: RecordsSlice) -> Iterator[RecordsSlice]:
 
 
 def _has_ttl(store: KeyValueStore, key: bytes) -> bool:
-    return store.leases.records.get(key) is not None
+    return store.ttls.records.get(key) is not None

@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing, suppress
 from itertools import cycle
 
-from raftudp.benchmark.load import Level, Load
+from raftudp.benchmark.load import Level, LoadGenerator
 from raftudp.benchmark.workload import Workload
 from raftudp.etcd.messages import pb
 from tests.benchmarks.stress.grpc_client import Call, Connection, encoded
@@ -118,7 +118,7 @@ async def through_the_api(trial: Trial, *, reads: bool) -> None:
 
 
 class _TimeIsOverError(Exception):
-    """Ends `Load.run`, which would wait for the last answers."""
+    """Ends `LoadGenerator.run`, which would wait for the last answers."""
 
 
 async def with_own_clients(trial: Trial, *, reads: bool) -> None:
@@ -128,7 +128,7 @@ async def with_own_clients(trial: Trial, *, reads: bool) -> None:
     puts = workload.puts()
     await put_all(trial, (put.key for put in puts), puts[0].value)
     servers = [*cluster.addresses.values()]
-    load = Load(servers, cluster.key_file, clients=FACTOR * CALLERS, timeout_us=10_000_000)
+    load = LoadGenerator(servers, cluster.key_file, clients=FACTOR * CALLERS, timeout_us=10_000_000)
 
     def best_rate() -> float:
         if error := load.open(cycle(puts), lambda: None):

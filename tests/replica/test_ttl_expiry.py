@@ -9,16 +9,16 @@ import pytest
 from raftudp.consensus.inputs import CommandsProposed, Input
 from raftudp.consensus.state import NEVER
 from raftudp.limits import SYSTEM_PREFIX
-from raftudp.replica.expiry import lease_expiry
+from raftudp.replica.expiry import ttl_expiry
 from raftudp.replica.scheduling.log_work import LogWork
 from raftudp.store.commands import (
     CompareAndSet,
-    ExpireLease,
+    ExpireKey,
     Operation,
     Outcome,
     Put,
-    PutLeased,
-    RenewLease,
+    PutWithTtl,
+    RenewTtl,
 )
 from raftudp.store.keys import ordered_records
 from raftudp.store.keys.commands import DeletePrefix
@@ -47,7 +47,7 @@ TTL_MS = 10_000
 TTL_US = TTL_MS * 1_000
 LATEST_US = TTL_US * 5 // 4
 """By then a key has expired, unless it was renewed."""
-LEASED = PutLeased(b"k", b"me", TTL_MS, None, None)
+LEASED = PutWithTtl(b"k", b"me", TTL_MS, None, None)
 
 
 @pytest.fixture(autouse=True)
@@ -56,7 +56,7 @@ def feature_level(client: InMemoryClient, leader: Node) -> None:
     client.command(leader, RaiseLevel(2))
 
 
-def proposals(expiry: lease_expiry.LeaseExpiry, now_us: int) -> list[Input]:
+def proposals(expiry: ttl_expiry.TtlExpiry, now_us: int) -> list[Input]:
     inputs: list[Input] = []
     expiry.step(inputs, now_us)
     return inputs
@@ -76,7 +76,7 @@ def test_a_key_expires_after_its_time_to_live(
     cluster.run(LATEST_US - TTL_US)
     assert not any(stored(node) for node in cluster.nodes.values())
     cluster.run(LATEST_US)
-    expiry = cluster.leader().replica.service.lease_expiry
+    expiry = cluster.leader().replica.service.ttl_expiry
     assert expiry.alarm.due_us == NEVER
     assert not expiry._ends
 
@@ -97,11 +97,11 @@ def test_a_renewed_key_lives_on(cluster: InMemoryCluster, client: InMemoryClient
     revision = client.result(LEASED).revision
     for _ in range(4):
         cluster.run(TTL_US - SECOND)
-        assert client.result(RenewLease(b"k", revision, TTL_MS)).outcome is Outcome.DONE
+        assert client.result(RenewTtl(b"k", revision, TTL_MS)).outcome is Outcome.DONE
     cluster.run(TTL_US)
     assert stored(cluster.leader()) == Item(b"k", b"me", revision)
     cluster.run(LATEST_US - TTL_US)
-    assert client.result(RenewLease(b"k", revision, TTL_MS)).outcome is Outcome.DIFFERENT
+    assert client.result(RenewTtl(b"k", revision, TTL_MS)).outcome is Outcome.DIFFERENT
     assert not stored(cluster.leader())
 
 
@@ -149,9 +149,9 @@ def test_a_new_leader_begins_the_time_again(
 def test_many_keys_are_read_and_expire_in_steps() -> None:
     """A new leader reads them page by page, and lets a limited number expire at a time."""
     steps: list[int] = []
-    step = lease_expiry.LeaseExpiry.step
+    step = ttl_expiry.TtlExpiry.step
 
-    def counted(self: lease_expiry.LeaseExpiry, inputs: list[CommandsProposed], now_us: int) -> int:
+    def counted(self: ttl_expiry.TtlExpiry, inputs: list[CommandsProposed], now_us: int) -> int:
         before = len(inputs)
         work = step(self, inputs, now_us)
         steps.extend(len(each.commands) for each in inputs[before:])
@@ -159,7 +159,7 @@ def test_many_keys_are_read_and_expire_in_steps() -> None:
 
     with (
         mock.patch.multiple(ordered_records, BLOCK_KEYS_MAXIMUM=4, _HALF=2, _MERGE_KEYS_MAXIMUM=0),
-        mock.patch.object(lease_expiry.LeaseExpiry, "step", counted),
+        mock.patch.object(ttl_expiry.TtlExpiry, "step", counted),
     ):
         cluster = InMemoryCluster(3).create_cluster()
         client = cluster.connect()
@@ -167,7 +167,7 @@ def test_many_keys_are_read_and_expire_in_steps() -> None:
             client.result(LEASED._replace(key=b"%d" % number))
         cluster.cut_off.add(cluster.leader().name)
         cluster.run(ELECTION_US + LATEST_US)
-        assert not cluster.leader().replica._state_machine.leases.records
+        assert not cluster.leader().replica._state_machine.ttls.records
     assert sum(steps) == 40
     assert 1 < max(steps) < 20
 
@@ -195,7 +195,7 @@ def test_clients_cannot_let_a_key_expire(
     """Only a leader knows the time."""
     revision = client.result(LEASED).revision
     other = InMemoryClient(cluster)
-    request = other.write(leader, {0: ExpireLease(b"k", revision)})
+    request = other.write(leader, {0: ExpireKey(b"k", revision)})
     (refused,) = other.send(leader, request)
     assert isinstance(refused, WriteRefused) and refused.reason is RefusalReason.INVALID
     cluster.run(SECOND)
@@ -218,14 +218,14 @@ def test_a_token_is_at_least_the_time_of_day(
 def test_a_new_key_that_is_deleted_with_a_large_range_does_not_expire() -> None:
     """Both commands are applied in one iteration. Other keys still expire."""
     machine = enabled(HistoryLimits(single_deletions=1))
-    expiry = lease_expiry.LeaseExpiry(machine, LogWork(1))
+    expiry = ttl_expiry.TtlExpiry(machine, LogWork(1))
     expiry.lead()
     assert proposals(expiry, 0) == []
     execute(machine, *(LEASED._replace(key=key) for key in (b"k1", b"k2", b"k3", b"other")))
     execute(machine, DeletePrefix(b"k"))
     expiry.note_renewals(0)
-    expired = [lease_expiry.leader_command(ExpireLease(b"other", 6))]
-    assert proposals(expiry, LATEST_US) == [CommandsProposed(lease_expiry.PROPOSAL, expired)]
+    expired = [ttl_expiry.leader_command(ExpireKey(b"other", 6))]
+    assert proposals(expiry, LATEST_US) == [CommandsProposed(ttl_expiry.PROPOSAL, expired)]
 
 
 def test_the_leader_tells_how_far_no_key_has_a_time_to_live(

@@ -1,11 +1,11 @@
-"""Lets keys and shared leases expire whose time to live is over. Only the leader does this.
+"""Lets keys and leases expire whose time to live is over. Only the leader does this.
 
 It measures with its own monotonic clock, from the latest renewal that it applied, or from the
 moment at which it became the leader. Both are later than the moment at which the client sent the
 renewal, so a client that counts from there knows the earliest possible end. The expiry itself is a
 command in the log. So a leader that was replaced can't let a key expire.
 
-Shared leases are also renewed without a log entry. The leader moves the end in its own memory, and
+Leases are also renewed without a log entry. The leader moves the end in its own memory, and
 says so after a read index. No lease then ends earlier than its time to live after the request:
 - A later leader was elected after the round of the read index, and starts all times again.
 - The expiries of earlier terms are below the read index, or are never committed.
@@ -28,11 +28,11 @@ from raftudp.limits import IDENTIFIER_BYTES, LEASE_ID_BYTES, SMALL_WORK
 from raftudp.replica.expiry.unapplied import UnappliedCommands
 from raftudp.replica.scheduling.alarms import NOW, Alarm
 from raftudp.replica.scheduling.log_work import LogWork
-from raftudp.store.commands import Command, ExpireLease, Operation
-from raftudp.store.keys.commands import ExpireSharedLease
-from raftudp.store.keys.leases import Lease, Leases
+from raftudp.store.commands import Command, ExpireKey, Operation
+from raftudp.store.keys.commands import ExpireLease
+from raftudp.store.keys.leases import lease_id
 from raftudp.store.keys.range_reads import SEEK_WORK
-from raftudp.store.keys.shared_leases import lease_id
+from raftudp.store.keys.times_to_live import TimesToLive, TimeToLive
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import COMMAND_WORK, PASSED_PER_KEY, STEP_WORK
 from raftudp.wire.client_messages import RenewalAnswer, RenewLeases
@@ -47,10 +47,10 @@ MARGIN_DIVISOR: Final = 5
 that set the clock may change its rate by up to a twelfth. If they do so on both machines, in
 opposite directions, one clock is faster by 2/11.
 """
-SHARED_MARGIN_US: Final = 250_000
+LEASE_MARGIN_US: Final = 250_000
 """etcd looks for expired leases twice a second, so it waits this much longer on average."""
 TAKEOVER_US: Final = 1_000_000
-"""A new leader adds this to each shared lease, as etcd does: its clients had no leader."""
+"""A new leader adds this to each lease, as etcd does: its clients had no leader."""
 
 
 def leader_command(operation: Operation) -> bytes:
@@ -58,7 +58,7 @@ def leader_command(operation: Operation) -> bytes:
     return encode_command(Command(bytes(IDENTIFIER_BYTES), 0, 0, 0, operation))
 
 
-class LeaseExpiry:
+class TtlExpiry:
     """The ends of all times to live, while this replica is the leader."""
 
     _takeover_us = 0
@@ -92,7 +92,7 @@ class LeaseExpiry:
     def lead(self) -> None:
         """This replica has become the leader: every time to live begins again."""
         self.stop()
-        self._leases.take_renewed()
+        self._ttls.take_renewed()
         self._is_leading = self._is_loading = True
         self.alarm.set()
 
@@ -112,7 +112,7 @@ class LeaseExpiry:
 
     def note_renewals(self, now_us: int) -> None:
         """Commands were applied: the time to live of renewed keys begins again."""
-        renewed = self._leases.take_renewed()
+        renewed = self._ttls.take_renewed()
         if self._is_leading:
             for key in renewed:
                 self._begin(key, now_us)
@@ -135,12 +135,12 @@ class LeaseExpiry:
             del self._queued[key]
             # A renewal moves the end and leaves the heap as it is. Such a key is only queued again.
             if self._ends[key] <= now_us:
-                lease = self._leases.get(key)
-                if lease is None:
+                ttl = self._ttls.get(key)
+                if ttl is None:
                     del self._ends[key]
                     self._proposed.pop(key, None)
                     continue
-                work += self._propose(key, lease, expired, now_us)
+                work += self._propose(key, ttl, expired, now_us)
             self._enqueue(key)
         if expired:
             inputs.append(CommandsProposed(PROPOSAL, expired))
@@ -156,15 +156,15 @@ class LeaseExpiry:
             self._unused.pop()
         return 1 + count // PASSED_PER_KEY
 
-    def _propose(self, key: bytes, lease: Lease, expired: list[bytes], now_us: int) -> int:
-        expiry = self._expiry_of(key, lease)
+    def _propose(self, key: bytes, ttl: TimeToLive, expired: list[bytes], now_us: int) -> int:
+        expiry = self._expiry_of(key, ttl)
         work = self._state_machine.work_of(expiry)
         if work > SMALL_WORK:
             if not self._log_work.has_room:
                 self._ends[key] = now_us + POSTPONED_US
                 return SEEK_WORK
             self._log_work.add(work)
-        self._proposed[key] = lease.renewed_at
+        self._proposed[key] = ttl.renewed_at
         expired.append(leader_command(expiry))
         # The proposal may be refused or lost. If the key still exists then, try again.
         self._ends[key] = now_us + RETRY_US
@@ -172,26 +172,26 @@ class LeaseExpiry:
 
     def left_us(self, key: bytes, now_us: int) -> int | None:
         """How long the key lives at most, if nobody renews it. None if it has no time to live."""
-        lease = self._leases.get(key)
-        if lease is None:
+        ttl = self._ttls.get(key)
+        if ttl is None:
             return None
-        return max(self._ends.get(key, now_us + self._wait_us(lease)) - now_us, 0)
+        return max(self._ends.get(key, now_us + self._wait_us(ttl)) - now_us, 0)
 
     def _load(self, now_us: int) -> int:
         """Read some of the keys that have a time to live. Returns the work."""
-        keys, self._is_loading = self._leases.page(self._loaded)
+        keys, self._is_loading = self._ttls.page(self._loaded)
         for key in keys:
             self._begin(key, now_us + self._takeover_us)
             self._loaded = key
         return 1 + 2 * len(keys)
 
     def _begin(self, key: bytes, now_us: int) -> None:
-        lease = self._leases.get(key)
-        if lease is not None:
-            self._set_end(key, lease, now_us)
+        ttl = self._ttls.get(key)
+        if ttl is not None:
+            self._set_end(key, ttl, now_us)
 
-    def _set_end(self, key: bytes, lease: Lease, now_us: int) -> None:
-        end_us = self._ends[key] = now_us + self._wait_us(lease)
+    def _set_end(self, key: bytes, ttl: TimeToLive, now_us: int) -> None:
+        end_us = self._ends[key] = now_us + self._wait_us(ttl)
         if end_us < self._queued.get(key, NEVER):
             self._enqueue(key)
             self.alarm.set(end_us)
@@ -201,30 +201,30 @@ class LeaseExpiry:
         heappush(self._queue, (end_us, key))
 
     @property
-    def _leases(self) -> Leases:
-        return self._state_machine.leases
+    def _ttls(self) -> TimesToLive:
+        return self._state_machine.ttls
 
-    def _wait_us(self, lease: Lease) -> int:
+    def _wait_us(self, ttl: TimeToLive) -> int:
         """How long a leader waits after a renewal."""
-        ttl_us = lease.ttl_ms * 1_000
+        ttl_us = ttl.ttl_ms * 1_000
         return ttl_us + ttl_us // MARGIN_DIVISOR
 
-    def _expiry_of(self, key: bytes, lease: Lease) -> Operation:
+    def _expiry_of(self, key: bytes, ttl: TimeToLive) -> Operation:
         # The command names the renewal that it ends. If another renewal is before it in the log, it
         # changes nothing.
-        return ExpireLease(key, lease.renewed_at)
+        return ExpireKey(key, ttl.renewed_at)
 
 
 class Renewal(NamedTuple):
-    """A request to renew shared leases, while it waits for its read index."""
+    """A request to renew leases, while it waits for its read index."""
 
     request: int
     names: list[bytes]
     leadership: int
 
 
-class SharedLeaseExpiry(LeaseExpiry):
-    """The same for shared leases, with their names in place of keys. They last as long as in etcd,
+class LeaseExpiry(TtlExpiry):
+    """The same for leases, with their names in place of keys. They last as long as in etcd,
     because its clients count on that.
     """
 
@@ -260,20 +260,20 @@ class SharedLeaseExpiry(LeaseExpiry):
         return RenewalAnswer(renewal.request, self._state_machine.store.revision, tuple(ttls_ms))
 
     def _renew(self, name: bytes, now_us: int) -> int | None:
-        lease = self._leases.get(name)
-        if lease is None:
+        ttl = self._ttls.get(name)
+        if ttl is None:
             return 0
-        if self._proposed.get(name) == lease.renewed_at:
+        if self._proposed.get(name) == ttl.renewed_at:
             return None
-        self._set_end(name, lease, now_us)
-        return lease.ttl_ms
+        self._set_end(name, ttl, now_us)
+        return ttl.ttl_ms
 
     @property
-    def _leases(self) -> Leases:
-        return self._state_machine.store.shared_leases.times
+    def _ttls(self) -> TimesToLive:
+        return self._state_machine.store.leases.times
 
-    def _wait_us(self, lease: Lease) -> int:
-        return lease.ttl_ms * 1_000 + SHARED_MARGIN_US
+    def _wait_us(self, ttl: TimeToLive) -> int:
+        return ttl.ttl_ms * 1_000 + LEASE_MARGIN_US
 
-    def _expiry_of(self, key: bytes, lease: Lease) -> Operation:
-        return ExpireSharedLease(lease_id(key), lease.renewed_at)
+    def _expiry_of(self, key: bytes, ttl: TimeToLive) -> Operation:
+        return ExpireLease(lease_id(key), ttl.renewed_at)
