@@ -114,10 +114,24 @@ def earlier_revision(program: str, client: Client) -> None:
     client.delete("colour")
 
 
+def expected_revision(program: str, _: Client) -> None:
+    """A revision matches only until the key changes, and can still be read."""
+    first, second, old = ended(program)
+    assert (first, second) == ("True", "False") and "value=b'10'" in old
+
+
 def lease(program: str, client: Client) -> None:
     """The keys have the lease, and end with the block."""
     assert ended(program) == ["(b'workers/7/address', b'workers/7/state')"]
     assert client.list("workers/") == []
+
+
+def kept_lease(program: str, client: Client) -> None:
+    """The lease outlives the block and the client."""
+    assert ended(program) == []
+    item = client.get("workers/8")
+    assert item is not None
+    client.revoke_lease(item.lease)
 
 
 def lock(program: str, client: Client) -> None:
@@ -166,8 +180,10 @@ CHECKS: dict[str, Callable[[str, Client], None]] = {
     'expect={"alice": "100", "bob": "0"}': transaction,
     'client.put("workers/7", "10.0.0.7", ttl=30)': time_to_live,
     "revision=before.revision": earlier_revision,
+    "revision=first": expected_revision,
     '"ready", lease=lease)': lease,
     "keep_lease=True, must_exist=True)": lease,
+    "client.keep_lease_alive(": kept_lease,
     'client.lock("nightly", ttl=10, timeout=60)': lock,
     "threading.Thread(target=work": stopped_holder,
     "client.compare()": comparison,
