@@ -145,6 +145,8 @@ _HOMES = (
     "raftudp.machines.protocol",
     "raftudp.client.udp_client",
     "raftudp.client.results",
+    "raftudp.client.requests",
+    "raftudp.consensus.vocabulary",
     "raftudp.diagnosis.reports",
     "raftudp.client.locks.lock_progress",
     "raftudp.client.keys.types",
@@ -153,9 +155,9 @@ _HOMES = (
     "raftudp.client.watches.watch_iterator",
     "raftudp.client.watches.mirror",
     "raftudp.client.inspection.comparison",
+    "raftudp.version",
     "raftudp.client.watches.async_watches",
     "raftudp.client.async_client",
-    "raftudp.version",
     "raftudp.local.local_cluster",
 )
 """They are loaded in this order until one has the name, so the cheap ones are first."""

@@ -15,7 +15,6 @@ from itertools import zip_longest
 from pathlib import Path
 
 import raftudp
-from raftudp.client.udp_client import ADMINISTRATION_STEPS, ONLY_BLOCKING
 
 PAGE = Path(__file__).resolve().parent.parent / "raftudp/docs/reference.md"
 HEAD = """# Python reference
@@ -44,12 +43,13 @@ SECTIONS = {
     "State machines and tests": ("machines.", "local."),
 }
 """The modules whose classes each section has."""
+ONLY_BLOCKING = ("lifetimes",)
 CREATED_BY_USERS = {"Client", "AsyncClient", "LocalCluster"}
 INTERNAL = {
     *("progress", "is_released", "client_closed", "ask_to_stop", "check_time"),  # of Held
     *("take", "is_client_closed", "may_be_taken"),  # of Lock
     *("processes", "create", "close_clients", "wait_until_answering"),  # of LocalCluster
-    *("Client.keys", "AsyncClient.keys", "with_numbers"),
+    "with_numbers",
     *("of_setting", "because", "without_advice", "setting", "outcome"),  # of errors
 }
 """Members that only other modules of raftudp use."""
@@ -147,20 +147,11 @@ def described(kind: type) -> Iterator[str]:
         yield "Derived from " + " and ".join(f"`{base.__name__}`" for base in kind.__bases__) + "."
     yield markdown(ast.get_docstring(definition(kind)) or "")
     found = members(kind)
-    steps = {name: found.pop(name) for name in ADMINISTRATION_STEPS if name in found}
     reads = {name: found.pop(name) for name in ONLY_BLOCKING if name in found}
     yield from listed(found)
     if reads:
         yield "#### Reads that only `Client` has"
         yield from listed(reads)
-    if steps:
-        yield "#### Steps of administration"
-        yield markdown(
-            "**These are not for applications.** In the wrong order they can lose data. The\n"
-            "commands in raftudp/docs/administration.md call them safely. `AsyncClient` does not"
-            " have them."
-        )
-        yield from listed(steps)
 
 
 def page() -> str:

@@ -10,7 +10,7 @@ import re
 
 import raftudp
 from raftudp import AsyncClient, Client
-from raftudp.client.udp_client import ADMINISTRATION_STEPS, ONLY_BLOCKING
+from raftudp.compat.clients.methods import RELEASED
 from tests import api_reference
 
 
@@ -32,7 +32,7 @@ def test_the_reference_page_is_current() -> None:
 
 def test_both_clients_have_the_same_methods() -> None:
     """With the same arguments and defaults. Only `Client` has the steps of administration."""
-    assert public(Client) - public(AsyncClient) == {*ADMINISTRATION_STEPS, *ONLY_BLOCKING}
+    assert public(Client) - public(AsyncClient) - {*RELEASED} == {*api_reference.ONLY_BLOCKING}
     for name in public(AsyncClient):
         assert parameters(getattr(Client, name)) == parameters(getattr(AsyncClient, name)), name
 

@@ -38,7 +38,7 @@ TELL_BYTES: Final = 16 * MIB
 
 
 class BlockSource(Protocol):
-    """Where blocks come from; `Client` implements it."""
+    """Where blocks come from; `Steps` implements it."""
 
     def fetch_backup(
         self, token: bytes, number: int, server: str | None, *, timeout: float

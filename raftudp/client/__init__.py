@@ -15,7 +15,6 @@ Reading order:
 - `fast_path`: a shorter way for one small request
 - `link`: the session with a socket and a clock
 - `udp_client` and `session_thread`: the blocking client; `async_client`: the one for asyncio
-- `client_base` and `calls`: what these two share; `keys`: the calls that other parts build on
-
-`raftudp/administration` adds its own steps to the blocking client. That is `raftudp.Client`.
+- `client_base`: their settings; `methods`: the logic of their methods; `calls`: runs a request
+- `keys`, `steps`, `restore_requests` and `many_keys`: calls for other parts of raftudp
 """

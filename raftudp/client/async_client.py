@@ -9,7 +9,7 @@ from contextlib import AbstractAsyncContextManager, suppress
 from functools import cached_property, partial
 from typing import Any, Final, TypeVar
 
-from raftudp.client import calls
+from raftudp.client import calls, methods
 from raftudp.client.calls import (
     DIAGNOSIS_TIMEOUT_S,
     LOCK_TTL_S,
@@ -19,20 +19,18 @@ from raftudp.client.calls import (
     Expected,
     LeaseOrId,
     NoCondition,
-    ValueT,
 )
 from raftudp.client.client_base import ClientBase
 from raftudp.client.connection.link import Link
-from raftudp.client.inspection.comparison import PAUSE_S as COMPARISON_PAUSE_S
-from raftudp.client.inspection.comparison import Comparison, ComparisonProgress
+from raftudp.client.inspection.comparison import Comparison
 from raftudp.client.keys import Keyspace, LeaseInfo
-from raftudp.client.keys.calls import Receiver
+from raftudp.client.keys.keyspace import Receiver
 from raftudp.client.keys.leases import AsyncLease, existing_lease, new_lease
 from raftudp.client.keys.watches import new_watch
 from raftudp.client.locks.async_leader import run_as_leader_async
 from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock
 from raftudp.client.locks.jobs import Job
-from raftudp.client.locks.lock_progress import Holder, holder_of, key_of
+from raftudp.client.locks.lock_progress import Holder
 from raftudp.client.locks.presence import PresenceJob
 from raftudp.client.locks.task_keeper import TaskKeeper
 from raftudp.client.requests import Operation, Release, TimedQuestions
@@ -40,14 +38,11 @@ from raftudp.client.results import (
     Administered,
     Deleted,
     Dump,
-    Executed,
     FeatureLevel,
-    Found,
     Items,
     Listing,
     PrefixDeleted,
     Renewed,
-    Replied,
     Reported,
     ServerReport,
     Swapped,
@@ -63,16 +58,8 @@ from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError
 from raftudp.limits import INTEGER_MAXIMUM, LONG_CALLS_AT_A_TIME
-from raftudp.store.commands import Transaction
 from raftudp.store.keys.items import Item
-from raftudp.wire.client_messages import (
-    DiagnosisAnswer,
-    DiagnosisRequest,
-    HistoryAnswer,
-    HistoryRequest,
-    LifetimeAnswer,
-    Status,
-)
+from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer
 
 TIMER_S_MINIMUM: Final = 0.001
 """Some event loops round to milliseconds. Shorter timers would end at once."""
@@ -170,8 +157,7 @@ class AsyncClient(ClientBase):
         self._end_calls(calls.FORKED)
         self._link.socket.detach()
 
-    def begin_anew(self) -> None:
-        """Continue with the next cluster that answers. See `Client.begin_anew`."""
+    def _begin_anew(self) -> None:
         self._require_open()
         link = self._open_link(self._wake)
         self._abandon(calls.BEGUN_ANEW)
@@ -194,19 +180,6 @@ class AsyncClient(ClientBase):
 
     # -- keys and values --------------------------------------------------------------------------
 
-    @cached_property
-    def keys(self) -> Keyspace:
-        """The calls that other parts of raftudp build on."""
-        long_comparisons = Slots(LONG_CALLS_AT_A_TIME)
-        return Keyspace(
-            self._result_of,
-            self._timeout_s,
-            self._cluster,
-            long_comparisons,
-            self._results_of,
-            begin=self._begin_for,
-        )
-
     async def put(
         self,
         key: str | bytes,
@@ -219,18 +192,16 @@ class AsyncClient(ClientBase):
         timeout: float | None = None,
     ) -> Written:
         """Write a key, perhaps for a limited time. See `Client.put`."""
-        if lease is None and not keep_lease and not must_exist:
-            return await self._call(calls.put(key, value, ttl), Written, timeout)
-        call = self.keys.put_with_lease(
+        return await methods.put(
+            self,
             key,
             value,
-            lease,
+            ttl=ttl,
+            lease=lease,
             keep_lease=keep_lease,
             must_exist=must_exist,
-            ttl=ttl,
             timeout=timeout,
         )
-        return Written(*(await call)[1:])
 
     async def get(
         self,
@@ -241,10 +212,7 @@ class AsyncClient(ClientBase):
         timeout: float | None = None,
     ) -> Item | None:
         """The value and revision of `key`; None if it is absent. See `Client.get`."""
-        if revision is not None:
-            wanted = calls.get_at(key, revision, stale=stale)
-            return calls.item_at(await self._call(wanted, Listing, timeout))
-        return (await self._call(calls.get(key, stale=stale), Found, timeout)).item
+        return await methods.get(self, key, revision=revision, stale=stale, timeout=timeout)
 
     async def delete(
         self,
@@ -254,16 +222,13 @@ class AsyncClient(ClientBase):
         timeout: float | None = None,
     ) -> Deleted:
         """Delete a key. See `Client.delete`."""
-        if isinstance(expected, NoCondition):
-            return await self._call(calls.delete(key), Deleted, timeout)
-        operation = calls.transact({key: expected}, delete=[key])
-        return calls.delete_result(expected, await self._call(operation, Transacted, timeout))
+        return await methods.delete(self, key, expected=expected, timeout=timeout)
 
     async def delete_prefix(
         self, prefix: str | bytes, *, timeout: float | None = None
     ) -> PrefixDeleted:
         """Delete all keys that begin with `prefix`, at once. See `Client.delete_prefix`."""
-        return calls.prefix_result(await self._call(calls.delete_prefix(prefix), Executed, timeout))
+        return await methods.delete_prefix(self, prefix, timeout=timeout)
 
     async def compare_and_set(
         self,
@@ -277,32 +242,19 @@ class AsyncClient(ClientBase):
         timeout: float | None = None,
     ) -> Swapped:
         """Write a key if it has the value or revision `expected`. See `Client.compare_and_set`."""
-        if lease is not None or keep_lease:
-            call = self.keys.put_with_lease(
-                key,
-                value,
-                lease,
-                keep_lease=keep_lease,
-                ttl=ttl,
-                expected=expected,
-                timeout=timeout,
-            )
-            return await call
-        operation = calls.compare_and_set(key, expected, value, ttl)
-        if isinstance(operation, Transaction):
-            return Swapped(*await self._call(operation, Transacted, timeout))
-        return await self._call(operation, Swapped, timeout)
+        return await methods.compare_and_set(
+            self, key, expected, value, ttl=ttl, lease=lease, keep_lease=keep_lease, timeout=timeout
+        )
 
     async def renew(
         self, key: str | bytes, revision: int, ttl: float, *, timeout: float | None = None
     ) -> Renewed:
         """Start the time to live of `key` again. See `Client.renew`."""
-        return await self._call(calls.renew(key, revision, ttl), Renewed, timeout)
+        return await methods.renew(self, key, revision, ttl, timeout=timeout)
 
     async def lifetime(self, key: str | bytes, *, timeout: float | None = None) -> float | None:
         """How many seconds `key` lives at most. See `Client.lifetime`."""
-        found = await self._call(calls.lifetime(key), LifetimeAnswer, timeout)
-        return None if found.left_us is None else found.left_us / 1_000_000
+        return await methods.lifetime(self, key, timeout=timeout)
 
     async def transact(
         self,
@@ -313,18 +265,17 @@ class AsyncClient(ClientBase):
         timeout: float | None = None,
     ) -> Transacted:
         """Make all changes at once, or none. See `Client.transact`."""
-        return await self._call(calls.transact(expect, put, delete), Transacted, timeout)
+        return await methods.transact(self, expect, put, delete, timeout=timeout)
 
     async def call(self, command: str | bytes, *, timeout: float | None = None) -> bytes:
         """Execute a command of your own state machine, once. See `Client.call`."""
-        return calls.reply(await self._call(calls.call(command), Replied, timeout))
+        return await methods.call(self, command, timeout=timeout)
 
     async def ask(
         self, query: str | bytes, *, stale: bool = False, timeout: float | None = None
     ) -> bytes:
         """The answer of your own state machine to a query. See `Client.ask`."""
-        operation = calls.ask(query, stale=stale)
-        return calls.reply(await self._call(operation, Replied, timeout))
+        return await methods.ask(self, query, stale=stale, timeout=timeout)
 
     async def update(
         self,
@@ -335,21 +286,7 @@ class AsyncClient(ClientBase):
         timeout: float | None = None,
     ) -> Item | None:
         """Replace the value by `function(value)`. See `Client.update`."""
-        left = calls.TimeLeft(calls.call_timeout(timeout, self._timeout_s))
-        while True:
-            item = await self.get(key, timeout=left.seconds())
-            if keep_lease and item is None:
-                raise calls.absent(key)
-            before, value = calls.call_update(item, function)
-            if value == before:
-                return item
-            if value is None:
-                if await self.delete(key, expected=before, timeout=left.seconds()):
-                    return None
-            elif swapped := await self.compare_and_set(
-                key, before, value, keep_lease=keep_lease, timeout=left.seconds()
-            ):
-                return calls.updated(key, item, value, swapped.revision, keep_lease=keep_lease)
+        return await methods.update(self, key, function, keep_lease=keep_lease, timeout=timeout)
 
     async def list(
         self,
@@ -362,9 +299,9 @@ class AsyncClient(ClientBase):
         timeout: float | None = None,
     ) -> Items:
         """The keys that begin with `prefix`, in order. See `Client.list`."""
-        operation = calls.list_keys(prefix, after, limit, stale=stale, revision=revision)
-        listing = await self._call(operation, Listing, timeout)
-        return Items(listing.items, listing.revision)
+        return await methods.list_keys(
+            self, prefix, after=after, limit=limit, revision=revision, stale=stale, timeout=timeout
+        )
 
     async def read_page(
         self,
@@ -378,8 +315,16 @@ class AsyncClient(ClientBase):
         timeout: float | None = None,
     ) -> Listing:
         """As many keys after `after` as one answer has, up to `limit`. See `Client.read_page`."""
-        operation = calls.read_page(prefix, after, server, limit, size_bytes, revision=revision)
-        return await self._call(operation, Listing, timeout)
+        return await methods.read_page(
+            self,
+            prefix,
+            after,
+            limit=limit,
+            size_bytes=size_bytes,
+            revision=revision,
+            server=server,
+            timeout=timeout,
+        )
 
     def watch(
         self,
@@ -447,7 +392,7 @@ class AsyncClient(ClientBase):
 
     async def holder(self, name: str, *, timeout: float | None = None) -> Holder | None:
         """Who holds the lock `name`; None if nobody does."""
-        return holder_of(await self.get(key_of(name), timeout=timeout))
+        return await methods.holder(self, name, timeout=timeout)
 
     # -- leases -----------------------------------------------------------------------------------
 
@@ -480,28 +425,25 @@ class AsyncClient(ClientBase):
         self, ttl: int, *, lease_id: int = 0, timeout: float | None = None
     ) -> LeaseInfo:
         """Create a lease that nothing renews. See `Client.grant_lease`."""
-        return await self.keys.grant(
-            calls.lease_seconds(ttl), calls.lease_id(lease_id), timeout=timeout
-        )
+        return await methods.grant_lease(self, ttl, lease_id=lease_id, timeout=timeout)
 
     async def renew_lease(self, lease: LeaseOrId, *, timeout: float | None = None) -> LeaseInfo:
         """Start the time to live of a lease again. Raises LeaseNotFound if it has ended."""
-        return await self.keys.keep_alive(calls.lease_id(lease), timeout=timeout)
+        return await methods.renew_lease(self, lease, timeout=timeout)
 
     async def revoke_lease(self, lease: LeaseOrId, *, timeout: float | None = None) -> int:
         """End a lease, and delete its keys. See `Client.revoke_lease`."""
-        return await self.keys.revoke(calls.lease_id(lease), timeout=timeout)
+        return await methods.revoke_lease(self, lease, timeout=timeout)
 
     async def lease_info(
         self, lease: LeaseOrId, keys: bool = False, *, timeout: float | None = None
     ) -> LeaseInfo:
         """The times of a lease, and with `keys` its keys. Raises LeaseNotFound if it has ended."""
-        lease_id = calls.lease_id(lease)
-        return await self.keys.time_to_live(lease_id, with_keys=keys, timeout=timeout)
+        return await methods.lease_info(self, lease, keys, timeout=timeout)
 
     async def leases(self, *, timeout: float | None = None) -> builtins.list[int]:
         """The IDs of all leases in the cluster."""
-        return [*(await self.keys.leases(timeout=timeout)).leases]
+        return await methods.leases(self, timeout=timeout)
 
     # -- servers ----------------------------------------------------------------------------------
 
@@ -509,45 +451,25 @@ class AsyncClient(ClientBase):
         self, *, timeout: float | None = STATUS_TIMEOUT_S
     ) -> builtins.list[ServerReport]:
         """The status of each server. See `Client.status`."""
-        timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        outcomes: dict[str, Value | ClientError] = {}
-        while questions := self._directory.questions(outcomes, timeout_s):
-            answered = await self._ask_servers(questions)
-            self._directory.learn(answered)
-            outcomes |= answered
-        return self._directory.report(outcomes)
+        return await methods.status(self, timeout=timeout)
 
     async def explain(self, *, timeout: float | None = STATUS_TIMEOUT_S) -> Explanation:
         """Why the cluster does not work, or that it does. See `Client.explain`."""
-        from raftudp.client.inspection import explanation
-
-        return await explanation.explain_async(
-            lambda: self.status(timeout=timeout),
-            self.ask_diagnosis,
-            self.ask_history,
-            self.list,
-            places=self._places,
-            used_cluster=self.cluster_id,
-        )
+        return await methods.explain(self, timeout=timeout)
 
     async def feature_level(self, *, timeout: float | None = STATUS_TIMEOUT_S) -> FeatureLevel:
         """The feature level of the cluster. See `Client.feature_level`."""
-        from raftudp.client.inspection.levels import feature_level_of
-
-        reports = await self.status(timeout=timeout)
-        answering = [report.server for report in reports if report.answer is not None]
-        return feature_level_of(reports, await self.ask_diagnosis(answering))
+        return await methods.feature_level(self, timeout=timeout)
 
     async def raise_feature_level(self, *, timeout: float | None = None) -> Administered:
         """Give the cluster the newest feature level. See `Client.raise_feature_level`."""
-        return await self._call(calls.RAISE_LEVEL, Administered, timeout)
+        return await methods.raise_feature_level(self, timeout=timeout)
 
     async def ask_diagnosis(
         self, servers: Iterable[str], *, timeout: float = DIAGNOSIS_TIMEOUT_S
     ) -> Mapping[str, DiagnosisAnswer]:
         """What these servers know about their machines. See `Client.ask_diagnosis`."""
-        questions = calls.to_each(servers, DiagnosisRequest(0), timeout)
-        return calls.answers(await self._ask_servers(questions), DiagnosisAnswer)
+        return await methods.ask_diagnosis(self, servers, timeout=timeout)
 
     async def ask_history(
         self,
@@ -558,94 +480,75 @@ class AsyncClient(ClientBase):
         timeout: float = DIAGNOSIS_TIMEOUT_S,
     ) -> Mapping[str, HistoryAnswer]:
         """The latest events and log entries of these servers. See `Client.ask_history`."""
-        questions = calls.to_each(servers, HistoryRequest(0, last_index, entries_maximum), timeout)
-        return calls.answers(await self._ask_servers(questions), HistoryAnswer)
+        return await methods.ask_history(
+            self, servers, last_index=last_index, entries_maximum=entries_maximum, timeout=timeout
+        )
 
     async def compare(self, *, timeout: float | None = None) -> Comparison:
         """Whether all replicas hold the same data. See `Client.compare`."""
-        timeout_us = int(calls.call_timeout(timeout, self._timeout_s) * 1_000_000)
-        progress = ComparisonProgress(await self.status(), monotonic_us(), timeout_us)
-        while True:
-            outcomes = await self._ask_servers(progress.questions())
-            if comparison := progress.receive(outcomes, monotonic_us()):
-                return comparison
-            await asyncio.sleep(COMPARISON_PAUSE_S)
+        return await methods.compare(self, timeout=timeout)
 
     async def ask_status(
         self, servers: Sequence[str], *, timeout: float
     ) -> Mapping[str, Reported | ClientError]:
         """The status of these servers, or an error for each. See `Client.ask_status`."""
-        outcomes = await self._ask_servers(calls.to_each(servers, Status(0), timeout))
-        self._directory.learn(outcomes)
-        return calls.reported(outcomes)
+        return await methods.ask_status(self, servers, timeout=timeout)
+
+    async def store(
+        self, server: str, prefix: str | bytes = "", *, timeout: float | None = None
+    ) -> Dump:
+        """The keys in one server's own store. See `Client.store`."""
+        return await methods.store(self, server, prefix, timeout=timeout)
+
+    async def stop(self, server: str, *, timeout: float | None = None) -> Administered:
+        """Stop the process of one server, which is given by name or as `HOST:PORT`."""
+        return await methods.stop(self, server, timeout=timeout)
+
+    async def transfer(
+        self, name: str | None = None, *, timeout: float | None = None
+    ) -> Administered:
+        """Transfer leadership to `name`, or to a follower that the leader chooses."""
+        return await methods.transfer(self, name, timeout=timeout)
+
+    async def remove_member(
+        self, name: str, *, timeout: float | None = MEMBER_TIMEOUT_S
+    ) -> Administered:
+        """Remove a member. See `Client.remove_member`."""
+        return await methods.remove_member(self, name, timeout=timeout)
+
+    async def add_member(
+        self, name: str, *, timeout: float | None = MEMBER_TIMEOUT_S
+    ) -> Administered:
+        """Allow a removed server to join again. Returns when this is committed."""
+        return await methods.add_member(self, name, timeout=timeout)
+
+    # -- the event loop ---------------------------------------------------------------------------
+
+    @cached_property
+    def _keys(self) -> Keyspace:
+        long_comparisons = Slots(LONG_CALLS_AT_A_TIME)
+        return Keyspace(
+            self._result_of,
+            self._timeout_s,
+            self._cluster,
+            long_comparisons,
+            self._results_of,
+            begin=self._begin_for,
+        )
+
+    async def _sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+    async def _run_slow(self, function: Callable[[], T]) -> T:
+        return await asyncio.to_thread(function)
 
     async def _ask_servers(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
-        """Ask servers at the same time."""
         self._link.require_cluster_key()
         asked = {
             str(question.server): self._outcomes[self._begin(question, timeout_s)]
             for question, timeout_s in questions
         }
         return dict(zip(asked, await asyncio.gather(*asked.values()), strict=True))
-
-    async def store(
-        self, server: str, prefix: str | bytes = "", *, timeout: float | None = None
-    ) -> Dump:
-        """The keys in one server's own store. See `Client.store`."""
-        address, timeout = await self._find(server, timeout)
-        listing = await self._call(calls.store(address, prefix), Listing, timeout)
-        return Dump(
-            self._directory.name_of(address) or server, listing.applied_index, listing.items
-        )
-
-    async def stop(self, server: str, *, timeout: float | None = None) -> Administered:
-        """Stop the process of one server, which is given by name or as `HOST:PORT`."""
-        address, timeout = await self._find(server, timeout, is_change=True)
-        stopped = await self._call(calls.stop(address), Administered, timeout)
-        self._directory.expect_silence(address)
-        return stopped
-
-    async def transfer(
-        self, name: str | None = None, *, timeout: float | None = None
-    ) -> Administered:
-        """Transfer leadership to `name`, or to a follower that the leader chooses."""
-        return await self._call(calls.transfer(name), Administered, timeout)
-
-    async def remove_member(
-        self, name: str, *, timeout: float | None = MEMBER_TIMEOUT_S
-    ) -> Administered:
-        """Remove a member. See `Client.remove_member`."""
-        return await self._call(calls.remove_member(name), Administered, timeout)
-
-    async def add_member(
-        self, name: str, *, timeout: float | None = MEMBER_TIMEOUT_S
-    ) -> Administered:
-        """Allow a removed server to join again. Returns when this is committed."""
-        return await self._call(calls.add_member(name), Administered, timeout)
-
-    async def _find(
-        self, server: str, timeout: float | None, *, is_change: bool = False
-    ) -> tuple[str, float]:
-        """The address of a server that is given by name, and the rest of the call's timeout.
-
-        If the name is not known yet, the known servers are asked.
-        """
-        timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        began_us = monotonic_us()
-        if self._directory.address_of(server) is None:
-            # `status` may ask twice, because answers name more servers.
-            await self.status(timeout=min(STATUS_TIMEOUT_S, timeout_s / 4))
-        address = self._directory.require_address(server, is_change=is_change)
-        left_s = timeout_s - (monotonic_us() - began_us) / 1_000_000
-        return address, max(left_s, timeout_s / 4)
-
-    # -- the event loop ---------------------------------------------------------------------------
-
-    async def _call(
-        self, operation: Operation, kind: type[ValueT], timeout: float | None = None
-    ) -> ValueT:
-        timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        return calls.value_or_raise(await self._result_of(operation, timeout_s), kind)
 
     async def _result_of(self, operation: Operation, timeout_s: float) -> Value | ClientError:
         handle = self._begin(operation, timeout_s)

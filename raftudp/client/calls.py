@@ -1,31 +1,17 @@
-"""Builds the requests of both clients, and processes their results. Text is encoded as UTF-8."""
+"""Builds requests from a caller's arguments, and runs them. Text is encoded as UTF-8.
+
+A request that only one method needs is built there, in `methods`.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from enum import Enum
 from math import inf, isfinite
 from typing import Any, Final, Protocol, TypeAlias, TypeGuard, TypeVar
 
-from raftudp.client.requests import (
-    Administer,
-    AskMachine,
-    Get,
-    ListKeys,
-    Question,
-    TimedQuestions,
-    check_limits,
-)
-from raftudp.client.results import (
-    Deleted,
-    Executed,
-    Listing,
-    PrefixDeleted,
-    Replied,
-    Reported,
-    Transacted,
-    Value,
-)
+from raftudp.client.requests import Administer, AskMachine, Get, ListKeys, Operation, Question
+from raftudp.client.results import Replied, Reported, Value
 from raftudp.common.clock import monotonic_us
 from raftudp.errors import (
     CallRejected,
@@ -41,22 +27,16 @@ from raftudp.store.commands import (
     Call,
     CallStatus,
     CompareAndSet,
-    Delete,
     Put,
     PutWithTtl,
     RenewTtl,
     Transaction,
 )
-from raftudp.store.keys.commands import (
-    DeletePrefix,
-)
-from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import (
     AddMember,
     LifetimeRequest,
     RaiseLevel,
     RemoveMember,
-    Request,
     StatusAnswer,
     Stop,
     Transfer,
@@ -209,42 +189,6 @@ def get(key: str | bytes, *, stale: bool) -> Get:
     return Get(in_bytes(key), stale)
 
 
-def get_at(key: str | bytes, revision: int, *, stale: bool) -> ListKeys:
-    """Build the request to read a key at a revision."""
-    check_limits(wanted := get(key, stale=stale))
-    return ListKeys(wanted.key, None, 1, stale, revision=_revision(revision), is_one_key=True)
-
-
-def item_at(listing: Listing) -> Item | None:
-    """The result of that request."""
-    return next(iter(listing.items), None)
-
-
-def _revision(revision: object) -> int:
-    """0 stands for None: the current one."""
-    if revision is None:
-        return 0
-    if type(revision) is not int or not 1 <= revision <= INTEGER_MAXIMUM:
-        raise InvalidRequest(f"a revision is an integer from 1 to 2^63 - 1, not {revision!r}")
-    return revision
-
-
-def delete(key: str | bytes) -> Delete:
-    """Build the request to delete a key."""
-    return Delete(in_bytes(key))
-
-
-def delete_prefix(prefix: str | bytes) -> DeletePrefix:
-    """Build the request to delete the keys that begin with a prefix."""
-    return DeletePrefix(in_bytes(prefix))
-
-
-def prefix_result(executed: Executed) -> PrefixDeleted:
-    """The result of that request."""
-    receipt = executed.receipt
-    return PrefixDeleted(None if receipt.failure else receipt.numbers[0], executed.revision)
-
-
 def compare_and_set(
     key: str | bytes, expected: Expected, value: str | bytes, ttl: float | None = None
 ) -> CompareAndSet | PutWithTtl | Transaction:
@@ -320,35 +264,9 @@ def expectation(content: Expected) -> bytes | int:
     return in_bytes(content)
 
 
-def delete_result(expected: Expected, transacted: Transacted) -> Deleted:
-    """The result of a conditional delete. `found` is false if the key was expected to be absent."""
-    found = transacted.done and expected not in (None, 0)
-    return Deleted(found, transacted.revision, transacted.request_id)
-
-
 def absent(key: str | bytes) -> KeyNotFound:
     """The error of a write that must not create its key."""
     return KeyNotFound(f"not done: the key {key!r} is absent. It may have expired")
-
-
-def call_update(
-    item: Item | None, function: Callable[[bytes | None], str | bytes | None]
-) -> tuple[bytes | None, bytes | None]:
-    """The present value of a key, and the new one: the result of `function`."""
-    before = None if item is None else item.value
-    value = function(before)
-    return before, None if value is None else in_bytes(value)
-
-
-def updated(
-    key: str | bytes, before: Item | None, value: bytes, revision: int, *, keep_lease: bool
-) -> Item:
-    """A key after a write."""
-    item = Item(in_bytes(key), value, revision)
-    if before is None:
-        return item
-    lease = before.lease if keep_lease else 0
-    return item.with_numbers((before.create_revision, before.version + 1, lease))
 
 
 class TimeLeft:
@@ -363,41 +281,6 @@ class TimeLeft:
         if left_us <= 0:
             raise NotDone("not done: other clients changed the key each time; try again")
         return left_us / 1_000_000
-
-
-def list_keys(
-    prefix: str | bytes,
-    after: str | bytes | None,
-    limit: int | None,
-    *,
-    stale: bool,
-    revision: int | None = None,
-) -> ListKeys:
-    """Build the request for the keys that begin with a prefix."""
-    last = None if after is None else in_bytes(after)
-    return ListKeys(in_bytes(prefix), last, limit, stale, revision=_revision(revision))
-
-
-def read_page(
-    prefix: str | bytes,
-    after: bytes | None,
-    server: str | None,
-    limit: int | None = None,
-    size_bytes: int = 0,
-    *,
-    revision: int | None = None,
-) -> ListKeys:
-    """Build the request for one page of keys, from the leader or from one server's own store."""
-    return ListKeys(
-        in_bytes(prefix),
-        None if after is None else in_bytes(after),
-        limit,
-        server is not None,
-        server,
-        is_one_page=True,
-        page_bytes=size_bytes,
-        revision=_revision(revision),
-    )
 
 
 def store(address: str, prefix: str | bytes) -> ListKeys:
@@ -425,6 +308,26 @@ def add_member(name: str) -> Administer:
     return Administer(None, AddMember(name))
 
 
+class Driver(Protocol):
+    """Runs the operations of a session."""
+
+    _timeout_s: float
+    """For calls without their own."""
+
+    @property
+    def _result_of(self) -> Callable[[Operation, float], Awaitable[Value | ClientError]]:
+        """Checks the limits of an operation, submits it, and waits for so many seconds."""
+
+
+async def run(
+    driver: Driver, operation: Operation, kind: type[ValueT], timeout: float | None
+) -> ValueT:
+    """Run an operation whose result has this type. Raises ClientError."""
+    timeout_s = driver._timeout_s if timeout is None else timeout_of(timeout, InvalidRequest)
+    outcome = await driver._result_of(operation, timeout_s)
+    return outcome if isinstance(outcome, kind) else value_or_raise(outcome, kind)
+
+
 def value_or_raise(outcome: Value | ClientError, kind: type[ValueT]) -> ValueT:
     """Return the result of an operation, or raise its error."""
     if isinstance(outcome, ClientError):
@@ -436,11 +339,6 @@ def value_or_raise(outcome: Value | ClientError, kind: type[ValueT]) -> ValueT:
 def lifetime(key: str | bytes) -> Question:
     """Build the request for the time that a key still lives."""
     return Question(LifetimeRequest(0, in_bytes(key)))
-
-
-def to_each(servers: Iterable[str], message: Request, timeout_s: float) -> TimedQuestions:
-    """Build the same question for each of these servers."""
-    return [(Question(message, server), timeout_s) for server in dict.fromkeys(servers)]
 
 
 def answers(outcomes: Mapping[str, Value | ClientError], kind: type[ValueT]) -> dict[str, ValueT]:

@@ -5,21 +5,28 @@ from __future__ import annotations
 from abc import abstractmethod
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from raftudp.client import calls
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.not_copied import NotCopied
+from raftudp.client.requests import Operation, TimedQuestions
+from raftudp.client.results import Value
+from raftudp.compat.clients.methods import RELEASED, add_released_methods
 from raftudp.consensus.vocabulary import Cluster
+from raftudp.errors import ClientError
 
 if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from pathlib import Path
 
     from raftudp.client.connection.link import Link
+    from raftudp.client.keys import Keyspace
+
+T = TypeVar("T")
 
 
 class ClientBase(NotCopied):
-    """The parts of a client that never wait."""
+    """The parts of a client that never wait, and what each driver must add."""
 
     def __init__(
         self,
@@ -65,6 +72,47 @@ class ClientBase(NotCopied):
     def _cluster(self) -> Cluster | None:
         """The cluster that answered last."""
 
+    @abstractmethod
+    def _begin_anew(self) -> None:
+        """See `begin_anew`."""
+
+    # The coroutines of `methods` wait only through these. Those of `Client` block.
+
+    @abstractmethod
+    async def _result_of(self, operation: Operation, timeout_s: float) -> Value | ClientError:
+        """Run an operation. It ends if its caller is interrupted or cancelled."""
+
+    @abstractmethod
+    async def _results_of(
+        self, operations: Sequence[Operation], timeout_s: float
+    ) -> list[Value | ClientError]:
+        """Run operations at the same time."""
+
+    @abstractmethod
+    async def _ask_servers(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
+        """Ask servers at the same time."""
+
+    @abstractmethod
+    async def _sleep(self, seconds: float) -> None:
+        """Pause."""
+
+    @abstractmethod
+    async def _run_slow(self, function: Callable[[], T]) -> T:
+        """Call a function that would block an event loop."""
+
+    @property
+    @abstractmethod
+    def _keys(self) -> Keyspace:
+        """See `keyspace_of`."""
+
+    def __init_subclass__(cls, **options: object) -> None:
+        super().__init_subclass__(**options)
+        if ClientBase in cls.__bases__:
+            add_released_methods(cls)
+
+    def __dir__(self) -> list[str]:
+        return [name for name in super().__dir__() if name not in RELEASED]
+
     @property
     def cluster(self) -> Cluster | None:
         """The cluster that answered last, with its recovery epoch. None until it is known."""
@@ -83,3 +131,16 @@ class ClientBase(NotCopied):
     def cluster_id(self) -> bytes | None:
         """The ID of the cluster. None until it is known."""
         return cluster.cluster_id if (cluster := self._cluster()) else None
+
+
+def keyspace_of(client: ClientBase) -> Keyspace:
+    """The calls of etcd's model, for other parts of raftudp."""
+    return client._keys
+
+
+def begin_anew(client: ClientBase) -> None:
+    """Continue with the next cluster that answers, after a new cluster has replaced the old one.
+
+    Pending calls end as if their time were over.
+    """
+    client._begin_anew()

@@ -1,16 +1,34 @@
 """Lets the blocking client run the coroutines that both clients share."""
 
-from collections.abc import Coroutine
-from typing import Any, TypeVar
+from collections.abc import Callable, Coroutine
+from typing import Any, ParamSpec, TypeVar
 
+P = ParamSpec("P")
 T = TypeVar("T")
 
 
-def blocking(call: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine of a `Client`. Its requests block, so it never suspends."""
+class StoppedIteration(RuntimeError):
+    """Carries the StopIteration of a user's function, which can't leave a coroutine."""
+
+
+def run_blocking(
+    function: Callable[P, Coroutine[Any, Any, T]], /, *arguments: P.args, **options: P.kwargs
+) -> T:
+    """Run a coroutine function for a `Client`. Its requests block, so it never suspends.
+
+    The coroutine is created here, just before it starts. If Ctrl-C came between the two, Python
+    would warn that it was never awaited.
+    """
     try:
-        call.send(None)
+        function(*arguments, **options).send(None)
     except StopIteration as end:
         result: T = end.value
         return result
+    except StoppedIteration as carrier:
+        raise carrier.args[0] from None
     raise AssertionError("only the calls of an `AsyncClient` suspend")
+
+
+def blocking(call: Coroutine[Any, Any, T]) -> T:
+    """The same for a coroutine that exists already."""
+    return run_blocking(lambda: call)

@@ -36,14 +36,12 @@ from raftudp.store.commands import (
 from raftudp.store.commands import Operation as LoggedOperation
 from raftudp.store.keys.commands import (
     Compare,
-    DeletePrefix,
     GetRange,
     KeyspaceWrite,
     Page,
     PlainPut,
     PutKey,
     Refuse,
-    RestoreKey,
     RevokeLease,
     Target,
     Txn,
@@ -374,23 +372,25 @@ def _check_other(operation: _Other) -> None:
 
 
 def _check_keyspace(operation: KeyspaceWrite) -> None:
-    match operation:
-        case RestoreKey(key=key, value=value):
-            _check_key(key)
-            _check_value("value", value)
-        case DeletePrefix(prefix):
-            _check_key_length("a prefix", prefix)
-        case Txn():
-            count, size_bytes = _measure_parts(operation, 1)
-            if count > TRANSACTION_KEYS_MAXIMUM:
-                raise InvalidRequest(
-                    f"a transaction has at most {TRANSACTION_KEYS_MAXIMUM:,} parts, not {count:,}"
-                )
-            # A command has room for twice that, so most need no check.
-            if size_bytes + PART_OVERHEAD_BYTES * count > VALUE_BYTES_MAXIMUM:
-                _check_transaction_size(operation)
-        case _:
-            pass  # `client.keys` checks the numbers
+    """Fields are checked by their names, so a new command needs nothing here. The coroutine that
+    builds it checks its numbers.
+    """
+    if isinstance(operation, Txn):
+        count, size_bytes = _measure_parts(operation, 1)
+        if count > TRANSACTION_KEYS_MAXIMUM:
+            raise InvalidRequest(
+                f"a transaction has at most {TRANSACTION_KEYS_MAXIMUM:,} parts, not {count:,}"
+            )
+        # A command has room for twice that, so most need no check.
+        if size_bytes + PART_OVERHEAD_BYTES * count > VALUE_BYTES_MAXIMUM:
+            _check_transaction_size(operation)
+        return
+    if (key := getattr(operation, "key", None)) is not None:
+        _check_key(key)
+    if (value := getattr(operation, "value", None)) is not None:
+        _check_value("value", value)
+    if (prefix := getattr(operation, "prefix", None)) is not None:
+        _check_key_length("a prefix", prefix)
 
 
 def _measure_parts(branches: Txn, depth: int) -> tuple[int, int]:

@@ -8,7 +8,8 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
-from raftudp.client.calls import value_or_raise
+from raftudp.client.calls import run, value_or_raise
+from raftudp.client.coroutines import run_blocking
 from raftudp.client.requests import Administer
 from raftudp.client.results import Administered, RestoreResult, Value
 from raftudp.client.udp_client import Client
@@ -30,13 +31,17 @@ class RestoreRequests:
 
     def open_cluster(self, cluster: Cluster, *, timeout: float) -> Administered:
         """Open a new cluster so that it refuses reads and writes until a restore has ended."""
-        return self._client._call(Administer(None, OpenForRestore(cluster)), Administered, timeout)
+        return run_blocking(
+            run, self._client, Administer(None, OpenForRestore(cluster)), Administered, timeout
+        )
 
     def execute(self, command: RestoreOperation, *, timeout: float) -> RestoreResult:
         """Send one command. The first one raises the cluster's feature level."""
         if isinstance(command, BeginRestore):  # the session would wait for members that are down
-            self._client._call(Administer(None, ForceLevel(RESTORES)), Administered, timeout)
-        return self._client._call(command, RestoreResult, timeout)
+            run_blocking(
+                run, self._client, Administer(None, ForceLevel(RESTORES)), Administered, timeout
+            )
+        return run_blocking(run, self._client, command, RestoreResult, timeout)
 
     def send_blocks(
         self, blocks: Iterable[RestoreBlock], *, timeout: float

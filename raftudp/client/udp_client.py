@@ -3,20 +3,16 @@
 from __future__ import annotations
 
 import builtins
-import os
 import time
 import warnings
 import weakref
-from bisect import bisect_left
-from collections import deque
-from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
-from functools import cached_property, partial
-from itertools import islice
+from functools import cached_property
 from queue import SimpleQueue
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
-from raftudp.client import calls
+from raftudp.client import calls, methods
 from raftudp.client.calls import (
     DIAGNOSIS_TIMEOUT_S,
     LOCK_TTL_S,
@@ -26,31 +22,21 @@ from raftudp.client.calls import (
     Expected,
     LeaseOrId,
     NoCondition,
-    ValueT,
 )
 from raftudp.client.client_base import ClientBase
 from raftudp.client.connection.session_thread import ResultQueue, SessionThread
-from raftudp.client.locks.lock_progress import Holder, holder_of, key_of
-from raftudp.client.requests import (
-    Administer,
-    ConditionalChange,
-    Operation,
-    Question,
-    TimedQuestions,
-)
+from raftudp.client.coroutines import run_blocking
+from raftudp.client.locks.lock_progress import Holder
+from raftudp.client.requests import Operation, TimedQuestions
 from raftudp.client.results import (
     Administered,
     Deleted,
     Dump,
-    Executed,
     FeatureLevel,
-    Fetched,
-    Found,
     Items,
     Listing,
     PrefixDeleted,
     Renewed,
-    Replied,
     Reported,
     ServerReport,
     Swapped,
@@ -58,53 +44,12 @@ from raftudp.client.results import (
     Value,
     Written,
 )
-from raftudp.common.clock import monotonic_s, monotonic_us
-from raftudp.consensus.vocabulary import Cluster, Membership
+from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis.reports import Explanation
-from raftudp.errors import ClientError, NotDone
-from raftudp.limits import (
-    INTEGER_MAXIMUM,
-    KIB,
-    LONG_PAGE_BYTES,
-    MIB,
-    REVISION_MINIMUM_MAXIMUM,
-    SESSION_OUTSTANDING_MAXIMUM,
-    TOKEN_MINIMUM_MAXIMUM,
-    TTL_MS_MINIMUM,
-)
-from raftudp.store.commands import (
-    RESTORED,
-    CompareAndSet,
-    Delete,
-    PutWithTtl,
-    RenewTtl,
-    RestoreMachine,
-    Transaction,
-)
-from raftudp.store.keys.commands import (
-    AdvanceRevision,
-    FinishRestore,
-    GrantLease,
-    KeepLease,
-    RestoreKey,
-)
+from raftudp.errors import ClientError
+from raftudp.limits import INTEGER_MAXIMUM
 from raftudp.store.keys.items import Item
-from raftudp.wire.client_messages import (
-    Backup,
-    BackupNoted,
-    BackupSaved,
-    CreateCluster,
-    DiagnosisAnswer,
-    DiagnosisRequest,
-    ForceSkip,
-    HistoryAnswer,
-    HistoryRequest,
-    LifetimeAnswer,
-    OpenCluster,
-    RecoverEpoch,
-    SkipCommand,
-    Status,
-)
+from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer
 
 if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from raftudp.client.connection.link import Link
@@ -115,27 +60,8 @@ if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from raftudp.client.locks.thread_keeper import ThreadKeeper
     from raftudp.client.watches.mirror import Mirror
     from raftudp.client.watches.watch_iterator import Watch
-    from raftudp.store.slices import MachineSlice
 
 T = TypeVar("T")
-
-ADMINISTRATION_STEPS: Final = (
-    *("create_cluster", "found_cluster", "recover_epoch", "open_cluster", "skip_command"),
-    *("fetch_backup", "restore_machine", "raise_token", "create_all", "change_all"),
-    "ask_for_block",
-    "report_backup",
-    *("advance_revision", "finish_restore", "grant_leases", "raise_to_floor"),
-)
-"""Methods of `Client` that are not for applications. `raftudp.administration` calls them."""
-ONLY_BLOCKING: Final = ("lifetimes", "keys_with_ttl", "list_page")
-"""Reads that `AsyncClient` does not have."""
-TRANSACTIONS_TIMEOUT_S: Final = 3.0
-"""How long to wait for members whose version is not known."""
-CHANGES_AT_A_TIME: Final = SESSION_OUTSTANDING_MAXIMUM
-CHANGES_BYTES_AT_A_TIME: Final = (128 * KIB, 16 * MIB)
-"""At first, and at most."""
-LIFETIMES_AT_A_TIME: Final = 64
-RESTORED_BYTES_AT_A_TIME: Final = 512 * KIB
 
 
 class Client(ClientBase):
@@ -177,30 +103,10 @@ class Client(ClientBase):
         self._thread.end()
         self._thread.join()
 
-    def begin_anew(self) -> None:
-        """Continue with the next cluster that answers.
-
-        Call this after a new cluster replaced the old one. Otherwise the client ignores the new
-        one. Pending calls end as if their time were over.
-        """
+    def _begin_anew(self) -> None:
         self._thread.renew(self._open_link(self._thread.wake))
 
     # -- keys and values --------------------------------------------------------------------------
-
-    @property
-    def keys(self) -> Keyspace:
-        """The calls that other parts of raftudp build on. Run them with `keys.blocking`."""
-        from raftudp.client.keys import Keyspace
-
-        async def result_of(operation: Operation, timeout_s: float) -> Value | ClientError:
-            return self._result_of(operation, timeout_s)
-
-        async def results_of(
-            operations: Sequence[Operation], timeout_s: float
-        ) -> Sequence[Value | ClientError]:
-            return self._results_of(operations, timeout_s)
-
-        return Keyspace(result_of, self._timeout_s, self._cluster, results_of=results_of)
 
     def put(
         self,
@@ -224,20 +130,17 @@ class Client(ClientBase):
 
         With `must_exist`, raises KeyNotFound if the key is absent, and writes nothing.
         """
-        if lease is None and not keep_lease and not must_exist:
-            return self._call(calls.put(key, value, ttl), Written, timeout)
-        from raftudp.client.keys import blocking
-
-        call = self.keys.put_with_lease(
+        return run_blocking(
+            methods.put,
+            self,
             key,
             value,
-            lease,
+            ttl=ttl,
+            lease=lease,
             keep_lease=keep_lease,
             must_exist=must_exist,
-            ttl=ttl,
             timeout=timeout,
         )
-        return Written(*blocking(call)[1:])
 
     def get(
         self,
@@ -254,10 +157,7 @@ class Client(ClientBase):
         With `revision`, the key as it was then. Raises Compacted if the history no longer has that
         revision, and FutureRevision if it does not exist yet. See raftudp/docs/keys.md#reads.
         """
-        if revision is not None:
-            wanted = calls.get_at(key, revision, stale=stale)
-            return calls.item_at(self._call(wanted, Listing, timeout))
-        return self._call(calls.get(key, stale=stale), Found, timeout).item
+        return run_blocking(methods.get, self, key, revision=revision, stale=stale, timeout=timeout)
 
     def delete(
         self,
@@ -271,10 +171,7 @@ class Client(ClientBase):
         With `expected`, only if the key has this value, or (a number) this revision. The result is
         false if no key was deleted, also without `expected`: the key was absent.
         """
-        if isinstance(expected, NoCondition):
-            return self._call(calls.delete(key), Deleted, timeout)
-        operation = calls.transact({key: expected}, delete=[key])
-        return calls.delete_result(expected, self._call(operation, Transacted, timeout))
+        return run_blocking(methods.delete, self, key, expected=expected, timeout=timeout)
 
     def delete_prefix(self, prefix: str | bytes, *, timeout: float | None = None) -> PrefixDeleted:
         """Delete all keys that begin with `prefix`, at one revision. There may be any number.
@@ -283,7 +180,7 @@ class Client(ClientBase):
         `raftudp/system/`. The first call in a cluster needs all members to run. After it, the
         cluster can't go back to a version without this call.
         """
-        return calls.prefix_result(self._call(calls.delete_prefix(prefix), Executed, timeout))
+        return run_blocking(methods.delete_prefix, self, prefix, timeout=timeout)
 
     def compare_and_set(
         self,
@@ -300,23 +197,17 @@ class Client(ClientBase):
         the key is absent. The result is false if the key was different. `ttl`, `lease` and
         `keep_lease` are as for `put`.
         """
-        if lease is not None or keep_lease:
-            from raftudp.client.keys import blocking
-
-            call = self.keys.put_with_lease(
-                key,
-                value,
-                lease,
-                keep_lease=keep_lease,
-                ttl=ttl,
-                expected=expected,
-                timeout=timeout,
-            )
-            return blocking(call)
-        operation = calls.compare_and_set(key, expected, value, ttl)
-        if isinstance(operation, Transaction):
-            return Swapped(*self._call(operation, Transacted, timeout))
-        return self._call(operation, Swapped, timeout)
+        return run_blocking(
+            methods.compare_and_set,
+            self,
+            key,
+            expected,
+            value,
+            ttl=ttl,
+            lease=lease,
+            keep_lease=keep_lease,
+            timeout=timeout,
+        )
 
     def renew(
         self, key: str | bytes, revision: int, ttl: float, *, timeout: float | None = None
@@ -326,42 +217,19 @@ class Client(ClientBase):
         Watches do not see a renewal, and the revision stays. Returns a result that is false if the
         key has expired, was changed, or has no time to live.
         """
-        return self._call(calls.renew(key, revision, ttl), Renewed, timeout)
+        return run_blocking(methods.renew, self, key, revision, ttl, timeout=timeout)
 
     def lifetime(self, key: str | bytes, *, timeout: float | None = None) -> float | None:
         """How many seconds `key` lives at most, if nobody renews its time to live or its lease.
         None if it is absent, or has neither.
         """
-        found = self._call(calls.lifetime(key), LifetimeAnswer, timeout)
-        return None if found.left_us is None else found.left_us / 1_000_000
+        return run_blocking(methods.lifetime, self, key, timeout=timeout)
 
     def lifetimes(
         self, keys: Iterable[bytes], *, timeout: float | None = None
     ) -> Iterator[tuple[bytes, float | None]]:
         """Each key with its `lifetime`, faster than one call for each."""
-        remaining, timeout_s = iter(keys), calls.call_timeout(timeout, self._timeout_s)
-        while some := [*islice(remaining, LIFETIMES_AT_A_TIME)]:
-            answers = self._results_of([*map(calls.lifetime, some)], timeout_s)
-            for key, answer in zip(some, answers, strict=True):
-                left_us = calls.value_or_raise(answer, LifetimeAnswer).left_us
-                yield key, None if left_us is None else left_us / 1_000_000
-
-    def keys_with_ttl(self, keys: Iterable[bytes], *, timeout: float | None = None) -> set[bytes]:
-        """Which of these keys have a time to live. Give only keys without a lease.
-
-        This is much faster than `lifetimes` if few keys have one.
-        """
-        remaining, timeout_s = sorted(keys), calls.call_timeout(timeout, self._timeout_s)
-        found, at, count = set(), 0, 1  # the first answer is often enough
-        while some := remaining[at : at + count]:
-            at, count = at + len(some), LIFETIMES_AT_A_TIME
-            answers = self._results_of([*map(calls.lifetime, some)], timeout_s)
-            for key, answer in zip(some, answers, strict=True):
-                told = calls.value_or_raise(answer, LifetimeAnswer)
-                if told.left_us is not None:
-                    found.add(key)
-                at = bisect_left(remaining, told.no_ttl_before, at)
-        return found
+        return methods.lifetimes(self, keys, timeout=timeout)
 
     def transact(
         self,
@@ -376,14 +244,14 @@ class Client(ClientBase):
         `expect` has for each key its value, its revision (a number), or None: it is absent. The
         result is false if a key was different. Then nothing was changed.
         """
-        return self._call(calls.transact(expect, put, delete), Transacted, timeout)
+        return run_blocking(methods.transact, self, expect, put, delete, timeout=timeout)
 
     def call(self, command: str | bytes, *, timeout: float | None = None) -> bytes:
         """Execute a command of your own state machine, once, and return its result.
 
         Raises NotDone if the state machine rejects the command or fails.
         """
-        return calls.reply(self._call(calls.call(command), Replied, timeout))
+        return run_blocking(methods.call, self, command, timeout=timeout)
 
     def ask(
         self, query: str | bytes, *, stale: bool = False, timeout: float | None = None
@@ -393,8 +261,7 @@ class Client(ClientBase):
         Linearizable; or with `stale`, from what any one server holds, which may be older. Raises
         NotDone if the state machine rejects the query or fails.
         """
-        operation = calls.ask(query, stale=stale)
-        return calls.reply(self._call(operation, Replied, timeout))
+        return run_blocking(methods.ask, self, query, stale=stale, timeout=timeout)
 
     def update(
         self,
@@ -415,21 +282,9 @@ class Client(ClientBase):
         Raises NoAnswer if the key could not be read, and NotDone if the time was over before it was
         written: nothing was changed. After OutcomeUnknown, it may have been changed.
         """
-        left = calls.TimeLeft(calls.call_timeout(timeout, self._timeout_s))
-        while True:
-            item = self.get(key, timeout=left.seconds())
-            if keep_lease and item is None:
-                raise calls.absent(key)
-            before, value = calls.call_update(item, function)
-            if value == before:
-                return item
-            if value is None:
-                if self.delete(key, expected=before, timeout=left.seconds()):
-                    return None
-            elif swapped := self.compare_and_set(
-                key, before, value, keep_lease=keep_lease, timeout=left.seconds()
-            ):
-                return calls.updated(key, item, value, swapped.revision, keep_lease=keep_lease)
+        return run_blocking(
+            methods.update, self, key, function, keep_lease=keep_lease, timeout=timeout
+        )
 
     def list(
         self,
@@ -450,9 +305,16 @@ class Client(ClientBase):
         The timeout applies to each page of a long list. If the history loses its revision
         meanwhile, the list begins again. After five attempts it raises NoAnswer.
         """
-        operation = calls.list_keys(prefix, after, limit, stale=stale, revision=revision)
-        listing = self._call(operation, Listing, timeout)
-        return Items(listing.items, listing.revision)
+        return run_blocking(
+            methods.list_keys,
+            self,
+            prefix,
+            after=after,
+            limit=limit,
+            revision=revision,
+            stale=stale,
+            timeout=timeout,
+        )
 
     def watch(
         self,
@@ -557,7 +419,7 @@ class Client(ClientBase):
 
     def holder(self, name: str, *, timeout: float | None = None) -> Holder | None:
         """Who holds the lock `name`; None if nobody does."""
-        return holder_of(self.get(key_of(name), timeout=timeout))
+        return run_blocking(methods.holder, self, name, timeout=timeout)
 
     def read_page(
         self,
@@ -580,10 +442,16 @@ class Client(ClientBase):
         To page through one moment, pass the `revision` of the first page with each later `after`.
         That raises Compacted if the history has lost it.
         """
-        return self._call(
-            calls.read_page(prefix, after, server, limit, size_bytes, revision=revision),
-            Listing,
-            timeout,
+        return run_blocking(
+            methods.read_page,
+            self,
+            prefix,
+            after,
+            limit=limit,
+            size_bytes=size_bytes,
+            revision=revision,
+            server=server,
+            timeout=timeout,
         )
 
     # -- leases -----------------------------------------------------------------------------------
@@ -635,30 +503,27 @@ class Client(ClientBase):
         """Create a lease. It expires after `ttl` whole seconds, unless `renew_lease` is called.
         `lease_id` is as for `lease`.
         """
-        return self._run(
-            self.keys.grant(calls.lease_seconds(ttl), calls.lease_id(lease_id), timeout=timeout)
-        )
+        return run_blocking(methods.grant_lease, self, ttl, lease_id=lease_id, timeout=timeout)
 
     def renew_lease(self, lease: LeaseOrId, *, timeout: float | None = None) -> LeaseInfo:
         """Start the time to live of a lease again. Raises LeaseNotFound if it has ended."""
-        return self._run(self.keys.keep_alive(calls.lease_id(lease), timeout=timeout))
+        return run_blocking(methods.renew_lease, self, lease, timeout=timeout)
 
     def revoke_lease(self, lease: LeaseOrId, *, timeout: float | None = None) -> int:
         """End a lease, and delete all its keys at once. Returns the revision after that. Raises
         LeaseNotFound if it has ended already.
         """
-        return self._run(self.keys.revoke(calls.lease_id(lease), timeout=timeout))
+        return run_blocking(methods.revoke_lease, self, lease, timeout=timeout)
 
     def lease_info(
         self, lease: LeaseOrId, keys: bool = False, *, timeout: float | None = None
     ) -> LeaseInfo:
         """The times of a lease, and with `keys` its keys. Raises LeaseNotFound if it has ended."""
-        lease_id = calls.lease_id(lease)
-        return self._run(self.keys.time_to_live(lease_id, with_keys=keys, timeout=timeout))
+        return run_blocking(methods.lease_info, self, lease, keys, timeout=timeout)
 
     def leases(self, *, timeout: float | None = None) -> builtins.list[int]:
         """The IDs of all leases in the cluster."""
-        return [*(self._run(self.keys.leases(timeout=timeout))).leases]
+        return run_blocking(methods.leases, self, timeout=timeout)
 
     # -- servers ----------------------------------------------------------------------------------
 
@@ -667,31 +532,19 @@ class Client(ClientBase):
 
         A server that did not answer last time gets less time than `timeout`.
         """
-        timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        outcomes: dict[str, Value | ClientError] = {}
-        while questions := self._directory.questions(outcomes, timeout_s):
-            answered = self._ask_servers(questions)
-            self._directory.learn(answered)
-            outcomes |= answered
-        return self._directory.report(outcomes)
+        return run_blocking(methods.status, self, timeout=timeout)
 
     def explain(self, *, timeout: float | None = STATUS_TIMEOUT_S) -> Explanation:
         """Say why the cluster does not work, or that it works. All servers are asked, with
         `timeout` for each. If there is an election, this waits up to two seconds for its end.
         """
-        from raftudp.client.inspection import explanation
-
-        return explanation.explain(self, lambda: self.status(timeout=timeout), self._places)
+        return run_blocking(methods.explain, self, timeout=timeout)
 
     def feature_level(self, *, timeout: float | None = STATUS_TIMEOUT_S) -> FeatureLevel:
         """The feature level of the cluster, and the servers that are too old for the newest one.
         The servers update what they tell several times a second.
         """
-        from raftudp.client.inspection.levels import feature_level_of
-
-        reports = self.status(timeout=timeout)
-        answering = [report.server for report in reports if report.answer is not None]
-        return feature_level_of(reports, self.ask_diagnosis(answering))
+        return run_blocking(methods.feature_level, self, timeout=timeout)
 
     def raise_feature_level(self, *, timeout: float | None = None) -> Administered:
         """Give the cluster the newest feature level, unless it has it. Afterwards replicas can't
@@ -699,7 +552,7 @@ class Client(ClientBase):
 
         All members must run. Raises `NotDone`, and names a member that is too old or silent.
         """
-        return self._call(calls.RAISE_LEVEL, Administered, timeout)
+        return run_blocking(methods.raise_feature_level, self, timeout=timeout)
 
     def ask_diagnosis(
         self, servers: Iterable[str], *, timeout: float = DIAGNOSIS_TIMEOUT_S
@@ -707,8 +560,7 @@ class Client(ClientBase):
         """What these servers, given as `HOST:PORT`, know about their machines and connections.
         Servers that don't answer are left out.
         """
-        questions = calls.to_each(servers, DiagnosisRequest(0), timeout)
-        return calls.answers(self._ask_servers(questions), DiagnosisAnswer)
+        return run_blocking(methods.ask_diagnosis, self, servers, timeout=timeout)
 
     def ask_history(
         self,
@@ -721,94 +573,75 @@ class Client(ClientBase):
         """The latest events of these servers, by `HOST:PORT`, and their log entries up to
         `last_index`. Servers that don't answer are left out.
         """
-        questions = calls.to_each(servers, HistoryRequest(0, last_index, entries_maximum), timeout)
-        return calls.answers(self._ask_servers(questions), HistoryAnswer)
+        return run_blocking(
+            methods.ask_history,
+            self,
+            servers,
+            last_index=last_index,
+            entries_maximum=entries_maximum,
+            timeout=timeout,
+        )
 
     def compare(self, *, timeout: float | None = None) -> Comparison:
         """Whether all replicas hold the same data. They are compared at one log index, and continue
         to work meanwhile. `timeout` is how long to wait for servers that are behind.
         """
-        from raftudp.client.inspection.comparison import PAUSE_S, ComparisonProgress
-
-        timeout_us = int(calls.call_timeout(timeout, self._timeout_s) * 1_000_000)
-        progress = ComparisonProgress(self.status(), monotonic_us(), timeout_us)
-        while True:
-            outcomes = self._ask_servers(progress.questions())
-            if comparison := progress.receive(outcomes, monotonic_us()):
-                return comparison
-            time.sleep(PAUSE_S)
+        return run_blocking(methods.compare, self, timeout=timeout)
 
     def ask_status(
         self, servers: Sequence[str], *, timeout: float
     ) -> Mapping[str, Reported | ClientError]:
         """The status of these servers, given as `HOST:PORT`, or an error for each."""
-        outcomes = self._ask_servers(calls.to_each(servers, Status(0), timeout))
-        self._directory.learn(outcomes)
-        return calls.reported(outcomes)
-
-    def _ask_servers(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
-        """Ask servers at the same time."""
-        self._thread.link.require_cluster_key()
-        asked = [(one, timeout_s, self._begin(one, timeout_s)) for one, timeout_s in questions]
-        return {str(each[0].server): self._thread.wait(*each) for each in asked}
+        return run_blocking(methods.ask_status, self, servers, timeout=timeout)
 
     def store(self, server: str, prefix: str | bytes = "", *, timeout: float | None = None) -> Dump:
         """The keys in one server's own store that begin with `prefix`. The server is given by name
         or as `HOST:PORT`.
         """
-        address, timeout = self._find(server, timeout)
-        listing = self._call(calls.store(address, prefix), Listing, timeout)
-        return Dump(
-            self._directory.name_of(address) or server, listing.applied_index, listing.items
-        )
+        return run_blocking(methods.store, self, server, prefix, timeout=timeout)
 
     def stop(self, server: str, *, timeout: float | None = None) -> Administered:
         """Stop the process of one server, which is given by name or as `HOST:PORT`."""
-        address, timeout = self._find(server, timeout, is_change=True)
-        stopped = self._call(calls.stop(address), Administered, timeout)
-        self._directory.expect_silence(address)
-        return stopped
+        return run_blocking(methods.stop, self, server, timeout=timeout)
 
     def transfer(self, name: str | None = None, *, timeout: float | None = None) -> Administered:
         """Transfer leadership to `name`, or to a follower that the leader chooses."""
-        return self._call(calls.transfer(name), Administered, timeout)
+        return run_blocking(methods.transfer, self, name, timeout=timeout)
 
     def remove_member(self, name: str, *, timeout: float | None = MEMBER_TIMEOUT_S) -> Administered:
         """Remove a member. Returns when this is committed.
 
         Raises NotDone after about ten seconds if the removal could stop the cluster.
         """
-        return self._call(calls.remove_member(name), Administered, timeout)
+        return run_blocking(methods.remove_member, self, name, timeout=timeout)
 
     def add_member(self, name: str, *, timeout: float | None = MEMBER_TIMEOUT_S) -> Administered:
         """Allow a removed server to join again. Returns when this is committed."""
-        return self._call(calls.add_member(name), Administered, timeout)
-
-    def _find(
-        self, server: str, timeout: float | None, *, is_change: bool = False
-    ) -> tuple[str, float]:
-        """The address of a server that is given by name, and the rest of the call's timeout.
-
-        If the name is not known yet, the known servers are asked.
-        """
-        timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        began_us = monotonic_us()
-        if self._directory.address_of(server) is None:
-            # `status` may ask twice, because answers name more servers.
-            self.status(timeout=min(STATUS_TIMEOUT_S, timeout_s / 4))
-        address = self._directory.require_address(server, is_change=is_change)
-        left_s = timeout_s - (monotonic_us() - began_us) / 1_000_000
-        return address, max(left_s, timeout_s / 4)
+        return run_blocking(methods.add_member, self, name, timeout=timeout)
 
     # -- the thread of the session -----------------------------------------------------------------
 
-    def _call(
-        self, operation: Operation, kind: type[ValueT], timeout: float | None = None
-    ) -> ValueT:
-        timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        return calls.value_or_raise(self._result_of(operation, timeout_s), kind)
+    @property
+    def _keys(self) -> Keyspace:
+        """It is not kept: in a cycle of references, a dropped client would not end its thread."""
+        from raftudp.client.keys import Keyspace
 
-    def _result_of(self, operation: Operation, timeout_s: float) -> Value | ClientError:
+        return Keyspace(
+            self._result_of, self._timeout_s, self._cluster, results_of=self._results_of
+        )
+
+    async def _sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    async def _run_slow(self, function: Callable[[], T]) -> T:
+        return function()
+
+    async def _ask_servers(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
+        self._thread.link.require_cluster_key()
+        asked = [(one, timeout_s, self._begin(one, timeout_s)) for one, timeout_s in questions]
+        return {str(each[0].server): self._thread.wait(*each) for each in asked}
+
+    async def _result_of(self, operation: Operation, timeout_s: float) -> Value | ClientError:
         outcome: ResultQueue = SimpleQueue()
         try:
             self._thread.submit(operation, timeout_s, outcome)
@@ -819,7 +652,7 @@ class Client(ClientBase):
             self._thread.interrupt(outcome)
             raise
 
-    def _results_of(
+    async def _results_of(
         self, operations: Sequence[Operation], timeout_s: float
     ) -> builtins.list[Value | ClientError]:
         """Run operations at the same time."""
@@ -833,231 +666,11 @@ class Client(ClientBase):
                 self._thread.interrupt(outcome)
             raise
 
-    @staticmethod
-    def _run(call: Coroutine[Any, Any, T]) -> T:
-        """Make a call of `keys`."""
-        from raftudp.client.keys import blocking
-
-        return blocking(call)
-
     def _begin(self, operation: Operation, timeout_s: float) -> ResultQueue:
         """Start a call without waiting for its result."""
         outcome: ResultQueue = SimpleQueue()
         self._thread.submit(operation, timeout_s, outcome)
         return outcome
-
-    # -- steps of administration: not for applications ---------------------------------------------
-
-    def raise_to_floor(self, *, timeout: float) -> Administered:
-        """Raise the feature level only so far that the previous release still supports it."""
-        return self._call(calls.RAISE_TO_FLOOR, Administered, timeout)
-
-    def create_cluster(
-        self, server: str, cluster: Cluster, membership: Membership, *, timeout: float
-    ) -> Administered:
-        """Tell an empty server, by `HOST:PORT`, to join a new cluster. Use
-        `administration.cluster_creation` instead, which does all steps in the safe order.
-        """
-        operation = Administer(server, CreateCluster(cluster, membership))
-        return self._call(operation, Administered, timeout)
-
-    found_cluster = create_cluster
-    """The earlier name of `create_cluster`."""
-
-    def recover_epoch(self, server: str, cluster: Cluster, *, timeout: float) -> Administered:
-        """Tell one server, by `HOST:PORT`, to continue alone in a new recovery epoch. Use
-        `administration.quorum_recovery` instead.
-        """
-        return self._call(Administer(server, RecoverEpoch(cluster)), Administered, timeout)
-
-    def open_cluster(self, cluster: Cluster, *, timeout: float) -> Administered:
-        """Tell the leader to accept clients: the last step of creating or recovering a cluster."""
-        return self._call(Administer(None, OpenCluster(cluster)), Administered, timeout)
-
-    def skip_command(self, index: int, *, timeout: float, force: bool = False) -> Administered:
-        """Tell the leader to skip a command. Use `administration.command_skipping` instead."""
-        skip = ForceSkip(index) if force else SkipCommand(index)
-        return self._call(Administer(None, skip), Administered, timeout)
-
-    def fetch_backup(
-        self, token: bytes, number: int, server: str | None, *, timeout: float
-    ) -> Fetched:
-        """Return a block of a backup, from the leader or from the server that has it."""
-        return self._call(Question(Backup(0, token, number), server), Fetched, timeout)
-
-    def report_backup(self, token: bytes, server: str | None, *, timeout: float) -> None:
-        """Tell the server that its backup is saved, for its metrics. Use `raftudp backup`."""
-        self._call(Question(BackupSaved(0, token), server), BackupNoted, timeout)
-
-    def ask_for_block(
-        self, token: bytes, number: int, server: str, *, timeout: float
-    ) -> Callable[[], Fetched] | None:
-        """Like `fetch_backup`, but returns at once, with the function that waits for the block.
-        None unless the server is known to keep the earlier blocks.
-        """
-        if not self._thread.link.session.is_pacing(server, monotonic_us()):
-            return None
-        question = Question(Backup(0, token, number), server)
-        wait = partial(self._thread.wait, question, timeout, self._begin(question, timeout))
-        return lambda: calls.value_or_raise(wait(), Fetched)
-
-    def restore_machine(self, saved: MachineSlice, expected: bytes, *, timeout: float) -> bool:
-        """Replace the state of the user's own state machine by a saved one. Returns False if its
-        state lacks the SHA-256 `expected`; with an empty one, if commands have changed the state.
-        `timeout` is for each piece. Raises NotDone if the state can't be loaded.
-        """
-        from hashlib import sha256  # it would slow down the start of all clients
-
-        name, version, data = saved
-        data += sha256(data).digest()
-        count = -(-len(data) // RESTORED_BYTES_AT_A_TIME)
-        answer = b""
-        for number in range(count):
-            start = number * RESTORED_BYTES_AT_A_TIME
-            piece = data[start : start + RESTORED_BYTES_AT_A_TIME]
-            last = (version, expected) if number == count - 1 else (0, b"")
-            operation = RestoreMachine(name, number, *last, piece)
-            answer = calls.reply(self._call(operation, Replied, timeout))
-        return answer == RESTORED
-
-    def raise_token(self, latest: int, *, timeout: float) -> None:
-        """Give out only fencing tokens above this one from now on."""
-        key = key_of(f"restore {os.urandom(8).hex()}")  # a lock that nobody else can want
-        minimum = min(latest + 1, TOKEN_MINIMUM_MAXIMUM)
-        self._call(PutWithTtl(key, b"restore", TTL_MS_MINIMUM, 0, minimum), Swapped, timeout)
-
-    def advance_revision(self, minimum: int, *, timeout: float) -> int:
-        """Continue at this revision or above. Returns the new one."""
-        advance = AdvanceRevision(min(minimum, REVISION_MINIMUM_MAXIMUM))
-        return self._call(advance, Executed, timeout).receipt.revision
-
-    def finish_restore(self, revision: int, checksum: int, *, timeout: float) -> None:
-        """All keys of etcd's snapshot with this revision and checksum are written."""
-        self._call(FinishRestore(revision, checksum), Executed, timeout)
-
-    def grant_leases(self, ttls_ms: Mapping[int, int], *, timeout: float) -> None:
-        """Create leases with these IDs. Those that exist are renewed."""
-        grants = (GrantLease(*lease) for lease in ttls_ms.items())
-        while some := [*islice(grants, CHANGES_AT_A_TIME)]:
-            existing = self._try_all(some, timeout)
-            expired = self._try_all([KeepLease(grant.lease) for grant in existing], timeout)
-            self._try_all([GrantLease(one.lease, ttls_ms[one.lease]) for one in expired], timeout)
-
-    def _try_all(
-        self, commands: Sequence[GrantLease | KeepLease], timeout_s: float
-    ) -> builtins.list[GrantLease | KeepLease]:
-        """Execute commands at the same time. Returns those that have changed nothing."""
-        begun, failed = [(one, timeout_s, self._begin(one, timeout_s)) for one in commands], []
-        for each in begun:
-            if isinstance(value := self._thread.wait(*each), ClientError):
-                raise value
-            if _is_not_made(value):
-                failed.append(each[0])
-        return failed
-
-    def list_page(self, after: bytes | None, limit: int, *, timeout: float) -> Sequence[Item]:
-        """Up to `limit` keys after `after`, in order, with about 16 MiB at most. The read is
-        linearizable.
-        """
-        page = self.read_page(b"", after, limit=limit, size_bytes=LONG_PAGE_BYTES, timeout=timeout)
-        return page.items
-
-    def create_all(
-        self, items: Iterable[Item], *, timeout: float
-    ) -> Iterator[tuple[Item, Item | None]]:
-        """Create many keys. Yields each with None, or with the value that it already had, in any
-        order. Otherwise like `change_all`.
-        """
-        changes = (ConditionalChange(item.key, None, item.value) for item in items)
-        for change, instead in self.change_all(changes, timeout=timeout):
-            assert change.after is not None
-            yield Item(change.key, change.after, 0), instead and instead.item
-
-    def change_all(
-        self, changes: Iterable[ConditionalChange], *, timeout: float
-    ) -> Iterator[tuple[ConditionalChange, Found | None]]:
-        """Make many changes. Yields each change, in any order, with None if it is done, or with the
-        current item if another client has changed the key. `timeout` is for each request. Raises
-        ClientError when the first one fails.
-
-        If some members run a version without transactions, a deletion reads the key first. A write
-        between the two is deleted too.
-        """
-        from raftudp.congestion.backlog import Backlog
-
-        under_way: deque[tuple[ConditionalChange, Operation, ResultQueue]] = deque()
-        under_way_bytes, backlog = 0, Backlog(*CHANGES_BYTES_AT_A_TIME)
-        has_transactions: bool | None = None
-        """None before the first deletion."""
-
-        def begin(change: ConditionalChange, operation: Operation) -> None:
-            nonlocal under_way_bytes
-            under_way.append((change, operation, self._begin(operation, timeout)))
-            under_way_bytes += change.size_bytes
-
-        def take_first() -> Iterator[tuple[ConditionalChange, Found | None]]:
-            nonlocal under_way_bytes
-            change, operation, outcome = under_way.popleft()
-            under_way_bytes -= change.size_bytes
-            value = self._thread.wait(operation, timeout, outcome)
-            backlog.note_finished(change.size_bytes, monotonic_s())
-            if isinstance(value, ClientError):
-                raise value
-            if isinstance(value, Found):
-                current = value.item and value.item.value
-                if current == change.after and current is not None and change.ttl_ms:
-                    begin(change, RenewTtl(change.key, current, change.ttl_ms))
-                elif current == change.after:
-                    yield change, None
-                elif current == change.before:
-                    # The first attempt may have failed because of a change that was undone since.
-                    begin(change, _command_for(change, has_transactions))
-                else:
-                    yield change, value
-            elif _is_not_made(value):
-                begin(change, calls.get(change.key, stale=False))
-            else:
-                yield change, None
-
-        for change in changes:
-            if change.after is None and has_transactions is None:
-                has_transactions = self._has_transactions(min(timeout, TRANSACTIONS_TIMEOUT_S))
-            if change.after is None and not has_transactions:
-                begin(change, calls.get(change.key, stale=False))
-            else:
-                begin(change, _command_for(change, has_transactions))
-            allowed_bytes = backlog.allowed(monotonic_s())
-            while len(under_way) >= CHANGES_AT_A_TIME or under_way_bytes > allowed_bytes:
-                yield from take_first()
-        while under_way:
-            yield from take_first()
-
-    def _has_transactions(self, timeout_s: float) -> bool:
-        """Whether all members support transactions."""
-        try:
-            return self._call(calls.transact(), Transacted, timeout_s).done
-        except NotDone:
-            return False
-
-
-def _command_for(change: ConditionalChange, has_transactions: bool | None) -> Operation:
-    key, before, after, restored, ttl_ms, keeps_revision = change
-    if after is None:
-        return calls.transact({key: before}, delete=[key]) if has_transactions else Delete(key)
-    if restored is not None:
-        _, _, created, modified, version, lease = restored
-        kept = modified if keeps_revision else 0
-        return RestoreKey(key, before, after, created, version, lease, ttl_ms, kept)
-    if ttl_ms:
-        return PutWithTtl(key, after, ttl_ms, 0 if before is None else before, None)
-    return CompareAndSet(key, before, after)
-
-
-def _is_not_made(result: Value) -> bool:
-    """Whether a conditional change may have found another value."""
-    if isinstance(result, Executed):
-        return bool(result.receipt.failure)
-    return isinstance(result, Swapped | Transacted) and not result
 
 
 def _warn_if_not_closed(thread: SessionThread) -> None:

@@ -37,10 +37,7 @@ _REASONS: Final = {
     Condition.SERVING: "slow",
 }
 """For `NoAnswer.reason`."""
-_BEGIN_ANEW: Final = (
-    " If the cluster was replaced by a new one, call begin_anew() of this client, or start a new"
-    " client"
-)
+_BEGIN_ANEW: Final = " If the cluster was replaced by a new one, create a new client"
 """Not part of the finding, because a shell does this by itself."""
 NO_KEY: Final = ", and no key was given"
 """Most servers don't answer a client without a key."""

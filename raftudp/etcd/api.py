@@ -52,7 +52,7 @@ class EtcdApi(Application):
 
     def __init__(self, server: ApiServer, settings: EtcdSettings) -> None:
         self.shared = SharedState(server, settings)
-        self._space = server.client.keys
+        self._space = server.keyspace
         self.limits = CallLimits()
         self._submissions = Submissions(server)
         self._batches = Batches(self._submissions)

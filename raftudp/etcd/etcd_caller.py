@@ -60,7 +60,7 @@ class EtcdCaller:
 
     def __init__(self, server: ApiServer, shared: SharedState, origin: CallOrigin) -> None:
         self.server = server
-        self.space = server.client.keys
+        self.space = server.keyspace
         self.shared = shared
         self.origin = origin
         self.slots: Slots | None = None

@@ -9,6 +9,7 @@ from itertools import chain
 from typing import Final, NamedTuple
 
 from raftudp.client.async_client import AsyncClient
+from raftudp.client.client_base import keyspace_of
 from raftudp.client.requests import ReadRange
 from raftudp.etcd.key_ranges import NO_END
 from raftudp.store.keys.commands import GetRange, Page
@@ -59,7 +60,7 @@ class KeyHashes:
         """The hash at a revision, where 0 is the present. Also returns the current revision.
         Raises ClientError.
         """
-        space, checksum = self._client.keys, _Checksum()
+        space, checksum = keyspace_of(self._client), _Checksum()
         nothing = ReadRange(_ALL_KEYS._replace(end=b""), revision)
         current = (await space.read_into(checksum, nothing)).current  # it checks the revision
         async with self._lock:

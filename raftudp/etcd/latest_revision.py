@@ -65,7 +65,7 @@ class LatestRevision:
         self._failure, before = None, self.revision
         fallback = asyncio.create_task(self._read_without_leader())
         try:
-            found = await self._server.client.keys.revision()
+            found = await self._server.keyspace.revision()
         except ClientError as error:
             await fallback
             self._failure = error
@@ -82,7 +82,7 @@ class LatestRevision:
     async def _read_without_leader(self) -> None:
         await asyncio.sleep(PATIENCE_S)
         with suppress(ClientError):
-            self._take(await self._server.client.keys.revision(stale=True, timeout=PATIENCE_S))
+            self._take(await self._server.keyspace.revision(stale=True, timeout=PATIENCE_S))
         self.is_late = True
         self._wake()
 

@@ -198,7 +198,7 @@ class LockQueue(FeedReader):
 
     async def _read_keys(self) -> float:
         places = QueuePlaces()
-        self.revision = await places.read(self._queues.server.client.keys, self.key_range[0])
+        self.revision = await places.read(self._queues.server.keyspace, self.key_range[0])
         self._places = places
         for key in self._waiters:
             self._wake(key)

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from raftudp.client.keys import Compacted, KeyValue, LeaseNotFound, Range, TxnResult
-from raftudp.client.keys.calls import new_lease_id
+from raftudp.client.keys.keyspace import new_lease_id
 from raftudp.errors import ClientError, InvalidRequest
 from raftudp.etcd import failures
 from raftudp.etcd.answer_formats import fill_item

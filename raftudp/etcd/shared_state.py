@@ -32,7 +32,7 @@ class SharedState:
     """Services reach it through their `EtcdCaller`."""
 
     def __init__(self, server: ApiServer, settings: EtcdSettings) -> None:
-        space = server.client.keys
+        space = server.keyspace
         self.settings = settings
         start_upkeep(server, is_etcd=True)
         server.start_task(warn_of_all_rights(server, settings))

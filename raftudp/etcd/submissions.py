@@ -49,7 +49,7 @@ class Submissions:
     """A read joins only a request that the client does not have yet. So it stays linearizable."""
 
     def __init__(self, server: ApiServer) -> None:
-        self._space = server.client.keys
+        self._space = server.keyspace
         self._log = server.log
         self._loop = asyncio.get_running_loop()
         self._reads: dict[Operation, SharedRequest] = {}

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from weakref import WeakValueDictionary
 
 from raftudp.client.async_client import AsyncClient
+from raftudp.client.client_base import keyspace_of
 from raftudp.client.keys import Compacted, Keyspace
 from raftudp.client.results import Changes
 from raftudp.errors import ClientError, InvalidRequest
@@ -91,7 +92,7 @@ class CatchUps:
     async def _ask(self, missing: Missing) -> Batch:
         key_range, after, with_previous, is_new = missing
         async with self._slots:
-            watch = self._client.keys.watch(
+            watch = keyspace_of(self._client).watch(
                 *key_range, after=after, with_previous=with_previous, is_new=is_new
             )
             return Batch.of(await watch.read(wait=False))

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.calls import NO_CONDITION, Expected, NoCondition
+from raftudp.client.client_base import keyspace_of
 from raftudp.client.keys.watches import Position
 from raftudp.client.long_lists import ListCursor, read_with_restarts
 from raftudp.client.results import Swapped
@@ -174,7 +175,7 @@ class VersionedKeys:
         within: Prefixes,
     ) -> Swapped:
         _, lease, keep_lease = lifetime
-        return await self._client.keys.put_with_lease(
+        return await keyspace_of(self._client).put_with_lease(
             key, value, lease, keep_lease=keep_lease, expected=expected, within=within
         )
 

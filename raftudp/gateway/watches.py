@@ -15,6 +15,7 @@ from typing import Final, Literal, TypeAlias
 from weakref import WeakValueDictionary
 
 from raftudp.client.async_client import AsyncClient
+from raftudp.client.client_base import keyspace_of
 from raftudp.client.inspection.json_fields import change_fields
 from raftudp.client.keys.watches import Position, as_change
 from raftudp.client.long_lists import read_with_restarts
@@ -65,7 +66,7 @@ class _Source:
 
     def __init__(self, client: AsyncClient, keys: KeySet, cluster: Cluster, after: int) -> None:
         self._keys = keys
-        self._watch = client.keys.watch_prefix(
+        self._watch = keyspace_of(client).watch_prefix(
             _common_start(keys.prefixes), Position(cluster, after)
         )
 

@@ -66,11 +66,11 @@ async def _follow_restores(server: ApiServer, since: int) -> int:
     returns a revision after the latest known restore, which is 0 at first.
     """
     if since:
-        if not await server.client.keys.was_replaced(since):
+        if not await server.keyspace.was_replaced(since):
             return since
         server.authenticator.limited.is_loaded = False
         server.authenticator.users.compare_again()
-    return await server.client.keys.revision()
+    return await server.keyspace.revision()
 
 
 async def _check_tokens(server: ApiServer) -> None:

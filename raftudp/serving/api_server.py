@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from raftudp.client.async_client import AsyncClient
+from raftudp.client.client_base import begin_anew, keyspace_of
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis.versions import stopped_rollout, unusable_cluster
 from raftudp.limits import (
@@ -37,6 +38,7 @@ class ApiServer:
         """Raises ConfigurationError."""
         self.settings = settings
         self.client = client
+        self.keyspace = keyspace_of(self.client)
         self.log = log
         self.authenticator = Authenticator(client, settings, self.start_task)
         self.watched: list[WatchedFiles] = []
@@ -154,7 +156,7 @@ class ApiServer:
                 "cluster_replaced",
                 message="The servers belong to a new cluster. This server continues with it.",
             )
-            self.client.begin_anew()
+            begin_anew(self.client)
 
     async def _check_files(self) -> None:
         while True:

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final, TypeAlias, TypeVar
 
 from raftudp.client import keys as api
-from raftudp.client.keys.calls import renewed_in_log
+from raftudp.client.keys.keyspace import renewed_in_log
 from raftudp.client.results import Changes, Executed, LevelAtLeast, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError

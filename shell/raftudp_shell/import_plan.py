@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from raftudp.administration.change_counts import ChangeCount
+from raftudp.client import many_keys
 from raftudp.limits import KEY_MEMORY_BYTES, KIB, LONG_PAGE_BYTES, LONG_PAGE_ITEMS
 from raftudp.store.keys.items import Item
 from raftudp_shell.key_files.file_warnings import shown_name
@@ -69,7 +70,7 @@ class ImportPlan:
                 and (dry_run or not yes or item.value == value)
                 and not is_protected(key, b"")
             ]
-            changes = self._changes_in(batch, self._client.keys_with_ttl(asked))
+            changes = self._changes_in(batch, many_keys.keys_with_ttl(self._client, asked))
             if not dry_run:
                 self._staged.add_changes(changes)
 

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from raftudp.administration.change_counts import ChangeCount, count_changes
+from raftudp.client import many_keys
 from raftudp.client.requests import ConditionalChange
 from raftudp.errors import ClientError, OutcomeUnknown
 from raftudp_shell.context import CommandContext
@@ -41,7 +42,9 @@ def make_changes(context: CommandContext, changes: Iterable[ConditionalChange], 
         )
 
     try:
-        for change, instead in context.client.change_all(changes, timeout=context.timeout_s):
+        for change, instead in many_keys.change_all(
+            context.client, changes, timeout=context.timeout_s
+        ):
             if instead is not None:
                 kept.append(change.key)
             elif (made := made + 1) % TELL_CHANGES == 0:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
+from raftudp.client.client_base import begin_anew
 from raftudp.client.results import ServerReport
 from raftudp.errors import NotDone
 from raftudp_shell.command_results import CommandResult, ExitStatus, FailedCommand
@@ -25,7 +26,7 @@ def replacement(client: Client, result: CommandResult | FailedCommand) -> str | 
     message = _message(_reports(client, result), ours)
     if message is None:
         return None
-    client.begin_anew()
+    begin_anew(client)
     return f"{message}; run the command again" if isinstance(result, FailedCommand) else message
 
 

@@ -16,4 +16,4 @@ def test_nothing_is_asked_or_skipped_if_no_server_answers() -> None:
     client.status.return_value = [Mock(answer=None, error="a:1 does not answer")]
     with pytest.raises(NotDone, match="nothing was changed: a:1 does not answer"):
         skip_command(client, 7, confirm, timeout=1, force=True)
-    assert not confirm.called and not client.skip_command.called
+    assert not confirm.called and not client._result_of.called

@@ -8,7 +8,7 @@ import pytest
 
 from raftudp.client import calls
 from raftudp.client.inspection.levels import feature_level_of
-from raftudp.client.keys.calls import Keyspace
+from raftudp.client.keys.keyspace import Keyspace
 from raftudp.client.keys.watches import new_watch
 from raftudp.client.requests import Administer, Get, ListKeys, Operation, Question, ReadChanges
 from raftudp.client.results import Fetched, Found, Listing, RangeKeys, ServerReport, Written

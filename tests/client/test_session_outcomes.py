@@ -462,7 +462,7 @@ def test_a_cluster_that_was_replaced_is_reported_at_once() -> None:
     before_us = world.now_us
     read = world.ask(Get(b"first"), 60 * SECOND)
     expect(read, NoAnswer, reason="other-cluster")
-    assert "was replaced by a new one, call begin_anew()" in str(read)
+    assert "was replaced by a new one, create a new client" in str(read)
     write = world.ask(Put(b"first", b"2"), 60 * SECOND)
     assert isinstance(write, NotDone), "the one that led is known to be of another cluster"
     assert world.now_us - before_us < SECOND

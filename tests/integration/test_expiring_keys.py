@@ -14,7 +14,7 @@ import pytest
 
 import raftudp
 from raftudp import AsyncClient, Client
-from raftudp.client import calls
+from raftudp.client import calls, many_keys
 from raftudp.client.keys import Keyspace
 from raftudp.limits import VALUE_BYTES_MAXIMUM
 from raftudp_shell.commands import key_export
@@ -161,7 +161,9 @@ def test_an_import_finds_each_time_to_live_with_few_questions(
     monkeypatch.setattr(calls, "lifetime", asked := Mock(wraps=calls.lifetime))
     shell(f"import '{tmp_path}/f' --yes")
     assert "removed from 3 keys, such as 'k0300'" in shell.errors and asked.call_count < 200
-    assert client.keys_with_ttl(item.key for item in client.list("k")) == {b"k0600-not-imported"}
+    assert many_keys.keys_with_ttl(client, (item.key for item in client.list("k"))) == {
+        b"k0600-not-imported"
+    }
 
 
 def test_keep_alive_says_that_it_has_outlived_its_script(

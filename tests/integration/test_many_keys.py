@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from raftudp import Client, LocalCluster, OutcomeUnknown
+from raftudp.client import many_keys
 from raftudp.limits import (
     HISTORY_BYTES_DEFAULT_MINIMUM,
     KEY_MEMORY_BYTES,
@@ -177,7 +178,7 @@ def test_a_bad_file_changes_nothing(
 
 def test_a_write_of_another_client_is_kept(client: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     """It comes after the keys were compared, so the user has not confirmed its loss."""
-    change_all = client.change_all
+    change_all = many_keys.change_all
 
     def late(*arguments: Any, **options: Any) -> Any:
         client.put("k", "other")
@@ -185,7 +186,7 @@ def test_a_write_of_another_client_is_kept(client: Client, monkeypatch: pytest.M
 
     client.put("k", "old")
     Path("f").write_text("k=new")
-    monkeypatch.setattr(client, "change_all", late)
+    monkeypatch.setattr(many_keys, "change_all", late)
     assert shell(client, "import f --yes") == 3
     assert contents(client) == {b"k": b"other"}
 
@@ -332,15 +333,15 @@ def test_an_import_that_fails_can_be_continued(
     client: Client, capsys: Captured, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It says how far it came."""
-    change_all = client.change_all
+    change_all = many_keys.change_all
 
-    def failing(changes: Iterator[Any], **options: Any) -> Any:
-        yield from change_all([next(changes)], **options)
+    def failing(client: Client, changes: Iterator[Any], **options: Any) -> Any:
+        yield from change_all(client, [next(changes)], **options)
         raise OutcomeUnknown("no answer", "")
 
     Path("f").write_text("a=1\nb=2")
     with monkeypatch.context() as patched:
-        patched.setattr(client, "change_all", failing)
+        patched.setattr(many_keys, "change_all", failing)
         assert shell(client, "import f --yes") == 3
     assert "1 of 2 changes are confirmed. One change failed: no answer" in capsys.readouterr().err
     assert shell(client, "import f --yes") == 0

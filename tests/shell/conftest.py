@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.client import many_keys
 from raftudp.client.inspection import explanation
 
 
@@ -11,3 +12,9 @@ from raftudp.client.inspection import explanation
 def _no_probes(monkeypatch: pytest.MonkeyPatch) -> None:
     """The servers of these tests have no ports, and other programs may use their addresses."""
     monkeypatch.setattr(explanation, "listening", lambda servers: dict.fromkeys(servers, False))
+
+
+@pytest.fixture(autouse=True)
+def _fake_many_keys(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The clients of these tests have no session."""
+    monkeypatch.setattr(many_keys, "keys_with_ttl", lambda fake, keys: fake.keys_with_ttl(keys))

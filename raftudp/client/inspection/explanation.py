@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final, Protocol, TypeVar
@@ -54,38 +54,10 @@ class DiagnosedCluster(Protocol):
         """The keys that begin with `prefix`."""
 
 
-def explain(
-    client: DiagnosedCluster, status: Callable[[], Sequence[ServerReport]], places: Places
-) -> Explanation:
-    """Ask the servers, and name the most likely reason why the cluster does not work."""
-    return explanation_of(*investigate(lambda: gather(client, status(), places, votes=True)))
-
-
-async def explain_async(
-    status: Callable[[], Awaitable[Sequence[ServerReport]]],
-    ask_diagnosis: Callable[[Sequence[str]], Awaitable[Mapping[str, DiagnosisAnswer]]],
-    ask_history: Callable[[Sequence[str]], Awaitable[Mapping[str, HistoryAnswer]]],
-    list_keys: Callable[..., Awaitable[Sequence[Item]]],
-    *,
-    places: Places,
-    used_cluster: bytes | None,
-) -> Explanation:
-    """For `AsyncClient.explain`."""
-    import asyncio
-
-    deadline = monotonic_s() + ELECTION_S
-    while True:
-        has_waited, reports = monotonic_s() >= deadline, await status()
-        answering = [report.server for report in reports if report.answer is not None]
-        told = await ask_diagnosis(answering), await ask_history(answering)
-        asked = Evidence(reports, places, *told, used_cluster=used_cluster, has_waited=has_waited)
-        if asked.is_open:
-            with suppress(ClientError):
-                asked = _with_certificates(asked, await _list_certificates(list_keys))
-        evidence = await asyncio.to_thread(completed, asked)
-        if (found := judge(evidence)).cause != ELECTION.cause:
-            return explanation_of(evidence, found)
-        await asyncio.sleep(PAUSE_S)
+def unless_electing(evidence: Evidence) -> Explanation | None:
+    """The explanation. None during an election: then the servers must be asked again."""
+    found = judge(evidence)
+    return None if found.cause == ELECTION.cause else explanation_of(evidence, found)
 
 
 def investigate(ask: Callable[[], Evidence]) -> tuple[Evidence, Finding]:
@@ -116,11 +88,11 @@ def gather(
     asked = Evidence(reports, places, *told, used_cluster=client.cluster_id, processes=processes)
     if votes and asked.is_open:
         with suppress(ClientError):
-            asked = _with_certificates(asked, _list_certificates(client.list))
+            asked = with_certificates(asked, list_certificates(client.list))
     return completed(asked)
 
 
-def _list_certificates(list_keys: Callable[..., _Result]) -> _Result:
+def list_certificates(list_keys: Callable[..., _Result]) -> _Result:
     """Any replica can answer this, also without a quorum."""
     return list_keys(
         CERTIFICATE_REPORT_PREFIX,
@@ -130,7 +102,8 @@ def _list_certificates(list_keys: Callable[..., _Result]) -> _Result:
     )
 
 
-def _with_certificates(evidence: Evidence, items: Iterable[Item]) -> Evidence:
+def with_certificates(evidence: Evidence, items: Iterable[Item]) -> Evidence:
+    """Add the reports that `list_certificates` has read."""
     values = [item.value for item in items]
     return replace(
         evidence, certificates=decode_reports(values), refused_files=decode_refused(values)

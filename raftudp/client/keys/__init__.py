@@ -1,15 +1,15 @@
-"""`client.keys`: range, put, delete, transaction, watch and leases, for both clients.
+"""`keyspace_of(client)`: range, put, delete, transaction, watch and leases, for both clients.
 
 Other parts of raftudp use these calls. They are not for applications, and can change.
 """
 
 from raftudp.client.coroutines import blocking
-from raftudp.client.keys.calls import Keyspace, RangeWatch
 from raftudp.client.keys.failures import (
     LeaseExists,
     LeaseForbidden,
     ReservedKey,
 )
+from raftudp.client.keys.keyspace import Keyspace, RangeWatch
 from raftudp.client.keys.types import (
     LeaseInfo,
     LeaseList,

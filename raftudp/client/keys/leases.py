@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from raftudp.client import calls
 from raftudp.client.calls import CLOSED, value_or_raise
-from raftudp.client.keys.calls import new_lease_id
 from raftudp.client.keys.failures import error_of
+from raftudp.client.keys.keyspace import new_lease_id
 from raftudp.client.locks.jobs import (
     GIVEN_UP_S,
     RELEASE_TIMEOUT_S,

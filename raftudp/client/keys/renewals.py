@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Iterable
 from typing import Final
 
-from raftudp.client.keys.calls import Keyspace
+from raftudp.client.keys.keyspace import Keyspace
 from raftudp.client.keys.types import LeaseInfo
 from raftudp.errors import ClientError
 from raftudp.wire.client_messages import RENEWALS_MAXIMUM

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
 from typing import Final, Generic, TypeVar
 
-from raftudp.client.coroutines import blocking
+from raftudp.client.coroutines import run_blocking
 from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock, Held, HeldT, Lock, why_lost
 from raftudp.client.locks.termination import Termination
 from raftudp.errors import (
@@ -152,8 +152,8 @@ class _BlockingCandidate(Candidate[Lock, Held]):
 def wait_for(lock: Lock, stack: ExitStack, warn: Callable[[str], None]) -> Held | None:
     """Get the lock, however long that takes; `stack` releases it. None if the client was closed."""
     candidate = _BlockingCandidate(lock, warn)
-    if held := blocking(candidate.wait()):
-        stack.callback(lambda: blocking(candidate.leave()))
+    if held := run_blocking(candidate.wait):
+        stack.callback(lambda: run_blocking(candidate.leave))
     return held
 
 
@@ -180,7 +180,7 @@ def run_as_leader(lock: Lock, function: Callable[[Held], T]) -> T | None:
 
     with Termination() as termination:
         try:
-            return blocking(_BlockingCandidate(lock).lead(work, stops))
+            return run_blocking(_BlockingCandidate(lock).lead, work, stops)
         except _CarriedStop as carried:
             raise carried.args[0] from None
     return None  # after SIGTERM, if the program's own handler does not end it

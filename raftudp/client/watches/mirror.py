@@ -10,7 +10,7 @@ from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, Va
 from typing import Final, Generic, TypeAlias, TypeVar, overload
 
 from raftudp.client import calls
-from raftudp.client.coroutines import blocking
+from raftudp.client.coroutines import run_blocking
 from raftudp.client.not_copied import NotCopied
 from raftudp.client.watches.watch_iterator import Watch, WatchState
 from raftudp.common.clock import monotonic_us
@@ -195,7 +195,7 @@ class Mirror(MirrorState[Watch]):
             raise InvalidRequest("an `async def` function needs `AsyncClient.mirror`")
         super().__init__(start_watch, on_change)
         if wait:
-            blocking(self._read_contents())
+            run_blocking(self._read_contents)
         threading.Thread(target=self._run, name="raftudp mirror", daemon=True).start()
 
     def close(self) -> None:
@@ -212,7 +212,7 @@ class Mirror(MirrorState[Watch]):
         self.close()
 
     def _run(self) -> None:
-        blocking(self._follow())
+        run_blocking(self._follow)
 
     async def _notify(self, on_change: OnChange) -> None:
         on_change(self.copy())

@@ -6,7 +6,7 @@ from queue import SimpleQueue
 
 from raftudp.client import calls
 from raftudp.client.connection.session_thread import ResultQueue, SessionThread
-from raftudp.client.coroutines import blocking
+from raftudp.client.coroutines import run_blocking
 from raftudp.client.keys.watches import WatchProgress, WatchStep
 from raftudp.client.not_copied import NotCopied
 from raftudp.client.results import Change, Value
@@ -115,7 +115,7 @@ class Watch(WatchState):
 
     def read(self) -> None:
         """Ask once for more, and wait for the answer. There may be nothing new."""
-        blocking(self._read())
+        run_blocking(self._read)
 
     async def _ask(self, operation: WatchStep) -> Value | ClientError:
         outcome: ResultQueue = SimpleQueue()

@@ -3,7 +3,7 @@
 Log indexes can fall: a recovery may lose the latest entries, and a new cluster begins at 1. After
 such an event the offset is raised, so that revisions don't fall.
 
-Below feature level 6, commands name log indexes, and clients were told log indexes. Programs may
+Before `Revisions.since`, commands name log indexes, and clients were told log indexes. Programs may
 have stored these, so they stay valid. See raftudp/compat/README.md#revisions.
 """
 
@@ -40,9 +40,9 @@ class Revisions(NamedTuple):
     compacted: int = 0
     """Clients have given up the revisions below this one."""
     since: int = 0
-    """The log index of the entry that raised the log to level 6; 0 before."""
+    """The log index of the entry that gave all requests one revision; 0 before."""
     advances: tuple[tuple[int, int], ...] = ()
-    """From that level on: the log index and the new offset of the latest advances, oldest first."""
+    """From then on: the log index and the new offset of the latest advances, oldest first."""
     restored: int = 0
     """A revision of etcd at which the keys were the same as at the one after `floor`; or 0."""
 
@@ -70,7 +70,7 @@ class Revisions(NamedTuple):
         return self.floor + 1 if revision == self.restored != 0 else revision
 
     def unified(self, index: int) -> Revisions:
-        """After the entry at this log index has raised the log to level 6."""
+        """After the entry at this log index has given all requests one revision."""
         # Clients still hold log indexes up to here. No translated number may be one of them.
         first = self.floor + 1 - self.offset if self.floor >= index else index
         return self._replace(since=index, advances=((first, self.offset),) if self.offset else ())

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from raftudp.client.client_base import begin_anew
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.common.sentences import Names
 from raftudp.common.user_text import split_list
@@ -107,7 +108,7 @@ def init(context: CommandContext, *, yes: str = "") -> CommandResult:
 
     created = context.processes.init(confirm, context.say)
     if created.is_new:
-        context.client.begin_anew()
+        begin_anew(context.client)
     for notice in created.notices:
         context.say(notice)
     values = (created.cluster.cluster_id.hex(), created.cluster.epoch, created.is_new)

@@ -1,4 +1,4 @@
-"""The calls, as coroutines. They need no asyncio: see `blocking`."""
+"""Ranges, transactions and leases. These are coroutines like those of `client.methods`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ from raftudp.client.calls import (
     Expected,
     LeaseOrId,
     NoCondition,
-    ValueT,
     call_timeout,
     value_or_raise,
 )
@@ -134,7 +133,7 @@ class Keyspace:
 
     async def enable(self, *, timeout: float | None = None) -> int:
         """Raise the feature level, unless the log has it. Returns the current revision."""
-        return (await self._write(_NOTHING, timeout)).revision
+        return (await self.execute(_NOTHING, timeout)).revision
 
     async def revision(self, *, stale: bool = False, timeout: float | None = None) -> int:
         """The current revision."""
@@ -373,7 +372,7 @@ class Keyspace:
         """Refuse reads and new watches below a revision. Returns the current one."""
         if revision < 0:
             raise error_of(Failure.COMPACTED)
-        return (await self._write(commands.Compact(revision), timeout)).revision
+        return (await self.execute(commands.Compact(revision), timeout)).revision
 
     def watch(
         self,
@@ -403,7 +402,7 @@ class Keyspace:
         while True:
             chosen = lease or new_lease_id()
             try:
-                receipt = await self._write(commands.GrantLease(chosen, ttl_s * 1_000), timeout)
+                receipt = await self.execute(commands.GrantLease(chosen, ttl_s * 1_000), timeout)
             except LeaseExists:
                 if lease:
                     raise
@@ -416,7 +415,7 @@ class Keyspace:
         """End a lease and delete its keys. Returns the revision after that. `within` is as for
         `txn`.
         """
-        return (await self._write(RevokeLease(lease, within), timeout)).revision
+        return (await self.execute(RevokeLease(lease, within), timeout)).revision
 
     async def keep_alive(self, lease: int, *, timeout: float | None = None) -> LeaseInfo:
         """Start the time to live of a lease again."""
@@ -534,10 +533,7 @@ class Keyspace:
 
     # ---- requests
 
-    async def call(self, operation: Operation, kind: type[ValueT], timeout: float | None) -> ValueT:
-        """Run any operation of a session, whose result has this type."""
-        timeout_s = call_timeout(timeout, self._timeout_s)
-        return value_or_raise(await self._result_of(operation, timeout_s), kind)
+    call = calls.run
 
     def begin(self, operation: Operation, receive: Receiver) -> Callable[[], None]:
         """Start an operation without a task. Returns a function that cancels it.
@@ -550,7 +546,8 @@ class Keyspace:
     async def _one_by_one(self, operations: Sequence[Operation], timeout_s: float) -> Outcomes:
         return [await self._result_of(operation, timeout_s) for operation in operations]
 
-    async def _write(self, command: commands.KeyspaceWrite, timeout: float | None) -> Receipt:
+    async def execute(self, command: commands.KeyspaceWrite, timeout: float | None) -> Receipt:
+        """Run a command of the store. Raises the error for its failure."""
         receipt = (await self.call(command, Executed, timeout)).receipt
         if receipt.failure:
             raise error_of(receipt.failure)

@@ -1,0 +1,136 @@
+"""Reads and changes many single keys at a time, for the shell."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import deque
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from raftudp.client import calls
+from raftudp.client.calls import run
+from raftudp.client.connection.session_thread import ResultQueue
+from raftudp.client.coroutines import run_blocking
+from raftudp.client.methods import LIFETIMES_AT_A_TIME
+from raftudp.client.requests import ConditionalChange, Operation
+from raftudp.client.results import Executed, Found, Swapped, Transacted, Value
+from raftudp.client.udp_client import Client
+from raftudp.common.clock import monotonic_s
+from raftudp.congestion.backlog import Backlog
+from raftudp.errors import ClientError, NotDone
+from raftudp.limits import KIB, MIB, SESSION_OUTSTANDING_MAXIMUM
+from raftudp.store.commands import CompareAndSet, Delete, PutWithTtl, RenewTtl
+from raftudp.store.keys.commands import RestoreKey
+from raftudp.wire.client_messages import LifetimeAnswer
+
+TRANSACTIONS_TIMEOUT_S: Final = 3.0
+"""How long to wait for members whose version is not known."""
+CHANGES_AT_A_TIME: Final = SESSION_OUTSTANDING_MAXIMUM
+CHANGES_BYTES_AT_A_TIME: Final = (128 * KIB, 16 * MIB)
+"""At first, and at most."""
+
+
+def keys_with_ttl(
+    client: Client, keys: Iterable[bytes], *, timeout: float | None = None
+) -> set[bytes]:
+    """Which of these keys have a time to live. Give only keys without a lease.
+
+    This is much faster than `lifetimes` if few keys have one.
+    """
+    remaining, timeout_s = sorted(keys), calls.call_timeout(timeout, client._timeout_s)
+    found, at, count = set(), 0, 1  # the first answer is often enough
+    while some := remaining[at : at + count]:
+        at, count = at + len(some), LIFETIMES_AT_A_TIME
+        answers = run_blocking(client._results_of, [*map(calls.lifetime, some)], timeout_s)
+        for key, answer in zip(some, answers, strict=True):
+            told = calls.value_or_raise(answer, LifetimeAnswer)
+            if told.left_us is not None:
+                found.add(key)
+            at = bisect_left(remaining, told.no_ttl_before, at)
+    return found
+
+
+def change_all(
+    client: Client, changes: Iterable[ConditionalChange], *, timeout: float
+) -> Iterator[tuple[ConditionalChange, Found | None]]:
+    """Make many changes. Yields each change, in any order, with None if it is done, or with the
+    current item if another client has changed the key. `timeout` is for each request. Raises
+    ClientError when the first one fails.
+
+    If some members run a version without transactions, a deletion reads the key first. A write
+    between the two is deleted too.
+    """
+    under_way: deque[tuple[ConditionalChange, Operation, ResultQueue]] = deque()
+    under_way_bytes, backlog = 0, Backlog(*CHANGES_BYTES_AT_A_TIME)
+    has_transactions: bool | None = None
+    """None before the first deletion."""
+
+    def begin(change: ConditionalChange, operation: Operation) -> None:
+        nonlocal under_way_bytes
+        under_way.append((change, operation, client._begin(operation, timeout)))
+        under_way_bytes += change.size_bytes
+
+    def take_first() -> Iterator[tuple[ConditionalChange, Found | None]]:
+        nonlocal under_way_bytes
+        change, operation, outcome = under_way.popleft()
+        under_way_bytes -= change.size_bytes
+        value = client._thread.wait(operation, timeout, outcome)
+        backlog.note_finished(change.size_bytes, monotonic_s())
+        if isinstance(value, ClientError):
+            raise value
+        if isinstance(value, Found):
+            current = value.item and value.item.value
+            if current == change.after and current is not None and change.ttl_ms:
+                begin(change, RenewTtl(change.key, current, change.ttl_ms))
+            elif current == change.after:
+                yield change, None
+            elif current == change.before:
+                # The first attempt may have failed because of a change that was undone since.
+                begin(change, _command_for(change, has_transactions))
+            else:
+                yield change, value
+        elif _is_not_made(value):
+            begin(change, calls.get(change.key, stale=False))
+        else:
+            yield change, None
+
+    for change in changes:
+        if change.after is None and has_transactions is None:
+            has_transactions = _has_transactions(client, min(timeout, TRANSACTIONS_TIMEOUT_S))
+        if change.after is None and not has_transactions:
+            begin(change, calls.get(change.key, stale=False))
+        else:
+            begin(change, _command_for(change, has_transactions))
+        allowed_bytes = backlog.allowed(monotonic_s())
+        while len(under_way) >= CHANGES_AT_A_TIME or under_way_bytes > allowed_bytes:
+            yield from take_first()
+    while under_way:
+        yield from take_first()
+
+
+def _has_transactions(client: Client, timeout_s: float) -> bool:
+    """Whether all members support transactions."""
+    try:
+        return run_blocking(run, client, calls.transact(), Transacted, timeout_s).done
+    except NotDone:
+        return False
+
+
+def _command_for(change: ConditionalChange, has_transactions: bool | None) -> Operation:
+    key, before, after, restored, ttl_ms, keeps_revision = change
+    if after is None:
+        return calls.transact({key: before}, delete=[key]) if has_transactions else Delete(key)
+    if restored is not None:
+        _, _, created, modified, version, lease = restored
+        kept = modified if keeps_revision else 0
+        return RestoreKey(key, before, after, created, version, lease, ttl_ms, kept)
+    if ttl_ms:
+        return PutWithTtl(key, after, ttl_ms, 0 if before is None else before, None)
+    return CompareAndSet(key, before, after)
+
+
+def _is_not_made(result: Value) -> bool:
+    """Whether a conditional change may have found another value."""
+    if isinstance(result, Executed):
+        return bool(result.receipt.failure)
+    return isinstance(result, Swapped | Transacted) and not result

@@ -1,0 +1,490 @@
+"""What the methods of both clients do. `Client` has their documentation.
+
+These coroutines use no asyncio, and wait only through the client that they are given.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import islice
+from typing import TYPE_CHECKING, Any, Final
+
+from raftudp.client import calls
+from raftudp.client.calls import (
+    DIAGNOSIS_TIMEOUT_S,
+    STATUS_TIMEOUT_S,
+    Expected,
+    LeaseOrId,
+    NoCondition,
+    in_bytes,
+    run,
+)
+from raftudp.client.client_base import ClientBase
+from raftudp.client.coroutines import StoppedIteration, run_blocking
+from raftudp.client.locks.lock_progress import Holder, holder_of, key_of
+from raftudp.client.requests import Get, ListKeys, Question, TimedQuestions, check_limits
+from raftudp.client.results import (
+    Administered,
+    Deleted,
+    Dump,
+    Executed,
+    FeatureLevel,
+    Found,
+    Items,
+    Listing,
+    PrefixDeleted,
+    Renewed,
+    Replied,
+    Reported,
+    ServerReport,
+    Swapped,
+    Transacted,
+    Value,
+    Written,
+)
+from raftudp.common.clock import monotonic_s, monotonic_us
+from raftudp.diagnosis.reports import Explanation
+from raftudp.errors import ClientError, InvalidRequest
+from raftudp.limits import INTEGER_MAXIMUM
+from raftudp.store.commands import Delete, Transaction
+from raftudp.store.keys.commands import DeletePrefix
+from raftudp.store.keys.items import Item
+from raftudp.wire.client_messages import (
+    DiagnosisAnswer,
+    DiagnosisRequest,
+    HistoryAnswer,
+    HistoryRequest,
+    LifetimeAnswer,
+    Request,
+    Status,
+)
+
+if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
+    from raftudp.client.inspection.comparison import Comparison
+    from raftudp.client.keys import LeaseInfo
+
+LIFETIMES_AT_A_TIME: Final = 64
+
+# ---- keys and values
+
+
+async def put(
+    client: ClientBase,
+    key: str | bytes,
+    value: str | bytes,
+    *,
+    ttl: float | None,
+    lease: LeaseOrId | None,
+    keep_lease: bool,
+    must_exist: bool,
+    timeout: float | None,
+) -> Written:
+    """A plain put needs no transaction."""
+    if lease is None and not keep_lease and not must_exist:
+        return await run(client, calls.put(key, value, ttl), Written, timeout)
+    call = client._keys.put_with_lease(
+        key,
+        value,
+        lease,
+        keep_lease=keep_lease,
+        must_exist=must_exist,
+        ttl=ttl,
+        timeout=timeout,
+    )
+    return Written(*(await call)[1:])
+
+
+async def get(
+    client: ClientBase,
+    key: str | bytes,
+    *,
+    revision: int | None = None,
+    stale: bool = False,
+    timeout: float | None = None,
+) -> Item | None:
+    """A key at a revision is read as a list of one."""
+    wanted = Get(in_bytes(key), stale)
+    if revision is None:
+        return (await run(client, wanted, Found, timeout)).item
+    check_limits(wanted)
+    read = ListKeys(wanted.key, None, 1, stale, revision=_revision(revision), is_one_key=True)
+    return next(iter((await run(client, read, Listing, timeout)).items), None)
+
+
+async def delete(
+    client: ClientBase, key: str | bytes, *, expected: Expected | NoCondition, timeout: float | None
+) -> Deleted:
+    """A condition needs a transaction."""
+    if isinstance(expected, NoCondition):
+        return await run(client, Delete(in_bytes(key)), Deleted, timeout)
+    done, revision, request_id = await transact(
+        client, {key: expected}, None, [key], timeout=timeout
+    )
+    return Deleted(done and expected not in (None, 0), revision, request_id)
+
+
+async def delete_prefix(
+    client: ClientBase, prefix: str | bytes, *, timeout: float | None
+) -> PrefixDeleted:
+    """The number of keys is unknown if the replicas no longer have the receipt."""
+    receipt, _, revision, _ = await run(client, DeletePrefix(in_bytes(prefix)), Executed, timeout)
+    return PrefixDeleted(None if receipt.failure else receipt.numbers[0], revision)
+
+
+async def compare_and_set(
+    client: ClientBase,
+    key: str | bytes,
+    expected: Expected,
+    value: str | bytes,
+    *,
+    ttl: float | None = None,
+    lease: LeaseOrId | None = None,
+    keep_lease: bool = False,
+    timeout: float | None = None,
+) -> Swapped:
+    """Write with the cheapest command that has this condition."""
+    if lease is not None or keep_lease:
+        call = client._keys.put_with_lease(
+            key,
+            value,
+            lease,
+            keep_lease=keep_lease,
+            ttl=ttl,
+            expected=expected,
+            timeout=timeout,
+        )
+        return await call
+    operation = calls.compare_and_set(key, expected, value, ttl)
+    if isinstance(operation, Transaction):
+        return Swapped(*await run(client, operation, Transacted, timeout))
+    return await run(client, operation, Swapped, timeout)
+
+
+async def renew(
+    client: ClientBase, key: str | bytes, revision: int, ttl: float, *, timeout: float | None
+) -> Renewed:
+    """Start the time to live of a key again."""
+    return await run(client, calls.renew(key, revision, ttl), Renewed, timeout)
+
+
+async def lifetime(client: ClientBase, key: str | bytes, *, timeout: float | None) -> float | None:
+    """The seconds that a key still lives."""
+    found = await run(client, calls.lifetime(key), LifetimeAnswer, timeout)
+    return None if found.left_us is None else found.left_us / 1_000_000
+
+
+def lifetimes(
+    client: ClientBase, keys: Iterable[bytes], *, timeout: float | None
+) -> Iterator[tuple[bytes, float | None]]:
+    """The same for many keys. Only the blocking client has it."""
+    remaining, timeout_s = iter(keys), calls.call_timeout(timeout, client._timeout_s)
+    while some := [*islice(remaining, LIFETIMES_AT_A_TIME)]:
+        answers = run_blocking(client._results_of, [*map(calls.lifetime, some)], timeout_s)
+        for key, answer in zip(some, answers, strict=True):
+            left_us = calls.value_or_raise(answer, LifetimeAnswer).left_us
+            yield key, None if left_us is None else left_us / 1_000_000
+
+
+async def transact(
+    client: ClientBase,
+    expect: Mapping[Any, Expected] | None,
+    put: Mapping[Any, str | bytes] | None,
+    delete: Iterable[str | bytes],
+    *,
+    timeout: float | None,
+) -> Transacted:
+    """Make several changes at once."""
+    return await run(client, calls.transact(expect, put, delete), Transacted, timeout)
+
+
+async def call(client: ClientBase, command: str | bytes, *, timeout: float | None) -> bytes:
+    """Execute a command of the user's state machine."""
+    return calls.reply(await run(client, calls.call(command), Replied, timeout))
+
+
+async def ask(
+    client: ClientBase, query: str | bytes, *, stale: bool, timeout: float | None
+) -> bytes:
+    """Ask the user's state machine."""
+    operation = calls.ask(query, stale=stale)
+    return calls.reply(await run(client, operation, Replied, timeout))
+
+
+async def update(
+    client: ClientBase,
+    key: str | bytes,
+    function: Callable[[bytes | None], str | bytes | None],
+    *,
+    keep_lease: bool,
+    timeout: float | None,
+) -> Item | None:
+    """Read and write until no other client has come between the two."""
+    left = calls.TimeLeft(calls.call_timeout(timeout, client._timeout_s))
+    while True:
+        item = await get(client, key, timeout=left.seconds())
+        if keep_lease and item is None:
+            raise calls.absent(key)
+        before = None if item is None else item.value
+        try:
+            wanted = function(before)
+        except StopIteration as error:
+            raise StoppedIteration(error) from error
+        value = None if wanted is None else in_bytes(wanted)
+        if value == before:
+            return item
+        if value is None:
+            if await delete(client, key, expected=before, timeout=left.seconds()):
+                return None
+        elif swapped := await compare_and_set(
+            client, key, before, value, keep_lease=keep_lease, timeout=left.seconds()
+        ):
+            written = Item(in_bytes(key), value, swapped.revision)
+            if item is None:
+                return written
+            lease = item.lease if keep_lease else 0
+            return written.with_numbers((item.create_revision, item.version + 1, lease))
+
+
+async def list_keys(
+    client: ClientBase,
+    prefix: str | bytes = "",
+    *,
+    after: str | bytes | None = None,
+    limit: int | None = None,
+    revision: int | None = None,
+    stale: bool = False,
+    timeout: float | None = None,
+) -> Items:
+    """Read all pages."""
+    last = None if after is None else in_bytes(after)
+    read = ListKeys(in_bytes(prefix), last, limit, stale, revision=_revision(revision))
+    listing = await run(client, read, Listing, timeout)
+    return Items(listing.items, listing.revision)
+
+
+async def read_page(
+    client: ClientBase,
+    prefix: str | bytes,
+    after: bytes | None,
+    *,
+    limit: int | None,
+    size_bytes: int,
+    revision: int | None,
+    server: str | None,
+    timeout: float | None,
+) -> Listing:
+    """Read one page, from the leader or from one server's own store."""
+    read = ListKeys(
+        in_bytes(prefix),
+        None if after is None else in_bytes(after),
+        limit,
+        server is not None,
+        server,
+        is_one_page=True,
+        page_bytes=size_bytes,
+        revision=_revision(revision),
+    )
+    return await run(client, read, Listing, timeout)
+
+
+def _revision(revision: object) -> int:
+    """0 stands for None: the current one."""
+    if revision is None:
+        return 0
+    if type(revision) is not int or not 1 <= revision <= INTEGER_MAXIMUM:
+        raise InvalidRequest(f"a revision is an integer from 1 to 2^63 - 1, not {revision!r}")
+    return revision
+
+
+async def holder(client: ClientBase, name: str, *, timeout: float | None) -> Holder | None:
+    """Read the key of a lock."""
+    return holder_of(await get(client, key_of(name), timeout=timeout))
+
+
+# ---- leases
+
+
+async def grant_lease(
+    client: ClientBase, ttl: int, *, lease_id: int, timeout: float | None
+) -> LeaseInfo:
+    """Create a lease."""
+    return await client._keys.grant(
+        calls.lease_seconds(ttl), calls.lease_id(lease_id), timeout=timeout
+    )
+
+
+async def renew_lease(client: ClientBase, lease: LeaseOrId, *, timeout: float | None) -> LeaseInfo:
+    """Renew a lease once."""
+    return await client._keys.keep_alive(calls.lease_id(lease), timeout=timeout)
+
+
+async def revoke_lease(client: ClientBase, lease: LeaseOrId, *, timeout: float | None) -> int:
+    """End a lease."""
+    return await client._keys.revoke(calls.lease_id(lease), timeout=timeout)
+
+
+async def lease_info(
+    client: ClientBase, lease: LeaseOrId, keys: bool, *, timeout: float | None
+) -> LeaseInfo:
+    """Ask the leader about a lease."""
+    lease_id = calls.lease_id(lease)
+    return await client._keys.time_to_live(lease_id, with_keys=keys, timeout=timeout)
+
+
+async def leases(client: ClientBase, *, timeout: float | None) -> list[int]:
+    """The IDs of all leases."""
+    return [*(await client._keys.leases(timeout=timeout)).leases]
+
+
+# ---- servers
+
+
+async def status(client: ClientBase, *, timeout: float | None) -> list[ServerReport]:
+    """Ask until the answers name no further server."""
+    timeout_s = calls.call_timeout(timeout, client._timeout_s)
+    outcomes: dict[str, Value | ClientError] = {}
+    while questions := client._directory.questions(outcomes, timeout_s):
+        answered = await client._ask_servers(questions)
+        client._directory.learn(answered)
+        outcomes |= answered
+    return client._directory.report(outcomes)
+
+
+async def explain(client: ClientBase, *, timeout: float | None) -> Explanation:
+    """Ask all servers, and judge their answers."""
+    from raftudp.client.inspection import explanation
+    from raftudp.diagnosis.evidence import Evidence
+
+    deadline = monotonic_s() + explanation.ELECTION_S
+    while True:
+        has_waited, reports = monotonic_s() >= deadline, await status(client, timeout=timeout)
+        answering = [report.server for report in reports if report.answer is not None]
+        told = await ask_diagnosis(client, answering), await ask_history(client, answering)
+        asked = Evidence(
+            reports, client._places, *told, used_cluster=client.cluster_id, has_waited=has_waited
+        )
+        if asked.is_open:
+            with suppress(ClientError):
+                items = await explanation.list_certificates(partial(list_keys, client))
+                asked = explanation.with_certificates(asked, items)
+        evidence = await client._run_slow(partial(explanation.completed, asked))
+        if found := explanation.unless_electing(evidence):
+            return found
+        await client._sleep(explanation.PAUSE_S)
+
+
+async def feature_level(client: ClientBase, *, timeout: float | None) -> FeatureLevel:
+    """Ask all servers for their levels."""
+    from raftudp.client.inspection.levels import feature_level_of
+
+    reports = await status(client, timeout=timeout)
+    answering = [report.server for report in reports if report.answer is not None]
+    return feature_level_of(reports, await ask_diagnosis(client, answering))
+
+
+async def raise_feature_level(client: ClientBase, *, timeout: float | None) -> Administered:
+    """Ask the leader for the newest level."""
+    return await run(client, calls.RAISE_LEVEL, Administered, timeout)
+
+
+async def ask_diagnosis(
+    client: ClientBase, servers: Iterable[str], *, timeout: float = DIAGNOSIS_TIMEOUT_S
+) -> Mapping[str, DiagnosisAnswer]:
+    """Ask these servers about their machines."""
+    questions = _to_each(servers, DiagnosisRequest(0), timeout)
+    return calls.answers(await client._ask_servers(questions), DiagnosisAnswer)
+
+
+async def ask_history(
+    client: ClientBase,
+    servers: Iterable[str],
+    *,
+    last_index: int = INTEGER_MAXIMUM,
+    entries_maximum: int = 0,
+    timeout: float = DIAGNOSIS_TIMEOUT_S,
+) -> Mapping[str, HistoryAnswer]:
+    """Ask these servers for their events and entries."""
+    questions = _to_each(servers, HistoryRequest(0, last_index, entries_maximum), timeout)
+    return calls.answers(await client._ask_servers(questions), HistoryAnswer)
+
+
+async def compare(client: ClientBase, *, timeout: float | None) -> Comparison:
+    """Ask for digests until all servers have one of the same index."""
+    from raftudp.client.inspection.comparison import PAUSE_S, ComparisonProgress
+
+    timeout_us = int(calls.call_timeout(timeout, client._timeout_s) * 1_000_000)
+    progress = ComparisonProgress(
+        await status(client, timeout=calls.STATUS_TIMEOUT_S),
+        monotonic_us(),
+        timeout_us,
+    )
+    while True:
+        outcomes = await client._ask_servers(progress.questions())
+        if comparison := progress.receive(outcomes, monotonic_us()):
+            return comparison
+        await client._sleep(PAUSE_S)
+
+
+async def ask_status(
+    client: ClientBase, servers: Sequence[str], *, timeout: float
+) -> Mapping[str, Reported | ClientError]:
+    """Ask only these servers."""
+    outcomes = await client._ask_servers(_to_each(servers, Status(0), timeout))
+    client._directory.learn(outcomes)
+    return calls.reported(outcomes)
+
+
+async def store(
+    client: ClientBase, server: str, prefix: str | bytes, *, timeout: float | None
+) -> Dump:
+    """List the keys of one server."""
+    address, timeout = await _find(client, server, timeout)
+    listing = await run(client, calls.store(address, prefix), Listing, timeout)
+    return Dump(client._directory.name_of(address) or server, listing.applied_index, listing.items)
+
+
+async def stop(client: ClientBase, server: str, *, timeout: float | None) -> Administered:
+    """Stop a server."""
+    address, timeout = await _find(client, server, timeout, is_change=True)
+    stopped = await run(client, calls.stop(address), Administered, timeout)
+    client._directory.expect_silence(address)
+    return stopped
+
+
+async def transfer(client: ClientBase, name: str | None, *, timeout: float | None) -> Administered:
+    """Transfer leadership."""
+    return await run(client, calls.transfer(name), Administered, timeout)
+
+
+async def remove_member(client: ClientBase, name: str, *, timeout: float | None) -> Administered:
+    """Remove a member."""
+    return await run(client, calls.remove_member(name), Administered, timeout)
+
+
+async def add_member(client: ClientBase, name: str, *, timeout: float | None) -> Administered:
+    """Let a removed server join again."""
+    return await run(client, calls.add_member(name), Administered, timeout)
+
+
+async def _find(
+    client: ClientBase, server: str, timeout: float | None, *, is_change: bool = False
+) -> tuple[str, float]:
+    """The address of a server that is given by name, and the rest of the call's timeout.
+
+    If the name is not known yet, the known servers are asked.
+    """
+    timeout_s = calls.call_timeout(timeout, client._timeout_s)
+    began_us = monotonic_us()
+    if client._directory.address_of(server) is None:
+        # `status` may ask twice, because answers name more servers.
+        await status(client, timeout=min(STATUS_TIMEOUT_S, timeout_s / 4))
+    address = client._directory.require_address(server, is_change=is_change)
+    left_s = timeout_s - (monotonic_us() - began_us) / 1_000_000
+    return address, max(left_s, timeout_s / 4)
+
+
+def _to_each(servers: Iterable[str], message: Request, timeout_s: float) -> TimedQuestions:
+    """Build the same question for each of these servers."""
+    return [(Question(message, server), timeout_s) for server in dict.fromkeys(servers)]

@@ -1,0 +1,93 @@
+"""The requests of `init`, `recover`, `skip` and `backup`.
+
+In the wrong order they can lose data. `raftudp.administration` sends them in the safe one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+
+from raftudp.client import calls
+from raftudp.client.calls import ValueT, run
+from raftudp.client.coroutines import run_blocking
+from raftudp.client.requests import Administer, Operation, Question
+from raftudp.client.results import Administered, Fetched, Reported
+from raftudp.client.udp_client import Client
+from raftudp.common.clock import monotonic_us
+from raftudp.consensus.vocabulary import Cluster, Membership
+from raftudp.errors import ClientError
+from raftudp.wire.client_messages import (
+    Backup,
+    BackupNoted,
+    BackupSaved,
+    CreateCluster,
+    ForceSkip,
+    OpenCluster,
+    RecoverEpoch,
+    SkipCommand,
+)
+
+
+class Steps:
+    """Methods raise ClientError, like those of the client."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+
+    def _call(self, operation: Operation, kind: type[ValueT], timeout: float) -> ValueT:
+        return run_blocking(run, self._client, operation, kind, timeout)
+
+    def ask_status(
+        self, servers: Sequence[str], *, timeout: float
+    ) -> Mapping[str, Reported | ClientError]:
+        """The status of these servers, or an error for each."""
+        return self._client.ask_status(servers, timeout=timeout)
+
+    def raise_to_floor(self, *, timeout: float) -> Administered:
+        """Raise the feature level only so far that the previous release still supports it."""
+        return self._call(calls.RAISE_TO_FLOOR, Administered, timeout)
+
+    def create_cluster(
+        self, server: str, cluster: Cluster, membership: Membership, *, timeout: float
+    ) -> Administered:
+        """Tell an empty server, by `HOST:PORT`, to join a new cluster."""
+        operation = Administer(server, CreateCluster(cluster, membership))
+        return self._call(operation, Administered, timeout)
+
+    def recover_epoch(self, server: str, cluster: Cluster, *, timeout: float) -> Administered:
+        """Tell one server, by `HOST:PORT`, to continue alone in a new recovery epoch."""
+        return self._call(Administer(server, RecoverEpoch(cluster)), Administered, timeout)
+
+    def open_cluster(self, cluster: Cluster, *, timeout: float) -> Administered:
+        """Tell the leader to accept clients: the last step of creating or recovering a cluster."""
+        return self._call(Administer(None, OpenCluster(cluster)), Administered, timeout)
+
+    def skip_command(self, index: int, *, timeout: float, force: bool = False) -> Administered:
+        """Tell the leader to skip a command."""
+        skip = ForceSkip(index) if force else SkipCommand(index)
+        return self._call(Administer(None, skip), Administered, timeout)
+
+    def fetch_backup(
+        self, token: bytes, number: int, server: str | None, *, timeout: float
+    ) -> Fetched:
+        """Return a block of a backup, from the leader or from the server that has it."""
+        return self._call(Question(Backup(0, token, number), server), Fetched, timeout)
+
+    def report_backup(self, token: bytes, server: str | None, *, timeout: float) -> None:
+        """Tell the server that its backup is saved, for its metrics."""
+        self._call(Question(BackupSaved(0, token), server), BackupNoted, timeout)
+
+    def ask_for_block(
+        self, token: bytes, number: int, server: str, *, timeout: float
+    ) -> Callable[[], Fetched] | None:
+        """Like `fetch_backup`, but returns at once, with the function that waits for the block.
+        None unless the server is known to keep the earlier blocks.
+        """
+        if not self._client._thread.link.session.is_pacing(server, monotonic_us()):
+            return None
+        question = Question(Backup(0, token, number), server)
+        wait = partial(
+            self._client._thread.wait, question, timeout, self._client._begin(question, timeout)
+        )
+        return lambda: calls.value_or_raise(wait(), Fetched)
