@@ -23,7 +23,6 @@ from raftudp.client.calls import (
 )
 from raftudp.client.client_base import ClientBase
 from raftudp.client.coroutines import StoppedIteration, run_blocking
-from raftudp.client.locks.lock_progress import Holder, holder_of, key_of
 from raftudp.client.requests import Get, ListKeys, Question, TimedQuestions, check_limits
 from raftudp.client.results import (
     Administered,
@@ -64,6 +63,7 @@ from raftudp.wire.client_messages import (
 if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from raftudp.client.inspection.comparison import Comparison
     from raftudp.client.keys import LeaseInfo
+    from raftudp.client.locks.lock_progress import Holder
 
 LIFETIMES_AT_A_TIME: Final = 64
 
@@ -300,6 +300,8 @@ def _revision(revision: object) -> int:
 
 async def holder(client: ClientBase, name: str, *, timeout: float | None) -> Holder | None:
     """Read the key of a lock."""
+    from raftudp.client.locks.lock_progress import holder_of, key_of
+
     return holder_of(await get(client, key_of(name), timeout=timeout))
 
 

@@ -26,7 +26,6 @@ from raftudp.client.calls import (
 from raftudp.client.client_base import ClientBase
 from raftudp.client.connection.session_thread import ResultQueue, SessionThread
 from raftudp.client.coroutines import run_blocking
-from raftudp.client.locks.lock_progress import Holder
 from raftudp.client.requests import Operation, TimedQuestions
 from raftudp.client.results import (
     Administered,
@@ -57,6 +56,7 @@ if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from raftudp.client.keys import Keyspace, LeaseInfo
     from raftudp.client.keys.leases import Lease
     from raftudp.client.locks.held_lock import Held, Lock
+    from raftudp.client.locks.lock_progress import Holder
     from raftudp.client.locks.thread_keeper import ThreadKeeper
     from raftudp.client.watches.mirror import Mirror
     from raftudp.client.watches.watch_iterator import Watch

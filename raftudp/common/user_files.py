@@ -19,14 +19,14 @@ from raftudp.common.sizes import size_text
 
 _CHUNK_BYTES: Final = 1 << 20
 _ODD: Final = (
-    (re.compile(r"\s#"), "contains a comment, which is not removed here"),
+    (r"\s#", "contains a comment, which is not removed here"),
     (
-        re.compile("^\\s*[\"'`“”„‘’]|[\"'`“”„‘’]\\s*$"),
+        "^\\s*[\"'`“”„‘’]|[\"'`“”„‘’]\\s*$",
         "has quotation marks, which stay part of it",
     ),
-    (re.compile("^~"), "begins with ~, which is not replaced here"),
-    (re.compile(r"\$[A-Za-z_{(]"), "contains a variable, which is not replaced here"),
-    (re.compile(r"^\s|\s$"), "begins or ends with a space, which stays part of it"),
+    ("^~", "begins with ~, which is not replaced here"),
+    (r"\$[A-Za-z_{(]", "contains a variable, which is not replaced here"),
+    (r"^\s|\s$", "begins or ends with a space, which stays part of it"),
 )
 
 
@@ -55,7 +55,7 @@ def _why_odd(path: str, part: str) -> str:
     """The reason that holds for a path and also for this part of it. It continues a sentence about
     the path.
     """
-    found = (why for pattern, why in _ODD if pattern.search(path) and pattern.search(part))
+    found = (why for pattern, why in _ODD if re.search(pattern, path) and re.search(pattern, part))
     return next(found, "")
 
 

@@ -4,8 +4,6 @@ UTF-8 is read with or without a byte-order mark, and UTF-16 with one. Other enco
 apart, so they are rejected unless the user names one. A line ends with LF, CR LF or CR.
 """
 
-from __future__ import annotations
-
 import codecs
 import io
 import re
@@ -23,11 +21,10 @@ _MARK_CHARACTER: Final = "\ufeff"
 _INVISIBLE: Final = "\xa0\u200b\u2060\ufeff"
 """Spaces and marks that come with copied text and that nobody sees."""
 
-_UNDECODABLE = re.compile("[\udc00-\udcff]")
-_LINE_END = re.compile(r"\r\n|\r|\n")
-_EQUALS = re.compile(rf"[\s{_INVISIBLE}]*=[\s{_INVISIBLE}]*")
-_BETWEEN_ITEMS = re.compile(rf"[,\s{_INVISIBLE}]+")
-_ESCAPE_SEQUENCE = re.compile(r"(?:\x1b\[|\x9b)[0-9;:?]*[ -/]*[@-~]|\x1b")
+# `re` compiles these on first use. Most programs need few of them.
+_UNDECODABLE: Final = "[\udc00-\udcff]"
+_LINE_END: Final = r"\r\n|\r|\n"
+_ESCAPE_SEQUENCE: Final = r"(?:\x1b\[|\x9b)[0-9;:?]*[ -/]*[@-~]|\x1b"
 _NAMES: Final = {
     "\0": "a NUL character",
     "\xa0": "a non-breaking space",
@@ -58,8 +55,8 @@ def decode(data: bytes, encoding: str | None = None) -> str:
     """Decode a whole file; raises TextError, which names the line and the cause."""
     decoder, encoding = _decoder_for(data, encoding)
     text = decoder.decode(data, final=True)
-    if _UNDECODABLE.search(text):
-        for number, line in enumerate(_LINE_END.split(text), start=1):
+    if re.search(_UNDECODABLE, text):
+        for number, line in enumerate(re.split(_LINE_END, text), start=1):
             if cause := _cause(line, encoding):
                 raise TextError(f"line {number}: {cause}")
     return text
@@ -76,7 +73,7 @@ def decode_chunks(chunks: Iterable[bytes], encoding: str | None = None) -> Itera
     line, column = 1, 0
     while True:
         text = decoder.decode(data, final=not data)
-        fault = _UNDECODABLE.search(text)
+        fault = re.search(_UNDECODABLE, text)
         end = fault.start() if fault else len(text)
         line += text.count("\n", 0, end)
         line_start = text.rfind("\n", 0, end) + 1
@@ -110,7 +107,7 @@ def read_lines(stream: Chunks, encoding: str | None = None) -> Iterator[str | Un
             if ended_with_return and text[0] == "\n":
                 text = text[1:]
             ended_with_return = text.endswith("\r")
-        first, *others = _LINE_END.split(text)
+        first, *others = re.split(_LINE_END, text)
         characters += len(first)
         if characters > LINE_CHARACTERS_MAXIMUM:
             raise TextError(f"a line has more than {LINE_CHARACTERS_MAXIMUM:,} characters")
@@ -149,16 +146,19 @@ def without_residue(text: str) -> str:
 
 def split_list(text: str) -> list[str]:
     """Split a list that was typed or pasted: commas, spaces and line ends separate its items."""
-    return [item for item in _BETWEEN_ITEMS.split(_EQUALS.sub("=", text)) if item]
+    words = text.translate(dict.fromkeys(map(ord, _INVISIBLE), " "))
+    return re.sub(r"\s*=\s*", "=", words).replace(",", " ").split()
 
 
 def unusual_characters(text: str) -> str:
     """A remark for an error: which characters look like others or like nothing; '' without any."""
+    if text.isascii() and text.isprintable():
+        return ""
     found: dict[str, None] = {}
-    for match in _ESCAPE_SEQUENCE.finditer(text):
+    for match in re.finditer(_ESCAPE_SEQUENCE, text):
         is_colour = match[0].endswith("m")
         found["a colour code (escape sequence)" if is_colour else "an escape sequence"] = None
-    for character in _ESCAPE_SEQUENCE.sub("", text):
+    for character in re.sub(_ESCAPE_SEQUENCE, "", text):
         if not character.isascii() or not character.isprintable():
             if name := _name_of(character):
                 found[name] = None
@@ -169,7 +169,7 @@ def _name_of(character: str) -> str | None:
     """What to call a character in an error; None for one that anybody sees."""
     if name := _NAMES.get(character):
         return f"{name} (U+{ord(character):04X})"
-    if character.isprintable() or character in "\t\r\n" or _UNDECODABLE.match(character):
+    if character.isprintable() or character in "\t\r\n" or re.match(_UNDECODABLE, character):
         return None
     name = unicodedata.name(character, "a control character").lower()
     return f"{name} (U+{ord(character):04X})"
@@ -204,7 +204,7 @@ def _checked(line: str, encoding: str) -> str | Undecodable:
 
 def _cause(line: str, encoding: str, skipped: int = 0) -> str:
     """Why a line can't be decoded; '' if it can. Its first `skipped` characters are not given."""
-    match = _UNDECODABLE.search(line)
+    match = re.search(_UNDECODABLE, line)
     if match is None:
         return ""
     name = encoding.removesuffix("-sig").upper()

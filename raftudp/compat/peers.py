@@ -1,7 +1,5 @@
 """Replicas of earlier releases: which ones this version runs beside, and the messages of 0.6.0."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 

@@ -5,8 +5,6 @@ The transport cuts a run into these messages, and joins those that arrive togeth
 works once for each run.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Any, Final, NamedTuple, TypeVar

@@ -1,7 +1,5 @@
 """What a client knows when a request fails. Every client loads this, so it imports little."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from enum import Enum
 from typing import Final, NamedTuple, Protocol

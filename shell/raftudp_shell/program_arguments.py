@@ -1,7 +1,5 @@
 """Separates the arguments of `raftudp` and `raftudp-shell` into options and a command."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable
 from typing import Final, NamedTuple
 

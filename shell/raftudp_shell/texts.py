@@ -10,9 +10,7 @@ from raftudp_shell.words import quoted
 
 VALUE_CHARACTERS_SHOWN: Final = 300
 """Longer values are shortened in tables. `get` and `--json` show all of them."""
-_ESCAPE_SEQUENCE = re.compile(
-    rb"\\(?:x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|(.?))", re.DOTALL
-)
+_ESCAPE_SEQUENCE: Final = rb"(?s)\\(?:x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|(.?))"
 _CHARACTERS: Final = {
     b"n": b"\n",
     b"t": b"\t",
@@ -22,7 +20,7 @@ _CHARACTERS: Final = {
 _ESCAPES_HELP: Final = (
     r"known are \n, \t, \r, \\, \' and \", \xHH for a byte, \uHHHH and \UHHHHHHHH for a character"
 )
-_ORDINARY = re.compile(
+_ORDINARY: Final = (
     "(?<=[^\x00-\xa0])[\u200c\u200d]"  # in Persian and Indian words, and in emoji
     "|(?<=\U0001f3f4)[\U000e0061-\U000e007a]+\U000e007f"  # the flags of England, Scotland and Wales
     "|[\xa0\u2000-\u200a\u202f\u205f\u3000]"  # spaces of French, Japanese and typographic text
@@ -42,7 +40,7 @@ def text_of(stored: bytes) -> str:
 
 def unescaped(typed: str) -> str:
     """The text with its escape sequences replaced (`--escapes`). Raises ValueError."""
-    return text_of(_ESCAPE_SEQUENCE.sub(_unescaped_character, bytes_of(typed)))
+    return text_of(re.sub(_ESCAPE_SEQUENCE, _unescaped_character, bytes_of(typed)))
 
 
 def _unescaped_character(match: re.Match[bytes]) -> bytes:
@@ -79,7 +77,7 @@ def visible(text: str) -> str:
         return text
     parts: list[str] = []
     end = 0
-    for ordinary in _ORDINARY.finditer(text):
+    for ordinary in re.finditer(_ORDINARY, text):
         parts += [*map(_visible_character, text[end : ordinary.start()]), ordinary[0]]
         end = ordinary.end()
     return "".join([*parts, *map(_visible_character, text[end:])])

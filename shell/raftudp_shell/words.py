@@ -16,15 +16,15 @@ _IN_QUOTES = r"""[^"\\]*(?:\\.[^"\\]*)*"""
 """Without possessive quantifiers, which match wrongly before Python 3.11.5."""
 _PLAIN_WORD = re.compile(r"(?:[^ \t\r\n\\]+|\\[ \t]?)*")
 _QUOTED_WORD = re.compile(rf"""(?:[^ \t\r\n'"\\]+|\\[^\r\n]?|'[^']*'|"{_IN_QUOTES}")*""", re.DOTALL)
-_QUOTED = re.compile(rf"""'([^']*)'|"({_IN_QUOTES})"|\\([ \t'"])|\\[^\r\n]?""", re.DOTALL)
+_QUOTED = rf"""(?s)'([^']*)'|"({_IN_QUOTES})"|\\([ \t'"])|\\[^\r\n]?"""
 _REST: Final = {
     "'": re.compile("[^']*'"),
     '"': re.compile(f'{_IN_QUOTES}"', re.DOTALL),
 }
 """The end of a part in quotes."""
-_ESCAPED = re.compile(r'\\(["\\])')
-_ESCAPED_SPACE = re.compile(r"\\([ \t])")
-_ESCAPED_SPACE_OR_QUOTE = re.compile(r"\\([ \t'\"])")
+_ESCAPED = r'\\(["\\])'
+_ESCAPED_SPACE = r"\\([ \t])"
+_ESCAPED_SPACE_OR_QUOTE = r"\\([ \t'\"])"
 _NEEDS_QUOTES = re.compile(r"""\?$|\\?['"]|.*[ \t\r\n]|.*\\$|$""", re.DOTALL)
 
 
@@ -115,16 +115,16 @@ def _end_of(pattern: re.Pattern[str], line: str, start: int) -> int:
 def _meaning(raw: str) -> str:
     """The text of a word. Regular expressions do this quickly for a value of a megabyte."""
     if raw[0] in QUOTES:
-        return _QUOTED.sub(_unquoted, raw)
+        return re.sub(_QUOTED, _unquoted, raw)
     if raw.startswith(("\\'", '\\"')):
-        return _ESCAPED_SPACE_OR_QUOTE.sub(r"\1", raw)
-    return _ESCAPED_SPACE.sub(r"\1", raw)
+        return re.sub(_ESCAPED_SPACE_OR_QUOTE, r"\1", raw)
+    return re.sub(_ESCAPED_SPACE, r"\1", raw)
 
 
 def _unquoted(match: re.Match[str]) -> str:
     single, double, escaped = match.groups()
     if double is not None:
-        return _ESCAPED.sub(r"\1", double)
+        return re.sub(_ESCAPED, r"\1", double)
     return next((text for text in (single, escaped) if text is not None), match[0])
 
 

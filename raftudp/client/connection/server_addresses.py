@@ -5,8 +5,6 @@ uses the next one and resolves the name again, because the server may have moved
 be resolved, the client uses the address that another server reports.
 """
 
-from __future__ import annotations
-
 import socket
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping

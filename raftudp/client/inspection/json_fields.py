@@ -5,15 +5,10 @@ from __future__ import annotations
 import base64
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from raftudp.client.inspection.data_use import DataUse, data_use
-from raftudp.diagnosis.path_figures import datagram_bytes, follower_losses
-from raftudp.diagnosis.restore_report import restore_report
-from raftudp.wire.client_messages import DiagnosisAnswer, Follower, StatusAnswer
-
 if TYPE_CHECKING:
     from raftudp.client.keys.types import LeaseInfo
     from raftudp.client.locks.lock_progress import Holder
-    from raftudp.client.results import Change, ServerReport
+    from raftudp.client.results import Change
     from raftudp.diagnosis.reports import Explanation
     from raftudp.store.keys.items import Item
 
@@ -89,76 +84,3 @@ def lock_fields(name: bytes, holder: Holder) -> JsonObject:
 def why_fields(explanation: Explanation) -> JsonObject:
     """Why the cluster does not work."""
     return {**explanation._asdict(), "servers": [each._asdict() for each in explanation.servers]}
-
-
-def status_fields(report: ServerReport, diagnosis: DiagnosisAnswer | None) -> JsonObject:
-    """The status of one server. Without a `diagnosis`, the amounts of data are null."""
-    if report.answer is None:
-        return {"name": report.name, "error": report.error}
-    use = data_use(diagnosis)
-    data = dict.fromkeys(DataUse._fields) if use is None else use._asdict()
-    return {**_status(report.answer, diagnosis), **data}
-
-
-def _status(answer: StatusAnswer, diagnosis: DiagnosisAnswer | None) -> JsonObject:
-    from raftudp.version import parse_reported_version
-
-    cluster = answer.cluster
-    version, is_native = parse_reported_version(answer.version)
-    fields: JsonObject = {
-        "name": answer.name,
-        "role": answer.role,
-        "term": answer.term,
-        "leader": answer.leader.name or None,
-        "commit_index": answer.commit_index,
-        "last_applied": answer.last_applied,
-        "last_log_index": answer.last_log_index,
-        "incarnation": answer.instance_id.hex(),
-        "cluster_id": cluster.cluster_id.hex() if cluster is not None else None,
-        "epoch": cluster.epoch if cluster is not None else None,
-        "durability": answer.durability,
-        "state": answer.state,
-        "uptime_s": answer.uptime_s,
-        "membership": [
-            {
-                "name": member.name,
-                "incarnation": member.instance_id.hex() if member.instance_id is not None else None,
-                "voter": True,  # only voters are members
-                "address": member.address,
-            }
-            for member in answer.membership.members
-        ],
-        "version": version,
-        "native_module": is_native,
-    }
-    if answer.is_dismissed:
-        fields["removed"] = True  # it can't join before `member add`
-    if (size_bytes := datagram_bytes(diagnosis)) is not None:
-        fields["datagram_bytes"] = size_bytes
-    if (restore := restore_report(diagnosis)) is not None:
-        fields["restore"] = {
-            "state": "interrupted" if restore.is_interrupted else "running",
-            "file": restore.file,
-            "percent": restore.percent,
-            "reads_refused": restore.is_closed,
-        }
-    if answer.role == "leader":
-        losses = follower_losses(diagnosis, len(answer.followers))
-        fields["followers"] = [*map(_follower, answer.followers, losses)]
-    return fields
-
-
-def _follower(follower: Follower, loss: float | None) -> JsonObject:
-    return {
-        "name": follower.name,
-        "match_index": follower.match_index,
-        "lag_entries": follower.lag_entries,
-        "rtt_ms": milliseconds(follower.rtt_us),
-        "last_heard_ms": milliseconds(follower.last_heard_us),
-        "loss": loss,
-    }
-
-
-def milliseconds(microseconds: int | None) -> float | None:
-    """Convert microseconds to milliseconds. None means never heard."""
-    return None if microseconds is None else microseconds / 1000

@@ -9,10 +9,9 @@ import threading
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from raftudp.client.locks.lock_progress import LockProgress
-
 if TYPE_CHECKING:
     from raftudp.client.locks.jobs import Job
+    from raftudp.client.locks.lock_progress import LockProgress
 
 TURN_US: Final = 200_000
 """For how long a client may take the same lock again and again without a pause."""
@@ -25,7 +24,7 @@ class _Turn(NamedTuple):
 
     began_us: int
     ended_us: int
-    progress: LockProgress
+    progress: "LockProgress"
     """Of the last lock."""
 
 
@@ -33,7 +32,7 @@ class _Held(NamedTuple):
     """A lock that the client holds, until it ends."""
 
     turn_began_us: int
-    progress: LockProgress
+    progress: "LockProgress"
 
 
 class OwnLocks:
@@ -101,14 +100,14 @@ class OwnLocks:
             return 0
         return max(turn.ended_us + PAUSE_US - now_us, 0)
 
-    def line_up(self, progress: LockProgress, now_us: int, pause_us_maximum: int) -> None:
+    def line_up(self, progress: "LockProgress", now_us: int, pause_us_maximum: int) -> None:
         """The client wants a lock. If it had the same one until now, let others go first."""
         turn = self._ended.get(progress.key)
         if turn is not None and now_us < turn.ended_us + PAUSE_US:
             pause_us = min(self.pause_us(progress.key, now_us), pause_us_maximum)
             progress.wait_behind(turn.progress, pause_us)
 
-    def begin(self, progress: LockProgress, now_us: int) -> None:
+    def begin(self, progress: "LockProgress", now_us: int) -> None:
         """The client got a lock."""
         with self._lock:
             turn = self._ended.pop(progress.key, None)
@@ -116,7 +115,7 @@ class OwnLocks:
             began_us = turn.began_us if turn is not None and continues else now_us
             self._held[progress.key] = _Held(began_us, progress)
 
-    def end(self, progress: LockProgress, now_us: int) -> None:
+    def end(self, progress: "LockProgress", now_us: int) -> None:
         """The client releases a lock, or has lost it."""
         key = progress.key
         with self._lock:

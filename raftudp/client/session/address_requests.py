@@ -4,8 +4,6 @@ Members know each other by names that a client may not be able to resolve, for e
 namespace of Kubernetes, or while DNS does not answer.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from functools import partial
 from typing import Final, NamedTuple, TypeVar

@@ -7,8 +7,6 @@ happens, the ordinary session takes over, as if it had sent the request itself. 
 the same tests with both.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.client.requests import Get, Operation

@@ -3,8 +3,6 @@
 A row is all that a session needs for a new question. `refusals` says what each refusal means.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import Final, NamedTuple
 

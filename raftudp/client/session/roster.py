@@ -1,7 +1,5 @@
 """The servers that a session knows: their state, their cluster, and which ones do not answer."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final, NamedTuple
 

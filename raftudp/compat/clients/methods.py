@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Final
 from raftudp.client import calls
 from raftudp.client.calls import run
 from raftudp.client.coroutines import run_blocking
-from raftudp.client.locks.lock_progress import key_of
 from raftudp.client.requests import ConditionalChange
 from raftudp.client.results import Administered, Executed, Fetched, Found, Replied, Swapped
 from raftudp.consensus.vocabulary import Cluster, Membership
@@ -123,6 +122,8 @@ def restore_machine(self: Client, saved: MachineSlice, expected: bytes, *, timeo
 
 def raise_token(self: Client, latest: int, *, timeout: float) -> None:
     """Give out only fencing tokens above this one from now on."""
+    from raftudp.client.locks.lock_progress import key_of
+
     key = key_of(f"restore {os.urandom(8).hex()}")  # a lock that nobody else can want
     minimum = min(latest + 1, TOKEN_MINIMUM_MAXIMUM)
     run_blocking(

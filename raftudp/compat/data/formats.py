@@ -1,7 +1,5 @@
 """What the state of a log has at each feature level. Its snapshots and digests have only that."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from raftudp.compat.levels import KEYSPACE, ONE_REVISION, TIMES_TO_LIVE

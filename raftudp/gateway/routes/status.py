@@ -7,7 +7,8 @@ from typing import Final
 from starlette.requests import Request
 from starlette.responses import Response
 
-from raftudp.client.inspection.json_fields import status_fields, why_fields
+from raftudp.client.inspection.json_fields import why_fields
+from raftudp.client.inspection.status_fields import status_fields
 from raftudp.gateway.caller import Caller
 from raftudp.gateway.request_input import Query
 from raftudp.gateway.routing import route

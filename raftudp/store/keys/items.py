@@ -1,7 +1,5 @@
 """A key as the clients return it."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple, Self
 
 from raftudp.limits import REVISION_BYTES

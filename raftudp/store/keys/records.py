@@ -6,8 +6,6 @@
 
 A short record means: both revisions are the log index, the version is 1, and there is no lease."""
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections.abc import Iterable, Sequence

@@ -7,7 +7,8 @@ from rich.table import Table
 from rich.text import Text
 
 from raftudp.client.inspection.data_use import DataUse, data_use
-from raftudp.client.inspection.json_fields import JsonObject, milliseconds, status_fields
+from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.client.inspection.status_fields import milliseconds, status_fields
 from raftudp.client.results import ServerReport
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.evidence import Evidence
