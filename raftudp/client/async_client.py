@@ -303,6 +303,21 @@ class AsyncClient(ClientBase):
             self, prefix, after=after, limit=limit, revision=revision, stale=stale, timeout=timeout
         )
 
+    async def list_names(
+        self,
+        prefix: str | bytes = "",
+        *,
+        after: str | bytes | None = None,
+        limit: int | None = None,
+        revision: int | None = None,
+        stale: bool = False,
+        timeout: float | None = None,
+    ) -> builtins.list[bytes]:
+        """As `list`, but only the names of the keys. The replicas don't send the values."""
+        return await methods.list_names(
+            self, prefix, after=after, limit=limit, revision=revision, stale=stale, timeout=timeout
+        )
+
     async def read_page(
         self,
         prefix: str | bytes,

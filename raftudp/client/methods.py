@@ -264,6 +264,24 @@ async def list_keys(
     return Items(listing.items, listing.revision)
 
 
+async def list_names(
+    client: ClientBase,
+    prefix: str | bytes,
+    *,
+    after: str | bytes | None,
+    limit: int | None,
+    revision: int | None,
+    stale: bool,
+    timeout: float | None,
+) -> list[bytes]:
+    """Read all pages, without values."""
+    last = None if after is None else in_bytes(after)
+    read = ListKeys(
+        in_bytes(prefix), last, limit, stale, revision=_revision(revision), keys_only=True
+    )
+    return [item.key for item in (await run(client, read, Listing, timeout)).items]
+
+
 async def read_page(
     client: ClientBase,
     prefix: str | bytes,

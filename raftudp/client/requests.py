@@ -157,6 +157,8 @@ class ListKeys(NamedTuple):
     """0: the current one."""
     is_one_key: bool = False
     """Whether only the key `prefix` is wanted."""
+    keys_only: bool = False
+    """Whether the replica leaves the values out."""
 
     @property
     def continues(self) -> bool:

@@ -316,6 +316,28 @@ class Client(ClientBase):
             timeout=timeout,
         )
 
+    def list_names(
+        self,
+        prefix: str | bytes = "",
+        *,
+        after: str | bytes | None = None,
+        limit: int | None = None,
+        revision: int | None = None,
+        stale: bool = False,
+        timeout: float | None = None,
+    ) -> builtins.list[bytes]:
+        """As `list`, but only the names of the keys. The replicas don't send the values."""
+        return run_blocking(
+            methods.list_names,
+            self,
+            prefix,
+            after=after,
+            limit=limit,
+            revision=revision,
+            stale=stale,
+            timeout=timeout,
+        )
+
     def watch(
         self,
         prefix: str | bytes = "",

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from threading import Event
+from unittest.mock import patch
 
 import pytest
 
@@ -20,6 +21,7 @@ from raftudp import (
     LocalCluster,
 )
 from raftudp.client.keys import blocking
+from raftudp.client.session import range_reads
 from raftudp.limits import LIST_ITEMS_MAXIMUM
 
 pytestmark = pytest.mark.timeout(120)
@@ -119,3 +121,22 @@ def test_long_reads_show_one_moment_while_transactions_run(cluster: LocalCluster
         for _ in range(5):
             assert_one_moment(client.list("many/"), client.list("many/", stale=True))
             assert_one_moment(paged())
+
+
+def test_names_are_listed_without_their_values(cluster: LocalCluster) -> None:
+    """On several pages, and at an earlier revision. No value reaches the client."""
+    client, names = cluster.client(), [key.encode() for key in KEYS]
+    written = client.put("names/a", "secret").revision
+    with patch.object(range_reads, "item_of", wraps=range_reads.item_of) as received:
+        assert client.list_names("names/") == [b"names/a"]
+        client.delete("names/a")
+        assert client.list_names("names/", revision=written) == [b"names/a"]
+    assert received.called and "secret" not in repr(received.call_args_list)
+    assert client.list_names("names/") == []
+    assert client.list_names("many/") == names
+
+    async def read() -> list[bytes]:
+        async with AsyncClient(cluster.addresses, key_file=cluster.key_file) as other:
+            return await other.list_names("many/", after=KEYS[0], limit=2)
+
+    assert asyncio.run(read()) == names[1:3]

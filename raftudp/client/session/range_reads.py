@@ -313,7 +313,7 @@ class PendingList(PendingRange):
     def __init__(self, submission: Submission, wanted: ListKeys, deadlines: Deadlines) -> None:
         self._list = wanted
         key, end = range_after(wanted.prefix, wanted.after)
-        fetch = GetRange(key, b"" if wanted.is_one_key else end, wanted.limit, False)
+        fetch = GetRange(key, b"" if wanted.is_one_key else end, wanted.limit, wanted.keys_only)
         entries = 0 if wanted.continues else None
         size_bytes = wanted.page_bytes if wanted.is_one_page else None
         read = ReadRange(fetch, wanted.revision, entries, wanted.stale, wanted.server, size_bytes)
