@@ -266,7 +266,7 @@ class Caller(KnownCaller):
 
     async def renew_lease(self, lease: int) -> LeaseInfo:
         """Start the time to live of a lease again. This has no audit line."""
-        within, keys = await self._permit_leases(), self._server.client.keys
+        within, keys = await self._permit_leases(), self._server.keyspace
         if b"" not in within:
             await keys.check_lease(lease, within, is_urgent=True)
         return await keys.keep_alive(lease)
@@ -275,7 +275,7 @@ class Caller(KnownCaller):
         """End a lease and delete its keys. Returns the revision."""
         within = await self._permit_leases()
         with self.audited("revoke", b"%x" % lease):
-            return await self._server.client.keys.revoke(lease, within=within)
+            return await self._server.keyspace.revoke(lease, within=within)
 
     async def _permit_leases(self) -> Prefixes:
         """The prefixes that must cover all keys of a lease that the token changes."""
@@ -286,7 +286,7 @@ class Caller(KnownCaller):
 
     async def lease(self, lease: int, keys_after: bytes | None) -> tuple[LeaseInfo, bool]:
         """A lease, and whether more of its keys follow. Without `keys_after`, it has no keys."""
-        keys, readable = self._server.client.keys, self._rights.read
+        keys, readable = self._server.keyspace, self._rights.read
         if keys_after is None:
             return await keys.lease_page(lease, None)
         _check_length(keys_after)
@@ -307,13 +307,13 @@ class Caller(KnownCaller):
     async def list_leases(self, after: int | None) -> tuple[LeaseList, bool]:
         """The next IDs of leases, and whether more follow."""
         async with self._gateway.list_slots:
-            found, more = await self._server.client.keys.leases_page(after)
+            found, more = await self._server.keyspace.leases_page(after)
             await self._connection.share.take(len(found.leases))
         return found, more
 
     async def require_same_leases(self, since: int | None) -> None:
         """Leases have no history. So a page is checked against the revision of the previous one."""
-        if since and await self._server.client.keys.was_replaced(since):
+        if since and await self._server.keyspace.was_replaced(since):
             text = "the cluster was restored or recovered during the list"
             raise HttpError(410, f"{text}: discard its pages and begin again")
 

@@ -130,7 +130,7 @@ class FakeCluster:
     digests: dict[str, str] = field(default_factory=dict)
     """Of servers whose data differs."""
 
-    def begin_anew(self) -> None:
+    def _begin_anew(self) -> None:
         """Listen to any."""
         self.begun_anew += 1
         self.cluster_id = None
