@@ -28,6 +28,7 @@ from raftudp.client.calls import LOCK_TTL_S
 from raftudp.client.inspection.data_use import data_use
 from raftudp.client.locks.held_lock import Held
 from raftudp.client.restore_requests import RestoreRequests
+from raftudp.client.steps import Steps
 from raftudp.client.udp_client import Client
 from raftudp.common.sentences import Names
 from raftudp.common.sizes import size_text
@@ -85,7 +86,7 @@ _GIVE_UP: Final = Case("", "{state}", "", "To give it up", commands.cancel_resto
 
 Servers: TypeAlias = Sequence[tuple[str, str]]
 """The name and `host:port` of each."""
-Create: TypeAlias = Callable[[Servers, Marker, Client, CommandSettings], CreatedCluster]
+Create: TypeAlias = Callable[[Servers, Marker, Steps, CommandSettings], CreatedCluster]
 
 
 class Restored(NamedTuple):
@@ -125,9 +126,9 @@ def restore(
             settings.show_work("asking the servers", None)
             _require_able_servers(backup, expected, client, settings.progress)
             closed = settings._replace(opener=RestoreRequests(client))
-            created = create(expected, marker, client, closed)
+            created = create(expected, marker, Steps(client), closed)
             if not created.is_new:
-                _ClusterCheck(expected, marker, client, settings).require(created.cluster)
+                _ClusterCheck(expected, marker, Steps(client), settings).require(created.cluster)
         except KeyboardInterrupt:
             raise BackupError(f"Interrupted. No key was changed. {advice.RUN_AGAIN}") from None
         site = commands.Site(expected, places_of(str(marker), settings.key_file))
@@ -279,7 +280,7 @@ class _Run:
         restore_id = 1 + int.from_bytes(settings.random_bytes(_ID_BYTES))
         self._steps = RestoreSteps(backup, cluster_id, restore_id, keys_only=keys_only)
         self._present = PresentData(
-            client, cluster_id, replacement.save_to, settings, backup.facts.size_bytes
+            Steps(client), cluster_id, replacement.save_to, settings, backup.facts.size_bytes
         )
         self._requests = RestoreRequests(client)
         self._lock = _RestoreLock(client, settings)

@@ -226,7 +226,9 @@ def run_restore(
     """By default, the administrator refuses to replace data."""
     cluster = [("ss-0", "host:1")], FileMarker(place / "marker"), target, CommandSettings(0.1, tell)
     replacement = Replacement(confirm or Asked(agrees=False), save_to or place / "saved")
-    with patch("raftudp.administration.restore.RestoreRequests", lambda client: client):
+    with patch.multiple(
+        "raftudp.administration.restore", RestoreRequests=lambda fake: fake, Steps=lambda fake: fake
+    ):
         return restore(place / file, *cluster, replacement=replacement, **options)
 
 
