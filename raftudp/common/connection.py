@@ -7,16 +7,20 @@ it runs. The kernel releases the lock when the process ends, so the record of a 
 used. A record gets its name only when it is complete and locked.
 """
 
+from __future__ import annotations
+
 import fcntl
 import os
 import stat
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from pathlib import Path
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from raftudp.common.user_text import without_residue
 from raftudp.errors import ConfigurationError
+
+if TYPE_CHECKING:
+    from pathlib import Path
 
 RECORD_BYTES_MAXIMUM: Final = 16_384
 _SUFFIX: Final = ".record"
@@ -91,7 +95,7 @@ def _given_or(given: str | Path | None, variable: str) -> str | None:
 
 
 def _export_command(connection: ConnectionSettings) -> str:
-    import shlex  # noqa: PLC0415  # every client loads this module, and few need this
+    import shlex  # every client loads this module, and few need this
 
     servers, key_file = shlex.quote(connection.servers), shlex.quote(connection.key_file or "")
     return f"export RAFTUDP_SERVERS={servers} RAFTUDP_KEY_FILE={key_file}"
@@ -102,6 +106,8 @@ def state_directory() -> Path:
 
     Raises OSError if the user has no home directory.
     """
+    from pathlib import Path
+
     state = Path(os.environ.get("XDG_STATE_HOME", ""))
     try:
         return (state if state.is_absolute() else Path.home() / ".local" / "state") / "raftudp"
@@ -151,7 +157,7 @@ def _records_directory(*, create: bool = False) -> Iterator[int]:
 def _running_clusters() -> list[RunningUp]:
     running = []
     with suppress(OSError), _records_directory() as directory:
-        for name in os.listdir(directory):  # noqa: PTH208  # it is a descriptor
+        for name in os.listdir(directory):  # it is a descriptor
             with suppress(OSError, ValueError):
                 if name.endswith(_SUFFIX) and (up := _read_record(directory, name)):
                     running.append(up)
@@ -160,6 +166,8 @@ def _running_clusters() -> list[RunningUp]:
 
 def _read_record(directory: int, name: str) -> RunningUp | None:
     """Read a record, or delete it if its run has ended. Raises OSError or ValueError."""
+    from pathlib import Path
+
     flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
     with os.fdopen(os.open(name, flags, dir_fd=directory), "rb") as record:
         try:

@@ -12,10 +12,7 @@ import os
 import re
 import stat
 from collections.abc import Iterator
-from pathlib import Path
 from typing import BinaryIO, Final
-
-from raftudp.common.sizes import size_text
 
 _CHUNK_BYTES: Final = 1 << 20
 _ODD: Final = (
@@ -41,11 +38,13 @@ def why_not_new(path: str) -> str:
     What exists was meant, or an earlier version created it, so it stays usable. The same applies to
     new files in an absolute directory with such a name.
     """
-    if os.path.exists(path):  # noqa: PTH110  # no exception
+    from pathlib import Path
+
+    if os.path.exists(path):  # no exception
         return ""
     parts = Path(path).parts
     missing = len(parts) if Path(path).is_absolute() else 0
-    while missing and not os.path.exists(Path(*parts[:missing])):  # noqa: PTH110  # no exception
+    while missing and not os.path.exists(Path(*parts[:missing])):  # no exception
         missing -= 1
     why = _why_odd(path, "/".join(parts[missing:]))
     return f"{path!r} {why}; write only the path" if why else ""
@@ -59,11 +58,19 @@ def _why_odd(path: str, part: str) -> str:
     return next(found, "")
 
 
-def read_limited(path: str | Path, bytes_maximum: int) -> bytes:
+def absolute_path(path: str | os.PathLike[str]) -> str:
+    """The path as it works in every directory. `..` stays, because it may follow a link."""
+    whole = os.fspath(path) if os.path.isabs(path) else os.path.join(os.getcwd(), path)
+    return whole if ".." in whole.split("/") else os.path.normpath(whole)
+
+
+def read_limited(path: str | os.PathLike[str], bytes_maximum: int) -> bytes:
     """All of a file. Raises OSError, also if it has more than `bytes_maximum` bytes."""
-    with Path(path).open("rb") as file:
+    with open(path, "rb") as file:
         data = read_at_most(file, bytes_maximum + 1)
     if len(data) > bytes_maximum:
+        from raftudp.common.sizes import size_text
+
         raise OSError(errno.EFBIG, f"it has more than {size_text(bytes_maximum)}", str(path))
     return data
 
@@ -82,14 +89,14 @@ def chunks_of(file: BinaryIO, size: int) -> Iterator[bytes]:
             break
 
 
-def stamp_of(path: Path) -> tuple[int, ...] | None:
+def stamp_of(path: str | os.PathLike[str]) -> tuple[int, ...] | None:
     """Identifies the content of a file by its time, inode and size. It includes the permissions, so
     that a file that could not be read is tried again when they are repaired.
 
     None if the file does not exist or is not a regular file, because a pipe can be read only once.
     """
     try:
-        found = path.stat()
+        found = os.stat(path)
     except OSError:
         return None
     if not stat.S_ISREG(found.st_mode):

@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Mapping
-from pathlib import Path
 
+from raftudp.common.user_files import absolute_path
 from raftudp.diagnosis.commands import CLIENT_POD, Places
 from raftudp.errors import ConfigurationError
 from raftudp.kubernetes.config_map_names import CONFIG_MAP, namespace_of
@@ -15,7 +15,7 @@ from raftudp.network.addresses import parse_named_servers
 
 def places_of(
     marker: str | None,
-    key_file: str | Path | None,
+    key_file: str | os.PathLike[str] | None,
     environment: Mapping[str, str] = os.environ,
     parent_process: int | None = None,
 ) -> Places:
@@ -45,11 +45,13 @@ def places_of(
 
 def _absolute(path: str | None) -> str | None:
     """The path of a file as it works in every directory."""
-    return path if path is None or path.startswith(CONFIG_MAP) else str(Path(path).absolute())
+    return path if path is None or path.startswith(CONFIG_MAP) else absolute_path(path)
 
 
 def programs_directory() -> str | None:
     """The directory of `raftudp` in a virtual environment. A new terminal does not search it."""
+    from pathlib import Path
+
     directory = Path(sys.prefix) / "bin"
     is_environment = sys.prefix != sys.base_prefix
     return str(directory) if is_environment and (directory / "raftudp").exists() else None

@@ -8,7 +8,6 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from importlib import import_module
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from raftudp.common.system import IS_LINUX
@@ -24,7 +23,7 @@ REBUILD: Final = (
     "install a C compiler and Python's headers (apt install gcc python3-dev), then install raftudp"
     " again"
 )
-_REASON_FILE: Final = Path(__file__).with_name("not_built.txt")
+_REASON_FILE: Final = os.path.join(os.path.dirname(__file__), "not_built.txt")
 """Here `build_hook.py` writes what was missing."""
 _DISABLED: Final = f"disabled by {VARIABLE}"
 _NOT_LINUX: Final = "it needs Linux"
@@ -50,7 +49,8 @@ def _load() -> tuple[Any, str]:
 
 def _reason_of_build() -> str:
     try:
-        return f" ({_REASON_FILE.read_text('utf-8')})"
+        with open(_REASON_FILE, encoding="utf-8") as file:
+            return f" ({file.read()})"
     except OSError:
         return ""
 

@@ -14,7 +14,6 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address
-from pathlib import Path
 from typing import Final, TypeAlias
 
 from raftudp.common.system import IS_LINUX
@@ -37,16 +36,18 @@ _REQUESTS_MAXIMUM: Final = 1_024
 
 
 def own_addresses(
-    ipv6_table: Path = Path("/proc/net/if_inet6"),
+    ipv6_table: str = "/proc/net/if_inet6",
 ) -> list[IPv4Address | IPv6Address]:
     """The addresses of this machine's network interfaces, as far as the system reports them."""
+    from pathlib import Path
+
     found: list[IPv4Address | IPv6Address] = []
     if not IS_LINUX:
         return found
     with suppress(OSError):
         found += _ipv4_addresses()
     with suppress(OSError):
-        for line in ipv6_table.read_text("ascii").splitlines():
+        for line in Path(ipv6_table).read_text("ascii").splitlines():
             found.append(IPv6Address(int(line.split()[0], 16)))
     return found
 

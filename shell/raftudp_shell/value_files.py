@@ -5,7 +5,6 @@ from __future__ import annotations
 import codecs
 import sys
 from collections.abc import Callable, Iterator
-from pathlib import Path
 from typing import BinaryIO, TypeAlias
 
 from raftudp.common.user_files import chunks_of
@@ -42,6 +41,8 @@ def read_chunks(name: str, read_input: ReadInput | None, size: int) -> Iterator[
 
     `read_input` is None if standard input has the commands.
     """
+    from pathlib import Path
+
     if name == STANDARD_INPUT and read_input is None:
         raise NotDone(
             "standard input has the commands, so no value can be read from it; give the command"
@@ -91,6 +92,8 @@ def as_utf8(data: bytes) -> bytes:
 
 def paths_beginning(letters: str) -> list[str]:
     """Some files and directories whose path begins with `letters`."""
+    from pathlib import Path
+
     directory, slash, start = letters.rpartition("/")
     try:
         names = sorted(Path(f"{directory}{slash}" or ".").expanduser().iterdir())

@@ -18,7 +18,7 @@ with Client(sys.argv[1]) as client:
     client.keys
 print(*set(sys.modules) - before)
 """
-SLOW = {"asyncio", "click", "dataclasses", "importlib.metadata", "logging", "structlog"}
+SLOW = {"asyncio", "click", "dataclasses", "importlib.metadata", "logging", "pathlib", "structlog"}
 
 
 def test_a_client_loads_no_slow_module(silent_server: str) -> None:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from pathlib import Path
+import os
 from typing import Final
 
-from raftudp.common.user_files import read_limited, stamp_of, why_odd
+from raftudp.common.user_files import absolute_path, read_limited, stamp_of, why_odd
 from raftudp.common.user_text import decode
 from raftudp.errors import ConfigurationError, TextError
 from raftudp.limits import KEY_FILE_BYTES_MAXIMUM
@@ -15,7 +15,7 @@ CHECK_US: Final = 1_000_000
 """The shortest time between two checks of the key file."""
 
 
-def key_ring(key: str | bytes | None, key_file: str | Path | None) -> KeyRing | None:
+def key_ring(key: str | bytes | None, key_file: str | os.PathLike[str] | None) -> KeyRing | None:
     """Return the shared keys, or None if nothing is encrypted.
 
     `key` is the text of a key file, or 32 bytes. Raises ConfigurationError.
@@ -43,10 +43,10 @@ class ClientKeys:
     """The current keys of a client."""
 
     def __init__(
-        self, key: str | bytes | None, key_file: str | Path | None, now_us: int = 0
+        self, key: str | bytes | None, key_file: str | os.PathLike[str] | None, now_us: int = 0
     ) -> None:
         """Raises ConfigurationError."""
-        self._path = None if key_file is None else Path(key_file).absolute()  # daemons chdir
+        self._path = None if key_file is None else absolute_path(key_file)  # daemons chdir
         self._checked_us = now_us
         self._stamp = None if self._path is None else stamp_of(self._path)
         self.ring = key_ring(key, key_file)

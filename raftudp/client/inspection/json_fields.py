@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 if TYPE_CHECKING:
@@ -22,6 +21,8 @@ def text_or_base64(value: bytes | None) -> str | JsonObject | None:
     try:
         return value.decode("utf-8")
     except UnicodeDecodeError:
+        import base64
+
         return {"base64": base64.b64encode(value).decode("ascii")}
 
 
@@ -31,6 +32,8 @@ def bytes_from_json(value: object) -> bytes:
         case str():
             return value.encode("utf-8")
         case {"base64": str(encoded), **others} if not others:
+            import base64
+
             return base64.b64decode(encoded, validate=True)
         case _:
             raise ValueError('a key or value is a string, or {"base64": "..."}')

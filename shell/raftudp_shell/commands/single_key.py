@@ -6,7 +6,6 @@ from contextlib import suppress
 from typing import Any
 
 from raftudp.client.inspection.json_fields import JsonObject, number_fields
-from raftudp.common.durations import parse_duration
 from raftudp.errors import KeyNotFound
 from raftudp_shell.arguments import CommandCall, WrongUsage, typed_revision
 from raftudp_shell.command_results import (
@@ -132,6 +131,8 @@ def given_value(context: CommandContext, typed: str, file: str | None, exact: st
 
 
 def _seconds(text: str) -> float:
+    from raftudp.common.durations import parse_duration
+
     try:
         return parse_duration(text)
     except ValueError as error:
