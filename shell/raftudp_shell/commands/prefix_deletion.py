@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from raftudp.client.client_base import keyspace_of
 from raftudp.client.coroutines import blocking
 from raftudp.client.requests import ConditionalChange
 from raftudp.errors import NotDone
@@ -35,7 +36,7 @@ def delete_prefix(context: CommandContext, prefix: bytes, *, is_confirmed: bool)
 
 
 def _require_same_data(context: CommandContext, since: int) -> None:
-    if blocking(context.client.keys.was_replaced(since, timeout=context.timeout_s)):
+    if blocking(keyspace_of(context.client).was_replaced(since, timeout=context.timeout_s)):
         raise NotDone(
             "nothing was deleted: the cluster was restored or recovered during the preview. Run the"
             " command again"
