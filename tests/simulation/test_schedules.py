@@ -84,12 +84,15 @@ def test_a_wrong_expectation_stops_a_script(
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("name", SCHEDULES)
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize(
+    "seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 10))]
+)
 def test_schedules_pass_with_the_current_rules(name: str, seed: int) -> None:
     """The schedule ends as described and without a violation, with any seed."""
     SCHEDULES[name](seed)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("bug", SCHEDULED_BUGS, ids=lambda bug: bug.name)
 def test_schedules_find_their_planted_bugs(bug: PlantedBug) -> None:
     """With the bug planted, an intended check stops the schedule with every seed."""
