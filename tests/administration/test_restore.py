@@ -17,7 +17,6 @@ from raftudp.administration.replacement import Replacement
 from raftudp.administration.restore import Restored, restore
 from raftudp.administration.restore_blocks import blocks_of
 from raftudp.client.results import Administered, Fetched, Reported, RestoreResult
-from raftudp.common.login_record import LoginRecord, encode_logins
 from raftudp.compat.levels import ONE_REVISION
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, SnapshotHead
 from raftudp.encoding.records import decode_command, encode_command
@@ -52,6 +51,7 @@ from raftudp.store.keys.leases import lease_name
 from raftudp.store.keys.records import KeyValue, key_value_of, record_of
 from raftudp.store.keys.revisions import STEP, Revisions
 from raftudp.store.keys.slices import RecordsSlice, TtlsSlice
+from raftudp.store.login_record import LoginRecord, encode_logins
 from raftudp.store.restores import commands
 from raftudp.store.restores.commands import BeginRestore, CancelRestore, RestoreBlock, SwitchRestore
 from raftudp.store.slices import LeasesSlice, MachineSlice, PartsSlice, RevisionsSlice, Slice

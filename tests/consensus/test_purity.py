@@ -32,6 +32,7 @@ ALLOWED_MODULES = {
     "functools",
     "hashlib",
     "itertools",
+    "json",
     "operator",
     "struct",
     "traceback",
@@ -41,7 +42,7 @@ ALLOWED_MODULES = {
 }
 """Modules without an effect outside the process. Add another one here with its reason.
 
-`array` holds the positions in the history. `zlib`
+`array` holds the positions in the history. `json` reads the records of logins. `zlib`
 has a checksum. `struct` packs the records of keys. `traceback` frees what a failed command has
 allocated. Only type checkers import `typing_extensions`.
 """

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.common.login_record import LoginRecord, encode_logins
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import DecodeError
 from raftudp.feature_level import FLOOR, RESTORES
@@ -27,6 +26,7 @@ from raftudp.store.keys import commands as k
 from raftudp.store.keys.records import KeyValue, key_value_of, record_of
 from raftudp.store.keys.revisions import ETCD_LEAD, STEP
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
+from raftudp.store.login_record import LoginRecord, encode_logins
 from raftudp.store.machine_slice import MachineSlice
 from raftudp.store.machines.runner import MachineOutOfMemory, MachineRunner
 from raftudp.store.restores.commands import (
@@ -37,6 +37,7 @@ from raftudp.store.restores.commands import (
     Source,
     SwitchRestore,
 )
+from raftudp.store.restores.kept_keys import merged_access
 from raftudp.store.skip_check import SkipCheck
 from raftudp.store.state_machine import ReplicatedState
 from tests.store.applying import CLIENT, apply, opening, read_all, write
@@ -333,3 +334,11 @@ def test_a_recovery_that_loses_the_switch_passes_its_revisions(
     survivor = state_with(*common)
     apply(survivor, c.Command(bytes(16), 0, 0, 0, k.AdvanceEpoch(clock + 100_000 + 2 * STEP, 2)))
     assert lost.revision < survivor.revision
+
+
+@pytest.mark.parametrize("depth", [1, 1_200, 100_000])
+def test_merged_logins_do_not_depend_on_the_limits_of_json(depth: int) -> None:
+    """How deep a text may be nested differs between versions of Python, and so between replicas."""
+    present = encode_logins(LoginRecord({}, (1,)))
+    foreign = b'{"counters": [], "signed_out": [2], "more": %b}' % (b"[" * depth + b"]" * depth)
+    assert merged_access(LOGIN_RECORD_PREFIX + b"a", present, foreign) == present

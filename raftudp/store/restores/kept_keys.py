@@ -8,7 +8,6 @@ from __future__ import annotations
 from itertools import starmap
 from typing import Final
 
-from raftudp.common.login_record import decode_logins, encode_logins
 from raftudp.limits import (
     ACCESS_PREFIX,
     LOCK_PREFIX,
@@ -18,6 +17,7 @@ from raftudp.limits import (
 )
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.visibility import USER_KEYS, View
+from raftudp.store.login_record import LoginRecord, decode_logins, encode_logins
 from raftudp.store.restores.commands import Source
 
 OPEN_PREFIXES: Final = (LOCK_PREFIX, ACCESS_PREFIX, *PROCESS_RECORD_PREFIXES)
@@ -40,4 +40,12 @@ def merged_access(key: bytes, present: bytes, saved: bytes) -> bytes:
     """A record of ended access with the endings of both. Either alone could give rights back."""
     if not key.startswith(LOGIN_RECORD_PREFIX):
         return present
-    return encode_logins(decode_logins(present).merged(decode_logins(saved)))
+    return encode_logins(_logins(present).merged(_logins(saved)))
+
+
+def _logins(value: bytes) -> LoginRecord:
+    """Only the form that servers write counts. Versions of Python may read other JSON differently,
+    for example if it is deeply nested.
+    """
+    record = decode_logins(value)
+    return record if encode_logins(record) == value else LoginRecord()
