@@ -134,7 +134,7 @@ class VersionedKeys:
                 cursor.advance(listing, limit)
                 items = [item for item in listing.items if not item.key.startswith(keys.excluded)]
                 yield items, Position(listing.cluster, listing.revision)
-                if cursor.more and (last := listing.items[-1].key) not in keys:
+                if listing.items and (last := listing.items[-1].key).startswith(keys.excluded):
                     last_excluded = (keys.excluded + _LAST_KEY)[:KEY_BYTES_MAXIMUM]
                     cursor.after = max(last, last_excluded)
             cursor.next_prefix()
