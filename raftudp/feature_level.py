@@ -3,9 +3,9 @@
 A level is an entry of the log. Behind it, commands may be used that the previous release does not
 know. See raftudp/consensus/README.md#feature-levels.
 
-To add a level, add its constant, raise `LEVEL_SUPPORTED`, and say in `store.commands` which
-operations need the level. The log gets it when a client asks for it. `client.feature_gate` does
-so before the first of these operations. New clusters begin at the floor.
+To add a level, add its constant, raise `LEVEL_SUPPORTED`, and name the level in the `Declaration`
+of each new command. The log gets it when a client asks for it. `client.session.feature_gate` does
+so before the first of these commands. New clusters begin at the floor.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ from raftudp.store.commands import (
     Transaction,
 )
 from raftudp.store.keys.changes import Loss
-from raftudp.store.keys.commands import KEYSPACE_OPERATIONS, AdvanceEpoch
+from raftudp.store.keys.commands import DECLARATIONS, KEYSPACE_OPERATIONS, AdvanceEpoch
 from raftudp.store.restores.commands import RESTORE_OPERATIONS
 from raftudp.wire.client_messages import RefusalReason, WriteAnswer
 
@@ -31,6 +31,7 @@ _LEVELS: Final[dict[type, int]] = {
     **dict.fromkeys((PutWithTtl, RenewTtl, ExpireKey), 2),
     **dict.fromkeys(KEYSPACE_OPERATIONS, 5),
     **dict.fromkeys(RESTORE_OPERATIONS, 7),
+    **{kind: one.level for kind, one in DECLARATIONS.items() if one.level},
 }
 _FIELDS: Final = {
     "AddressAnswer": 2,

@@ -99,6 +99,21 @@ def _operand(value: object) -> int | bytes:
     return signed(value) if type(value) is int else value_from(value)
 
 
+FIELD_CHECKS: Final[dict[commands.FieldKind, Callable[[object], object]]] = {
+    "read key": key,
+    "written key": key,
+    "deleted key": key,
+    "deleted prefix": key,
+    "value": value_from,
+    "value or None": lambda value: None if value is None else value_from(value),
+    "unsigned": integer,
+    "signed": signed,
+    "positive": _positive,
+    "revision": _revision,
+    "lease": _lease,
+    "ttl of lease": lambda value: integer(value, LEASE_TTL_MS_MAXIMUM, TTL_MS_MINIMUM),
+    "ttl of key": _own_ttl_ms,
+}
 _FIELDS: Final[dict[type[Any], _Checks]] = {
     Compare: (
         bound,
@@ -111,24 +126,10 @@ _FIELDS: Final[dict[type[Any], _Checks]] = {
     commands.PutKey: (key, value_from, signed, boolean, boolean),
     commands.DeleteRange: (bound, bound),
     commands.Refuse: (lambda v: Failure(integer(v, Failure.FUTURE_REVISION, Failure.COMPACTED)),),
-    commands.DeletePrefix: (key,),
-    commands.GrantLease: (_lease, lambda v: integer(v, LEASE_TTL_MS_MAXIMUM, TTL_MS_MINIMUM)),
-    commands.KeepLease: (signed,),
-    commands.ExpireLease: (_lease, integer),
-    commands.Compact: (integer,),
-    commands.AdvanceRevision: (_revision,),
-    commands.AdvanceEpoch: (_revision, integer, integer),
-    commands.RestoreKey: (
-        key,
-        lambda value: None if value is None else value_from(value),
-        value_from,
-        _positive,
-        _positive,
-        signed,
-        _own_ttl_ms,
-        _revision,
-    ),
-    commands.FinishRestore: (_positive, integer),
+    **{
+        kind: tuple(FIELD_CHECKS[field] for field in declaration.fields)
+        for kind, declaration in commands.DECLARATIONS.items()
+    },
 }
 _OPTIONAL_FIELDS: Final[dict[type[Any], tuple[int, object]]] = {
     commands.RestoreKey: (2, 0),

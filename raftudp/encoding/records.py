@@ -107,17 +107,7 @@ _PUT_WITH_TTL, _RENEW_TTL, _EXPIRE_KEY = range(5, 8)
 _CALL, _USE_MACHINE, _COMPARE_MACHINES, _RESTORE_MACHINE = range(8, 12)
 _PLAIN_ASSIGN = 12
 _KEYSPACE_KINDS: dict[int, type[Operation]] = {
-    13: keyspace.Txn,
-    14: keyspace.DeletePrefix,
-    15: keyspace.GrantLease,
-    16: keyspace.KeepLease,
-    17: keyspace.RevokeLease,
-    18: keyspace.ExpireLease,
-    19: keyspace.Compact,
-    20: keyspace.AdvanceRevision,
-    21: keyspace.AdvanceEpoch,
-    22: keyspace.RestoreKey,
-    23: keyspace.FinishRestore,
+    declaration.code: kind for kind, declaration in keyspace.DECLARATIONS.items()
 }
 _RESTORE_KINDS: dict[int, type[Operation]] = dict(enumerate(RESTORE_OPERATIONS, 24))
 _OPERATION_CODES: dict[type[Operation], int] = {

@@ -141,8 +141,12 @@ class KeyspaceModel:
                 self._restore(operation, index)
             case commands.FinishRestore():
                 self.note_moment(index)
+            case commands.KeepLease() | commands.ExpireLease() | commands.AdvanceEpoch():
+                pass  # they come too late
+            case commands.Compact():
+                pass  # the model keeps all revisions
             case _:
-                pass
+                raise AssertionError(f"keyspace_model.py has no case for {operation}")
 
     def switch(self, switched: Switched) -> dict[bytes, KeyValue | None]:
         """Replace the keys and leases by those of a restore. Returns the changed keys."""

@@ -5,10 +5,13 @@ from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.feature_level import RESTORES
 from raftudp.store.keys.commands import (
+    DECLARATIONS,
     AdvanceEpoch,
     ExpireLease,
     KeyspaceOperation,
+    PlainPut,
     Txn,
+    declared_fields,
 )
 from raftudp.store.keys.items import Item as Item  # noqa: PLC0414  # users' pickles name it here
 from raftudp.store.restores.commands import RESTORE_OPERATIONS, RestoreBlock, RestoreOperation
@@ -150,13 +153,34 @@ MACHINE_OPERATIONS: Final = (Call, UseMachine, CompareMachines, RestoreMachine)
 OF_LEADERS: Final = (ExpireKey, UseMachine, CompareMachines, ExpireLease, AdvanceEpoch)
 """Operations that a leader appends by itself. No client can request them."""
 BRANCH_PART_WORK: Final = 3
-_LEVELS: Final[dict[type[Operation], int]] = dict.fromkeys(RESTORE_OPERATIONS, RESTORES)
-"""The operations that are new since the previous release, with their feature level."""
+_LEVELS: Final[dict[type[Operation], int]] = {
+    **dict.fromkeys(RESTORE_OPERATIONS, RESTORES),
+    **{kind: declaration.level for kind, declaration in DECLARATIONS.items()},
+}
 
 
 def level_of(operation: Operation) -> int:
     """The feature level that the log needs for this operation. 0 if the floor is enough."""
     return _LEVELS.get(type(operation), 0)
+
+
+def changed_keys(operation: Operation) -> list[tuple[bytes, bool]]:
+    """The single keys that an operation may change, and for each whether it is deleted.
+
+    A Txn has none here, because it can't reach the keys that raftudp reserves.
+    """
+    match operation:
+        case Put(key) | PlainPut(key) | CompareAndSet(key) | PutWithTtl(key):
+            return [(key, False)]
+        case Delete(key) | ExpireKey(key):
+            return [(key, True)]
+        case Transaction(_, puts, deletes):
+            return [(key, False) for key, _ in puts] + [(key, True) for key in deletes]
+        case _ if type(operation) in DECLARATIONS:
+            written = [(key, False) for key in declared_fields(operation, "written key")]
+            return written + [(key, True) for key in declared_fields(operation, "deleted key")]
+        case _:
+            return []
 
 
 def decoding_work(operation: Operation) -> int:

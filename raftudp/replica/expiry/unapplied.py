@@ -16,7 +16,7 @@ from raftudp.consensus.vocabulary import Entry, EntryKind, Index
 from raftudp.encoding.records import decode_command, operation_type
 from raftudp.errors import DecodeError
 from raftudp.limits import RIGHTS_PREFIXES, SYSTEM_PREFIX
-from raftudp.store.commands import Operation, Transaction, decoding_work
+from raftudp.store.commands import Operation, RenewTtl, changed_keys, decoding_work
 from raftudp.store.keys.commands import (
     DeletePrefix,
     ExpireLease,
@@ -117,8 +117,8 @@ def _changes_of(operation: Operation) -> list[tuple[int, bytes]]:
             return [(_END, lease_name(lease))]
         case DeletePrefix(prefix):  # a shorter prefix leaves the keys of the system out
             return [_ANY_TOKEN] if prefix.startswith(SYSTEM_PREFIX) else []
-        case Transaction(_, puts, deletes):
-            keys = [*deletes, *[key for key, _ in puts]]
+        case RenewTtl(key):
+            keys = [key]
         case _:
-            keys = [getattr(operation, "key", b"")]
+            keys = [key for key, _ in changed_keys(operation)]
     return [(_TOKEN, key) for key in keys if key.startswith(RIGHTS_PREFIXES)]

@@ -1,10 +1,11 @@
-"""What a client with the application key may do and see. Everything that is not named here is
-refused, so a new request or operation is for administrators until it is added.
+"""What a client with the application key may do and see. Everything that is not named here, or
+declared `for_applications`, is refused. So a new request or operation is for administrators.
 """
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Callable
+from typing import Any, Final
 
 from raftudp.congestion.runs import Run
 from raftudp.replica.received import Origin, RequestReport
@@ -22,6 +23,15 @@ from raftudp.wire import client_messages as messages
 from raftudp.wire.client_messages import RefusalReason, Request, StatusAnswer
 
 _is_visible: Final = APPLICATION_KEYS.shows
+_FOR_APPLICATIONS: Final = frozenset(
+    kind for kind, declaration in keyspace.DECLARATIONS.items() if declaration.for_applications
+)
+_MAY_USE: Final[dict[keyspace.FieldKind, Callable[[Any], bool]]] = {
+    "read key": _is_visible,
+    "written key": application_may_change,
+    "deleted key": application_may_change,
+    "deleted prefix": lambda _: False,  # it needs a case in `may_run`
+}
 _LOGGED_KINDS: Final[dict[type, str]] = {messages.Watch: "WatchRequest"}
 
 
@@ -108,23 +118,23 @@ def may_run(operation: Operation) -> bool:
             return all(_is_visible(key) for key, _ in expected) and all(
                 map(application_may_change, changed)
             )
+        case commands.OpenSession() | commands.Call():
+            return True
+        case _ if type(operation) not in _FOR_APPLICATIONS:
+            return False
+        case keyspace.Txn():
+            return True  # the store hides the keys of raftudp from it
         case keyspace.DeletePrefix(prefix):
             has_lock = any(
                 start <= RESTORE_LOCK < end for start, end in deletable_intervals(prefix)
             )
             return _is_visible(prefix) and not has_lock
-        case (
-            commands.OpenSession()
-            | commands.Call()
-            | keyspace.Txn()
-            | keyspace.GrantLease()
-            | keyspace.KeepLease()
-            | keyspace.RevokeLease()
-            | keyspace.Compact()
-        ):
-            return True
         case _:
-            return False
+            kinds = keyspace.DECLARATIONS[type(operation)].fields
+            for kind, field in zip(kinds, operation, strict=False):
+                if kind in _MAY_USE and not _MAY_USE[kind](field):
+                    return False
+            return True
 
 
 def visible_status(status: StatusAnswer) -> StatusAnswer:

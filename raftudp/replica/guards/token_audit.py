@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from raftudp.limits import TOKEN_RECORD_PREFIX
 from raftudp.replica.received import Origin, RequestReport
-from raftudp.store import commands
-from raftudp.store.commands import CommandKey, Operation
-from raftudp.store.keys.commands import DeletePrefix, PlainPut, RestoreKey
+from raftudp.store.commands import CommandKey, Operation, changed_keys
+from raftudp.store.keys.commands import DeletePrefix
 from raftudp.store.keys.intervals import prefix_end
 from raftudp.store.keys.visibility import deletable_intervals
 from raftudp.store.state_machine import ReplicatedState
@@ -41,25 +40,11 @@ class TokenAudit:
 
     def _changes(self, operation: Operation) -> list[tuple[bytes, bool]]:
         """The keys that an operation may change, and for each whether it is deleted."""
-        match operation:
-            case (
-                commands.Put()
-                | commands.CompareAndSet()
-                | commands.PutWithTtl()
-                | PlainPut()
-                | RestoreKey()
-            ):
-                return [(operation.key, False)]
-            case commands.Delete(key):
-                return [(key, True)]
-            case commands.Transaction(_, puts, deletes):
-                return [(key, False) for key, _ in puts] + [(key, True) for key in deletes]
-            case DeletePrefix(prefix):
-                records, first = self._state_machine.store.records, TOKEN_RECORD_PREFIX
-                return [
-                    (key, True)
-                    for start, end in deletable_intervals(prefix)
-                    for key in records.keys_between(max(start, first), min(end, prefix_end(first)))
-                ]
-            case _:
-                return []
+        if not isinstance(operation, DeletePrefix):
+            return changed_keys(operation)
+        records, first = self._state_machine.store.records, TOKEN_RECORD_PREFIX
+        return [
+            (key, True)
+            for start, end in deletable_intervals(operation.prefix)
+            for key in records.keys_between(max(start, first), min(end, prefix_end(first)))
+        ]

@@ -1,11 +1,12 @@
-"""The commands that etcd's API needs, and their results.
+"""The commands for ranges, leases and revisions, and their results.
 
 A range is given as in etcd: a key and an end. Revisions are those of `store.keys.revisions`.
+New commands belong here too: see raftudp/README.md#add-a-command-to-the-store.
 """
 
 from collections.abc import Callable, Iterator
 from enum import IntEnum
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, get_args
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, TypeAlias, get_args
 
 if TYPE_CHECKING:
     from typing_extensions import TypeIs
@@ -284,6 +285,73 @@ KEYSPACE_OPERATIONS: Final = frozenset(get_args(KeyspaceOperation))
 def is_keyspace_operation(operation: object) -> "TypeIs[KeyspaceOperation]":
     """In a tenth of the time of `isinstance`."""
     return type(operation) in KEYSPACE_OPERATIONS
+
+
+FieldKind: TypeAlias = Literal[
+    "read key",
+    "written key",
+    "deleted key",
+    "deleted prefix",
+    "value",
+    "value or None",
+    "unsigned",
+    "signed",
+    "positive",
+    "revision",
+    "lease",
+    "ttl of lease",
+    "ttl of key",
+]
+"""`encoding.keyspace` has the limits of each kind."""
+
+
+class Declaration(NamedTuple):
+    """What the encoding, the client and a replica's guards need to know about a command."""
+
+    code: int
+    """Its number in the log and on the wire. It never changes."""
+    level: int
+    """The feature level that it needs. 0 if the floor is enough."""
+    fields: tuple[FieldKind, ...]
+    """Limits, rights, the audit log and the data limit follow from these."""
+    for_applications: bool = False
+    """Whether the application key may send it, for the keys that it may use."""
+
+
+DECLARATIONS: Final[dict[type[Any], Declaration]] = {
+    Txn: Declaration(13, 0, (), for_applications=True),  # its parts have their own encoding
+    DeletePrefix: Declaration(14, 0, ("deleted prefix",), for_applications=True),
+    GrantLease: Declaration(15, 0, ("lease", "ttl of lease"), for_applications=True),
+    KeepLease: Declaration(16, 0, ("signed",), for_applications=True),
+    RevokeLease: Declaration(17, 0, ("signed",), for_applications=True),  # `within` may follow
+    ExpireLease: Declaration(18, 0, ("lease", "unsigned")),
+    Compact: Declaration(19, 0, ("unsigned",), for_applications=True),
+    AdvanceRevision: Declaration(20, 0, ("revision",)),
+    AdvanceEpoch: Declaration(21, 0, ("revision", "unsigned", "unsigned")),
+    RestoreKey: Declaration(
+        22,
+        0,
+        (
+            "written key",
+            "value or None",
+            "value",
+            "positive",
+            "positive",
+            "signed",
+            "ttl of key",
+            "revision",
+        ),
+    ),
+    FinishRestore: Declaration(23, 0, ("positive", "unsigned")),
+    # The commands of `store.restores` have the codes 24 to 27.
+}
+"""One row for each command of `WithReceipt`."""
+
+
+def declared_fields(operation: tuple[Any, ...], *kinds: FieldKind) -> list[Any]:
+    """The values of a declared command's fields of these kinds."""
+    fields = zip(DECLARATIONS[type(operation)].fields, operation, strict=False)
+    return [value for kind, value in fields if kind in kinds]
 
 
 class Receipt(NamedTuple):

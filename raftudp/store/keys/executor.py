@@ -44,6 +44,7 @@ from raftudp.store.keys.commands import (
     Target,
     Txn,
     WithReceipt,
+    declared_fields,
 )
 from raftudp.store.keys.intervals import Interval
 from raftudp.store.keys.key_value_store import KeyValueStore
@@ -235,8 +236,10 @@ class KeyspaceExecutor:
                 return self._growth_of_txn(operation, operation.size <= FORESEEN_PARTS_MAXIMUM)
             case GrantLease():
                 return KEY_MEMORY_BYTES
-            case _:
-                return 0
+            case _:  # as if each key was new, so a full store refuses it
+                keys = declared_fields(operation, "written key")
+                value_bytes = sum(map(len, declared_fields(operation, "value")))
+                return sum(KEY_MEMORY_BYTES + len(key) + value_bytes for key in keys)
 
     def work_of(self, operation: WithReceipt) -> int:
         """An estimate of the work if the operation was executed now, without its bytes."""
