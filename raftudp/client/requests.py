@@ -35,6 +35,7 @@ from raftudp.store.commands import (
 )
 from raftudp.store.commands import Operation as LoggedOperation
 from raftudp.store.keys.commands import (
+    DECLARATIONS,
     Compare,
     GetRange,
     KeyspaceWrite,
@@ -374,9 +375,7 @@ def _check_other(operation: _Other) -> None:
 
 
 def _check_keyspace(operation: KeyspaceWrite) -> None:
-    """Fields are checked by their names, so a new command needs nothing here. The coroutine that
-    builds it checks its numbers.
-    """
+    """The methods that make a command check its numbers."""
     if isinstance(operation, Txn):
         count, size_bytes = _measure_parts(operation, 1)
         if count > TRANSACTION_KEYS_MAXIMUM:
@@ -387,12 +386,16 @@ def _check_keyspace(operation: KeyspaceWrite) -> None:
         if size_bytes + PART_OVERHEAD_BYTES * count > VALUE_BYTES_MAXIMUM:
             _check_transaction_size(operation)
         return
-    if (key := getattr(operation, "key", None)) is not None:
-        _check_key(key)
-    if (value := getattr(operation, "value", None)) is not None:
-        _check_value("value", value)
-    if (prefix := getattr(operation, "prefix", None)) is not None:
-        _check_key_length("a prefix", prefix)
+    for field in zip(DECLARATIONS[type(operation)].fields, operation, strict=False):
+        match field:
+            case "read key" | "written key" | "deleted key", bytes(key):
+                _check_key(key)
+            case "deleted prefix", bytes(prefix):
+                _check_key_length("a prefix", prefix)
+            case "value" | "value or None", bytes(value):
+                _check_value("value", value)
+            case _:
+                pass
 
 
 def _measure_parts(branches: Txn, depth: int) -> tuple[int, int]:
