@@ -191,7 +191,7 @@ def remove(
 @access.command("list", epilog=examples("raftudp access list --json"))
 @_cluster_options
 def list_command(*, servers: str, key_file: Path | None, as_json: bool) -> None:
-    """Show the names, rights and ends of all tokens."""
+    """Show the names, rights and expiry of all tokens."""
     with _connected(servers, key_file, ("name",), as_json) as client:
         records = management.list_tokens(client)
     if as_json:

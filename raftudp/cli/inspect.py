@@ -67,7 +67,7 @@ def inspect_command(directory: Path, with_keys: bool, as_json: bool) -> None:
 
     DIR can also be a folder `set-aside-...` in a data directory, a backup, a snapshot of etcd, or
     `-` for one of the two on standard input. Nothing is changed. While a replica uses the
-    directory, the end of its log may look incomplete. Exit status: 0 in order, 1 damaged or not
+    directory, the end of its log may look incomplete. Exit status: 0 intact, 1 damaged or not
     restorable, 2 wrong usage.
     """
     is_stream = str(directory) == STANDARD_STREAM or directory.is_fifo()

@@ -473,11 +473,11 @@ class AsyncClient(ClientBase):
         return await methods.explain(self, timeout=timeout)
 
     async def feature_level(self, *, timeout: float | None = STATUS_TIMEOUT_S) -> FeatureLevel:
-        """The feature level of the cluster. See `Client.feature_level`."""
+        """Which features the cluster may use. See `Client.feature_level`."""
         return await methods.feature_level(self, timeout=timeout)
 
     async def raise_feature_level(self, *, timeout: float | None = None) -> Administered:
-        """Give the cluster the newest feature level. See `Client.raise_feature_level`."""
+        """Enable all features of this version. See `Client.raise_feature_level`."""
         return await methods.raise_feature_level(self, timeout=timeout)
 
     async def ask_diagnosis(

@@ -70,7 +70,7 @@ class Transacted(NamedTuple):
 
 
 class Renewed(NamedTuple):
-    """A renewal was executed. True if the key lives on."""
+    """A renewal was executed. True if the key was renewed."""
 
     done: bool
     """False: the key has expired, or was changed."""
@@ -116,7 +116,7 @@ class Listing(NamedTuple):
 
     items: tuple[Item, ...]
     applied_index: int
-    """The earlier name of `revision`."""
+    """Another name for `revision`."""
     first_applied_index: int
     """Always the same as `revision`."""
     cluster: Cluster | None
@@ -243,7 +243,7 @@ class FeatureLevel(NamedTuple):
     """Which features a cluster may use. See raftudp/docs/upgrading.md#go-back."""
 
     level: int | None
-    """The level of the cluster. None if no server has told it."""
+    """The level of the cluster. None if no server has reported it."""
     newest: int
     """The highest level of this version."""
     outdated: tuple[str, ...]

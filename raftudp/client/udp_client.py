@@ -121,8 +121,8 @@ class Client(ClientBase):
     ) -> Written:
         """Write a key.
 
-        With `ttl`, the key lives for at least so many seconds. Then it is deleted, unless it was
-        written or renewed. A write without `ttl` makes it stay.
+        With `ttl`, the key lives for at least this many seconds. Then it is deleted, unless it was
+        written or renewed. Without `ttl`, `lease` or `keep_lease`, the key never expires.
 
         With `lease` (a lease or its ID), the key ends with that lease. Raises LeaseNotFound if it
         has ended. With `keep_lease`, the key keeps its lease, or its time to live begins again.
@@ -176,9 +176,8 @@ class Client(ClientBase):
     def delete_prefix(self, prefix: str | bytes, *, timeout: float | None = None) -> PrefixDeleted:
         """Delete all keys that begin with `prefix`, at one revision. There may be any number.
 
-        Locks and the keys of the system stay, unless the prefix begins with `raftudp/lock/` or
-        `raftudp/system/`. The first call in a cluster needs all members to run. After it, the
-        cluster can't go back to a version without this call.
+        Locks and raftudp's own keys are not deleted, unless the prefix begins with `raftudp/lock/`
+        or `raftudp/system/`.
         """
         return run_blocking(methods.delete_prefix, self, prefix, timeout=timeout)
 
@@ -214,7 +213,7 @@ class Client(ClientBase):
     ) -> Renewed:
         """Start the time to live of `key` again, if it still has this revision.
 
-        Watches do not see a renewal, and the revision stays. Returns a result that is false if the
+        Watches do not see a renewal, and the revision does not change. The result is false if the
         key has expired, was changed, or has no time to live.
         """
         return run_blocking(methods.renew, self, key, revision, ttl, timeout=timeout)
@@ -241,8 +240,8 @@ class Client(ClientBase):
     ) -> Transacted:
         """Make all changes at once, with one revision, if every key in `expect` is as expected.
 
-        `expect` has for each key its value, its revision (a number), or None: it is absent. The
-        result is false if a key was different. Then nothing was changed.
+        `expect` maps each key to its expected value or revision (a number), or to None if it must
+        be absent. If a key does not match, nothing is changed and the result is false.
         """
         return run_blocking(methods.transact, self, expect, put, delete, timeout=timeout)
 
@@ -276,8 +275,8 @@ class Client(ClientBase):
         If another client changes the key at the same time, `function` is called again with the new
         value. Returns the key as `get` does.
 
-        A changed key loses its lease or time to live, and stays. With `keep_lease` it keeps them,
-        and no key is ever created: an absent one raises KeyNotFound.
+        A changed key loses its lease or time to live, and never expires. `keep_lease` prevents
+        that. With it, no key is created: an absent one raises KeyNotFound.
 
         Raises NoAnswer if the key could not be read, and NotDone if the time was over before it was
         written: nothing was changed. After OutcomeUnknown, it may have been changed.
@@ -299,7 +298,7 @@ class Client(ClientBase):
         """The keys that begin with `prefix`, in order: only those after `after`, and at most
         `limit`.
 
-        The list shows one moment, and its `revision` names it. The read is linearizable, unless it
+        All keys are read at one revision, named in `revision`. The read is linearizable, unless it
         is `stale` or has a `revision`: these are as for `get`.
 
         The timeout applies to each page of a long list. If the history loses its revision
@@ -381,8 +380,8 @@ class Client(ClientBase):
         ttl: float = LOCK_TTL_S,
         timeout: float | None = None,
     ) -> AbstractContextManager[None]:
-        """Keep a key during a `with` block, and delete it then. If this client fails, the key
-        expires. `timeout` is for the first write.
+        """Keep a key alive during a `with` block, and delete it at the end. If this client fails,
+        the key expires. `timeout` is for the first write.
         """
         from raftudp.client.locks.presence import PresenceJob
 
@@ -461,7 +460,7 @@ class Client(ClientBase):
         With `size_bytes`, further answers are added until keys and values have this size. Over a
         long distance, that is much faster than asking for each one.
 
-        To page through one moment, pass the `revision` of the first page with each later `after`.
+        To read all pages at one revision, pass the first page's `revision` with each later call.
         That raises Compacted if the history has lost it.
         """
         return run_blocking(
@@ -540,7 +539,7 @@ class Client(ClientBase):
     def lease_info(
         self, lease: LeaseOrId, keys: bool = False, *, timeout: float | None = None
     ) -> LeaseInfo:
-        """The times of a lease, and with `keys` its keys. Raises LeaseNotFound if it has ended."""
+        """The time that a lease has left, and with `keys` its keys. Raises LeaseNotFound."""
         return run_blocking(methods.lease_info, self, lease, keys, timeout=timeout)
 
     def leases(self, *, timeout: float | None = None) -> builtins.list[int]:
@@ -563,16 +562,16 @@ class Client(ClientBase):
         return run_blocking(methods.explain, self, timeout=timeout)
 
     def feature_level(self, *, timeout: float | None = STATUS_TIMEOUT_S) -> FeatureLevel:
-        """The feature level of the cluster, and the servers that are too old for the newest one.
-        The servers update what they tell several times a second.
+        """For upgrades: which features the cluster may use, and which servers need an upgrade.
+        The result can be a fraction of a second old.
         """
         return run_blocking(methods.feature_level, self, timeout=timeout)
 
     def raise_feature_level(self, *, timeout: float | None = None) -> Administered:
-        """Give the cluster the newest feature level, unless it has it. Afterwards replicas can't
-        go back to an earlier version: see raftudp/docs/upgrading.md#go-back.
+        """For upgrades: enable all features of this version. This prevents a downgrade: see
+        raftudp/docs/upgrading.md#go-back.
 
-        All members must run. Raises `NotDone`, and names a member that is too old or silent.
+        All members must run. Raises `NotDone`, and names a member that is outdated or down.
         """
         return run_blocking(methods.raise_feature_level, self, timeout=timeout)
 

@@ -34,7 +34,7 @@ class ServerId(NamedTuple):
 
     @property
     def incarnation(self) -> InstanceId:
-        """The released name of `instance_id`."""
+        """Another name for `instance_id`."""
         return self.instance_id
 
 
@@ -43,7 +43,7 @@ class Cluster(NamedTuple):
 
     cluster_id: bytes
     epoch: int
-    """`FIRST_EPOCH` until the first recovery. A cluster that replaces a lost one counts on."""
+    """`FIRST_EPOCH` until the first recovery. It also rises after a total loss."""
     epoch_id: bytes
 
 
@@ -108,7 +108,7 @@ class Member(NamedTuple):
 
     @property
     def incarnation(self) -> InstanceId | None:
-        """The released name of `instance_id`."""
+        """Another name for `instance_id`."""
         return self.instance_id
 
 

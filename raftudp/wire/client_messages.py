@@ -579,7 +579,7 @@ class StatusAnswer(NamedTuple):
 
     @property
     def incarnation(self) -> bytes:
-        """The released name of `instance_id`."""
+        """Another name for `instance_id`."""
         return self.instance_id
 
 

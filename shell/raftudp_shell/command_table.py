@@ -188,7 +188,7 @@ _LEASES = (
         "leases:run_program",
         options=(_detail("--ttl", "the time to live of the lease", "TIME"),),
     ),
-    ShellCommand(("lease", "renew"), (_LEASE,), "start its time again", "leases:renew"),
+    ShellCommand(("lease", "renew"), (_LEASE,), "restart its timer", "leases:renew"),
     ShellCommand(
         ("lease", "keep-alive"),
         (_LEASE,),
@@ -204,7 +204,7 @@ _LEASES = (
         options=(_YES,),
         changes_state=True,
     ),
-    ShellCommand(("lease", "show"), (_LEASE,), "its times and its keys", "leases:show"),
+    ShellCommand(("lease", "show"), (_LEASE,), "its time left, and its keys", "leases:show"),
     ShellCommand(("lease", "list"), (), "the IDs of all leases", "leases"),
 )
 _MORE = (
@@ -276,7 +276,7 @@ _MORE = (
     ShellCommand(
         ("level", "raise"),
         (),
-        "allow the newest features; replicas can't go back then",
+        "allow the newest features; this prevents a downgrade",
         "level:raise_level",
         options=(_YES,),
         changes_state=True,

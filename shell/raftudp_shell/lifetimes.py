@@ -18,7 +18,7 @@ _UNITS_S: Final = (("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1))
 MARGIN_NOTE: Final = "the cluster adds 20% to a time to live, because clocks differ"
 """Without it, 1h12m after `--ttl 1h` looks wrong. A lease has no such margin."""
 _STAYS: Final = (
-    "The key had a lease or a time to live, and now stays. To keep that, use"
+    "The key had a lease or a time to live, and now never expires. To prevent that, use"
     " 'put --keep-lease --must-exist'."
 )
 EXPIRY_HINT_TIMEOUT_S: Final = 0.3
@@ -52,8 +52,8 @@ def expiry_hint(context: CommandContext, *keys: bytes) -> str | None:
     with suppress(ClientError):
         lifetimes = context.client.lifetimes(keys, timeout=EXPIRY_HINT_TIMEOUT_S)
         if names := [f"'{visible(text_of(key))}'" for key, left in lifetimes if left is not None]:
-            several = f"These keys had a lease or a time to live, and now stay: {', '.join(names)}"
-            return _STAYS if len(keys) == 1 else several
+            several = "These keys had a lease or a time to live, and now never expire: "
+            return _STAYS if len(keys) == 1 else several + ", ".join(names)
     return None
 
 

@@ -191,4 +191,4 @@ def test_a_write_says_that_it_has_made_a_key_stay(
     if is_terminal:
         monkeypatch.setenv("FORCE_COLOR", "1")
     assert run(FakeCluster(), "put a 1 --ttl 30", line) is ExitStatus.DONE
-    assert ("now stays" in capsys.readouterr().err) is is_told
+    assert ("now never expires" in capsys.readouterr().err) is is_told

@@ -71,7 +71,7 @@ class LeaseInfo(NamedTuple):
     ttl: int
     """The time to live with which it was granted, in seconds."""
     left_s: float
-    """In about so many seconds it expires, if nobody renews it."""
+    """About how many seconds are left, if nobody renews it."""
     keys: tuple[bytes, ...]
     """Its keys in order, if they were asked for."""
     revision: int

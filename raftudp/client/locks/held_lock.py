@@ -50,7 +50,7 @@ class _Validity(NotCopied):
         """The fencing token: a number above those of all earlier holders of any lock.
 
         Send it along with each change that the lock protects. What you change should store the
-        highest token that it has seen, and refuse lower ones. Then a holder that stood still, and
+        highest token that it has seen, and refuse lower ones. Then a holder that was paused, and
         does not know yet that it lost the lock, can do no harm.
         """
         self.progress: Final = progress

@@ -92,7 +92,7 @@ class AsyncMirror(MirrorState[AsyncWatch]):
         await self.close()
 
     async def close(self) -> None:
-        """End the updates. The contents stay."""
+        """Stop the updates. The contents can still be read."""
         task, self._task = self._task, None
         if task is not None and not self._is_forked:
             self._is_closed.set()

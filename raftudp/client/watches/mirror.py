@@ -199,7 +199,7 @@ class Mirror(MirrorState[Watch]):
         threading.Thread(target=self._run, name="raftudp mirror", daemon=True).start()
 
     def close(self) -> None:
-        """End the updates. The contents stay."""
+        """Stop the updates. The contents can still be read."""
         if self._is_forked:
             return  # the parent process may still use it
         self._is_closed.set()

@@ -50,7 +50,7 @@ class WatchState(NotCopied):
     @property
     def revision(self) -> int | None:
         """All changes up to this revision were returned. None until all contents were; then it is
-        the revision whose moment they show.
+        the revision at which they were read.
         """
         return self._progress.revision
 

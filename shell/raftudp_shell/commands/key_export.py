@@ -23,7 +23,7 @@ from raftudp_shell.reserved_keys import check_printable, is_protected
 from raftudp_shell.texts import bytes_of, counted, revision_note, text_of
 from raftudp_shell.value_files import STANDARD_INPUT
 
-_KEYS_STAY: Final = "An export has no leases and no times to live, so imported keys stay."
+_KEYS_STAY: Final = "An export has no leases and no times to live, so imported keys never expire."
 CHECKED_KEYS_MAXIMUM: Final = 100
 """A list has no times to live, and each takes a request. So only the first keys are checked."""
 

@@ -112,7 +112,8 @@ def _import(
     preview = summary_of_counts(head, plan.added, plan.changed)
     if plan.expiring.count:
         preview += (
-            f"\n  The lease or time to live is removed from {plan.expiring}. Imported keys stay."
+            f"\n  The lease or time to live is removed from {plan.expiring}."
+            " Imported keys never expire."
         )
     if dry_run:
         return CommandResult(preview, objects)

@@ -16,7 +16,7 @@ def run(context: CommandContext) -> CommandResult:
     """`level`."""
     found = _read(context)
     if found.level is None:
-        lines = ["The feature level is not known: no server has told it."]
+        lines = ["The feature level is not known: no server has reported it."]
     elif found.level >= found.newest:
         lines = [f"The cluster has the feature level {found.level}, which is the newest."]
     else:
@@ -36,7 +36,7 @@ def raise_level(context: CommandContext, *, yes: str = "") -> CommandResult:
     # Only the leader knows which of the servers are members, so it has the last word.
     warning = (
         f"This raises the feature level to {level}, and can't be undone. Afterwards no replica can"
-        " go back to a version without that level."
+        " be downgraded to a version without that level."
     )
     context.confirm("\n".join((warning, *_obstacles(found))), "level raise", is_given=bool(yes))
     context.client.raise_feature_level()

@@ -45,7 +45,7 @@ _INCOMPLETE: Final = (
 _OTHER_FIELDS: Final = 'not imported: only the fields "key" and "value" are read.'
 _AS_KEYS: Final = " To import each field as a key, add --format json."
 _FLAGS: Final = "the flags of Consul are not stored."
-_LEASE: Final = "the key has a lease in etcd. Here it stays until you delete it."
+_LEASE: Final = "the key has a lease in etcd. Here it never expires."
 
 
 def read_json(
