@@ -47,6 +47,19 @@ def logged_events() -> set[str]:
     }
 
 
+def test_only_the_page_on_upgrades_names_releases_and_feature_levels() -> None:
+    """Other pages describe the present product, and may link to that page."""
+    history = re.compile(
+        r"(?<![\d.])0\.\d\.0(?!\.?\d)|feature\s+levels?|\blevel\s+\d"
+        r"|\bold(?:er)?\s+(?:client|release|version)s?\b",
+        re.IGNORECASE,
+    )
+    pages = [ROOT / "README.md", *ROOT.glob("raftudp/docs/*.md"), *ROOT.glob("deploy/**/*.md")]
+    found = {str(page.relative_to(ROOT)): history.findall(page.read_text()) for page in pages}
+    assert found.pop("raftudp/docs/upgrading.md")
+    assert not {page: words for page, words in found.items() if words}
+
+
 def test_each_setting_is_described() -> None:
     """With its environment variable."""
     options = {name for option in serve.params for name in option.opts if name != "--help"}

@@ -134,6 +134,11 @@ def kept_lease(program: str, client: Client) -> None:
     client.revoke_lease(item.lease)
 
 
+def names(program: str, _: Client) -> None:
+    """No value is printed."""
+    assert ended(program) == ["[b'images/logo']"]
+
+
 def lock(program: str, client: Client) -> None:
     """All reports have the token of one holder, and the lock is free afterwards."""
     assert ended(program) == []
@@ -187,6 +192,7 @@ CHECKS: dict[str, Callable[[str, Client], None]] = {
     'client.lock("nightly", ttl=10, timeout=60)': lock,
     "threading.Thread(target=work": stopped_holder,
     "client.compare()": comparison,
+    "client.list_names(": names,
     'client.mirror("settings/") as settings:': mirror,
     "cluster.kill(cluster.leader())": own_cluster,
 }

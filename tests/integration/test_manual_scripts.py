@@ -46,21 +46,19 @@ CHANGES = {
     r"^raftudp (http|etcd) ": r"until_it_serves \g<0>",
     r"^api .*/v1/watch.*": r"\g<0> --max-time 0.3 || test $? = 28",
     r"--seconds \d+": "--seconds 0.1",
-    r"(put \S+) 10\.0\.0\.7": r"\1 address",  # a value, and no server
+    r"/CN=localhost": "/CN=test",  # a name, and no server
+    r"(put \S+|--data-binary) 10\.0\.0\.7": r"\1 address",  # a value, and no server
     # What a user types at a question:
     r"^raftudp import .*": r"\g<0> --yes",
-    r"^raftudp access hash": r"echo a-long-password | \g<0>",
-    r"^etcdctl --user patroni ": 'etcdctl --user "administrator:$TOKEN" ',
-    r"^curl --user patroni ": "until_it_serves raftudp http --token-file token --users-file"
-    " users.toml\nGATEWAY=$RAFTUDP_LISTEN\ncurl --user patroni:a-long-password ",
 }
 """So that an example has what it needs, and ends soon."""
-PROGRAMS = ("sh", "cat", "tail", "sleep", "curl", "openssl", "etcdctl")
+PROGRAMS = ("sh", "cat", "tail", "sleep", "curl", "openssl", "etcdctl", "jq")
 """Examples find only these and raftudp, so that a new one can't change this machine by mistake."""
 BEGINNING = """
 until_it_serves() {
   "$@" &
-  until curl -fs -o /dev/null "http://$RAFTUDP_LISTEN/readyz"; do kill -0 $!; sleep 0.05; done
+  case "$*" in *--tls-*) scheme=https ;; *) scheme=http ;; esac
+  until curl -fsk -o /dev/null "$scheme://$RAFTUDP_LISTEN/readyz"; do kill -0 $!; sleep 0.05; done
 }
 set -ex
 """
@@ -126,9 +124,12 @@ def with_own_addresses(script: str, up: Up, listen: str) -> str:
     base_port = free_base_port() if "raftudp serve" in script else up.base_port
     ports = {"8080": up.gateway_port, "2379": up.etcd_port, "600$i": f"$(({base_port} + i))"}
     ports |= {f"600{number}": base_port + number for number in range(3)}
+    ports |= dict.fromkeys(("8081", "8443"), listen.rpartition(":")[2])  # the example starts it
 
     def own(address: re.Match[str]) -> str:
         host, port = address.groups()
+        if address.string.endswith("subjectAltName=IP:", 0, address.start()):
+            return address[0]  # a name in a certificate
         if host.startswith("10.") and port == "6000":
             port = f"600{int(host[-1]) - 1}"
         assert port in ports, f"add a server of this test for {address[0]}"
@@ -147,13 +148,14 @@ def prepare(directory: Path, script: str, up: Up) -> None:
     if "--data-directory data\n" not in script:
         (directory / "data").symlink_to(up.data)
     machines = blocks_of("raftudp/docs/state-machines.md")
+    users = blocks_of("raftudp/docs/users.md")
     files = {
         "worker": "#!/bin/sh\nraftudp get workers/7 --raw",
         "report.sh": '#!/bin/sh\ntest "$RAFTUDP_LOCK_TOKEN"',
         "commands.txt": "get a\r\n",
         "bank.py": next(text for _, text in machines if "class Bank" in text),
-        "users.toml": '[users.patroni]\npassword_file = "password"\nread = ["/service/"]',
-        "password": "a-long-password",
+        "users.toml": next(text for _, text in users if text.startswith("# users.toml")),
+        "app-password": "a-long-password",
         ".config/fish/config.fish": "",
         ".curlrc": "fail",  # an error of HTTP ends the script
     }

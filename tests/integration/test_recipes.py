@@ -113,7 +113,7 @@ def start(client: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> It
 def test_the_page_needs_no_internal_terms() -> None:
     """And this file knows each of its programs."""
     assert not re.findall("(?i)marker|epoch|session", PAGE)
-    assert len(PROGRAMS) == PAGE.count("```python") == 12
+    assert len(PROGRAMS) == PAGE.count("```python") == 13
 
 
 def test_the_nightly_job_is_repeated_until_it_is_done(
@@ -193,6 +193,18 @@ def test_a_process_is_listed_while_it_runs(start: Start, client: Client) -> None
     member = start("python member.py")
     member.expect("10.0.0.7:8000")
     assert member.stop() == 0 and client.list() == []
+
+
+def test_a_service_registers_again_after_its_lease_was_lost(start: Start, client: Client) -> None:
+    """Both keys get the new lease, and SIGTERM deletes them."""
+    service = start("python register.py")
+    service.expect("registered")
+    (first,) = {item.lease for item in client.list("services/")}
+    client.revoke_lease(first)
+    service.expect("registered", times=2)
+    http, metrics = client.list("services/")
+    assert http.lease == metrics.lease and http.lease not in {0, first}
+    assert service.stop() == 0 and client.list() == []
 
 
 def test_the_last_good_settings_are_used_without_a_cluster(
