@@ -210,7 +210,7 @@ def call(command: str | bytes) -> Call:
 
 def ask(query: str | bytes, *, stale: bool) -> AskMachine:
     """Ask the user's own state machine."""
-    return AskMachine(in_bytes(query), stale)
+    return AskMachine(in_bytes(query), bool(stale))
 
 
 def reply(replied: Replied) -> bytes:
@@ -246,6 +246,11 @@ def transact(
     """Build the request for several changes at once, if the conditions are met."""
     if isinstance(delete, str | bytes):
         raise InvalidRequest(f"delete is a list of keys, not one key: [{delete!r}]")
+    if not hasattr(delete, "__iter__"):
+        raise InvalidRequest(f"delete is a list of keys, not {type(delete).__name__}")
+    for name, pairs in (("expect", expect), ("put", put)):
+        if pairs and not hasattr(pairs, "items"):
+            raise InvalidRequest(f"{name} is a dict of keys and values, not {type(pairs).__name__}")
     return Transaction(
         tuple((in_bytes(key), expectation(content)) for key, content in (expect or {}).items()),
         tuple((in_bytes(key), in_bytes(value)) for key, value in (put or {}).items()),

@@ -5,11 +5,11 @@ These coroutines use no asyncio, and wait only through the client that they are 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from raftudp.client import calls
 from raftudp.client.calls import (
@@ -65,6 +65,7 @@ if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from raftudp.client.keys import LeaseInfo
     from raftudp.client.locks.lock_progress import Holder
 
+T = TypeVar("T")
 LIFETIMES_AT_A_TIME: Final = 64
 
 # ---- keys and values
@@ -105,11 +106,13 @@ async def get(
     timeout: float | None = None,
 ) -> Item | None:
     """A key at a revision is read as a list of one."""
-    wanted = Get(in_bytes(key), stale)
+    wanted = Get(in_bytes(key), bool(stale))
     if revision is None:
         return (await run(client, wanted, Found, timeout)).item
     check_limits(wanted)
-    read = ListKeys(wanted.key, None, 1, stale, revision=_revision(revision), is_one_key=True)
+    read = ListKeys(
+        wanted.key, None, 1, wanted.stale, revision=_revision(revision), is_one_key=True
+    )
     return next(iter((await run(client, read, Listing, timeout)).items), None)
 
 
@@ -212,8 +215,27 @@ async def ask(
     return calls.reply(await run(client, operation, Replied, timeout))
 
 
+class _Overridable(Protocol):
+    """`update` and `holder` call these public methods, because a subclass may override them, for
+    example to encrypt values.
+    """
+
+    _timeout_s: float
+
+    def get(self, *arguments: Any, **options: Any) -> Awaitable[Item | None] | Item | None: ...
+
+    def delete(self, *arguments: Any, **options: Any) -> Awaitable[Deleted] | Deleted: ...
+
+    def compare_and_set(self, *arguments: Any, **options: Any) -> Awaitable[Swapped] | Swapped: ...
+
+
+async def _awaited(result: Awaitable[T] | T) -> T:
+    """The result of a public method of either client."""
+    return await result if isinstance(result, Awaitable) else result
+
+
 async def update(
-    client: ClientBase,
+    client: _Overridable,
     key: str | bytes,
     function: Callable[[bytes | None], str | bytes | None],
     *,
@@ -223,7 +245,7 @@ async def update(
     """Read and write until no other client has come between the two."""
     left = calls.TimeLeft(calls.call_timeout(timeout, client._timeout_s))
     while True:
-        item = await get(client, key, timeout=left.seconds())
+        item = await _awaited(client.get(key, timeout=left.seconds()))
         if keep_lease and item is None:
             raise calls.absent(key)
         before = None if item is None else item.value
@@ -235,10 +257,12 @@ async def update(
         if value == before:
             return item
         if value is None:
-            if await delete(client, key, expected=before, timeout=left.seconds()):
+            if await _awaited(client.delete(key, expected=before, timeout=left.seconds())):
                 return None
-        elif swapped := await compare_and_set(
-            client, key, before, value, keep_lease=keep_lease, timeout=left.seconds()
+        elif swapped := await _awaited(
+            client.compare_and_set(
+                key, before, value, keep_lease=keep_lease, timeout=left.seconds()
+            )
         ):
             written = Item(in_bytes(key), value, swapped.revision)
             if item is None:
@@ -259,7 +283,7 @@ async def list_keys(
 ) -> Items:
     """Read all pages."""
     last = None if after is None else in_bytes(after)
-    read = ListKeys(in_bytes(prefix), last, limit, stale, revision=_revision(revision))
+    read = ListKeys(in_bytes(prefix), last, limit, bool(stale), revision=_revision(revision))
     listing = await run(client, read, Listing, timeout)
     return Items(listing.items, listing.revision)
 
@@ -277,7 +301,7 @@ async def list_names(
     """Read all pages, without values."""
     last = None if after is None else in_bytes(after)
     read = ListKeys(
-        in_bytes(prefix), last, limit, stale, revision=_revision(revision), keys_only=True
+        in_bytes(prefix), last, limit, bool(stale), revision=_revision(revision), keys_only=True
     )
     return [item.key for item in (await run(client, read, Listing, timeout)).items]
 
@@ -316,11 +340,11 @@ def _revision(revision: object) -> int:
     return revision
 
 
-async def holder(client: ClientBase, name: str, *, timeout: float | None) -> Holder | None:
+async def holder(client: _Overridable, name: str, *, timeout: float | None) -> Holder | None:
     """Read the key of a lock."""
     from raftudp.client.locks.lock_progress import holder_of, key_of
 
-    return holder_of(await get(client, key_of(name), timeout=timeout))
+    return holder_of(await _awaited(client.get(key_of(name), timeout=timeout)))
 
 
 # ---- leases
@@ -350,7 +374,7 @@ async def lease_info(
 ) -> LeaseInfo:
     """Ask the leader about a lease."""
     lease_id = calls.lease_id(lease)
-    return await client._keys.time_to_live(lease_id, with_keys=keys, timeout=timeout)
+    return await client._keys.time_to_live(lease_id, with_keys=bool(keys), timeout=timeout)
 
 
 async def leases(client: ClientBase, *, timeout: float | None) -> list[int]:

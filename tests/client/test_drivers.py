@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import ast
 import asyncio
-from unittest.mock import AsyncMock, create_autospec
+from typing import Any
+from unittest.mock import AsyncMock, create_autospec, patch
 
 import pytest
 
-from raftudp import AsyncClient, Client, Found
+from raftudp import AsyncClient, Client, ClientError, Found, InvalidRequest, Item, Swapped
 from raftudp.compat.clients.methods import RELEASED
 from tests import api_reference
 
@@ -66,3 +67,45 @@ def test_internal_methods_are_hidden_and_still_there(silent_server: str) -> None
         assert "put" in shown and shown.isdisjoint(RELEASED)
         for one in (client, create_autospec(Client, instance=True)):
             assert all(hasattr(one, name) for name in RELEASED)
+
+
+@pytest.mark.parametrize("kind", [Client, AsyncClient])
+def test_update_and_holder_use_overridden_methods(silent_server: str, kind: type) -> None:
+    """A subclass may add a prefix to keys, or encrypt values. A test may replace these methods."""
+
+    async def done(result: Any) -> Any:
+        return result if kind is Client else await result
+
+    async def use() -> None:
+        client = kind(silent_server, timeout=0.1)
+        try:
+            assert await done(client.update("a", lambda old: old + b"2")) == Item(b"a", b"12", 8)
+            assert await done(client.update("a", lambda _: None)) is None
+            assert await done(client.holder("a")) is None
+        finally:
+            await done(client.close())
+
+    with (
+        patch.object(kind, "get", side_effect=[Item(b"a", b"1", 7), Item(b"a", b"12", 8), None]),
+        patch.object(kind, "compare_and_set", return_value=Swapped(True, 8, "")),
+        patch.object(kind, "delete", return_value=True),
+    ):
+        asyncio.run(use())
+
+
+@pytest.mark.parametrize("method", ["get", "list", "list_names", "ask"])
+def test_stale_takes_any_truth_value(silent_server: str, method: str) -> None:
+    """For example that of an environment variable. The session and the wire need a bool."""
+    with Client(silent_server) as client:
+        client._result_of = AsyncMock(return_value=ClientError("silent"))
+        for stale in (None, 1, "yes"):
+            with pytest.raises(ClientError):
+                getattr(client, method)("a", stale=stale)
+            assert client._result_of.call_args.args[0].stale is bool(stale)
+
+
+@pytest.mark.parametrize("wrong", [{"put": [("a", "1")]}, {"expect": "a"}, {"delete": 1}])
+def test_transact_names_an_argument_of_the_wrong_type(silent_server: str, wrong: Any) -> None:
+    """A list of pairs is a likely mistake."""
+    with Client(silent_server) as client, pytest.raises(InvalidRequest, match=next(iter(wrong))):
+        client.transact(**wrong)
