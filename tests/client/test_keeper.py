@@ -3,17 +3,28 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
+import logging
 import subprocess
 import sys
-from contextlib import AsyncExitStack, ExitStack
+import threading
+from collections.abc import Callable
+from contextlib import AsyncExitStack, ExitStack, suppress
+from functools import partial
+from queue import SimpleQueue
+from types import FrameType
 
 import pytest
 
 from raftudp import Client, LockLost, NotDone
+from raftudp.client.locks import held_lock
+from raftudp.client.locks.presence import Presence
+from raftudp.client.locks.thread_keeper import LostEvent
 from raftudp.store.commands import RenewTtl
 from tests.client.test_hanging_calls import thread_paused
 from tests.client.test_kept_leases import TTL_S, Holder, with_holder
 from tests.gateway.memory_store import Pause
+from tests.integration.replicas import wait_until
 from tests.integration.scripted_servers import KEY, ScriptedServers
 
 pytestmark = pytest.mark.timeout(120)
@@ -90,3 +101,101 @@ def test_a_leader_raises_the_error_of_its_function(servers: ScriptedServers) -> 
         with pytest.raises(StopIteration):
             client.run_as_leader("n", lambda _: next(iter(())), ttl=TTL_S)
         assert client.holder("n") is None
+
+
+def test_a_log_handler_can_take_a_lock(
+    servers: ScriptedServers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The warning of `present` is not logged in the keeper, which would wait for itself."""
+    messages: SimpleQueue[str] = SimpleQueue()
+
+    class Handler(logging.Handler):
+        def handle(self, record: logging.LogRecord) -> bool:
+            with client.lock("log", ttl=TTL_S):
+                message = record.getMessage()
+            messages.put(message)
+            return True
+
+    receive = Presence.receive
+    monkeypatch.setattr(Presence, "receive", lambda self, _: receive(self, NotDone("no leader")))
+    monkeypatch.setattr(logging.getLogger(Presence.__module__), "handlers", [Handler()])
+    with Client(servers.addresses, key=KEY, timeout=60) as client, client.present("k", "", ttl=1):
+        assert messages.get() == "the key b'k' can't be renewed: no leader"
+
+
+def test_a_block_can_end_in_the_keeper(
+    servers: ScriptedServers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The garbage collector ends the block of a dropped generator in any thread."""
+    monkeypatch.setattr(held_lock, "RELEASE_TIMEOUT_S", TTL_S)
+    with Client(servers.addresses, key=KEY, timeout=60) as client:
+        block = ExitStack()
+        block.enter_context(client.lock("n", ttl=TTL_S))
+        client._keeper._post(block.close)
+        wait_until(lambda: client.holder("n") is None)
+
+
+def interrupt_at(step: int) -> None:
+    """Raise KeyboardInterrupt at one of the next places where Python handles signals."""
+    steps = itertools.count()
+
+    def count(_frame: FrameType, event: str, _argument: object) -> None:
+        if event in {"call", "c_return"} and next(steps) == step:
+            raise KeyboardInterrupt
+
+    sys.setprofile(count)
+
+
+def test_an_interrupted_wait_for_a_loss_does_not_block_the_keeper() -> None:
+    """Ctrl-C can leave a `threading.Event` locked, and the keeper sets it."""
+    for step in range(40):
+        lost = LostEvent(lambda: TTL_S)
+        with suppress(KeyboardInterrupt):
+            interrupt_at(step)
+            lost.wait(0.001)
+            sys.setprofile(None)
+        waiter = threading.Thread(target=lost.wait, daemon=True)
+        waiter.start()
+        lost.set()
+        waiter.join()
+
+
+def be_present(client: Client, work: Callable[[], None]) -> None:
+    with client.present("k", "", ttl=TTL_S):
+        work()
+
+
+def lead(client: Client, work: Callable[[], None]) -> None:
+    client.run_as_leader("n", lambda _: work(), ttl=TTL_S)
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+@pytest.mark.parametrize("run", [be_present, lead])
+def test_ctrl_c_at_the_end_leaves_nothing(
+    servers: ScriptedServers, run: Callable[[Client, Callable[[], None]], None]
+) -> None:
+    """Otherwise it would be renewed for as long as the client lives."""
+    with Client(servers.addresses, key=KEY, timeout=60) as client:
+        for step in range(20):
+            with suppress(KeyboardInterrupt):
+                run(client, partial(interrupt_at, step))
+                sys.setprofile(None)
+            wait_until(lambda: client.get("k") is None and client.holder("n") is None)
+
+
+@with_holder
+async def test_a_late_answer_does_not_bring_a_lost_lock_back(client: Holder) -> None:
+    """`run_as_leader` would take a function that has stopped for one that has finished."""
+
+    async def stand_still(operation: object) -> None:
+        if isinstance(operation, RenewTtl) and not seen:
+            client.now_us = held.progress.until_us
+            seen.append(held.lost.is_set())
+
+    seen: list[bool] = []
+    with suppress(LockLost):
+        async with client.lock("n", ttl=TTL_S) as held:
+            client.before = stand_still
+            await client.pass_time(TTL_S // 3)
+            seen.append(held.lost.is_set())
+    assert seen == [True, True]

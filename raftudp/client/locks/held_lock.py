@@ -57,6 +57,7 @@ class _Validity(NotCopied):
         """For `Lock`."""
         self.is_released = False
         """Set before the release is sent, for threads and tasks that outlive the block."""
+        self._has_expired = False
         self._why_ending = ""
         """Why the block must end although it still has the lock."""
         self._fork_count = fork_count()
@@ -71,9 +72,12 @@ class _Validity(NotCopied):
     @property
     def left_s(self) -> float:
         """For how many seconds the lock is held at least. It is renewed long before."""
-        if self.progress.is_lost or self.is_released or self.is_forked:
+        left_us = self.progress.until_us - boot_us()
+        if left_us <= 0:
+            self._has_expired = True  # a late answer must not bring it back
+        if self._has_expired or self.progress.is_lost or self.is_released or self.is_forked:
             return 0.0
-        return max(self.progress.until_us - boot_us(), 0) / 1_000_000
+        return left_us / 1_000_000
 
     @property
     def is_forked(self) -> bool:
@@ -289,7 +293,8 @@ class _LockObject(NotCopied, Generic[KeeperT, HeldT]):
         another one, for example with an ExitStack.
         """
         if who not in self._jobs:
-            who = self._inside.get(fork_count())
+            # With gevent, a fork replaces the object of the thread that entered in the parent.
+            who = self._inside.get(max(self._inside.copy(), default=0))
             if who not in self._jobs:
                 raise ClientError(NOT_ENTERED)
         return who, self._jobs[who]

@@ -63,6 +63,8 @@ class Job(ABC):
         """Why the block can't begin."""
         self.on_begin: Callable[[], None] = lambda: None
         self.on_end: Callable[[], None] = lambda: None
+        self.log: Callable[[Callable[[], None]], None] = lambda write: write()
+        """Runs a call of a logger. Its handlers are the user's, and may block."""
         self._fork_count = fork_count()
 
     @abstractmethod

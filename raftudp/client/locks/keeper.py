@@ -140,7 +140,8 @@ class Keeper(ABC):
         except Exception as bug:  # it must not end the other jobs
             import logging
 
-            logging.getLogger(__name__).exception("a lock, lease or key is not renewed any more")
+            text = "a lock, lease or key is not renewed any more"
+            job.log(partial(logging.getLogger(__name__).error, text, exc_info=bug))
             job.error = bug
             job.on_begin()
             self._finish(job)

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
 from typing import Final, Generic, TypeVar
 
-from raftudp.client.coroutines import run_blocking
+from raftudp.client.coroutines import StoppedIteration, run_blocking
 from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock, Held, HeldT, Lock, why_lost
 from raftudp.client.locks.termination import Termination
 from raftudp.errors import (
@@ -134,10 +134,6 @@ def check_function(function: Callable[..., object]) -> None:
         ) from None
 
 
-class _CarriedStop(Exception):
-    """Has a StopIteration of the function, which a coroutine would turn into a RuntimeError."""
-
-
 class _BlockingCandidate(Candidate[Lock, Held]):
     async def _enter(self) -> Held:
         return self._lock.__enter__()
@@ -168,7 +164,7 @@ def run_as_leader(lock: Lock, function: Callable[[Held], T]) -> T | None:
         try:
             result = function(held)
         except StopIteration as stop:
-            raise _CarriedStop(stop) from None
+            raise StoppedIteration(stop) from None
         if inspect.iscoroutine(result):  # for example from a lambda
             result.close()
             raise WrongFunction(_NEEDS_ASYNC)
@@ -181,6 +177,7 @@ def run_as_leader(lock: Lock, function: Callable[[Held], T]) -> T | None:
     with Termination() as termination:
         try:
             return run_blocking(_BlockingCandidate(lock).lead, work, stops)
-        except _CarriedStop as carried:
-            raise carried.args[0] from None
+        finally:
+            with suppress(ClientError):  # it is still held only if a signal interrupted the loop
+                lock.__exit__(None, None)
     return None  # after SIGTERM, if the program's own handler does not end it

@@ -10,6 +10,8 @@ value as its predecessor, which must not delete them when it ends.
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
+from functools import partial
 from math import inf
 from typing import Final
 
@@ -36,6 +38,7 @@ class Presence:
         self._create = calls.compare_and_set(key, None, value, ttl)
         self._interval_s = ttl / RENEWALS_PER_TTL
         self._is_failing = False
+        self.warn: Callable[..., None] = _LOG.warning
         self.first: Final = calls.put(key, value, ttl)
         self._revision: int | None = None
         """Of this client's latest write of the key. None if its outcome is unknown."""
@@ -68,7 +71,7 @@ class Presence:
         self.note_revision(answer)
         if isinstance(answer, ClientError):
             if not self._is_failing:
-                _LOG.warning("the key %r can't be renewed: %s", self._renew.key, answer)
+                self.warn("the key %r can't be renewed: %s", self._renew.key, answer)
             self.request, self.pause_s = self._renew, min(self._interval_s, RETRY_S)
         elif self.request is self._renew and not answer:
             self.request, self.pause_s = self._create, 0.0
@@ -83,6 +86,7 @@ class PresenceJob(Job):
     def __init__(self, key: str | bytes, value: str | bytes, ttl: float, timeout_s: float) -> None:
         super().__init__(timeout_s)
         self._presence = Presence(key, value, ttl)
+        self._presence.warn = lambda *parts: self.log(partial(_LOG.warning, *parts))
 
     @property
     def end_s(self) -> float:

@@ -105,7 +105,7 @@ class Termination(SigtermHandler):
         if was_requested:
             self.pass_on()
         else:
-            # The interrupted code may be inside `held.lost`, so setting it here could deadlock.
+            # A signal handler must not wait: the function runs in the same thread.
             _thread.start_new_thread(self._stop_function, (self.held,))
 
     def _stop_function(self, held: Held) -> None:

@@ -39,6 +39,7 @@ class ThreadKeeper(Keeper):
         self._wait = wait
         self._woken: SimpleQueue[None] = SimpleQueue()
         self._running = threading.Lock()
+        self._thread_id: int | None = None
 
     @contextmanager
     def keep(self, job: Job, value: T) -> Iterator[T]:
@@ -49,13 +50,18 @@ class ThreadKeeper(Keeper):
             has_begun = True
             yield value
         finally:
-            self.leave(job, job.end_s if has_begun else GIVEN_UP_S)
+            try:
+                self.leave(job, job.end_s if has_begun else GIVEN_UP_S)
+            except BaseException:  # Ctrl-C: the job must end all the same
+                self._leave(job)
+                raise
 
     def enter(self, job: Job) -> None:
         """Start a job, and wait until its block can begin. Call `leave` also after an error."""
         self._require_open()
         begun: SimpleQueue[None] = SimpleQueue()
         job.on_begin = partial(begun.put, None)
+        job.log = _log_in_thread
         self._post(self._start, job)
         if not self._running.locked():
             try:
@@ -72,7 +78,8 @@ class ThreadKeeper(Keeper):
         """End a job, and wait for that for so long at most."""
         ended: SimpleQueue[None] = SimpleQueue()
         job.on_end = partial(ended.put, None)
-        if self._leave(job):
+        # The garbage collector can end a block in the keeper, which must not wait for itself.
+        if self._leave(job) and threading.get_ident() != self._thread_id:
             with suppress(Empty):
                 ended.get(timeout=wait_s)
 
@@ -84,27 +91,55 @@ class ThreadKeeper(Keeper):
         # A job that was posted just before the release has started no thread. So look again.
         while self._posted and self._running.acquire(blocking=False):
             try:
+                self._thread_id = threading.get_ident()
                 while (wait_s := self._turn()) is not None:
                     with suppress(Empty):
                         self._woken.get(timeout=wait_s)
             finally:
+                self._thread_id = None
                 self._running.release()
 
 
+def _log_in_thread(write: Callable[[], None]) -> None:
+    with suppress(RuntimeError):  # no thread can start; the renewals matter more than the message
+        _thread.start_new_thread(write, ())
+
+
 class LostEvent(threading.Event):
-    """An event that is also set when no time is left, because the keeper may be late."""
+    """An event that is also set when no time is left, because the keeper may be late.
+
+    It uses no lock. Ctrl-C in `wait` could leave one locked, and `set` would block the keeper.
+    """
 
     def __init__(self, left_s: Callable[[], float]) -> None:
         super().__init__()
         self._left_s = left_s
+        self._is_set = False
+        self._waiters: list[SimpleQueue[None]] = []
 
     def is_set(self) -> bool:
         """Whether it is lost."""
-        return super().is_set() or not self._left_s()
+        return self._is_set or not self._left_s()
+
+    def set(self) -> None:
+        """Wake all threads that wait."""
+        self._is_set = True
+        for waiter in self._waiters.copy():
+            waiter.put(None)
+
+    def clear(self) -> None:
+        """Undo `set`."""
+        self._is_set = False
 
     def wait(self, timeout: float | None = None) -> bool:
         """Wait until it is lost."""
         end_s = inf if timeout is None else monotonic_s() + timeout
-        while not self.is_set() and (rest_s := end_s - monotonic_s()) > 0:
-            super().wait(min(rest_s, self._left_s()))
+        waiter: SimpleQueue[None] = SimpleQueue()
+        self._waiters.append(waiter)
+        try:
+            while not self.is_set() and (rest_s := end_s - monotonic_s()) > 0:
+                with suppress(Empty):
+                    waiter.get(timeout=min(rest_s, self._left_s()))
+        finally:
+            self._waiters.remove(waiter)
         return self.is_set()
