@@ -199,3 +199,14 @@ async def test_a_late_answer_does_not_bring_a_lost_lock_back(client: Holder) -> 
             await client.pass_time(TTL_S // 3)
             seen.append(held.lost.is_set())
     assert seen == [True, True]
+
+
+@with_holder
+async def test_renewals_go_on_after_all_other_tasks_were_cancelled(client: Holder) -> None:
+    """A program that shuts down in this way still needs its lock to clean up."""
+    async with client.lock("n", ttl=TTL_S) as held:
+        for task in asyncio.all_tasks() - {asyncio.current_task()}:
+            task.cancel()
+        for _ in range(4):
+            await client.pass_time(TTL_S // 3)
+            assert held.left_s == TTL_S

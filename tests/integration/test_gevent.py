@@ -22,6 +22,7 @@ def count():
 
 def hold():
     with client.lease(600), client.lock("n", ttl=600) as held, client.present("k", "", ttl=600):
+        client.put("ready", "")
         held.lost.wait()
 
 with Client(sys.argv[1], key_file=sys.argv[2], timeout=60) as client:
@@ -30,16 +31,20 @@ with Client(sys.argv[1], key_file=sys.argv[2], timeout=60) as client:
     assert client.get("count").value == b"+++++"
 
     holder = gevent.spawn(hold)
-    with client.mirror("k") as mirror:
-        while "k" not in mirror:
+    with client.mirror("ready") as mirror:
+        while "ready" not in mirror:
             gevent.sleep(0.01)
     holder.kill()
     assert not (client.get("k") or client.holder("n") or client.leases())
 
-    with client.lock("n", ttl=600) as held:
+    with client.lock("n", ttl=600) as held, client.mirror("ready"):
+        reader = gevent.spawn(client.get, "count")
+        gevent.sleep(0)
         if not (child := os.fork()):
-            gevent.sleep(0.01)
+            reader.kill()
+            gevent.sleep(0.3)  # the greenlets of the client survive the fork
             sys.exit(not held.lost.is_set())
+        assert reader.get()
         assert os.waitpid(child, 0)[1] == 0
         assert client.holder("n").token == held.token
 """
@@ -49,5 +54,13 @@ with Client(sys.argv[1], key_file=sys.argv[2], timeout=60) as client:
 def test_greenlets_share_a_client(tmp_path: Path) -> None:
     """They take turns. A killed one releases what it holds, and a forked child does not."""
     with RealCluster(tmp_path, 1) as cluster:
-        command = [sys.executable, "-c", PROGRAM, cluster.servers, str(cluster.key_file)]
-        subprocess.run(command, env=clean_environment(), check=True, timeout=100)
+        command = [
+            sys.executable,
+            "-Wignore",
+            "-c",
+            PROGRAM,
+            cluster.servers,
+            str(cluster.key_file),
+        ]
+        ended = subprocess.run(command, env=clean_environment(), capture_output=True, check=False)
+    assert (ended.returncode, ended.stderr) == (0, b"")

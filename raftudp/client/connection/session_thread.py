@@ -7,6 +7,7 @@ which ends the thread.
 from __future__ import annotations
 
 import atexit
+import os
 import selectors
 import socket
 import sys
@@ -113,6 +114,8 @@ class SessionThread:
             self._outcomes: dict[int, _Outcome] = {}
             self._own_locks = own_locks
             self._is_closed = False
+            self.is_in_child = False
+            """As `link.is_forked`, without a call in each turn."""
             self._why_closed = calls.CLOSED
             self._turns = 0
             self._accepts_releases = True
@@ -294,6 +297,10 @@ class SessionThread:
 
     def _turn(self, wait_s: float | None) -> None:
         ready = [key.fileobj for key, _ in self._selector.select(wait_s)]
+        if self.is_in_child:
+            # With gevent, this thread survives a fork. It must not take the parent's datagrams.
+            # It can't end either: `threading` has forgotten it, and would print an error.
+            threading.Event().wait()
         self._turns += 1
         if self._wakened in ready:
             self._wakened.recv(WAKE_BYTES)
@@ -388,6 +395,15 @@ class SessionThread:
 
 
 _RUNNING: Final[WeakSet[SessionThread]] = WeakSet()
+
+
+def _stop_in_child() -> None:
+    for thread in _RUNNING:
+        thread.is_in_child = True
+
+
+if hasattr(os, "register_at_fork"):  # not on Windows
+    os.register_at_fork(after_in_child=_stop_in_child)
 
 
 @atexit.register

@@ -102,6 +102,8 @@ class PresenceJob(Job):
         presence = self._presence
         while self.is_wanted:
             yield Pause(boot_us() + presence.pause_s * 1_000_000)
+            if self.is_forked:  # with gevent, the keeper survives a fork
+                break
             if self.is_wanted:
                 answer = yield AskCluster(presence.request, presence.timeout_s)
                 if self.is_wanted:

@@ -35,6 +35,7 @@ class TaskKeeper(Keeper):
         self._loop = loop
         self._task: asyncio.Task[None] | None = None
         self._woken = asyncio.Event()
+        self._timer: asyncio.TimerHandle | None = None
 
     def caller(self) -> object:
         """The task that runs now."""
@@ -84,16 +85,22 @@ class TaskKeeper(Keeper):
     def _wake(self) -> None:
         if self._task is None or not self._task.done():
             self._woken.set()
-        elif self._posted and not self._loop.is_closed():
+        elif (self._posted or self._jobs) and not self._loop.is_closed():
             # `asyncio.run` cancels all tasks when it ends. Blocks and `close` may run after that.
-            self._loop.call_soon(self._turn)
+            self._loop.call_soon(self._timed_turn)
+
+    def _timed_turn(self) -> bool:
+        """Run a turn, and set the timer for the next one. Returns whether there is work left."""
+        if self._timer is not None:
+            self._timer.cancel()
+        wait_s = self._turn()
+        self._timer = None if wait_s is None else self._loop.call_later(wait_s, self._wake)
+        return wait_s is not None
 
     async def _run(self) -> None:
-        while (wait_s := self._turn()) is not None:
-            timer = self._loop.call_later(wait_s, self._woken.set)
+        while self._timed_turn():
             await self._woken.wait()
             self._woken.clear()
-            timer.cancel()
 
 
 class AsyncLostEvent(asyncio.Event):
