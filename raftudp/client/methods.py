@@ -46,6 +46,7 @@ from raftudp.client.results import (
 from raftudp.common.clock import monotonic_s, monotonic_us
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError, InvalidRequest
+from raftudp.feature_level import FLOOR
 from raftudp.limits import INTEGER_MAXIMUM
 from raftudp.store.commands import Delete, Transaction
 from raftudp.store.keys.commands import DeletePrefix
@@ -429,8 +430,11 @@ async def feature_level(client: ClientBase, *, timeout: float | None) -> Feature
 
 
 async def raise_feature_level(client: ClientBase, *, timeout: float | None) -> Administered:
-    """Ask the leader for the newest level."""
-    return await run(client, calls.RAISE_LEVEL, Administered, timeout)
+    """Ask the leader for the level that `feature_level` calls the newest."""
+    timeout_s = calls.call_timeout(timeout, client._timeout_s)
+    found = await feature_level(client, timeout=min(STATUS_TIMEOUT_S, timeout_s / 4))
+    request = calls.RAISE_TO_FLOOR if found.newest == FLOOR else calls.RAISE_LEVEL
+    return await run(client, request, Administered, timeout_s)
 
 
 async def ask_diagnosis(

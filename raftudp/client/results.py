@@ -245,7 +245,7 @@ class FeatureLevel(NamedTuple):
     level: int | None
     """The level of the cluster. None if no server has reported it."""
     newest: int
-    """The highest level of this version."""
+    """The highest level of this version; that of the previous one while no server is upgraded."""
     outdated: tuple[str, ...]
     """The names of the servers that don't support `newest`."""
     unknown: tuple[str, ...]

@@ -24,12 +24,12 @@ def log_level(diagnosis: DiagnosisAnswer) -> int | None:
     return dict(diagnosis.figures).get(LOG_LEVEL)
 
 
-def outdated(diagnoses: Mapping[str, DiagnosisAnswer]) -> list[str]:
-    """The servers that don't support the newest level of this version."""
+def outdated(diagnoses: Mapping[str, DiagnosisAnswer], level: int = LEVEL_SUPPORTED) -> list[str]:
+    """The servers that don't support this level."""
     figures = {server: dict(diagnosis.figures) for server, diagnosis in diagnoses.items()}
     # A replica that has just started has no figures of its own yet.
     return [
         server
         for server, told in figures.items()
-        if "pause_us" in told and told.get(SUPPORTED_LEVEL, 0) < LEVEL_SUPPORTED
+        if "pause_us" in told and told.get(SUPPORTED_LEVEL, 0) < level
     ]

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from raftudp.client.results import FeatureLevel, ServerReport
 from raftudp.diagnosis.level_figure import log_level, outdated
-from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
 from raftudp.wire.client_messages import DiagnosisAnswer
 
 
@@ -17,9 +17,11 @@ def feature_level_of(
     names = {report.server: report.name or report.server for report in reports}
     with_log = [one.server for one in reports if one.answer and one.answer.cluster]
     levels = [log_level(diagnoses[server]) for server in with_log if server in diagnoses]
+    # A program that is upgraded before all replicas gets the same results as before.
+    newest = FLOOR if 0 < len(diagnoses) == len(outdated(diagnoses)) else LEVEL_SUPPORTED
     return FeatureLevel(
         max((level for level in levels if level is not None), default=None),
-        LEVEL_SUPPORTED,
-        tuple(sorted(names[server] for server in outdated(diagnoses))),
+        newest,
+        tuple(sorted(names[server] for server in outdated(diagnoses, newest))),
         tuple(sorted(name for server, name in names.items() if server not in diagnoses)),
     )
