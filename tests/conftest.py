@@ -16,10 +16,11 @@ import structlog
 from hypothesis import HealthCheck, settings
 
 # A shell lets its background jobs ignore Ctrl-C, and all their processes inherit that. Tests that
-# press Ctrl-C in a process of their own would wait for ever.
+# press Ctrl-C in a process of their own would wait for ever. `nohup` does the same with SIGHUP.
 for number, handler in (
     (signal.SIGINT, signal.default_int_handler),
     (signal.SIGQUIT, signal.SIG_DFL),
+    (signal.SIGHUP, lambda *_: None),  # processes do not inherit a handler
 ):
     if signal.getsignal(number) is signal.SIG_IGN:
         signal.signal(number, handler)

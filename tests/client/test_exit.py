@@ -13,7 +13,7 @@ def last_call():
         client.get("a", timeout=0.01)
     except raftudp.NoAnswer:
         os.write(1, b"the client works\\n")
-    Link.turn = slow_turn
+    Link.turn = Link.send_submitted = slow_turn  # a wake-up calls one of them
     for thread in raftudp.client.connection.session_thread._RUNNING:
         thread.wake()
     in_turn.wait()

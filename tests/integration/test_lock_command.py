@@ -389,8 +389,8 @@ def test_a_process_that_forks_and_ends_during_the_search_is_followed(locker: Loc
 def test_the_command_does_not_start_after_the_lock_has_ended() -> None:
     """`raftudp lock` may be paused between getting the lock and starting the command."""
     program = """
-from raftudp.cli.supervisor import Job, Supervisor
-job = Job(("echo", "ran"), "raftudp lock", "the lock", 1.0, lambda _: {}, True)
+from raftudp.cli.supervisor import SupervisedCommand, Supervisor
+job = SupervisedCommand(("echo", "ran"), "raftudp lock", "the lock", 1.0, lambda _: {}, True)
 print(Supervisor(job).run(1, lambda: 1))
 """
     done = subprocess.run(

@@ -14,6 +14,7 @@ import pytest
 
 from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.quorum_recovery import recover
+from raftudp.client.steps import Steps
 from tests.integration.cluster_status import answers, wait_for_voters
 from tests.integration.replicas import TIMEOUT_S, RealCluster, time_s, until_timeout
 from tests.integration.writers import Writers, check_nothing_lost
@@ -129,7 +130,12 @@ def test_the_last_copy_outlives_the_stop_of_its_replica(tmp_path: Path) -> None:
         servers = list(cluster.addresses.items())
         settings = CommandSettings(TIMEOUT_S)
         recover(
-            servers, cluster.marker, client, settings, survivor=survivor, confirm=lambda *_: True
+            servers,
+            cluster.marker,
+            Steps(client),
+            settings,
+            survivor=survivor,
+            confirm=lambda *_: True,
         )
         assert cluster.wait_until_ended(survivor) == 0
         item = client.get("a")

@@ -40,7 +40,7 @@ class Revisions(NamedTuple):
     compacted: int = 0
     """Clients have given up the revisions below this one."""
     since: int = 0
-    """The log index of the entry that gave all requests one revision; 0 before."""
+    """The log index from which commands name revisions, and not log indexes; 0 before."""
     advances: tuple[tuple[int, int], ...] = ()
     """From then on: the log index and the new offset of the latest advances, oldest first."""
     restored: int = 0
@@ -70,7 +70,7 @@ class Revisions(NamedTuple):
         return self.floor + 1 if revision == self.restored != 0 else revision
 
     def unified(self, index: int) -> Revisions:
-        """After the entry at this log index has given all requests one revision."""
+        """From this log index on, commands name revisions."""
         # Clients still hold log indexes up to here. No translated number may be one of them.
         first = self.floor + 1 - self.offset if self.floor >= index else index
         return self._replace(since=index, advances=((first, self.offset),) if self.offset else ())

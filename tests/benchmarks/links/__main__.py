@@ -129,7 +129,7 @@ def main() -> None:
     text = table(heads, [line[: len(heads)] for line in lines])
     print(text)
     if options.results:
-        write_results(options.results, {TITLE: text}, load_before)
+        write_results(options.results, {TITLE: text}, load_before, runs="")
 
 
 if __name__ == "__main__":

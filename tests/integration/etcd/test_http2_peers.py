@@ -216,7 +216,7 @@ def test_curl_sends_json(port: int, tls: Tls, scheme: str, option: str, used: by
 def test_curl_shows_an_error_that_came_before_its_body(port: int, tmp_path: Path) -> None:
     """It would report only a reset of the stream."""
     (file := tmp_path / "body").write_bytes(LARGE)
-    options = ["-sS", "--noproxy", "*", "--http2-prior-knowledge", "-H", "Authorization: wrong"]
+    options = ["-sS", "--noproxy", "*", "--http2-prior-knowledge", "-H", "Authorization: raftudp_x"]
     url = f"http://127.0.0.1:{port}/v3/kv/put"
     assert b"invalid auth token" in output("curl", *options, "--data-binary", f"@{file}", url)
 
