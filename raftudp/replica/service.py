@@ -348,7 +348,7 @@ class ClientService:
             case _ if isinstance(request, _OnStore) and (
                 reason := self._refusal_of(request, cluster)
             ):
-                self._refuse(origin, request, reason)
+                self._refuse(origin, request, reason, cluster)
             case wire.Watch() | wire.LockWait():
                 self._watch(origin, request, now_us)
             case _ if isinstance(request, Read | wire.RangePages | Ask | wire.TxnRequest):
@@ -447,13 +447,16 @@ class ClientService:
         origin: Origin,
         request: _OnStore,
         reason: RefusalReason,
+        cluster: Cluster | None,
     ) -> None:
         """Refuse a read or a watch as a whole."""
         assert not isinstance(request, Write)
         if isinstance(request, wire.ChangesRequest | wire.BackupSaved):
             self.responses.add_refused(origin, reason, request.request)
         else:
-            self.reads.refuse_all(origin, request, reason)
+            # A client that begins with a stale read learns the epoch from this refusal.
+            is_usual = cluster is None and reason is RefusalReason.OTHER_EPOCH
+            self.reads.refuse_all(origin, request, reason, is_logged=not is_usual)
 
     @property
     def _loss(self) -> RefusalReason | None:

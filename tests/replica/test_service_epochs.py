@@ -134,3 +134,14 @@ def test_a_lost_quorum_is_reported_to_new_clients(
     assert refusals(client.send(node, Hello(1))) == [RefusalReason.QUORUM_LOST]
     node.replica.service.update(status, cluster.now_us)
     assert isinstance(client.send(node, Hello(2))[0], HelloAnswer)
+
+
+@pytest.mark.parametrize("named", OTHERS)
+def test_the_first_stale_read_of_a_client_causes_no_warning(
+    client: InMemoryClient, leader: Node, named: Cluster | None
+) -> None:
+    """A new client learns the epoch from the refusal. Only a wrong epoch is unusual."""
+    leader.watcher.reports.clear()
+    client.cluster = named
+    client.send(leader, Read(True, (GetRequest(1, b"k"),)), List(2, True, b"", None, 9))
+    assert len(leader.watcher.reports) == (0 if named is None else 2)

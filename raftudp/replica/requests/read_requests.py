@@ -258,10 +258,15 @@ class Reads:
         origin: Origin,
         request: Read | RangePages | Ask | LifetimeRequest | Backup | KeyspaceRead | RenewLeases,
         reason: RefusalReason,
+        *,
+        is_logged: bool = True,
     ) -> None:
         """Refuse a request as a whole."""
         for one in request.gets if isinstance(request, Read) else (request,):
-            self._refuse(origin, one, reason, 0)
+            if is_logged:
+                self._refuse(origin, one, reason, 0)
+            else:
+                self._responses.add_refused(origin, reason, one.request)
 
     def _round_deadline_us(self) -> int:
         return NEVER if self._gathering is None else self._next_round_us
