@@ -52,6 +52,8 @@ def command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Command:
     operator["ss-2"].lose_memory()
     command = Command(operator)
     monkeypatch.setattr(administration, "Client", lambda _servers, **_options: command)
+    for module in (init_module, recover_module):
+        monkeypatch.setattr(module, "Steps", lambda client: client)
     return command
 
 
