@@ -7,7 +7,6 @@ the version of Python.
 
 from __future__ import annotations
 
-import gc
 import signal
 from collections.abc import Iterator
 
@@ -31,14 +30,6 @@ settings.register_profile("unhurried", unhurried, derandomize=True)
 settings.register_profile("few", unhurried, derandomize=True, max_examples=15)
 settings.register_profile("random", unhurried, derandomize=False)
 settings.load_profile("unhurried")
-
-
-@pytest.fixture(scope="module", autouse=True)
-def _cheap_collections() -> None:
-    """The collected tests live until the end, so the garbage collector need not scan them."""
-    if gc.get_freeze_count() < 10_000:  # at first, and after a test has called `gc.unfreeze`
-        gc.collect()
-        gc.freeze()
 
 
 @pytest.fixture(scope="module", autouse=True)
