@@ -161,7 +161,7 @@ def test_old_clients_get_only_what_they_know(client: InMemoryClient, leader: Nod
 def test_no_watch_and_no_list_continues_across_the_switch(
     cluster: InMemoryCluster, client: InMemoryClient, source: Source, distance: int
 ) -> None:
-    """Waiting or new, from the very last revision too, and on a replica that got a snapshot."""
+    """This holds for waiting and new watches, at the latest revision, and after a snapshot."""
     client.execute(Put(b"a", b"earlier"), Put(b"gone", b""), beginning(source=source), BLOCK)
     last = client.result(PutWithTtl(LOCK_PREFIX + b"x", b"me", 600_000, 0, 1)).revision - distance
     watches = [w.watch_of(n, key, Place(last), 5_000) for n, key in enumerate((b"a", b"g", b"q"))]

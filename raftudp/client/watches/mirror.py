@@ -6,6 +6,7 @@ import inspect
 import logging
 import math
 import threading
+from abc import abstractmethod
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
 from typing import Final, Generic, TypeAlias, TypeVar, overload
 
@@ -112,13 +113,13 @@ class MirrorState(NotCopied, Mapping[bytes, bytes], Generic[W]):
 
     # ---- updating
 
+    @abstractmethod
     async def _notify(self, on_change: OnChange) -> None:
         """Call the user's function with the contents."""
-        raise NotImplementedError
 
+    @abstractmethod
     async def _pause(self, seconds: float) -> None:
         """Wait for this time, or until the mirror is closed."""
-        raise NotImplementedError
 
     async def _read_contents(self) -> None:
         while self._watch.is_starting:

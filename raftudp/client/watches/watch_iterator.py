@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from queue import SimpleQueue
 
 from raftudp.client import calls
@@ -13,7 +14,7 @@ from raftudp.client.results import Change, Value
 from raftudp.errors import ClientError
 
 
-class WatchState(NotCopied):
+class WatchState(NotCopied, ABC):
     """The logic of both kinds of watches. A driver adds `_ask` and `close`."""
 
     def __init__(self, progress: WatchProgress, timeout_s: float) -> None:
@@ -21,9 +22,9 @@ class WatchState(NotCopied):
         self._timeout_s = timeout_s
         self._key = progress.key
 
+    @abstractmethod
     async def _ask(self, operation: WatchStep) -> Value | ClientError:
         """Submit a request and wait for its result. `close` ends the wait with an error."""
-        raise NotImplementedError
 
     async def _read(self) -> None:
         value = await self._ask(self._progress.next_request(self._timeout_s))
