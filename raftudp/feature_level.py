@@ -20,5 +20,7 @@ BACKUP_LEVEL: Final = 6
 """The highest level that a backup names. Later levels have added nothing that a backup needs."""
 RESTORES: Final = 7
 """The commands of `store.restores`."""
-LEVEL_SUPPORTED: Final = RESTORES
+KEPT_LEASES: Final = 8
+"""A restore can keep the living leases with their keys, and the keys of some prefixes."""
+LEVEL_SUPPORTED: Final = KEPT_LEASES
 """The highest level that this version can read."""
