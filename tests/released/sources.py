@@ -13,6 +13,7 @@ COMMITS = {
     "0.4.0": "085c376",
     "0.5.0": "52df506",
     "0.6.0": "d7a7ac58",
+    "0.7.0": "8415dc2a",
 }
 RELEASES = tuple(COMMITS)
 PREVIOUS = RELEASES[-1]
