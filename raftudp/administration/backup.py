@@ -19,12 +19,13 @@ from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.backup_file import BackupFacts, BackupWriter
 from raftudp.administration.backup_places import STANDARD_STREAM, Destination, NewFile
 from raftudp.client.results import Fetched
+from raftudp.client.session.refusals import OVERLOAD
 from raftudp.congestion.backlog import Backlog
 from raftudp.diagnosis.advice import RUN_AGAIN
 from raftudp.diagnosis.commands import kubectl_command
-from raftudp.errors import BackupError, BackupGone, ClientError, DecodeError, NoAnswer
+from raftudp.errors import BackupError, BackupGone, ClientError, DecodeError, NoAnswer, NotDone
 from raftudp.kubernetes.api import HOST_VARIABLE, namespace_of_this_pod
-from raftudp.limits import BACKUP_BLOCKS_AHEAD, IDENTIFIER_BYTES, MIB
+from raftudp.limits import BACKUP_BLOCKS_AHEAD, BACKUP_TIMEOUT_US, IDENTIFIER_BYTES, MIB
 
 PAUSE_S: Final = 0.01
 """Wait before a block is requested again that was not ready."""
@@ -35,6 +36,10 @@ FETCH_TIMEOUT_S: Final = 5.0
 REPORT_TIMEOUT_S: Final = 1.0
 TELL_BYTES: Final = 16 * MIB
 """Size of the data between two lines of progress."""
+_BUSY: Final = (
+    f"The leader is sending another backup, or {OVERLOAD}. It drops a backup whose command is"
+    f" blocked after {BACKUP_TIMEOUT_US // 1_000_000} s."
+)
 
 
 class BlockSource(Protocol):
@@ -187,10 +192,11 @@ class _BackingUp:
                         f"Only a part of the backup was written to {destination}"
                         f" ({error.without_advice}). Delete that part. {RUN_AGAIN}"
                     ) from None
+                why = _BUSY if OVERLOAD in str(error) else error
                 if self._settings.clock() >= self._deadline_s:
-                    raise BackupError(f"The backup was not made: {error}") from None
+                    raise BackupError(f"The backup was not made: {why}") from None
                 self._settings.progress(
-                    f"The backup could not be made yet, and is tried again. {error}"
+                    f"The backup could not be made yet, and is tried again. {why}"
                 )
                 self._settings.sleep(RETRY_S)
                 writer.restart()
@@ -206,7 +212,13 @@ class _BackingUp:
         blocks = _ReadAhead(self._source, token, self._settings.clock)
         while not writer.is_complete:
             remaining_s = max(PAUSE_S, self._deadline_s - self._settings.clock())
-            server, block = blocks.fetch(number, server, min(FETCH_TIMEOUT_S, remaining_s))
+            try:
+                server, block = blocks.fetch(number, server, min(FETCH_TIMEOUT_S, remaining_s))
+            except NotDone as error:
+                if server is None:
+                    raise
+                # It had accepted this backup, so it has restarted or lost its leadership since.
+                raise BackupGone(str(error)) from error
             if not block.data:
                 if self._settings.clock() >= self._deadline_s:
                     raise NoAnswer(f"{server} does not send the data", "slow")
