@@ -19,12 +19,11 @@ from raftudp.disk.recovery import (
     unannounced_segments,
 )
 from raftudp.disk.snapshot_file import read_snapshot, snapshot_index, snapshot_name
-from raftudp.encoding.records import decode_command
+from raftudp.disk.without_machine import KeysDecoder, for_keys_only
 from raftudp.errors import DamageError, DecodeError
-from raftudp.store.commands import MACHINE_OPERATIONS, Command
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.slices import RecordsSlice
-from raftudp.store.slices import MachineSlice, Slice
+from raftudp.store.slices import MachineSlice, RestoreSlice, Slice
 from raftudp.store.state_machine import ReplicatedState
 
 
@@ -139,10 +138,13 @@ def read_items(files: Files, found: Inspection) -> Iterator[Item]:
     """The keys and values, in order, with all entries of the log: it is not known which of the last
     ones were committed. Raises DamageError if the directory can't be read.
     """
-    state_machine = ReplicatedState(_decode_for_keys)
+    entries = [] if found.log is None else found.log.entries
+    state_machine = ReplicatedState(KeysDecoder(entries).decode)
 
     def load(taken: Slice) -> None:
-        if not isinstance(taken, MachineSlice):  # the class of that machine is not loaded here
+        if isinstance(taken, RestoreSlice):
+            state_machine.load(taken._replace(begin=for_keys_only(taken.begin)))
+        elif not isinstance(taken, MachineSlice):  # the class of that machine is not loaded here
             state_machine.load(taken)
 
     if found.base_index:
@@ -150,7 +152,6 @@ def read_items(files: Files, found: Inspection) -> Iterator[Item]:
         state_machine.finish_loading(head.index, head.level)
     if found.log is None and found.damage is not None:
         raise DamageError(found.damage)
-    entries = [] if found.log is None else found.log.entries
     for index, (term, kind, data) in enumerate(entries, found.base_index + 1):
         if kind is EntryKind.COMMAND and isinstance(data, bytes):
             state_machine.apply_command(index, term, data)
@@ -161,14 +162,6 @@ def read_items(files: Files, found: Inspection) -> Iterator[Item]:
         else:
             state_machine.apply_other(index, term)
     yield from state_machine.store.items()
-
-
-def _decode_for_keys(data: bytes) -> Command:
-    """Leave out the commands of a user's own state machine, whose class is not loaded here."""
-    command = decode_command(data)
-    if isinstance(command.operation, MACHINE_OPERATIONS):
-        raise DecodeError("not a command for keys")
-    return command
 
 
 def _inspect_segments(files: Files, numbers: list[int]) -> list[SegmentFacts]:

@@ -1,0 +1,69 @@
+"""Decodes a log for a store that lacks the class of the user's own state machine.
+
+The class has a say in whether a restore begins and switches. The log has no outcomes, so they are
+concluded from what `raftudp restore` sent next.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import suppress
+
+from raftudp.consensus.vocabulary import Entry, EntryKind
+from raftudp.encoding.records import decode_command
+from raftudp.errors import DecodeError
+from raftudp.store.commands import MACHINE_OPERATIONS, Command
+from raftudp.store.restores.commands import BeginRestore, CancelRestore, RestoreBlock, SwitchRestore
+
+
+def for_keys_only(begin: BeginRestore) -> BeginRestore:
+    """The same restore without the state machine."""
+    return begin._replace(machine="", machine_version=0)
+
+
+class KeysDecoder:
+    """Leaves out the machine's commands, and its part in restores."""
+
+    def __init__(self, entries: Iterable[Entry]) -> None:
+        """`entries`: all that will be decoded."""
+        self._begins: dict[int, BeginRestore] = {}
+        """The latest attempt of each restore, by its ID."""
+        self._with_blocks: set[int] = set()
+        self._cancelled: set[int] = set()
+        self._switched: BeginRestore | None = None
+        for _, kind, data in entries:
+            if kind is EntryKind.COMMAND and isinstance(data, bytes):
+                with suppress(DecodeError):
+                    self._note(decode_command(data))
+
+    def _note(self, command: Command) -> None:
+        match command.operation:
+            case BeginRestore(restore_id) as begin:
+                self._begins[restore_id], self._switched = begin, None
+                self._cancelled.discard(restore_id)
+            case RestoreBlock(restore_id):
+                self._with_blocks.add(restore_id)
+            case SwitchRestore(restore_id):
+                self._switched = self._begins.get(restore_id)
+            case CancelRestore(restore_id) if restore_id:
+                self._cancelled.add(restore_id)
+            case CancelRestore() if (last := self._switched) and last.machine:
+                if last.expects_empty:  # only the administrator cancels it after a failure
+                    self._cancelled.add(last.restore_id)
+            case _:
+                pass
+
+    def decode(self, data: bytes) -> Command:
+        """Raises DecodeError for a command that has changed no key."""
+        command = decode_command(data)
+        operation = command.operation
+        if isinstance(operation, MACHINE_OPERATIONS):
+            raise DecodeError("not a command for keys")
+        if isinstance(operation, SwitchRestore) and operation.restore_id in self._cancelled:
+            raise DecodeError("the switch has failed")
+        if isinstance(operation, BeginRestore) and self._was_accepted(operation):
+            return command._replace(operation=for_keys_only(operation))
+        return command
+
+    def _was_accepted(self, begin: BeginRestore) -> bool:
+        return begin.restore_id in self._with_blocks and self._begins.get(begin.restore_id) == begin
