@@ -145,6 +145,10 @@ SNAPSHOT_BLOCK_BYTES = 128 * KIB
 """A snapshot is read from a file in blocks of this size."""
 RESTORE_NAME_BYTES_MAXIMUM = 256
 """The name of the file that is being restored."""
+RESTORE_KEPT_PREFIXES_MAXIMUM = 256
+"""The prefixes that a restore leaves as they are."""
+RESTORE_KEPT_BYTES_MAXIMUM = 64 * KIB
+"""Their total size. They are in one record of a snapshot."""
 RESTORE_BLOCK_RECORDS_MAXIMUM = 8_192
 """The keys and leases in one block of a restore. A replica decodes a block in one step."""
 RESTORE_REVOKED_BYTES_MAXIMUM = 1 * MIB

@@ -15,8 +15,8 @@ EXAMPLES: Final = 5
 class ChangeCount:
     """The changes of one kind."""
 
-    def __init__(self, verb: str) -> None:
-        self._verb = verb
+    def __init__(self, verb: str, detail: str = "") -> None:
+        self._verb, self._detail = verb, detail
         self.keys = 0
         self._first: list[bytes] = []
 
@@ -33,7 +33,8 @@ class ChangeCount:
 
     def __str__(self) -> str:
         examples = ", ".join(map(shown_key, self._first)) + ", ..." * (self.keys > EXAMPLES)
-        return f"{self._verb} {self.keys} key{'' if self.keys == 1 else 's'}: {examples}"
+        what = f"{self._verb} {self.keys} key{'' if self.keys == 1 else 's'} {self._detail}"
+        return f"{what.rstrip()}: {examples}"
 
 
 def count_changes(all_changes: Iterable[ConditionalChange]) -> list[ChangeCount]:

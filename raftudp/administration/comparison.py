@@ -5,6 +5,7 @@ Both are sorted by key, so they are compared in sections of at most one slice, w
 
 from __future__ import annotations
 
+from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import chain, filterfalse
@@ -12,13 +13,19 @@ from typing import Final, NamedTuple
 
 from raftudp.administration.backup_file import BackupFacts, CheckedBackup
 from raftudp.administration.change_counts import ChangeCount
-from raftudp.limits import ACCESS_PREFIX, RESERVED_PREFIX
+from raftudp.limits import ACCESS_PREFIX, KEY_MEMORY_BYTES, RESERVED_PREFIX
 from raftudp.store.keys.intervals import prefix_end
-from raftudp.store.keys.records import KeyValue, key_value_of
+from raftudp.store.keys.leases import lease_name
+from raftudp.store.keys.records import KeyValue, key_value_of, lease_of, leased_keys, page_bytes
 from raftudp.store.keys.revisions import ETCD_LEAD, STEP
 from raftudp.store.keys.slices import RecordsSlice
-from raftudp.store.restores.commands import Source
-from raftudp.store.restores.kept_keys import is_kept, merged_access
+from raftudp.store.restores.commands import NOTHING_KEPT, Keeping, LeaseRule, Source
+from raftudp.store.restores.kept_keys import (
+    has_kept_prefix,
+    is_kept,
+    merged_access,
+    returns_with_lease,
+)
 from raftudp.store.slices import LeasesSlice
 
 
@@ -59,9 +66,14 @@ class BackupComparison:
     """What a restore would change. Raises BackupError if one of the two can't be read."""
 
     def __init__(
-        self, present: CheckedBackup, backup: CheckedBackup, *, keys_only: bool = False
+        self,
+        present: CheckedBackup,
+        backup: CheckedBackup,
+        *,
+        keys_only: bool = False,
+        keeping: Keeping = NOTHING_KEPT,
     ) -> None:
-        self._present, self._backup = present, backup
+        self._present, self._backup, self._keeping = present, backup, keeping
         now, facts = present.facts, backup.facts
         self._source = source_of(facts, now.cluster.cluster_id)
         lead = ETCD_LEAD if self._source is Source.ETCD else STEP
@@ -70,6 +82,18 @@ class BackupComparison:
         self.changed: Final = ChangeCount("change")
         """Keys with another value or lease, or of which only one has a time to live."""
         self.deleted: Final = ChangeCount("delete")
+        self._held = ChangeCount("keep", "held by a living lease")
+        self._by_prefix = ChangeCount("keep", "because of --keep")
+        self._left_out = ChangeCount("leave out", "of the backup")
+        self._with_lease = ChangeCount("bring back", "with a lease")
+        self._with_ttl = ChangeCount("bring back", "with a time to live")
+        self._taken = ChangeCount("take", "from a living lease")
+        self.memory_bytes = (
+            facts.memory_bytes + KEY_MEMORY_BYTES * now.leases * keeping.has_living_leases
+        )
+        """What the data counts for the data limit after the restore."""
+        self.keeps_difference = False
+        """Whether the keys will differ from those of the backup."""
         self.replaces_machine: Final = (
             bool(facts.machine) and not keys_only and now.machine_digest != facts.machine_digest
         )
@@ -77,13 +101,17 @@ class BackupComparison:
             now.revision < self._revision_minimum or now.latest_token < facts.latest_token
         )
         """Whether something differs that the preview does not show."""
-        ours, theirs = _Pass(present), _Pass(backup)
-        for old, new in _aligned(ours.sections(), theirs.sections()):
+        # The leases of a file follow its keys, so they need a pass of their own.
+        may_share_leases = now.leases and facts.leases
+        self._living = _LeaseNames(_Pass(present).lease_names() if may_share_leases else iter(()))
+        theirs = _Pass(backup)
+        for old, new in _aligned(_Pass(present).sections(), theirs.sections()):
             self._compare(old, new)
-        present_leases = ours.lease_names()
-        # Both are sorted, so each search goes on where the one before has ended.
         for name in theirs.lease_names():
-            self._is_outdated |= name not in present_leases
+            if keeping.leases is not LeaseRule.NONE and name not in self._living:
+                self._is_outdated = True
+            elif keeping.has_living_leases:
+                self.memory_bytes -= KEY_MEMORY_BYTES
 
     @property
     def lines(self) -> list[str]:
@@ -91,6 +119,24 @@ class BackupComparison:
         lines = [f"- {kind}" for kind in (self.added, self.changed, self.deleted) if kind.keys]
         if self.replaces_machine:
             lines.append(f"- replace the state of the state machine {self._backup.facts.machine}")
+        return lines
+
+    def lines_on_holders(self, age: str) -> list[str]:
+        """The rest of the preview: what stays, and what comes back for a limited time. `age` is
+        that of the backup, or empty if it is not known.
+        """
+        returning = [kind for kind in (self._with_lease, self._with_ttl) if kind.keys]
+        lines = [f"- {kind}" for kind in (self._held, self._by_prefix, self._left_out) if kind.keys]
+        lines += [f"- {kind}" for kind in returning]
+        if returning:
+            lines.append(
+                f"What comes back is {f'{age} old' if age else 'as old as the file'}, and its"
+                " timers start again. If it names a leader or an owner, add --keep PREFIX"
+                f"{' or --leases none' if self._with_lease.keys else ''}."
+            )
+        if self._taken.keys:
+            lines.append(f"- {self._taken}")
+            lines.append("A lock can get a second holder. To prevent that, use --leases live.")
         return lines
 
     @property
@@ -114,20 +160,63 @@ class BackupComparison:
         for key, value in saved_endings.items():
             if key not in ended or merged_access(key, ended[key], value) != ended[key]:
                 self._is_outdated = True
-        self.added.add_all([*filterfalse(present.__contains__, wanted)])
-        self.deleted.add_all([*filterfalse(wanted.__contains__, present)])
+        held = dict(leased_keys(old.keys, old.records) if self._present.facts.leases else ())
+        leased = dict(leased_keys(new.keys, new.records) if self._backup.facts.leases else ())
+        self._remove_kept(present, wanted, held, leased)
         other_expiry = old.leased ^ new.leased
         needs_new_revisions = self._source is Source.OTHER_CLUSTER
+        added, changed = [*filterfalse(present.__contains__, wanted)], []
         for key in filter(wanted.__contains__, present):
             if key in other_expiry:
-                self.changed.add(key)
+                changed.append(key)
             elif needs_new_revisions or present[key] != wanted[key]:
-                self._compare_key(key_value_of(key, present[key]), key_value_of(key, wanted[key]))
+                before, after = key_value_of(key, present[key]), key_value_of(key, wanted[key])
+                if (before.value, before.lease) != (after.value, after.lease):
+                    changed.append(key)
+                else:
+                    self._compare_numbers(before, after)
+        self.added.add_all(added)
+        self.changed.add_all(changed)
+        self.deleted.add_all([*filterfalse(wanted.__contains__, present)])
+        written = added + changed
+        self._with_lease.add_all(sorted(leased.keys() & written))
+        self._with_ttl.add_all(sorted(new.leased.intersection(written)))
+        self._taken.add_all(
+            [key for key in held if key in present and held[key] != leased.get(key)]
+        )
 
-    def _compare_key(self, old: KeyValue, new: KeyValue) -> None:
-        if old.value != new.value or old.lease != new.lease:
-            self.changed.add(old.key)
-        elif self._source is Source.ETCD:
+    def _remove_kept(
+        self,
+        present: dict[bytes, bytes],
+        wanted: dict[bytes, bytes],
+        held: dict[bytes, int],
+        leased: dict[bytes, int],
+    ) -> None:
+        """Remove the records that stay from `present`, and those that don't come back from
+        `wanted`. `held` and `leased` have the leases of the two.
+        """
+        keeping = self._keeping
+        kept = {*held} if keeping.has_living_leases else set()
+        if keeping.prefixes:
+            kept.update(key for key in chain(present, wanted) if has_kept_prefix(key, keeping))
+        ended = {
+            key
+            for key, lease in leased.items()
+            if not returns_with_lease(
+                key, lease, keeping, is_alive=lease_name(lease) in self._living
+            )
+        }
+        for key in sorted(kept | ended):
+            stays, saved = present.pop(key, None) if key in kept else None, wanted.pop(key, None)
+            self.memory_bytes += _memory_of(key, stays) - _memory_of(key, saved)
+            self.keeps_difference = self.keeps_difference or _content(stays) != _content(saved)
+            if stays is None:
+                self._left_out.add(key)
+            else:
+                (self._held if key in held else self._by_prefix).add(key)
+
+    def _compare_numbers(self, old: KeyValue, new: KeyValue) -> None:
+        if self._source is Source.ETCD:
             self._is_outdated |= old != new
         elif self._source is Source.OTHER_CLUSTER:
             self._is_outdated |= (
@@ -135,6 +224,25 @@ class BackupComparison:
                 or old.create_revision != new.create_revision
                 or old.version != new.version
             )
+
+
+def _memory_of(key: bytes, record: bytes | None) -> int:
+    return 0 if record is None else KEY_MEMORY_BYTES + page_bytes([key], [record])
+
+
+def _content(record: bytes | None) -> tuple[bytes, int] | None:
+    return None if record is None else (key_value_of(b"", record).value, lease_of(record))
+
+
+class _LeaseNames:
+    """A set that needs only 8 bytes for each lease."""
+
+    def __init__(self, in_order: Iterator[bytes]) -> None:
+        self._numbers = array("Q", map(int.from_bytes, in_order))
+
+    def __contains__(self, name: bytes) -> bool:
+        at = bisect_left(self._numbers, number := int.from_bytes(name))
+        return number in self._numbers[at : at + 1]
 
 
 class _Pass:

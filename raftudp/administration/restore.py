@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, suppress
+from datetime import UTC, datetime
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.administration.administrative_command import AdministrativeCommand, CommandSettings
@@ -18,6 +19,7 @@ from raftudp.administration.restore_steps import (
     KEYS_ONLY,
     AskToReplace,
     FetchPresent,
+    RestoreOptions,
     RestoreStage,
     RestoreSteps,
     SavePresent,
@@ -30,6 +32,7 @@ from raftudp.client.locks.held_lock import Held
 from raftudp.client.restore_requests import RestoreRequests
 from raftudp.client.steps import Steps
 from raftudp.client.udp_client import Client
+from raftudp.common.durations import duration_text
 from raftudp.common.sentences import Names
 from raftudp.common.sizes import size_text
 from raftudp.consensus.vocabulary import Cluster
@@ -46,11 +49,11 @@ from raftudp.errors import (
     RestoreInProgress,
     StoreFull,
 )
-from raftudp.feature_level import RESTORES
+from raftudp.feature_level import KEPT_LEASES, RESTORES
 from raftudp.limits import SYSTEM_RESERVE_BYTES
 from raftudp.marker.content import Marker
 from raftudp.store.commands import Outcome
-from raftudp.store.restores.commands import BeginRestore, CancelRestore, RestoreBlock
+from raftudp.store.restores.commands import NOTHING_KEPT, BeginRestore, CancelRestore, RestoreBlock
 from raftudp.store.restores.pending import memory_of
 
 LOCK: Final = "raftudp-restore"
@@ -104,15 +107,14 @@ def restore(
     settings: CommandSettings,
     *,
     replacement: Replacement,
-    keys_only: bool = False,
+    options: RestoreOptions = RestoreOptions(),  # noqa: B008  # immutable
     create: Create = create_cluster,
 ) -> Restored:
     """Restore the file into the cluster of the `expected` servers, which `create` finds or creates.
 
     All of the file is checked before anything is changed. The timeout is the longest time without
-    progress. `replacement` is used if the cluster has other data. Without `keys_only`, the state of
-    the user's own state machine is restored too. Raises BackupError or FoundingError, whose texts
-    say what to do.
+    progress. `replacement` is used if the cluster has other data. Raises BackupError or
+    FoundingError, whose texts say what to do.
     """
     with ExitStack() as stack:
         try:
@@ -124,7 +126,7 @@ def restore(
                 for warning in etcd.warnings:
                     settings.progress(warning)
             settings.show_work("asking the servers", None)
-            _require_able_servers(backup, expected, client, settings.progress)
+            can_keep = _require_able_servers(backup, options, expected, client, settings.progress)
             closed = settings._replace(opener=RestoreRequests(client))
             created = create(expected, marker, Steps(client), closed)
             if not created.is_new:
@@ -133,7 +135,14 @@ def restore(
             raise BackupError(f"Interrupted. No key was changed. {advice.RUN_AGAIN}") from None
         site = commands.Site(expected, places_of(str(marker), settings.key_file))
         _Run(
-            backup, created, site, client, settings, replacement=replacement, keys_only=keys_only
+            backup,
+            created,
+            site,
+            client,
+            settings,
+            replacement=replacement,
+            options=options,
+            can_keep=can_keep,
         ).run()
         return Restored(created, backup.facts)
 
@@ -156,13 +165,21 @@ def _is_pending(client: Client, timeout_s: float) -> bool:
 
 
 def _require_able_servers(
-    backup: CheckedBackup, servers: Servers, client: Client, warn: Callable[[str], None]
-) -> None:
-    """Raises BackupError if a server is too old, or has too little room. Each may become leader."""
+    backup: CheckedBackup,
+    options: RestoreOptions,
+    servers: Servers,
+    client: Client,
+    warn: Callable[[str], None],
+) -> bool:
+    """Raises BackupError if a server is too old, or has too little room. Each may become leader.
+    Returns whether they can keep leases and prefixes.
+    """
     told, facts = client.ask_diagnosis([address for _, address in servers]), backup.facts
     answers = {name: told[address] for name, address in servers if address in told}
-    old = Names(outdated(answers))
-    if old and any((log_level(answer) or 0) >= RESTORES for answer in answers.values()):
+    level = max((log_level(answer) or 0 for answer in answers.values()), default=0)
+    needed = RESTORES if options.keeping() == NOTHING_KEPT else KEPT_LEASES
+    old = Names(outdated(answers, max(level, needed)))
+    if old and level >= needed:
         warn(
             f"Upgrade or stop {old}: an earlier version of raftudp gets no data from this cluster,"
             " and answers stale reads with the data from before."
@@ -184,6 +201,15 @@ def _require_able_servers(
                 f" and the data limit of {name} is {size_text(use.data_bytes_maximum)}.{largest}"
                 " Give the replicas more memory: see raftudp/docs/replicas.md#the-data-limit."
             )
+    return level >= KEPT_LEASES or not outdated(answers, KEPT_LEASES)
+
+
+def _age_of(facts: BackupFacts) -> str:
+    """Empty if it is not known."""
+    with suppress(TypeError, ValueError):
+        age_s = (datetime.now(UTC) - datetime.fromisoformat(facts.made_at)).total_seconds()
+        return duration_text(max(0, int(age_s)))
+    return ""
 
 
 class _ClusterCheck(AdministrativeCommand):
@@ -268,7 +294,8 @@ class _Run:
         settings: CommandSettings,
         *,
         replacement: Replacement,
-        keys_only: bool,
+        options: RestoreOptions,
+        can_keep: bool,
     ) -> None:
         self._backup = backup
         self._created = created
@@ -276,9 +303,17 @@ class _Run:
         self._client = client
         self._settings = settings
         self._replacement = replacement
+        self._options = options
         cluster_id = created.cluster.cluster_id
         restore_id = 1 + int.from_bytes(settings.random_bytes(_ID_BYTES))
-        self._steps = RestoreSteps(backup, cluster_id, restore_id, keys_only=keys_only)
+        self._steps = RestoreSteps(
+            backup,
+            cluster_id,
+            restore_id,
+            options=options,
+            age=_age_of(backup.facts),
+            can_keep=can_keep,
+        )
         self._present = PresentData(
             Steps(client), cluster_id, replacement.save_to, settings, backup.facts.size_bytes
         )
@@ -295,14 +330,16 @@ class _Run:
                 self._lock.hold()
                 if self._created.is_new:  # some servers may have started after the first check
                     _require_able_servers(
-                        self._backup, self._site.servers, self._client, self._settings.progress
+                        self._backup,
+                        self._options,
+                        self._site.servers,
+                        self._client,
+                        self._settings.progress,
                     )
                 else:
                     self._look_for_interrupted()
                 if not self._do_steps():
-                    self._settings.progress(
-                        f"the cluster already has exactly the data of {self._backup}"
-                    )
+                    self._report_no_change()
         except KeyboardInterrupt:
             if self._steps.stage is not RestoreStage.RESTORED:
                 raise self._failure("Interrupted.") from None
@@ -310,6 +347,15 @@ class _Run:
             raise self._failure(str(error)) from None
         except ClientError as error:
             raise self._failure(f"The restore of {self._backup} failed: {error}") from None
+
+    def _report_no_change(self) -> None:
+        changes, say = self._steps.changes, self._settings.progress
+        if changes is None or not changes.keeps_difference:
+            say(f"the cluster already has exactly the data of {self._backup}")
+            return
+        say(f"The cluster already has the data of {self._backup}, because the restore must:")
+        for line in changes.lines_on_holders(""):
+            say(line)
 
     def _look_for_interrupted(self) -> None:
         self._is_resumed = _is_pending(self._client, self._settings.timeout_s)
@@ -371,8 +417,16 @@ class _Run:
         try:
             timeout_s = min(self._settings.timeout_s, BEGIN_TIMEOUT_S)
             return self._requests.execute(begin, timeout=timeout_s).outcome
+        except StoreFull:
+            if begin.memory_bytes <= self._backup.facts.memory_bytes:
+                raise
+            raise BackupError(
+                f"The backup and the keys that stay need {size_text(begin.memory_bytes)} together,"
+                " which is above the data limit. Revoke leases, use fewer --keep, or give the"
+                " replicas more memory: see raftudp/docs/replicas.md#the-data-limit."
+            ) from None
         except NotDone as error:
-            if not begin.machine or isinstance(error, StoreFull):
+            if not begin.machine:
                 raise
             raise BackupError(
                 f"The state machine {begin.machine} was not restored"

@@ -18,12 +18,28 @@ from raftudp.store.commands import Outcome
 from raftudp.store.restores.commands import (
     BeginRestore,
     CancelRestore,
+    Keeping,
+    LeaseRule,
     RestoreBlock,
     Source,
     SwitchRestore,
 )
 
 KEYS_ONLY: Final = "To restore only the keys, add this to the same command:\n--keys-only"
+
+
+class RestoreOptions(NamedTuple):
+    """What the administrator has chosen."""
+
+    keys_only: bool = False
+    """Leave the user's own state machine as it is."""
+    leases: LeaseRule | None = None
+    """None: LIVE in a cluster in use, but BACKUP in an empty one and for a snapshot of etcd."""
+    kept_prefixes: tuple[bytes, ...] = ()
+
+    def keeping(self, default: LeaseRule = LeaseRule.BACKUP) -> Keeping:
+        """What stays, with this rule unless one was chosen."""
+        return Keeping(default if self.leases is None else self.leases, self.kept_prefixes)
 
 
 class FetchPresent(NamedTuple):
@@ -82,12 +98,22 @@ class RestoreSteps:
         cluster_id: bytes,
         restore_id: int,
         *,
-        keys_only: bool = False,
+        options: RestoreOptions,
+        age: str = "",
+        can_keep: bool = True,
         block_bytes: int = BLOCK_BYTES,
     ) -> None:
-        facts = backup.facts
+        """`age` is that of the backup, for the preview. `can_keep`: whether the replicas support
+        the feature level `KEPT_LEASES`.
+        """
+        facts, keys_only = backup.facts, options.keys_only
         self._backup = backup
-        self._keys_only = keys_only
+        self._options = options
+        self._age = age
+        is_live = options.leases is None and facts.etcd is None
+        self._needs_no_leases = is_live and not can_keep
+        """Without leases both rules give the same, so older replicas can do it."""
+        keeping = options.keeping(LeaseRule.LIVE if is_live and can_keep else LeaseRule.BACKUP)
         self._block_bytes = block_bytes
         self._blocks_count = 0
         name = str(backup).encode(errors="replace")[-RESTORE_NAME_BYTES_MAXIMUM:]
@@ -102,8 +128,11 @@ class RestoreSteps:
             machine_version=0 if keys_only else facts.machine_version,
             revision=facts.revision,
             epoch=facts.cluster.epoch,
+            keeping=keeping,
         )
         self.stage = RestoreStage.UNCHANGED
+        self.changes: BackupComparison | None = None
+        """The latest comparison with a cluster in use."""
 
     def run(self, *, is_new: bool = False, is_pending: bool = False) -> Steps[bool]:
         """Returns False if there was nothing to change. Raises ClientError.
@@ -126,6 +155,8 @@ class RestoreSteps:
             self.stage = RestoreStage.CLOSED
         elif source is Source.SAME_CLUSTER or has_keys(present, source):
             return False
+        elif present.facts.leases and source is not Source.ETCD:
+            return False  # programs use it, although they have no key at the moment
         return (yield from self._begin(expects_empty=True))
 
     def _replace(self, present: CheckedBackup | None) -> Steps[bool]:
@@ -135,7 +166,7 @@ class RestoreSteps:
                 f"{self._backup} would replace data that the interrupted restore of another file"
                 " keeps, such as tokens. Finish or cancel that restore first."
             )
-        changes = BackupComparison(present, self._backup, keys_only=self._keys_only)
+        changes = self._compare(present)
         if self.stage is RestoreStage.UNCHANGED and changes.is_restored():
             return False
         if not changes.needs_confirmation:
@@ -144,17 +175,33 @@ class RestoreSteps:
             if changes.needs_confirmation:  # writes must go on while the administrator thinks
                 yield from self._cancel()
         if changes.needs_confirmation:
-            yield AskToReplace(present, [self._heading(), *changes.lines])
+            holders = changes.lines_on_holders(self._age)
+            yield AskToReplace(present, [self._heading(), *changes.lines, *holders])
             yield from self._begin(expects_empty=False)
+            if self._needs_no_leases:
+                yield from self._cancel_if_failed(self._compare_again())
             yield from self._cancel_if_failed(self._save())
         yield from self._cancel_if_failed(self._load())
         return True
+
+    def _compare(self, present: CheckedBackup) -> BackupComparison:
+        keys_only, keeping = self._options.keys_only, self._command.keeping
+        self.changes = BackupComparison(present, self._backup, keys_only=keys_only, keeping=keeping)
+        has_leases = present.facts.leases or self._backup.facts.leases
+        is_needless = self.stage is RestoreStage.UNCHANGED and self.changes.is_restored()
+        if self._needs_no_leases and has_leases and not is_needless:
+            raise BackupError(
+                "A replica runs an earlier version of raftudp, which can't keep living leases. So a"
+                " lock could get a second holder. Upgrade all replicas first. Or stop the programs"
+                " that use leases, and add this to the same command:\n--leases backup"
+            )
+        return self.changes
 
     def _compare_again(self) -> Steps[tuple[CheckedBackup, BackupComparison]]:
         """Clients may have written between the first comparison and Begin."""
         if (present := (yield FetchPresent())) is None:
             raise self._taken_over()
-        return present, BackupComparison(present, self._backup, keys_only=self._keys_only)
+        return present, self._compare(present)
 
     def _save(self) -> Steps[None]:
         """After Begin, so that it has every write that the switch replaces."""
@@ -165,8 +212,13 @@ class RestoreSteps:
         before = self.stage
         if before not in (RestoreStage.READ_ONLY, RestoreStage.CLOSED):
             self.stage = RestoreStage.BEGINNING
+        command = self._command
+        if expects_empty:
+            command = command._replace(expects_empty=True, keeping=self._options.keeping())
+        elif self.changes is not None and self.changes.memory_bytes > command.memory_bytes:
+            command = command._replace(memory_bytes=self.changes.memory_bytes)
         try:
-            outcome = yield self._command._replace(expects_empty=expects_empty)
+            outcome = yield command
         except (NotDone, BackupError):
             self.stage = before
             raise

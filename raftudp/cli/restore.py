@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import signal
 import sys
 from collections.abc import Iterator, Sequence
@@ -21,6 +22,7 @@ from raftudp.administration.cluster_creation import (
 )
 from raftudp.administration.replacement import Replacement, new_name
 from raftudp.administration.restore import Create, cancel_restore, restore
+from raftudp.administration.restore_steps import RestoreOptions
 from raftudp.cli.administration import (
     PROGRESS_TIMEOUT_HELP,
     client_of,
@@ -36,10 +38,18 @@ from raftudp.cli.administration import (
 )
 from raftudp.cli.work_display import WorkDisplay
 from raftudp.common.program import examples, json_option, key_file_option, timeout_option
+from raftudp.common.sizes import size_text
 from raftudp.errors import BackupError
+from raftudp.limits import (
+    KEY_BYTES_MAXIMUM,
+    RESERVED_PREFIX,
+    RESTORE_KEPT_BYTES_MAXIMUM,
+    RESTORE_KEPT_PREFIXES_MAXIMUM,
+)
 from raftudp.marker.content import Marker
 from raftudp.marker.locations import marker_at
 from raftudp.network.addresses import parse_named_servers
+from raftudp.store.restores.commands import LeaseRule
 from raftudp_shell.entry import WrongSettings
 from raftudp_shell.output import Output
 
@@ -73,6 +83,20 @@ _FIELDS: Final = ("file", "cluster_id", "epoch", "is_new", "keys")
     help="Leave your own state machine as it is, if the backup has data for it.",
 )
 @click.option(
+    "--leases",
+    type=click.Choice(["live", "none", "backup"]),
+    help="live: living leases stay with their present keys, and the backup's other leases come"
+    " back. none: the same, but no lease comes back. backup: the backup's leases replace the living"
+    " ones, so a lock can get a second holder.  [default: live; backup for an empty cluster and for"
+    " a snapshot of etcd]",
+)
+@click.option(
+    "--keep",
+    multiple=True,
+    metavar="PREFIX",
+    help="Leave the keys with this prefix as they are now. It can be repeated.",
+)
+@click.option(
     "--after-total-loss",
     "lost",
     metavar="CLUSTER-ID",
@@ -98,6 +122,8 @@ def restore_command(
     yes: str | None,
     save_current: Path | None,
     keys_only: bool,
+    leases: str | None,
+    keep: tuple[str, ...],
     lost: str | None,
     gone: tuple[str, ...],
     cancel: bool,
@@ -119,6 +145,8 @@ def restore_command(
     if file is None:
         _cancel(servers, marker, key_file, timeout, as_json=as_json)
         return
+    rule = None if leases is None else LeaseRule[leases.upper()]
+    options = RestoreOptions(keys_only, rule, _kept_prefixes(keep))
     output = Output(as_json=as_json)
     save_current = save_current or new_name(Path("stdin") if str(file) == STANDARD_STREAM else file)
     save_to = destination(save_current, "nothing was changed")
@@ -139,7 +167,7 @@ def restore_command(
                 client,
                 CommandSettings(timeout, display.note, key, show_work=display.show),
                 replacement=Replacement(display.hidden_for(_asking(yes, output)), save_to),
-                keys_only=keys_only,
+                options=options,
                 create=_creation(place, lost, gone, display.hidden_for(confirming(yes, output))),
             )
     for notice in created.notices:
@@ -151,6 +179,30 @@ def restore_command(
     else:
         text = f"Restored {facts.size_text} into the cluster {cluster_id.hex()} from {backup}"
         click.echo(text, err=is_stdout)
+
+
+def _kept_prefixes(texts: Sequence[str]) -> tuple[bytes, ...]:
+    """The values of --keep. Raises WrongSettings."""
+    prefixes = sorted({*map(os.fsencode, texts)})
+    sizes = [*map(len, prefixes)]
+    if b"" in prefixes:
+        raise WrongSettings("--keep is empty, so no key would be restored: give it a prefix")
+    if any(prefix.startswith(RESERVED_PREFIX) for prefix in prefixes):
+        raise WrongSettings(
+            f"--keep is not for the keys below {RESERVED_PREFIX.decode()}: leave it out. Locks"
+            " always stay"
+        )
+    if (
+        len(sizes) > RESTORE_KEPT_PREFIXES_MAXIMUM
+        or max(sizes, default=0) > KEY_BYTES_MAXIMUM
+        or sum(sizes) > RESTORE_KEPT_BYTES_MAXIMUM
+    ):
+        raise WrongSettings(
+            f"--keep takes up to {RESTORE_KEPT_PREFIXES_MAXIMUM} prefixes, with up to"
+            f" {size_text(KEY_BYTES_MAXIMUM)} each and {size_text(RESTORE_KEPT_BYTES_MAXIMUM)}"
+            " together: use fewer or shorter ones"
+        )
+    return tuple(prefixes)
 
 
 def _cancel(

@@ -15,7 +15,7 @@ from raftudp.client.results import Administered, RestoreResult, Value
 from raftudp.client.udp_client import Client
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
-from raftudp.feature_level import RESTORES
+from raftudp.store.commands import level_of
 from raftudp.store.restores.commands import BeginRestore, RestoreBlock, RestoreOperation
 from raftudp.wire.client_messages import ForceLevel, OpenForRestore
 
@@ -38,9 +38,8 @@ class RestoreRequests:
     def execute(self, command: RestoreOperation, *, timeout: float) -> RestoreResult:
         """Send one command. The first one raises the cluster's feature level."""
         if isinstance(command, BeginRestore):  # the session would wait for members that are down
-            run_blocking(
-                run, self._client, Administer(None, ForceLevel(RESTORES)), Administered, timeout
-            )
+            force = Administer(None, ForceLevel(level_of(command)))
+            run_blocking(run, self._client, force, Administered, timeout)
         return run_blocking(run, self._client, command, RestoreResult, timeout)
 
     def send_blocks(

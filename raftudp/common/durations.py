@@ -28,3 +28,13 @@ def parse_duration(text: str) -> float:
         raise ValueError(
             f"{text!r} is not a duration, such as 30 (seconds), 10m or 1h30m"
         ) from None
+
+
+def duration_text(seconds: int) -> str:
+    """Seconds in their two largest units, such as 3h12m."""
+    minutes, hours, days = seconds // 60, seconds // 3600, seconds // 86_400
+    if days:
+        return f"{days}d{hours % 24}h"
+    if hours:
+        return f"{hours}h{minutes % 60}m"
+    return f"{minutes}m{seconds % 60}s" if minutes else f"{seconds}s"

@@ -22,6 +22,8 @@ from raftudp.limits import (
     MACHINE_VERSION_MAXIMUM,
     RESTORE_BLOCK_RECORDS_MAXIMUM,
     RESTORE_BLOCK_SLICES_MAXIMUM,
+    RESTORE_KEPT_BYTES_MAXIMUM,
+    RESTORE_KEPT_PREFIXES_MAXIMUM,
     RESTORE_NAME_BYTES_MAXIMUM,
     REVISION_BYTES,
     TOKEN_MINIMUM_MAXIMUM,
@@ -33,9 +35,12 @@ from raftudp.store.keys.records import LONG_HEAD_BYTES, are_valid
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
 from raftudp.store.machine_slice import MachineSlice
 from raftudp.store.restores.commands import (
+    NOTHING_KEPT,
     BeginRestore,
     CancelRestore,
     DataSlice,
+    Keeping,
+    LeaseRule,
     RestoreBlock,
     RestoreOperation,
     Source,
@@ -53,12 +58,13 @@ def fields_of(operation: RestoreOperation) -> tuple[object, ...]:
     if isinstance(operation, RestoreBlock):
         slices = [(_KINDS[type(one)], *one) for one in operation.slices]
         return operation.restore_id, operation.number, *slices
-    return operation
+    return operation.flattened() if isinstance(operation, BeginRestore) else operation
 
 
-def begin_from(fields: object) -> BeginRestore:
+def begin_from(value: object) -> BeginRestore:
     """Raises DecodeError."""
-    restore_id, name, source, keys, memory_bytes, expects_empty, *rest = array(fields, 10)
+    fields = array_up_to(value, 11 + RESTORE_KEPT_PREFIXES_MAXIMUM)
+    restore_id, name, source, keys, memory_bytes, expects_empty, *rest = array(fields[:10], 10)
     machine, version, revision, epoch = rest
     return BeginRestore(
         integer(restore_id, minimum=1),
@@ -71,7 +77,17 @@ def begin_from(fields: object) -> BeginRestore:
         integer(version, MACHINE_VERSION_MAXIMUM),
         integer(revision),
         integer(epoch),
+        _keeping_from(fields[10], fields[11:]) if fields[10:] else NOTHING_KEPT,
     )
+
+
+def _keeping_from(leases: object, prefixes: tuple[Any, ...]) -> Keeping:
+    _check_sizes(prefixes, 1, KEY_BYTES_MAXIMUM)
+    keeping = Keeping(LeaseRule(integer(leases, len(LeaseRule) - 1)), prefixes)
+    # With a needless field, the command would be valid at level 7 only for some versions.
+    if keeping == NOTHING_KEPT or sum(map(len, prefixes)) > RESTORE_KEPT_BYTES_MAXIMUM:
+        raise DecodeError("not what a restore can keep")
+    return keeping
 
 
 def block_from(value: object) -> RestoreBlock:

@@ -102,7 +102,6 @@ _PLAIN_KINDS: Final[dict[type, int]] = {
     PartsSlice: _PARTS,
     MachineSlice: _MACHINE,
     CallResultsSlice: _CALL_RESULTS,
-    RestoreSlice: _RESTORE,
 }
 """The slices whose fields are those of their record."""
 _LENGTH_BYTES = 4
@@ -119,6 +118,8 @@ def encode_slice(content: Slice) -> bytes:
             return _record((_SESSIONS, *content.sessions))
         case RevisionsSlice(revisions, changed_at):
             return _record((_REVISIONS, revisions.numbers(), changed_at))
+        case RestoreSlice(begin):
+            return _record((_RESTORE, begin.flattened(), *content[1:]))
         case RestoreBlock():
             return _record((_BLOCK, *restores.fields_of(content)))
         case _:

@@ -3,7 +3,7 @@
 from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.feature_level import RESTORES
+from raftudp.feature_level import KEPT_LEASES, RESTORES
 from raftudp.store.keys.commands import (
     DECLARATIONS,
     AdvanceEpoch,
@@ -14,7 +14,13 @@ from raftudp.store.keys.commands import (
     declared_fields,
 )
 from raftudp.store.keys.items import Item as Item  # noqa: PLC0414  # users' pickles name it here
-from raftudp.store.restores.commands import RESTORE_OPERATIONS, RestoreBlock, RestoreOperation
+from raftudp.store.restores.commands import (
+    NOTHING_KEPT,
+    RESTORE_OPERATIONS,
+    BeginRestore,
+    RestoreBlock,
+    RestoreOperation,
+)
 
 
 class Put(NamedTuple):
@@ -161,6 +167,8 @@ _LEVELS: Final[dict[type[Operation], int]] = {
 
 def level_of(operation: Operation) -> int:
     """The feature level that the log needs for this operation. 0 if the floor is enough."""
+    if type(operation) is BeginRestore and operation.keeping != NOTHING_KEPT:
+        return KEPT_LEASES
     return _LEVELS.get(type(operation), 0)
 
 

@@ -37,7 +37,7 @@ class SkipCheck(ReplicatedState):
         self.level = LEVEL_SUPPORTED  # each later command counts, also a large one
         self.load(store._parts_slice())
         self.last_applied = store.last_applied
-        self._smallest, self._largest = store._sessions.copy(), store._sessions.copy()
+        self._smallest, self._largest = store.copy_sessions(), store.copy_sessions()
         self._copies_agree = True
         self._restores_machine = store.restore is not None and bool(store.restore.begin.machine)
         self.is_safe = True

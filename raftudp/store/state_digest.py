@@ -68,7 +68,9 @@ class StateDigest:
             case RevisionsSlice(revisions, changed_at):
                 self._keyspace.update(b"".join(_framed(*revisions.numbers(), changed_at)))
             case RestoreSlice(begin, begun_at, is_closed, revoked):
-                fields = [one.encode() if isinstance(one, str) else one for one in begin]
+                fields = [
+                    one.encode() if isinstance(one, str) else one for one in begin.flattened()
+                ]
                 self._keyspace.update(b"".join(_framed(*fields, begun_at, is_closed, *revoked)))
             case RestoreBlock():
                 self._keyspace.update(_digest_of(content))

@@ -63,7 +63,7 @@ from raftudp.store.restores.commands import (
 from raftudp.store.restores.dropped import DroppedData
 from raftudp.store.restores.kept_keys import has_data
 from raftudp.store.restores.pending import PendingRestore
-from raftudp.store.restores.switch import Switch, beyond_lost_switch
+from raftudp.store.restores.switch import Switch, beyond_lost_switch, work_of_switch
 from raftudp.store.sessions import Sessions
 from raftudp.store.short_commands import is_short
 from raftudp.store.slices import (
@@ -317,7 +317,7 @@ class ReplicatedState:
         if type(operation) is RestoreBlock:
             return CHANGE_WORK + operation.work
         if type(operation) is SwitchRestore and self.restore is not None:
-            return work_of(CHANGE_WORK + self.restore.keys, self.restore.memory_bytes)
+            return work_of_switch(self.store, self.restore)
         return self.keyspace.work_of(operation) if is_keyspace_operation(operation) else CHANGE_WORK
 
     @property
@@ -353,6 +353,10 @@ class ReplicatedState:
         dropped.
         """
         return self._sessions.result_of(client_id, opened_at, sequence)
+
+    def copy_sessions(self) -> Sessions:
+        """Sessions that the caller may change."""
+        return self._sessions.copy()
 
     def digest(self) -> bytes:
         """SHA-256 of the replicated state. Replicas with the same `last_applied` have equal

@@ -27,7 +27,7 @@ from raftudp.store.keys.leases import lease_name
 from raftudp.store.keys.records import KeyValue
 from raftudp.store.keys.revisions import STEP
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
-from raftudp.store.restores.commands import BeginRestore, RestoreBlock
+from raftudp.store.restores.commands import BeginRestore, LeaseRule, RestoreBlock
 from tests.administration.test_backup import CLUSTER, ITEMS, Source, backed_up, stream
 from tests.administration.test_restore import (
     CREATED,
@@ -222,8 +222,8 @@ def test_leases_and_times_to_live_are_compared_and_locks_are_not(place: Path) ->
     """A key that has lost its lease has changed. The lock of a running process stays."""
     lock = SAVED[3]._replace(value=b"78 other")
     target, confirm = cluster_with(place, [LEASED._replace(lease=0), PLAIN, lock, TOKEN]), Asked()
-    run_restore(place, target, confirm)
-    assert confirm.lines[1:-1] == ["- add 1 key: a-ttl", "- change 1 key: b-lease"]
+    run_restore(place, target, confirm, leases=LeaseRule.BACKUP)
+    assert confirm.lines[1:3] == ["- add 1 key: a-ttl", "- change 1 key: b-lease"]
     assert (target.held[lock.key], target.held[PLAIN.key]) == (lock, PLAIN)
     assert target.held[LEASED.key].lease == LEASED.lease
 
@@ -237,7 +237,7 @@ def test_keys_that_expire_during_the_question_come_back(place: Path) -> None:
             target.apply(Delete(TTL.key))
             target.apply(Delete(LEASED.key))
 
-    run_restore(place, target, Slow())
+    run_restore(place, target, Slow(), leases=LeaseRule.BACKUP)
     assert values(list(target.held.values())) == values([TTL, LEASED, PLAIN, TOKEN])
 
 
@@ -246,8 +246,8 @@ def test_equal_keys_get_the_numbers_of_another_cluster(place: Path) -> None:
     high = TOKEN._replace(mod_revision=MINIMUM)
     other = PLAIN._replace(key=b"other")
     target, confirm = cluster_with(place, [PLAIN, other, high], HERE), Asked()
-    run_restore(place, target, confirm)
-    assert confirm.lines[1:-1] == ["- add 2 keys: a-ttl, b-lease", "- delete 1 key: other"]
+    run_restore(place, target, confirm, leases=LeaseRule.BACKUP)
+    assert confirm.lines[1:3] == ["- add 2 keys: a-ttl, b-lease", "- delete 1 key: other"]
     assert target.held[PLAIN.key].mod_revision >= MINIMUM + 2 * STEP
 
 
@@ -261,15 +261,17 @@ def test_saved_states_have_names_of_their_own(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("present", "is_restored"), [([1, 2, 3], True), ([1, 2], False)])
-def test_a_comparison_reads_each_side_once(
+def test_a_comparison_reads_the_backup_once(
     place: Path, present: list[int], is_restored: bool
 ) -> None:
-    """Also for the leases, which follow the keys."""
+    """Also for the leases, which follow the keys. The present ones must be known before."""
     facts = backup_file.verify(place / "backup")._replace(leases=2)
 
-    def with_leases(leases: list[int]) -> SimpleNamespace:
+    def with_leases(leases: list[int], count: int = 1) -> SimpleNamespace:
         slices = [LeasesSlice([lease_name(one)], [b""]) for one in leases]
-        passes = [iter([RecordsSlice([b"a"], [bytes(8)]), *slices])]
+        passes = [iter([RecordsSlice([b"a"], [bytes(8)]), *slices]) for _ in range(count)]
         return SimpleNamespace(facts=facts, slices=passes.pop, leased_keys=lambda: iter(()))
 
-    assert BackupComparison(with_leases(present), with_leases([1, 3])).is_restored() == is_restored
+    assert (
+        BackupComparison(with_leases(present, 2), with_leases([1, 3])).is_restored() == is_restored
+    )

@@ -16,6 +16,7 @@ from raftudp.administration.cluster_creation import CreatedCluster
 from raftudp.administration.replacement import Replacement
 from raftudp.administration.restore import Restored, restore
 from raftudp.administration.restore_blocks import blocks_of
+from raftudp.administration.restore_steps import RestoreOptions
 from raftudp.client.results import Administered, Fetched, Reported, RestoreResult
 from raftudp.compat.levels import ONE_REVISION
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, SnapshotHead
@@ -31,7 +32,7 @@ from raftudp.errors import (
     OutcomeUnknown,
     RestoreInProgress,
 )
-from raftudp.feature_level import RESTORES
+from raftudp.feature_level import LEVEL_SUPPORTED, RESTORES
 from raftudp.limits import (
     ACCESS_PREFIX,
     CODE_PREFIX,
@@ -83,7 +84,7 @@ class Target:
         for taken in decoder.feed(data or stream(HERE, sorted(held))):
             self.state.load(taken)
         self.state.finish_loading(9, decoder.head.level)
-        self.state.apply_level(10, RESTORES)
+        self.state.apply_level(10, LEVEL_SUPPORTED)
         self.state.apply_command(11, 2, encode_command(Command(b"c" * 16, 0, 0, 0, OpenSession())))
         self.cluster = cluster
         self.is_silent = is_silent
@@ -95,7 +96,7 @@ class Target:
         self.on_wait: Callable[[], None] = lambda: None
         """Called when a restore waits for the lock."""
         self.is_locked = False
-        self.figures = {"pause_us": 0, "level_supported": RESTORES}
+        self.figures = {"pause_us": 0, "level_supported": LEVEL_SUPPORTED}
         self.steps: list[object] = []
         """The requests that write, in order."""
         self.reported_backups = 0
@@ -221,7 +222,10 @@ def run_restore(
     *,
     file: str = "backup",
     tell: Callable[[str], None] = print,
-    **options: object,
+    keys_only: bool = False,
+    leases: commands.LeaseRule | None = None,
+    keep: tuple[bytes, ...] = (),
+    **others: object,
 ) -> Restored:
     """By default, the administrator refuses to replace data."""
     cluster = [("ss-0", "host:1")], FileMarker(place / "marker"), target, CommandSettings(0.1, tell)
@@ -229,7 +233,13 @@ def run_restore(
     with patch.multiple(
         "raftudp.administration.restore", RestoreRequests=lambda fake: fake, Steps=lambda fake: fake
     ):
-        return restore(place / file, *cluster, replacement=replacement, **options)
+        return restore(
+            place / file,
+            *cluster,
+            replacement=replacement,
+            options=RestoreOptions(keys_only, leases, keep),
+            **others,
+        )
 
 
 def restored(place: Path, target: Target, *, keys_only: bool = False) -> None:

@@ -7,9 +7,9 @@ from textwrap import dedent
 import pytest
 from rich.cells import cell_len
 
+from raftudp.common.durations import duration_text
 from raftudp.store.keys.items import Item
 from raftudp_shell.command_results import TableLayout
-from raftudp_shell.commands.server_status import duration
 from raftudp_shell.long_results import item_texts
 from raftudp_shell.output import Output
 from raftudp_shell.texts import VALUE_CHARACTERS_SHOWN
@@ -137,7 +137,7 @@ def test_tables_fit_the_terminal(width: int) -> None:
 )
 def test_durations(seconds: int, text: str) -> None:
     """They have at most two units."""
-    assert duration(seconds) == text
+    assert duration_text(seconds) == text
 
 
 def test_help_lists_every_command(capsys: Captured) -> None:

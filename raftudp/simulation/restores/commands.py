@@ -31,6 +31,7 @@ from raftudp.store.commands import Outcome, RenewTtl
 from raftudp.store.keys.visibility import RESTORE_LOCK
 from raftudp.store.restores.commands import (
     CancelRestore,
+    LeaseRule,
     RestoreBlock,
     RestoreOperation,
     SwitchRestore,
@@ -263,7 +264,7 @@ class RestoreCommand(SimulatedCommand):
             self.file,
             cluster_id,
             self.restore_id,
-            keys_only=options.keys_only,
+            options=restore_steps.RestoreOptions(options.keys_only, LeaseRule.BACKUP),
             block_bytes=BLOCK_BYTES,
         )
         steps = self._restore.run(is_new=options.is_new, is_pending=options.is_pending)

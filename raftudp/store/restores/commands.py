@@ -21,6 +21,33 @@ class Source(IntEnum):
     """Revisions advance, and all keys keep the one that they had in etcd."""
 
 
+class LeaseRule(IntEnum):
+    """Which leases a store has after a restore. The names are the values of `--leases`."""
+
+    BACKUP = 0
+    """Those of the backup, with all their keys."""
+    LIVE = 1
+    """The living ones with their present keys, and the other ones of the backup."""
+    NONE = 2
+    """Only the living ones, with their present keys."""
+
+
+class Keeping(NamedTuple):
+    """Which of the users' keys and leases outlast the switch. `kept_keys` has the rules."""
+
+    leases: LeaseRule = LeaseRule.BACKUP
+    prefixes: tuple[bytes, ...] = ()
+    """The keys with these prefixes stay as they are."""
+
+    @property
+    def has_living_leases(self) -> bool:
+        """Whether all leases stay that live at the switch."""
+        return self.leases is not LeaseRule.BACKUP
+
+
+NOTHING_KEPT: Final = Keeping()
+
+
 class BeginRestore(NamedTuple):
     """Refuse writes of data from here on, and take blocks. It replaces a pending restore.
 
@@ -45,6 +72,13 @@ class BeginRestore(NamedTuple):
     """The revision of the backup. A recovery that has lost the switch needs it too."""
     epoch: int = 1
     """Its recovery epoch."""
+    keeping: Keeping = NOTHING_KEPT
+    """Any other value needs the feature level `KEPT_LEASES`."""
+
+    def flattened(self) -> tuple[int | str | bytes, ...]:
+        """Its fields in logs, snapshots and digests. Level 7 has only those before `keeping`."""
+        leases, prefixes = self.keeping
+        return self[:-1] if self.keeping == NOTHING_KEPT else (*self[:-1], leases, *prefixes)
 
 
 PLACEHOLDER: Final = BeginRestore(1, "a backup", Source.OTHER_CLUSTER, 0, 0, expects_empty=True)

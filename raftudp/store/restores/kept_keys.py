@@ -18,7 +18,7 @@ from raftudp.limits import (
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.visibility import USER_KEYS, View
 from raftudp.store.login_record import LoginRecord, decode_logins, encode_logins
-from raftudp.store.restores.commands import Source
+from raftudp.store.restores.commands import Keeping, LeaseRule, Source
 
 OPEN_PREFIXES: Final = (LOCK_PREFIX, ACCESS_PREFIX, *PROCESS_RECORD_PREFIXES)
 """These keys are not data. They can be written during a restore, and the switch keeps them."""
@@ -26,8 +26,31 @@ _DATA_KEYS: Final = View(*OPEN_PREFIXES)
 
 
 def is_kept(key: bytes, source: Source, *, has_ttl: bool) -> bool:
-    """Whether a present key outlasts the switch. etcd has no keys of raftudp, so all these stay."""
+    """Whether a present key of raftudp outlasts the switch. etcd has none, so then all stay."""
     return key.startswith(RESERVED_PREFIX if has_ttl or source is Source.ETCD else OPEN_PREFIXES)
+
+
+def has_kept_prefix(key: bytes, keeping: Keeping) -> bool:
+    """Whether a key stays as it is, present or absent. The prefix `r` does not cover `raftudp/`."""
+    return key.startswith(keeping.prefixes) and USER_KEYS.shows(key)
+
+
+def returns_with_lease(key: bytes, lease: int, keeping: Keeping, *, is_alive: bool) -> bool:
+    """Whether a key of the backup comes back with its lease. `is_alive`: the cluster has that lease
+    now. A present key that stays has priority in any case.
+    """
+    if keeping.leases is LeaseRule.LIVE:
+        return not is_alive and not _is_queue_place(key, lease)
+    return keeping.leases is LeaseRule.BACKUP
+
+
+def _is_queue_place(key: bytes, lease: int) -> bool:
+    """Whether this is a key of one of etcd's locks or elections: NAME/LEASE-ID. The oldest such key
+    is the holder, so a restored one would overtake the present holder.
+
+    etcd writes the ID in hexadecimal. The client for Node.js writes it in decimal.
+    """
+    return key.endswith((b"/%x" % lease, b"/%d" % lease))
 
 
 def has_data(store: KeyValueStore, source: Source) -> bool:

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from raftudp.limits import (
+    LEASE_ID_BYTES,
     LOGIN_RECORD_PREFIX,
     RESERVED_PREFIX,
     REVISION_BYTES,
@@ -18,18 +19,26 @@ from raftudp.limits import (
 from raftudp.store.keys.commands import AdvanceEpoch
 from raftudp.store.keys.intervals import prefix_end
 from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.leases import lease_name
 from raftudp.store.keys.range_reads import SEEK_WORK
 from raftudp.store.keys.records import (
     earlier_if_same,
     head_bytes,
+    lease_of,
     leased_keys,
     next_record,
     restamped,
 )
 from raftudp.store.keys.revisions import ETCD_LEAD, STEP, Revisions
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
-from raftudp.store.restores.commands import Source, SwitchRestore
-from raftudp.store.restores.kept_keys import is_kept, merged_access
+from raftudp.store.keys.visibility import USER_KEYS
+from raftudp.store.restores.commands import LeaseRule, Source, SwitchRestore
+from raftudp.store.restores.kept_keys import (
+    has_kept_prefix,
+    is_kept,
+    merged_access,
+    returns_with_lease,
+)
 from raftudp.store.restores.pending import PendingRestore
 from raftudp.store.work import CHANGE_WORK, Steps, work_of
 
@@ -69,6 +78,15 @@ def beyond_lost_switch(
     return advance._replace(minimum=max(advance.minimum, revision))
 
 
+def work_of_switch(present: KeyValueStore, restore: PendingRestore) -> int:
+    """An estimate of the work to load the blocks, and to add what stays."""
+    keeping, leases = restore.begin.keeping, present.leases
+    kept = sum(present.records.count_roughly(one, prefix_end(one)) for one in keeping.prefixes)
+    if keeping.has_living_leases:
+        kept += len(leases.times) + len(leases.index)
+    return work_of(CHANGE_WORK * (1 + kept) + restore.keys, restore.memory_bytes)
+
+
 class Switch:
     """One switch of a complete restore, at the log index `index`. It can't fail."""
 
@@ -76,7 +94,7 @@ class Switch:
         self, present: KeyValueStore, restore: PendingRestore, command: SwitchRestore, index: int
     ) -> None:
         self._present, self._restore, self._index = present, restore, index
-        self._source = restore.begin.source
+        self._source, self._keeping = restore.begin.source, restore.begin.keeping
         new = self._new = restore.new_store = present.successor(index)
         new.revisions = revisions_after(present.revisions, restore, command.clock_revision, index)
         new.ttls.latest_token = max(present.ttls.latest_token, command.latest_token)
@@ -84,9 +102,10 @@ class Switch:
     def build(self) -> Steps[KeyValueStore]:
         """Returns the new store. The restore has no blocks afterwards."""
         new, restore = self._new, self._restore
-        for leases in (yield from restore.slices_of(LeasesSlice)):
-            new.leases.times.records.append(leases.names, self._renewed(leases.records))
-            yield 1 + len(leases.names) // 2
+        if self._keeping.leases is not LeaseRule.NONE:
+            for leases in (yield from restore.slices_of(LeasesSlice)):
+                new.leases.times.records.append(leases.names, self._renewed(leases.records))
+                yield 1 + len(leases.names) // 2
         times_to_live = yield from restore.slices_of(TtlsSlice)
         for own in times_to_live:
             new.ttls.records.append(own.keys, self._renewed(own.records))
@@ -99,6 +118,10 @@ class Switch:
         while times_to_live:
             yield from self._end_unused(times_to_live.pop().keys)
         yield from self._carry_over()
+        if self._keeping.has_living_leases:
+            yield from self._keep_leases()
+        for prefix in self._keeping.prefixes:
+            yield from self._keep_prefix(prefix)
         restore.new_store = None
         return new
 
@@ -118,11 +141,15 @@ class Switch:
         return work_of(SEEK_WORK + len(saved.keys) + 2 * len(leased), sum(map(len, records)))
 
     def _without_ended(self, saved: RecordsSlice, leased: list[tuple[bytes, int]]) -> RecordsSlice:
-        """Leave out locks, records of processes, revoked tokens, and keys without their lease."""
-        new, keys = self._new, saved.keys
-        ended = {key for key, lease in leased if new.leases.get(lease) is None}
-        if ended:  # so the keys are not exactly those of etcd's revision
-            new.revisions = new.revisions._replace(restored=0)
+        """Leave out locks, records of processes, revoked tokens, the kept prefixes, and keys whose
+        lease does not bring them back.
+        """
+        new, keys, keeping = self._new, saved.keys, self._keeping
+        ended = {key for key, lease in leased if not self._returns(key, lease)}
+        if any(keys[0][: len(prefix)] <= prefix <= keys[-1] for prefix in keeping.prefixes):
+            ended |= {key for key in keys if has_kept_prefix(key, keeping)}
+        if ended:
+            self._note_difference()
         if keys[0] < _RESERVED_END and keys[-1] >= RESERVED_PREFIX:
             ended |= {key for key in keys if key.startswith(RESERVED_PREFIX) and _has_ttl(new, key)}
             ended.update(filter(self._restore.revoked.__contains__, keys))
@@ -130,6 +157,18 @@ class Switch:
             return saved
         left = {key: record for key, record in zip(*saved, strict=True) if key not in ended}
         return RecordsSlice([*left], [*left.values()])
+
+    def _returns(self, key: bytes, lease: int) -> bool:
+        name = lease_name(lease)
+        if self._new.leases.times.records.get(name) is None:
+            return False
+        is_alive = self._present.leases.times.records.get(name) is not None
+        return returns_with_lease(key, lease, self._keeping, is_alive=is_alive)
+
+    def _note_difference(self) -> None:
+        """The keys are not exactly those of etcd's revision, so nobody may continue from it."""
+        if self._new.revisions.restored:
+            self._new.revisions = self._new.revisions._replace(restored=0)
 
     def _with_unchanged(self, keys: Sequence[bytes], written: list[bytes]) -> list[bytes]:
         """A key that does not change keeps its record, because clients may hold its revision."""
@@ -151,7 +190,7 @@ class Switch:
             yield 1
 
     def _carry_over(self) -> Steps[None]:
-        """Add the present keys that outlast a restore, with their revisions and renewals."""
+        """Add the keys of raftudp that outlast a restore, with their revisions and renewals."""
         present, new = self._present, self._new
         for key, record in present.records.items_between(RESERVED_PREFIX, _RESERVED_END):
             time_to_live = present.ttls.records.get(key)
@@ -161,6 +200,45 @@ class Switch:
                 if time_to_live is not None:
                     new.ttls.records.put(key, time_to_live)
             yield CHANGE_WORK
+
+    def _keep_leases(self) -> Steps[None]:
+        """Add the living leases with their keys. They keep their latest renewal, so an expiry that
+        the leader has proposed meanwhile still ends them.
+        """
+        present = self._present
+        for name, time_to_live in present.leases.times.records.items():
+            self._new.leases.times.records.put(name, time_to_live)
+            yield 2
+        # The index may still have deleted keys, and loses them between the steps.
+        entry, has_more = None, True
+        while has_more:
+            entries, _, has_more = present.leases.index.page(entry)
+            for entry in entries:
+                key = entry[LEASE_ID_BYTES:]
+                if (record := present.records.get(key)) is not None and lease_of(record):
+                    self._keep(key, record)
+                yield CHANGE_WORK
+
+    def _keep_prefix(self, prefix: bytes) -> Steps[None]:
+        """Add the present keys with a prefix, and the leases that they need."""
+        present = self._present
+        for interval in USER_KEYS.of_prefix(prefix):
+            yield SEEK_WORK
+            for key, record in present.records.items_between(*interval):
+                self._keep(key, record)
+                name = lease_name(lease_of(record))
+                if (time_to_live := present.leases.times.records.get(name)) is not None:
+                    self._new.leases.times.records.put(name, time_to_live)
+                yield CHANGE_WORK
+
+    def _keep(self, key: bytes, record: bytes) -> None:
+        """Add a present key of a user, in place of that of the backup."""
+        new = self._new
+        new.adopt(key, record)
+        new.ttls.end(key)
+        if (time_to_live := self._present.ttls.records.get(key)) is not None:
+            new.ttls.records.put(key, time_to_live)
+        self._note_difference()
 
     def _with_saved_endings(self, key: bytes, present: bytes) -> Steps[bytes]:
         """The record of a kept key. That of logins gets the endings of the backup too."""

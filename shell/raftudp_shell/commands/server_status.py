@@ -10,6 +10,7 @@ from raftudp.client.inspection.data_use import DataUse, data_use
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.inspection.status_fields import milliseconds, status_fields
 from raftudp.client.results import ServerReport
+from raftudp.common.durations import duration_text
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
@@ -117,7 +118,7 @@ def _overview(evidence: Evidence, found: Finding, width: int) -> RenderableType:
             Text(answer.role, style=_ROLE_STYLES.get(answer.role, "")),
             *(() if is_narrow else figures),
             answer.state,
-            *(() if is_narrow else (duration(answer.uptime_s),)),
+            *(() if is_narrow else (duration_text(answer.uptime_s),)),
         )
         hint = hint_of(answer, found, has_leader=leader is not None)
         if member := evidence.running_twice.get(answer.name):
@@ -175,7 +176,7 @@ def _facts(address: str, answer: StatusAnswer) -> list[tuple[str, str]]:
         ("instance", answer.instance_id.hex()),
         ("cluster", cluster.cluster_id.hex() if cluster is not None else "none"),
         ("recovery epoch", str(cluster.epoch) if cluster is not None else "none"),
-        ("up", duration(answer.uptime_s)),
+        ("up", duration_text(answer.uptime_s)),
         ("version", version),
         ("native module", "active" if is_native else "not active"),
     ]
@@ -209,13 +210,3 @@ def _followers(answer: StatusAnswer, diagnosis: DiagnosisAnswer | None) -> Table
 def _shown_ms(microseconds: int | None) -> str:
     number = milliseconds(microseconds)
     return "never" if number is None else f"{number:,.1f} ms"
-
-
-def duration(seconds: int) -> str:
-    """Seconds in their two largest units, such as 3h12m."""
-    minutes, hours, days = seconds // 60, seconds // 3600, seconds // 86_400
-    if days:
-        return f"{days}d{hours % 24}h"
-    if hours:
-        return f"{hours}h{minutes % 60}m"
-    return f"{minutes}m{seconds % 60}s" if minutes else f"{seconds}s"
