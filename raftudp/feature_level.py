@@ -12,9 +12,11 @@ from __future__ import annotations
 
 from typing import Final
 
-FLOOR: Final = 6
-"""The highest level of the previous release. A replica serves clients only from this level on, and
-a leader raises its log to it.
+FLOOR: Final = 7
+"""The highest level of the previous release. A leader raises its log to it."""
+SERVING_LEVEL: Final = 6
+"""From this level on, a log has today's revisions and limits, and a replica serves clients. It does
+not rise with the floor: a leader of the previous release may keep its log below that.
 """
 BACKUP_LEVEL: Final = 6
 """The highest level that a backup names. Later levels have added nothing that a backup needs."""

@@ -132,8 +132,6 @@ SNAPSHOTS_PER_PROCESS_BITS = 24
 """The low bits of a snapshot's number, which count the snapshots of a process. The high bits are
 the term.
 """
-SNAPSHOT_NUMBER_FIRST = 1 << (SNAPSHOTS_PER_PROCESS_BITS - 1)
-"""Where this count begins."""
 SNAPSHOT_PIECES_MAXIMUM = 2**32
 SNAPSHOT_SLICE_BYTES = 64 * KIB
 """Keys and values in one record of a snapshot. A single larger one is a record by itself."""

@@ -14,12 +14,12 @@ OLD_NAMES = re.compile(
     r"compat\.(levels|limits)\b|compat import .*\b(levels|limits)\b|(?<!TOO)_OLD\b|\bNEW_CLIENT\b"
     r"|\b(ONE_REVISION|WHOLE_COMMANDS|KEYSPACE|LEVEL_SEQUENCE|MACHINE_SEQUENCE)\b"
     r"|\b(ListPages?|ListAnswer|RangeAnswer|WatchAnswer|InstallSnapshotResponse)\b"
-    r"|level [<>=]=? [1-5]\b"
+    r"|level [<>=]=? [1-6]\b"
 )
 """Old limits, old messages, and the levels below the floor."""
 KNOWLEDGE = re.compile(
-    r"\braftudp\.compat\b|(?<![\d.])0\.[1-6]\.0(?!\.?\d)|versions?\s+(up to\s+)?0\.[1-6]\b"
-    r"|\bold(er)?\s+(clients?|versions?|replicas?|releases?)\b|\blevels?\s+[1-6]\b",
+    r"\braftudp\.compat\b|(?<![\d.])0\.[1-7]\.0(?!\.?\d)|versions?\s+(up to\s+)?0\.[1-7]\b"
+    r"|\bold(er)?\s+(clients?|versions?|replicas?|releases?)\b|\blevels?\s+[1-7]\b",
     re.IGNORECASE,
 )
 

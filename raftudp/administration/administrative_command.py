@@ -60,9 +60,6 @@ class Replicas(Opener, Protocol):
     def recover_epoch(self, server: str, cluster: Cluster, *, timeout: float) -> Administered:
         """Make a surviving server continue alone, in a new recovery epoch."""
 
-    def raise_to_floor(self, *, timeout: float) -> Administered:
-        """Make the leader raise the log's feature level to the floor."""
-
 
 def say_nothing(_line: str) -> None:
     """Ignore a line of progress."""
@@ -207,19 +204,6 @@ class AdministrativeCommand:
         found = self._marker.read()
         # Another run was faster, and the leader may have written the members already.
         return found is not None and found._replace(current_members=()) == changed
-
-    def _keep_revisions_rising(self, cluster: Cluster, reached: str) -> None:
-        """Raise the feature level of a cluster that has lost writes, before it is opened. Its
-        leader then gives out no revision again. A leader of the previous release must be asked.
-        """
-        while True:
-            try:
-                self._replicas.raise_to_floor(timeout=ASK_TIMEOUT_S)
-            except ClientError as error:
-                if not self._pause():
-                    raise self._not_open(cluster, reached, "is not", error) from None
-            else:
-                return
 
     def _not_open(
         self, cluster: Cluster, reached: str, state: str, error: ClientError

@@ -139,8 +139,6 @@ class _Creation(AdministrativeCommand):
         if content.state is not MarkerState.CREATING:
             return self._reopen(content)
         self._join_members(content)
-        if content.cluster.epoch > FIRST_EPOCH:
-            self._keep_revisions_rising(content.cluster, "created")
         self._mark_created(content)
         self._say("the cluster is created; opening it to clients")
         self._open(content.cluster, "created")

@@ -264,14 +264,6 @@ class _Recovery(AdministrativeCommand):
             if not self._has_adopted(content, member) and not self._pause():
                 epoch = content.cluster.epoch
                 raise self._refusal(advice.RECOVERY_TIMEOUT, survivor=member.name, epoch=epoch)
-        try:
-            self._keep_revisions_rising(content.cluster, "recovered")
-        except ClientError:
-            # If the new epoch has lost its quorum too, it can never be opened. Only a new recovery
-            # helps then, and the marker file must not demand that this one is finished first.
-            if Voters(self._survey(content)).is_quorum_lost():
-                self._write_state(content, MarkerState.RECOVERED)
-            raise
         if not self._write_state(content, MarkerState.RECOVERED):
             raise self._marker_changed()
         self._say("opening the cluster to clients")

@@ -249,10 +249,6 @@ TimedQuestions: TypeAlias = list[tuple[Question, float]]
 """Questions to different servers, each with its timeout in seconds."""
 
 
-class KnownLevel:
-    """Ask the session what it knows about the log's feature level. Nothing is sent."""
-
-
 class Administer(NamedTuple):
     """An administrative request to one server, or to the leader (None)."""
 
@@ -262,7 +258,6 @@ class Administer(NamedTuple):
 
 _Other: TypeAlias = (
     WriteOperation
-    | KnownLevel
     | Release
     | Get
     | ListKeys
@@ -277,9 +272,7 @@ Operation: TypeAlias = _Other | KeyspaceWrite
 
 def changes_nothing(operation: Operation) -> bool:
     """Whether it is certain that this operation only reads."""
-    return isinstance(
-        operation, KnownLevel | Get | ListKeys | ReadRange | Question | AskMachine | ReadChanges
-    )
+    return isinstance(operation, Get | ListKeys | ReadRange | Question | AskMachine | ReadChanges)
 
 
 def is_long(operation: LoggedOperation) -> bool:
@@ -368,7 +361,7 @@ def _check_other(operation: _Other) -> None:
             pass  # `check_limits` has checked them
         case BeginRestore() | RestoreBlock() | SwitchRestore() | CancelRestore():
             pass  # only our own command makes them
-        case Question() | ReadRange() | Administer() | KnownLevel():
+        case Question() | ReadRange() | Administer():
             pass
         case _:
             assert_never(operation)

@@ -172,12 +172,6 @@ class Administered(NamedTuple):
     """`host:port` of the replica that accepted it."""
 
 
-class LevelAtLeast(NamedTuple):
-    """The log has this feature level, or a higher one. It is 0 before the first write."""
-
-    level: int
-
-
 class Reported(NamedTuple):
     """The status of one server, from `Client.ask_status`."""
 
@@ -206,7 +200,6 @@ Value: TypeAlias = (
     | Transacted
     | Replied
     | Executed
-    | LevelAtLeast
     | Renewed
     | Found
     | Listing

@@ -44,10 +44,6 @@ class Steps:
         """The status of these servers, or an error for each."""
         return self._client.ask_status(servers, timeout=timeout)
 
-    def raise_to_floor(self, *, timeout: float) -> Administered:
-        """Raise the feature level only so far that the previous release still supports it."""
-        return self._call(calls.RAISE_TO_FLOOR, Administered, timeout)
-
     def create_cluster(
         self, server: str, cluster: Cluster, membership: Membership, *, timeout: float
     ) -> Administered:

@@ -3,19 +3,14 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from typing import Final
 
-PREVIOUS: Final = "0.6.0"
-TOO_OLD: Final = "0.5.0 or older"
+PREVIOUS: Final = "0.7.0"
 
 
 def _release(version: str) -> tuple[int, ...]:
     return tuple(map(int, re.findall(r"[0-9]+", version)[:2]))
-
-
-def is_previous(version: str) -> bool:
-    """Whether this version, from a replica's status, is the previous release."""
-    return _release(version) == _release(PREVIOUS)
 
 
 def is_too_old(version: str) -> bool:
@@ -25,9 +20,19 @@ def is_too_old(version: str) -> bool:
     return (0,) <= _release(version) < _release(PREVIOUS)
 
 
-def too_old_text(name: str, version: str = TOO_OLD) -> str:
+def too_old_text(name: str, version: str) -> str:
     """Why nothing is done at this replica, and what to do."""
     return (
         f"{name} runs {version}, which is too old for this version of raftudp. Install {PREVIOUS}"
         " on all replicas first (see raftudp/docs/upgrading.md#from-an-older-release)"
+    )
+
+
+def refusal_text(names: Sequence[str]) -> str:
+    """Why a replica does not run beside these members, and what to do."""
+    return (
+        f"The version of {', '.join(names)} is older than {PREVIOUS}, and an upgrade of a"
+        f" running cluster can't skip a release. Install version {PREVIOUS} on all replicas"
+        " first, and begin with this one. Don't stop another replica before this one is ready. See"
+        " raftudp/docs/upgrading.md#from-an-older-release"
     )

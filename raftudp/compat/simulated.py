@@ -6,20 +6,20 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from raftudp.congestion.runs import Run
 from raftudp.store.commands import (
     ExpireKey,
     Operation,
-    Outcome,
     PutWithTtl,
     RenewTtl,
     Transaction,
 )
-from raftudp.store.keys.changes import Loss
 from raftudp.store.keys.commands import DECLARATIONS, KEYSPACE_OPERATIONS, AdvanceEpoch
 from raftudp.store.restores.commands import RESTORE_OPERATIONS
-from raftudp.wire.client_messages import RefusalReason, WriteAnswer
 
-PREVIOUS_VERSION: Final = "0.6.0"
+PREVIOUS_VERSION: Final = "0.7.0"
+PREVIOUS_FLOOR: Final = 6
+"""Its leaders raise their logs to this level."""
 PART_BYTES: Final = 768
 """A larger command was several entries."""
 LEVEL_OF_VERSIONS: Final = 5
@@ -42,72 +42,58 @@ _FIELDS: Final = {
     "AskAnswer": 4,
     "Backup": 3,
     "BackupBlock": 5,
+    "BackupNoted": 1,
+    "BackupSaved": 2,
     "Called": 5,
     "ChallengeAnswer": 2,
     "ChallengeRequest": 1,
-    "ContinueWatch": 4,
     "DiagnosisAnswer": 4,
     "DiagnosisRequest": 1,
     "DigestAnswer": 5,
     "DigestRequest": 2,
     "EventsAnswer": 5,
-    "EventsRequest": 7,
     "Hello": 1,
-    "HelloAnswer": 4,
+    "HelloAnswer": 5,
     "HistoryAnswer": 5,
     "HistoryRequest": 3,
     "LeaseAnswer": 7,
+    "LeaseCheck": 3,
     "LeaseRequest": 3,
     "LeasesAnswer": 5,
     "LeasesRequest": 2,
-    "LifetimeAnswer": 2,
+    "LifetimeAnswer": 3,
     "LifetimeRequest": 2,
-    "List": 5,
-    "ListAnswer": 4,
-    "ListPage": 6,
-    "ListPages": 6,
     "LockTurn": 1,
+    "LockWait": 4,
     "Part": 5,
     "PartsArrived": 1,
-    "PartsReceived": 3,
-    "RangeAnswer": 4,
     "RangePage": 8,
     "RangePages": 7,
-    "RangeRequest": 5,
     "Read": 2,
     "ReadAnswer": 2,
+    "RenewLeases": 2,
     "RenewalAnswer": 3,
-    "RequestRefused": 3,
+    "RequestRefused": 4,
+    "SessionOpened": 4,
     "Status": 1,
     "StatusAnswer": 19,
     "TxnAnswer": 2,
     "TxnRequest": 3,
-    "WatchAnswer": 5,
+    "Watch": 8,
     "WatchPage": 5,
-    "WatchRequest": 4,
     "Write": 3,
     "WriteAnswer": 2,
     "WriteRefused": 5,
 }
-"""The requests and answers of 0.6.0, with the number of their fields."""
-_LATER_REASONS: Final = (
-    RefusalReason.STORE_FULL,
-    RefusalReason.RESTORING,
-    RefusalReason.UNKNOWN_REQUEST,
-    RefusalReason.UNKNOWN,
-)
+"""The requests and answers of 0.7.0, with the number of their fields."""
 
 
-def is_readable(message: Any) -> bool:
-    """Whether 0.6.0 knows this request or answer. An empty further field is not sent."""
+def as_read(message: Any) -> Any:
+    """A request or answer without the fields that 0.7.0 ignores. None if it lacks the type."""
+    if isinstance(message, Run):
+        return message
     count = _FIELDS.get(type(message).__name__)
-    if count is None or any(message[count:]):
-        return False
-    if isinstance(message, WriteAnswer):
-        return all(one.outcome is not Outcome.RESTORING for one in message.results)
-    if getattr(message, "loss", None) is Loss.RESTORED:
-        return False
-    return getattr(message, "reason", None) not in _LATER_REASONS
+    return None if count is None else type(message)(*message[:count])
 
 
 def level_needed(operation: Operation) -> int:

@@ -72,16 +72,6 @@ def obstacle_for_quorum(state: State, level: int, now_us: int) -> tuple[Refusal,
     return None if 1 + followers >= quorum_size(state.membership) else found
 
 
-def obstacle_before_opening(state: State, level: int, now_us: int) -> tuple[Refusal, str] | None:
-    """The same in a recovery epoch that is not open yet. A silent member does not count then: a
-    recovery must not wait for it.
-    """
-    if state.commit_index < state.first_index_of_term:
-        return Refusal.NOT_READY, ""  # the leader does not know the versions of a quorum yet
-    found = obstacle(state, level, now_us)
-    return None if found is not None and found[0] is Refusal.VERSION_UNKNOWN else found
-
-
 def machine_obstacle(state: State, now_us: int) -> tuple[Refusal, str] | None:
     """Why the log can't use this leader's state machine, and the member that is the reason. None if
     all members run it, in the same version or a later one.

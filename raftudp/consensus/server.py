@@ -836,15 +836,14 @@ class Server:
         self._outputs.proposals.append(Proposal(token, None, index, term))
 
     def _raise_level(self, token: Hashable, level: int, now_us: int, *, is_forced: bool) -> None:
-        """Accept the request if the log has the level. Otherwise raise it, if that is possible. A
-        recovery does so before it opens the cluster.
+        """Accept the request if the log has the level. Otherwise raise it, if that is possible. The
+        previous release asks before it opens a recovered cluster.
         """
         state = self._state
         refusal, member = self._commands_refusal([b""]), ""
         find_obstacle = levels.obstacle_for_quorum if is_forced else levels.obstacle
         if refusal is Refusal.NOT_OPEN and state.cluster and state.cluster.epoch > FIRST_EPOCH:
             refusal = None if state.transfer is None else Refusal.TRANSFERRING
-            find_obstacle = levels.obstacle_before_opening
         if refusal is None and not levels.is_committed(state, level):
             refusal = Refusal.NOT_READY
             if state.log.level < level:

@@ -14,7 +14,7 @@ The kinds come in this order:
                   array with the index of the latest renewal and the time to live of each
     8  leases     an array of the IDs of leases in 8 bytes each, and an array as in 5
     10 restore    if one is pending: the array of its BeginRestore, the index of that, whether the
-                  store is closed, and the keys of revoked tokens; from feature level 7 on
+                  store is closed, and the keys of revoked tokens
     11 block      the fields of one of its blocks (`encoding.restores`), in the order of the log
     9  revisions  an array with `Revisions.numbers`, and the index of the current revision; exactly
                   once
@@ -50,7 +50,7 @@ from raftudp.encoding.fields import (
 from raftudp.encoding.fields import key as key_from
 from raftudp.encoding.records import cluster_from, machine_from, membership_from
 from raftudp.errors import DecodeError
-from raftudp.feature_level import LEVEL_SUPPORTED, RESTORES
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import (
     ADVANCES_KEPT,
     CALL_BYTES_MAXIMUM,
@@ -220,7 +220,7 @@ class SnapshotDecoder:
             _PLACES[kind] < _PLACES[self._kind]
             or kind == _HEAD
             or (self._kind == kind and kind in (_PARTS, _REVISIONS, _RESTORE))
-            or (kind == _RESTORE and self.head.level < RESTORES)
+            or (kind == _RESTORE and not self._format.has_restores)
             or (kind == _TTLS and not self._format.has_times_to_live)
             or (kind in (_LEASES, _REVISIONS) and not self._format.has_versions)
         ):

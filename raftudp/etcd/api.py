@@ -206,8 +206,8 @@ class EtcdApi(Application):
             return json_response({"health": "false", "reason": "RAFT NO LEADER"}, 503)
         return json_response({"health": "true", "reason": ""})
 
-    async def _enable(self) -> None:
-        """Raise the feature level now. It needs all members, and one may be missing later."""
+    async def _wait_for_cluster(self) -> None:
+        """Log why the cluster does not answer, until it does."""
         told = ""
         while True:
             try:
@@ -223,7 +223,7 @@ class EtcdApi(Application):
 
     def start_tasks(self) -> None:
         """Start the work in the background."""
-        self.server.keep_running(self._enable)
+        self.server.keep_running(self._wait_for_cluster)
         self.server.keep_running(self.shared.streams.follow_leader)
         self.server.keep_running(self.shared.member_urls.follow)
         self.server.keep_running(self._metrics.follow)

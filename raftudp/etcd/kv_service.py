@@ -18,7 +18,6 @@ from raftudp.client.keys import (
 from raftudp.client.keys.failures import error_of
 from raftudp.client.requests import ReadRange, is_long
 from raftudp.client.results import Value, Written
-from raftudp.consensus.vocabulary import Cluster
 from raftudp.etcd import failures
 from raftudp.etcd.answer_formats import fill_item
 from raftudp.etcd.etcd_caller import EtcdCaller
@@ -73,27 +72,21 @@ def read_range(caller: EtcdCaller, request: Proto) -> Plan | Later:
     caller.may_read(wanted.key, wanted.end)
     if wanted.end and (wanted.limit != 1 or ranges.needs_all(wanted)):
         return Later(read_many, caller, wanted, stale=stale)
-    read, cluster = caller.space.range_request(wanted, stale=stale)
-    if cluster is None and not caller.space.is_prepared(wanted, stale=stale):
-        return Later(_read_key, caller, wanted, stale)
-    return Plan(read, partial(_key_found, caller, wanted, stale, cluster))
+    read = caller.space.range_request(wanted, stale=stale)
+    return Plan(read, partial(_key_found, caller, wanted, stale))
 
 
-def _key_found(
-    caller: EtcdCaller, wanted: Range, stale: bool, cluster: Cluster | None, outcome: Value
-) -> Proto | Later:
-    if (result := caller.space.range_result(wanted, cluster, outcome)) is None:
-        return Later(_read_key, caller, wanted, stale)
+def _key_found(caller: EtcdCaller, wanted: Range, stale: bool, outcome: Value) -> Proto | Later:
+    result = caller.space.range_result(wanted, outcome)
     if isinstance(response := _key_response(caller, result), int):
         return Later(_read_key, caller, wanted, stale, response)
     return response
 
 
-async def _read_key(caller: EtcdCaller, wanted: Range, stale: bool, needed_bytes: int = 0) -> Proto:
-    """For a read that waits for memory, or is the first one in a recovery epoch."""
+async def _read_key(caller: EtcdCaller, wanted: Range, stale: bool, needed_bytes: int) -> Proto:
+    """For a read that waits for memory."""
     while True:
-        if needed_bytes:
-            await caller.wait_for_memory(needed_bytes)
+        await caller.wait_for_memory(needed_bytes)
         response = _key_response(caller, await caller.shared.reads.read((wanted, stale)))
         if not isinstance(response, int):
             return response

@@ -15,7 +15,7 @@ from raftudp.consensus.inputs import Input
 from raftudp.consensus.outputs import Proposal, ReadGrant, ServerStatus
 from raftudp.consensus.vocabulary import Cluster, Index, Role
 from raftudp.errors import DecodeError
-from raftudp.feature_level import FLOOR
+from raftudp.feature_level import SERVING_LEVEL
 from raftudp.limits import (
     MESSAGE_BYTES_MAXIMUM,
     PENDING_READS_MAXIMUM,
@@ -168,7 +168,7 @@ class ClientService:
         self._machine_comparison = MachineComparison(state_machine)
         self._rights = ApplicationRights(self.responses, self.reports)
         self._malformed = 0
-        self._was_readable = state_machine.level >= FLOOR and state_machine.keys_count > 0
+        self._was_readable = state_machine.level >= SERVING_LEVEL and state_machine.keys_count > 0
         self.is_total_loss = False
         """Whether the marker file says that a cluster was created, and all replicas are empty. The
         replica keeps it current.
@@ -440,7 +440,7 @@ class ClientService:
         """A new cluster may open with a restore. Until then, its empty store is not the truth."""
         state, status = self._state_machine, self._status
         has_opened = status.is_open and state.last_applied >= status.opened_at
-        return state.level >= FLOOR and (has_opened or state.keys_count > 0)
+        return state.level >= SERVING_LEVEL and (has_opened or state.keys_count > 0)
 
     def _refuse(
         self,

@@ -27,12 +27,12 @@ from raftudp.client.session.client_session import Session
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.client.session.request_transport import Outgoing
 from raftudp.client.session.roster import AnswerSource
-from raftudp.congestion.runs import Run, cut, message_of
+from raftudp.congestion.runs import Run, cut
 from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.errors import ClientError, EnvelopeError, NotDone, OutcomeUnknown, StoreFull
-from raftudp.feature_level import FLOOR
+from raftudp.feature_level import SERVING_LEVEL
 from raftudp.limits import TTL_MS_MINIMUM
-from raftudp.replica.received import Origin, ReceivedRequest, UnversionedOrigin
+from raftudp.replica.received import Origin, ReceivedRequest
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.epoch_record import is_before
 from raftudp.simulation.checks.instance_state import Moment
@@ -40,7 +40,7 @@ from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.simulation.network import EncryptedPacket
 from raftudp.simulation.path_sizes import PathSizes
-from raftudp.simulation.previous_release import is_readable
+from raftudp.simulation.previous_release import as_read
 from raftudp.simulation.settings import BODY_BYTES
 from raftudp.simulation.tested_machine import TestedMachine
 from raftudp.simulation.transport import AnswerPacket, RequestPacket, Send, address_of, name_at
@@ -136,8 +136,7 @@ class SimulatedCaller(ABC):
     def _start_process(self) -> None:
         """Run as a new process, which knows nothing of the previous one."""
         self._process = self._random.randbytes(16)
-        kind = UnversionedOrigin if self._runs_previous_release else Origin
-        self._origin = kind((self.name, 0), self._process)
+        self._origin = Origin((self.name, 0), self._process)
         self._encryptor = (
             None if self._keys is None else DatagramEncryptor(self._keys, self._process)
         )
@@ -146,16 +145,13 @@ class SimulatedCaller(ABC):
 
     def _new_session(self) -> Session:
         needs_bytes = self._encryptor is not None or self._path_sizes is not None
-        session = FastPathSession(
+        return FastPathSession(
             self._servers,
             client_id=self._random.randbytes(16),
             random=Random(self._random.getrandbits(64)),
             body_bytes=self._body_bytes,
             encode=encode_request if needs_bytes else _encode_large,
         )
-        if self._runs_previous_release:
-            session._transport.is_current = lambda _server: False
-        return session
 
     def _body_bytes(self, server: str) -> int:
         sizes = self._path_sizes
@@ -172,9 +168,10 @@ class SimulatedCaller(ABC):
         answers = [opened for packet in packets if (opened := self._open_packet(packet))]
         for source, receiver, answer in join_runs(answers):
             if receiver == self._process:
-                if self._runs_previous_release and not is_readable(message_of(answer)):
+                read = as_read(answer) if self._runs_previous_release else answer
+                if read is None:
                     raise Violation("previous release", f"{self.name} can't decode {answer}")
-                self._session.receive_answer(source, answer, self._schedule.now_us)
+                self._session.receive_answer(source, read, self._schedule.now_us)
                 self._end(source.cluster)
         self._settle()
 
@@ -229,8 +226,7 @@ class SimulatedCaller(ABC):
                 self._sent, ReceivedRequest(self._origin, request, cluster)
             )
         else:
-            name = "" if self._runs_previous_release else CLIENT_NAME
-            me, anyone = ServerId(name, self._process), ServerId("", ANY_INSTANCE)
+            me, anyone = ServerId(CLIENT_NAME, self._process), ServerId("", ANY_INSTANCE)
             data = self._encryptor.encrypt(Kind.REQUEST, me, anyone, cluster, body)
             packet = EncryptedPacket(self.name, data, request)
         self._network_send(self.name, name_at(server), packet)
@@ -425,8 +421,8 @@ class SimulatedClient(SimulatedCaller):
         else:
             before = moment.committed if moment.cluster == cluster else 0
             after = len(epoch_record.committed)
-            if all(level < FLOOR for _, level in epoch_record.levels):
-                raise Violation("floor", f"{invocation.operation} was done below the floor")
+            if all(level < SERVING_LEVEL for _, level in epoch_record.levels):
+                raise Violation("floor", f"{invocation.operation} was done below the serving level")
             if is_before(self._checks.epoch_records, cluster, moment.cluster):
                 raise Violation(
                     "old epoch",

@@ -12,7 +12,7 @@ from typing import Final, TypeAlias, TypeVar
 
 from raftudp.client import keys as api
 from raftudp.client.keys.keyspace import renewed_in_log
-from raftudp.client.results import Changes, Executed, LevelAtLeast, Value
+from raftudp.client.results import Changes, Executed, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
 from raftudp.replica.expiry.ttl_expiry import LEASE_MARGIN_US
@@ -96,8 +96,7 @@ class KeyspaceUser(CoroutineCaller):
         self._is_finishing = True
 
     def _complete(self, handle: int, value: Value | ClientError, cluster: Cluster | None) -> None:
-        if not isinstance(value, LevelAtLeast):  # no replica has answered that
-            self._answered_by.append(cluster)
+        self._answered_by.append(cluster)
         if isinstance(value, Executed):
             self._request_id = value.request_id
         super()._complete(handle, value, cluster)

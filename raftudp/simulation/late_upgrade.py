@@ -1,6 +1,6 @@
-"""The fault `late-upgrade`: a log that begins below the floor, and a rolling update.
+"""The fault `late-upgrade`: a log that begins at an old level, and a rolling update.
 
-No replica serves clients below the floor. So the entries of that time are appended to the leader's
+No replica serves clients at such a level. So the entries of that time are appended to the leader's
 log directly. They are replicated, stored, compacted and applied like all others.
 """
 
@@ -13,7 +13,7 @@ from raftudp.consensus import replication
 from raftudp.consensus.state import State
 from raftudp.consensus.vocabulary import Entry, EntryKind, Role
 from raftudp.encoding.records import encode_command
-from raftudp.feature_level import FLOOR
+from raftudp.feature_level import SERVING_LEVEL
 from raftudp.limits import TTL_MS_MINIMUM
 from raftudp.simulation.clients import LARGE_VALUE_BYTES, enlarged
 from raftudp.simulation.event_queue import EventQueue
@@ -39,7 +39,7 @@ UNCOMMITTED_MAXIMUM: Final = 40
 
 
 class LateUpgrade:
-    """Writes to each leader whose log is below the floor, until `stop`."""
+    """Writes to each leader whose log is below the serving level, until `stop`."""
 
     def __init__(
         self, schedule: EventQueue, random: Random, pods: Pods, *, may_advance: bool
@@ -49,7 +49,9 @@ class LateUpgrade:
         self._random = random
         self._pods = pods
         self._may_advance = may_advance
-        self._last_level = random.choice((FLOOR - 1, random.randrange(FLOOR)))
+        self._last_level = random.choice(
+            (SERVING_LEVEL, SERVING_LEVEL - 1, random.randrange(SERVING_LEVEL))
+        )
         self._written = 0
         self._is_active = True
 
@@ -108,7 +110,7 @@ def _takes_entries(state: State) -> bool:
     if state.role is not Role.LEADER or not state.is_open or state.transfer is not None:
         return False
     uncommitted = state.log.last_index - state.commit_index
-    return state.log.level < FLOOR and uncommitted < UNCOMMITTED_MAXIMUM
+    return state.log.level < SERVING_LEVEL and uncommitted < UNCOMMITTED_MAXIMUM
 
 
 def append_in_parts(state: State, command: Command) -> int:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from random import Random
 from typing import Any, Final, Protocol
 
@@ -20,12 +20,12 @@ from raftudp.consensus.server import ServerConfiguration
 from raftudp.consensus.state import NEVER, State
 from raftudp.consensus.trace import TraceEvent
 from raftudp.consensus.vocabulary import ServerId
-from raftudp.diagnosis.level_figure import level_figure
+from raftudp.diagnosis.level_figure import SUPPORTED_LEVEL, level_figure
 from raftudp.disk.recovery import StoredInstance
 from raftudp.encoding.records import decode_command
-from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
+from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED, SERVING_LEVEL
 from raftudp.limits import DATAGRAMS_PER_WAKEUP
-from raftudp.replica.received import AnswerTo, ReceivedRequest, RequestReport, UnversionedOrigin
+from raftudp.replica.received import AnswerTo, ReceivedRequest, RequestReport
 from raftudp.replica.replica import Identity, Instance, Replica
 from raftudp.replica.storage import Storage
 from raftudp.runtime.loop import SHUTDOWN_CHECK_US, USUAL_DELAY_US
@@ -35,7 +35,7 @@ from raftudp.simulation.checks.announced_work import check_announced
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Crash, Violation
 from raftudp.simulation.path_sizes import PathSizes
-from raftudp.simulation.previous_release import PREVIOUS_VERSION, is_readable
+from raftudp.simulation.previous_release import PREVIOUS_FLOOR, PREVIOUS_VERSION, request_as_read
 from raftudp.simulation.settings import BODY_BYTES, DrawnFaults
 from raftudp.simulation.simulated_clock import SimulatedClock
 from raftudp.simulation.simulated_storage import (
@@ -119,8 +119,6 @@ class Environment(DiskEnvironment):
     runs_previous_release: Callable[[str], bool]
     """Whether a process that starts now under this name runs the previous release."""
     path_sizes: PathSizes | None
-    updated: set[str] = field(default_factory=set)
-    """The names that have run the present version."""
 
 
 class WatchedStateMachine(ReplicatedState):
@@ -204,8 +202,6 @@ class Process:
         self._timer_due_us = NEVER
         """The time of its own clock at which the timer fires."""
         self.runs_previous_release = environment.runs_previous_release(name)
-        if not self.runs_previous_release:
-            environment.updated.add(name)
         self.transport: ProcessTransport = environment.make_transport(self)
         self.identity: ServerId
         """The identity of the current instance. The next fields belong to it too."""
@@ -290,14 +286,13 @@ class Process:
         )
         assert isinstance(store, WatchedStateMachine)
         store.identity = self.identity
-        # Without this fault, the previous release has created the cluster, with its highest level.
-        keeps_level = self.runs_previous_release and "late-upgrade" in self._drawn.faults
+        previous_floor = 0 if "late-upgrade" in self._drawn.faults else PREVIOUS_FLOOR
         configuration = ServerConfiguration(
             self.identity,
             self.environment.peers(self.name),
             BODY_BYTES,
             level=FLOOR if self.runs_previous_release else LEVEL_SUPPORTED,
-            floor=0 if keeps_level else FLOOR,
+            floor=previous_floor if self.runs_previous_release else FLOOR,
             machine=0 if self._machine is None else self._machine.number,
         )
         checks = self.environment.checks
@@ -465,11 +460,7 @@ class Process:
         )
         addressed_messages, requests = self.transport.open(packets)
         if self.runs_previous_release:
-            requests = [
-                one._replace(origin=UnversionedOrigin(*one.origin))
-                for one in requests
-                if self._reaches_previous_release(one)
-            ]
+            requests = [one._replace(request=request_as_read(one.request)) for one in requests]
         try:
             self.replica.handle(addressed_messages, requests, self.now_us())
         except Crash:
@@ -483,32 +474,17 @@ class Process:
         if self.shutdown is not None and self.identity != identity:
             self._continue_shutdown(self.shutdown)
 
-    def _reaches_previous_release(self, received: ReceivedRequest) -> bool:
-        request = message_of(received.request)
-        if not is_readable(request):
-            self.note_unreadable(request)
-            return False
-        if self.state_machine.level < FLOOR and type(request) is not wire.Write:
-            if SCOPES.get(type(request)) is Scope.STORE:
-                return False  # only that release's own code can read below the floor
-        if isinstance(request, wire.Admin) and isinstance(request.action, wire.ForceLevel):
-            return False  # a restore sends it if this server was silent when it asked for versions
-        if isinstance(request, wire.Admin) and isinstance(request.action, wire.RaiseLevel):
-            is_operator = str(received.origin.address[0]).startswith("operator")
-            return is_operator or self._drawn.clients_raise_level or self.state.log.level >= FLOOR
-        return True
-
-    def note_unreadable(self, message: object) -> None:
-        """It runs the previous release, and drops this message. That may happen only if the server
-        has gone back, which the sender learns later.
-        """
-        if self.name not in self.environment.updated:
-            raise Violation("previous release", f"{self.name} can't decode {message}")
+    def _is_read_at_old_level(self, received: ReceivedRequest) -> bool:
+        """Only the code of the release that wrote such a log could answer it."""
+        kind = type(message_of(received.request))
+        is_read = SCOPES.get(kind) is Scope.STORE and kind is not wire.Write
+        return is_read and self.state_machine.level < SERVING_LEVEL
 
     @property
     def figures(self) -> dict[str, int]:
         """What its transport tells in a diagnosis."""
-        return {"pause_us": 0} | level_figure(self.state.log.level)
+        supported = {SUPPORTED_LEVEL: self.state.configuration.level}
+        return {"pause_us": 0} | level_figure(self.state.log.level) | supported
 
     def _spend_time(self, datagrams: int) -> None:
         """Check the iteration that has run, and be busy for its duration."""
@@ -591,7 +567,7 @@ class _CheckedTransport:
 
     def send_answers(self, answers: Sequence[AnswerTo]) -> None:
         self._process.pass_crash_point()
-        if (level := self._process.state_machine.level) < FLOOR:
+        if (level := self._process.state_machine.level) < SERVING_LEVEL:
             for _, answer in answers:
                 if type(answer) in _WITH_DATA:
                     text = f"{self._process.name} sends {answer} at level {level}"

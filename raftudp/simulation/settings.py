@@ -182,8 +182,6 @@ class DrawnFaults(NamedTuple):
     """The fraction of the clients' values that need several datagrams."""
     burst: float = 0.0
     """The probability that a datagram takes as long as the one that left just before it."""
-    clients_raise_level: bool = True
-    """Otherwise their requests for the floor are lost, so that a leader must raise it by itself."""
 
 
 def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
@@ -236,7 +234,6 @@ def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
         processor=own["slow-processors"].choice(SLOW_PROCESSORS) if is_slow else Processor(),
         large_share=own["large-commands"].choice((0.3, 0.8)) if is_large else LARGE_SHARE,
         burst=own["bursts"].choice((0.6, 0.9)) if "bursts" in faults else 0.0,
-        clients_raise_level=own["late-upgrade"].random() < 0.25,
     )
 
 

@@ -11,18 +11,16 @@ from raftudp.client.session.roster import AnswerSource
 from raftudp.congestion.runs import cut_runs, split_segments
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.vocabulary import ANY_INSTANCE, ServerId
-from raftudp.errors import EnvelopeError
 from raftudp.network.addresses import AddressBook
 from raftudp.network.udp import Datagrams, UdpSocket
 from raftudp.replica.received import AnswerTo, ReceivedRequest
 from raftudp.runtime.transport.datagram_transport import DatagramTransport
-from raftudp.simulation import previous_release
-from raftudp.simulation.network import EncryptedPacket, message_in
+from raftudp.simulation.network import EncryptedPacket
 from raftudp.simulation.process import Process
 from raftudp.wire.batches import join_runs
 from raftudp.wire.client_messages import Answer, DiagnosisAnswer, DiagnosisRequest, Figure
 from raftudp.wire.codec import encode_answer, encode_message, encode_request
-from raftudp.wire.envelope import DatagramDecryptor, KeyRing
+from raftudp.wire.envelope import KeyRing
 
 PORT: Final = 6000
 IP_HEADER_BYTES: Final = 28
@@ -99,8 +97,6 @@ class PlainTransport:
 
     def send_messages(self, addressed: AddressedMessage) -> None:
         """Send a message to a server."""
-        if self._process.runs_previous_release:
-            addressed = previous_release.translated(addressed)
         self._send(addressed.sender.name, addressed.receiver.name, addressed)
 
     def send_answers(self, answers: Sequence[AnswerTo]) -> None:
@@ -115,11 +111,6 @@ class PlainTransport:
         self, packets: Sequence[object]
     ) -> tuple[Sequence[AddressedMessage], Sequence[ReceivedRequest]]:
         """The messages and requests in these packets."""
-        if self._process.runs_previous_release:
-            packets = [
-                previous_release.translated(one) if isinstance(one, AddressedMessage) else one
-                for one in packets
-            ]
         if len(packets) == 1 and type(packets[0]) is AddressedMessage:
             return cast("Sequence[AddressedMessage]", packets), ()  # the most frequent case
         addressed_messages: list[AddressedMessage] = []
@@ -158,7 +149,6 @@ class EncryptedTransport:
     def __init__(self, process: Process, send: Send, keys: KeyRing) -> None:
         self._process = process
         self._send = send
-        self._decryptor = DatagramDecryptor(keys)
         self._content: object = None
         """The message that is being sent."""
         self._transport = DatagramTransport(
@@ -199,8 +189,6 @@ class EncryptedTransport:
     def send_messages(self, addressed: AddressedMessage) -> None:
         """Send a message to a server."""
         self._content = addressed
-        if self._process.runs_previous_release:
-            addressed = previous_release.packed(addressed)
         self._transport.send_messages((addressed,))
         self._content = None
 
@@ -216,22 +204,7 @@ class EncryptedTransport:
         self._transport.cluster = self._process.state.cluster
         self._transport.figures = self._process.figures
         datagrams = [cast("EncryptedPacket", packet) for packet in packets]
-        if self._process.runs_previous_release:
-            datagrams = [*filter(self._has_previous_form, datagrams)]
         arrivals = self._transport.open_batch(
             [(each.data, (each.source, 0)) for each in datagrams], self._process.now_us()
         )
         return arrivals.addressed_messages, arrivals.requests
-
-    def _has_previous_form(self, packet: EncryptedPacket) -> bool:
-        """Only the bytes show that, because today's decoder reads both forms."""
-        addressed = message_in(packet)
-        if addressed is None or (packed := previous_release.packed(addressed)) == addressed:
-            return True
-        try:
-            if self._decryptor.decrypt(packet.data).body == encode_message(packed.message):
-                return True
-        except EnvelopeError:  # a repeated datagram
-            return False
-        self._process.note_unreadable(addressed.message)
-        return False

@@ -23,7 +23,7 @@ from raftudp.consensus.vocabulary import Cluster, EntryKind
 from raftudp.disk.recovery import StoredInstance
 from raftudp.encoding.records import decode_command
 from raftudp.errors import MachineError
-from raftudp.feature_level import FLOOR
+from raftudp.feature_level import SERVING_LEVEL
 from raftudp.limits import VOTERS_MAXIMUM
 from raftudp.marker.content import MarkerState
 from raftudp.simulation import previous_release
@@ -479,7 +479,7 @@ class World:
             for process in self.pods.running():
                 if process.runs_previous_release and process.shutdown is None:
                     process.stop(leaves=False)
-                elif process.has_stop_timed_out and process.state.log.level < FLOOR:
+                elif process.has_stop_timed_out and process.state.log.level < SERVING_LEVEL:
                     self.administrators.raise_level()  # it can't be updated without a loss
             self.schedule.run_until(self.schedule.now_us + SLICE_US)
         if self.checks.recoveries > recoveries and not is_lost:

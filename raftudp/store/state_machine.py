@@ -12,7 +12,7 @@ from raftudp import native
 from raftudp.compat.data.entries import CommandParts, raise_level
 from raftudp.compat.data.formats import format_at
 from raftudp.errors import DecodeError
-from raftudp.feature_level import FLOOR
+from raftudp.feature_level import SERVING_LEVEL
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     KEY_MEMORY_BYTES,
@@ -187,7 +187,7 @@ class ReplicatedState:
         assert index == self.last_applied + 1, "entries are applied in order, each once"
         command, size_bytes = None, len(data)
         try:
-            if self.level < FLOOR or self._parts.term:
+            if self.level < SERVING_LEVEL or self._parts.term:
                 command, size_bytes = self._parts.command(term, data, self.level, self._decode)
             elif size_bytes <= COMMAND_BYTES_MAXIMUM:
                 command = self._decode(data)
@@ -247,14 +247,14 @@ class ReplicatedState:
     @property
     def revision(self) -> int:
         """The revision that the answer to a read names."""
-        return self.store.revision if self.level >= FLOOR else self.last_applied
+        return self.store.revision if self.level >= SERVING_LEVEL else self.last_applied
 
     def revision_at(self, index: int) -> int:
         """The revision that names the keys as they were at this log index. It is never above the
-        current one. Below the floor it is the index itself.
+        current one. Below the serving level it is the index itself.
         """
         store = self.store
-        if self.level < FLOOR:
+        if self.level < SERVING_LEVEL:
             return index
         return store.revisions.of_index(min(index, store.changed_at))
 

@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, TypeVar, cast
 
-from raftudp.compat import peers
 from raftudp.compat.clients import messages as earlier
 from raftudp.consensus.messages import Message
 from raftudp.encoding import cbor
@@ -25,7 +24,7 @@ from raftudp.wire.native_codec import CODEC, GROWN
 
 T = TypeVar("T")
 
-MESSAGES: dict[int, Row[Message]] = {**server_decoders.MESSAGES, **peers.MESSAGES}
+MESSAGES: dict[int, Row[Message]] = server_decoders.MESSAGES
 REQUESTS: dict[int, Row[Request]] = {**client_decoders.REQUESTS, **earlier.REQUESTS}
 ANSWERS: dict[int, Row[Answer]] = {**client_decoders.ANSWERS, **earlier.ANSWERS}
 _MESSAGE_CODES = {kind: code for code, (kind, _) in MESSAGES.items()}

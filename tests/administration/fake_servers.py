@@ -7,9 +7,9 @@ from itertools import count
 from pathlib import Path
 
 from raftudp.administration.administrative_command import CommandSettings
-from raftudp.client.results import Administered, Reported
+from raftudp.client.results import Reported
 from raftudp.consensus.vocabulary import Cluster, Member, Membership
-from raftudp.errors import NoAnswer, NotDone
+from raftudp.errors import NoAnswer
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.marker.file_marker import FileMarker
 from raftudp.wire.client_messages import LeaderHint, StatusAnswer
@@ -66,9 +66,6 @@ class FakeServers:
         """What is known of a server that is not up."""
         self.opened: list[Cluster] = []
         self.can_open = True
-        self.raised_at: list[MarkerState | None] = []
-        """What the marker file said when the feature level was raised."""
-        self.can_raise = True
         self.lines: list[str] = []
         self.now_s = 0.0
         self.on_pause: Callable[[], None] = lambda: None
@@ -88,13 +85,6 @@ class FakeServers:
     def wipe(self, *names: str) -> None:
         for name in names:
             self[name].lose_memory()
-
-    def raise_to_floor(self, **_: float) -> Administered:
-        if not self.can_raise:
-            raise NotDone("no leader")
-        content = FileMarker(self.path).read()
-        self.raised_at.append(None if content is None else content.state)
-        return Administered("")
 
     def ask_status(self, servers: Sequence[str], **_: float) -> dict[str, Reported | NoAnswer]:
         asked = [self.by_address[address] for address in servers]

@@ -439,17 +439,16 @@ def test_a_new_cluster_of_old_servers_is_refused(servers: Servers, lost: Cluster
     servers["ss-1"].is_outdated = True
     with pytest.raises(FoundingError, match="Nothing was changed: ss-1 runs a version before"):
         servers.replace_lost_cluster(lost.cluster_id)
-    assert not servers.raised_at
 
 
 def test_after_a_total_loss_a_new_cluster_is_created(servers: Servers, lost: Cluster) -> None:
-    """The administrator must confirm it. It has another ID. Its epoch and its feature level let
+    """The administrator must confirm it. It has another ID. Its epoch lets
     the revisions continue above those of the lost one.
     """
     created = servers.replace_lost_cluster(lost.cluster_id)
     assert created.is_new
     assert created.cluster.cluster_id != lost.cluster_id
-    assert (created.cluster.epoch, servers.raised_at) == (2, [MarkerState.CREATING])
+    assert created.cluster.epoch == 2
     assert servers.state() is MarkerState.CREATED
     ((asked, *lines),) = servers.confirmed
     assert asked == lost.cluster_id

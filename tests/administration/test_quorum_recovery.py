@@ -158,24 +158,13 @@ def test_the_surviving_server_continues_in_a_new_epoch(lost: Operator) -> None:
     assert content.membership == Membership((lost["ss-0"].member,))
 
 
-def test_the_feature_level_rises_before_the_cluster_can_be_opened(lost: Operator) -> None:
-    """Once the marker file says "recovered", `init` would open it too."""
-    lost.can_raise = False
-    with pytest.raises(RecoveryError, match="is not open to clients yet"):
-        lost.recover()
-    assert (lost.state(), lost.opened) == (MarkerState.RECOVERING, [])
-    lost.can_raise = True
-    assert lost.recover().notices == ()
-    assert lost.raised_at == [MarkerState.RECOVERING]
-
-
 def test_an_old_server_is_not_shut_out(lost: Operator) -> None:
     """The administrator is told which version can recover this cluster."""
     lost["ss-1"].is_outdated = True
     before = lost.marker.read()
-    with pytest.raises(RecoveryError, match=r"ss-1 runs a version before 0\.6\.0"):
+    with pytest.raises(RecoveryError, match=r"ss-1 runs a version before 0\.7\.0"):
         lost.recover()
-    assert lost.marker.read() == before and not (lost.told or lost.raised_at)
+    assert lost.marker.read() == before and not lost.told
 
 
 def test_what_will_be_done_is_shown_before(lost: Operator) -> None:
@@ -316,7 +305,7 @@ def test_a_recovery_ends_if_its_server_loses_its_data(tmp_path: Path) -> None:
 
 
 def test_a_recovery_whose_epoch_has_lost_its_quorum_can_be_replaced(tmp_path: Path) -> None:
-    """Its server lost its data before the level was raised. A learner has a part of it."""
+    """Its server lost its data before the cluster was opened. A learner has a part of it."""
     operator = Operator(tmp_path / "marker", 3, empty=["ss-1", "ss-2"])
 
     def lose_the_survivor() -> None:
@@ -325,10 +314,10 @@ def test_a_recovery_whose_epoch_has_lost_its_quorum_can_be_replaced(tmp_path: Pa
         learner.state, learner.log = "quorum-lost", (2, 5)
         operator["ss-0"].lose_memory()
 
-    operator.on_told, operator.can_raise = lose_the_survivor, False
+    operator.on_told, operator.can_open = lose_the_survivor, False
     with pytest.raises(RecoveryError, match="is not open to clients yet"):
         operator.recover("ss-0")
-    operator.on_told, operator.can_raise = lambda: None, True
+    operator.on_told, operator.can_open = lambda: None, True
     assert operator.recover("ss-1").cluster.epoch == 3
 
 

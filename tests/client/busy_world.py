@@ -8,12 +8,11 @@ from typing import Final
 
 from raftudp.client.requests import Operation
 from raftudp.client.results import Written
-from raftudp.compat.clients.messages import WatchRequest
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.records import decode_command
 from raftudp.errors import ClientError
 from raftudp.store.commands import Put
-from raftudp.wire.client_messages import Answer, RangePages, Read, Request, Write
+from raftudp.wire.client_messages import Answer, RangePages, Read, Request, Watch, Write
 from raftudp.wire.codec import encode_answer
 from tests.client.world import MS, SECOND, Replica, World, watch_page
 
@@ -57,7 +56,7 @@ class BusyWorld(World):
         elif isinstance(request, Read):
             for get in request.gets:
                 queue[get.request] = (self.now_us, request._replace(gets=(get,)))
-        elif isinstance(request, WatchRequest):
+        elif isinstance(request, Watch):
             queue[request.request] = (self.now_us, request)
         elif isinstance(request, RangePages) and self.on_list is not None:
             self.on_list(request)
@@ -84,7 +83,7 @@ class BusyWorld(World):
         answers = replica._answer(request)
         for one in answers:
             answer(one)
-        if isinstance(request, WatchRequest) and not answers:
+        if isinstance(request, Watch) and not answers:
             quiet = watch_page(request.request, (), replica.applied, replica.applied)
             self._at(self.now_us + request.wait_ms * MS, lambda: answer(quiet))
 

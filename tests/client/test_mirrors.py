@@ -17,8 +17,7 @@ import pytest
 
 from raftudp import AsyncClient, Client, InvalidRequest
 from raftudp.client.watches import mirror as mirror_module
-from raftudp.compat.clients.messages import WatchRequest
-from raftudp.wire.client_messages import RefusalReason
+from raftudp.wire.client_messages import RefusalReason, Watch
 from tests.client.world import RECOVERED, once, refuses
 from tests.integration.scripted_servers import KEY, ScriptedServers
 
@@ -71,7 +70,7 @@ def test_a_mirror_continues_after_trouble(
         if contents != BEFORE:
             return
         revision = client.transact(put=AFTER, delete=["a"]).revision
-        refuse = once(refuses(RefusalReason.FORBIDDEN, WatchRequest))
+        refuse = once(refuses(RefusalReason.FORBIDDEN, Watch))
         for replica in servers.replicas.values():
             if trouble == "refusal":
                 replica.script = refuse

@@ -20,7 +20,6 @@ from raftudp.client.requests import (
 )
 from raftudp.client.results import Changes, Listing, Renewed, Transacted, Written
 from raftudp.client.session.writes import LONG_WRITES_MINIMUM
-from raftudp.compat.clients.messages import WatchRequest
 from raftudp.encoding.records import decode_command
 from raftudp.errors import ClientError, NoAnswer, NotDone
 from raftudp.limits import LIST_ITEMS_MAXIMUM, LONG_CALLS_AT_A_TIME
@@ -32,12 +31,14 @@ from raftudp.wire.client_messages import (
     RangePages,
     Read,
     RefusalReason,
+    RenewLeases,
     Request,
+    Watch,
     Write,
     renewal_of,
 )
 from tests.client.busy_world import BusyWorld
-from tests.client.world import CLUSTER, MS, SECOND, expect, ignores, opened, refuses
+from tests.client.world import CLUSTER, MS, SECOND, expect, for_kind, opened, refuses
 
 PUT, GET = Put(b"a", b"1"), Get(b"a")
 WATCH = ReadChanges(b"quiet", CLUSTER, 2, 1_000)
@@ -141,7 +142,7 @@ def test_a_call_that_was_never_sent_names_the_overload(operation: Operation, kin
 def test_the_pause_after_a_refusal_for_overload_grows(operation: Operation) -> None:
     """The pauses are random. The error names the overload."""
     world = BusyWorld(0)
-    world.change(script=refuses(RefusalReason.OVERLOADED, Write, Read, RangePages, WatchRequest))
+    world.change(script=refuses(RefusalReason.OVERLOADED, Write, Read, RangePages, Watch))
     expect(world.ask(operation), ClientError, "is overloaded, and refused the request")
     times_us = sorted({time_us for time_us, _ in world.sent})
     pauses_us = [after - before for before, after in pairwise(times_us)]
@@ -252,15 +253,15 @@ def test_a_lost_renewal_does_not_wait_for_other_repetitions() -> None:
 
 
 def test_renewals_of_leases_do_not_wait_for_other_questions() -> None:
-    """Not even for those with the same message."""
+    """Not even for other questions about leases."""
     world = opened()
-    world.change(script=ignores(LeaseRequest))
+    world.change(script=for_kind((LeaseRequest, RenewLeases), lambda _: []))
     for _ in range(1_000):
         world.submit(Question(LeaseRequest(0, 7, None)))
     world.run_for(SECOND)
     world.submit(Question(renewal_of(bytes(8))))
     world.run_for(MS)
-    assert world.received(LeaseRequest)[-1][1:] == (0, bytes(8))  # a renewal for 0.6.0
+    assert world.received(RenewLeases)
 
 
 def test_thousands_of_watches_are_sent_in_small_bursts_and_seldom() -> None:
@@ -286,7 +287,7 @@ def test_watches_stay_with_a_replica_that_answers_nothing_but_its_status(count: 
     handles = [world.submit(WATCH) for _ in range(count)]
     world.run_for(9 * SECOND)
     assert {address for _, address in world.sent} == {address}
-    assert len(world.received(WatchRequest)) < count + min(12 * count, 600)
+    assert len(world.received(Watch)) < count + min(12 * count, 600)
     world.run_for(2 * SECOND)
     assert {world.completed[handle] for handle in handles} == {Changes((), 2, more=True)}
     handles = [world.submit(WATCH._replace(prefix=b"first", after=1)) for _ in range(count)]

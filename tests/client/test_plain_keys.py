@@ -46,28 +46,6 @@ def test_a_get_replaces_a_range_only_if_it_tells_the_same() -> None:
     asyncio.run(main())
 
 
-def test_a_get_that_a_recovery_interrupts_is_not_used() -> None:
-    """The recovered log may not have the level."""
-    store = MemoryStore()
-
-    async def main() -> None:
-        client, kinds = recording(store)
-
-        async def recover(operation: Any) -> None:
-            if type(operation) is Get:
-                client.after = client.before
-                store.recover()
-                await client.put("a", "2")
-
-        async with client:
-            await client.keys.put(PutKey(b"a", b"1"))
-            client.after = recover
-            assert (await client.keys.range(Range(b"a"))).items[0].value == b"2"
-            assert Get in kinds
-
-    asyncio.run(main())
-
-
 def test_nested_transactions_count_once() -> None:
     """The client accepts as many parts as the replicas do."""
     nested = Txn((), (PutKey(b"a"),) * (TRANSACTION_KEYS_MAXIMUM - 2))

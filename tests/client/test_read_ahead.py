@@ -7,9 +7,9 @@ import pytest
 from raftudp.client.requests import ListKeys, ReadChanges, WatchKey
 from raftudp.client.results import Changes, Listing
 from raftudp.client.session import read_ahead
-from raftudp.compat.clients.messages import WatchRequest
 from raftudp.errors import ChangesLost
 from raftudp.store.commands import Put
+from raftudp.wire.client_messages import Watch
 from tests.client.world import CLUSTER, RECOVERED, SECOND, World, expect, opened
 
 
@@ -67,7 +67,7 @@ def test_it_ends_with_the_watch_or_the_session(end: str) -> None:
     watch = WatchKey()
     world = paused(watch)[0]
     world.run_for(SECOND)
-    assert world.received(WatchRequest)
+    assert world.received(Watch)
     if end == "closed":
         watch.is_closed = True
     elif end == "freed":

@@ -9,12 +9,6 @@ import pytest
 from raftudp.client.keys.watches import WatchProgress
 from raftudp.client.requests import ReadChanges, WatchedRange
 from raftudp.client.results import Changes, Listing, Written
-from raftudp.compat.clients.messages import (
-    WAITS_FOR_LOCK,
-    ContinueWatch,
-    EventsRequest,
-    WatchRequest,
-)
 from raftudp.encoding.changes import encode_page
 from raftudp.errors import ChangesLost, DecodeError, NoAnswer
 from raftudp.limits import VALUE_BYTES_MAXIMUM
@@ -25,8 +19,10 @@ from raftudp.wire.client_messages import (
     Answer,
     EventsAnswer,
     LockTurn,
+    LockWait,
     RefusalReason,
     Request,
+    Watch,
     WatchPage,
 )
 from tests.client.world import (
@@ -69,7 +65,7 @@ def test_a_session_stays_with_a_replica_that_answers() -> None:
     for _ in range(9):
         world.ask(read())
     asked = [
-        sum(isinstance(r, WatchRequest) for r in replica.received)
+        sum(isinstance(r, Watch | LockWait) for r in replica.received)
         for replica in world.replicas.values()
     ]
     assert sorted(asked) == [0, 0, 9]
@@ -78,12 +74,10 @@ def test_a_session_stays_with_a_replica_that_answers() -> None:
 def test_a_client_that_wants_a_lock_asks_the_leader() -> None:
     """It knows whose turn it is."""
     world = changed()
-    world["ss-0"].script = for_kind(WatchRequest, lambda watch: [LockTurn(watch.request)])
+    world["ss-0"].script = for_kind(LockWait, lambda watch: [LockTurn(watch.request)])
     turn = world.ask(read(3)._replace(is_for_lock=True))
     assert turn == Changes((), 3, more=False, is_turn=True)
-    asked = world.received(WatchRequest)
-    assert asked == [WatchRequest(asked[0].request, b"a", 3, 1_000)]
-    assert asked[0].request >= WAITS_FOR_LOCK
+    assert [one[1:] for one in world.received(LockWait)] == [(b"a", 3, 1_000)]
 
 
 def test_the_watches_of_etcd_s_api_ask_the_leader() -> None:
@@ -95,12 +89,12 @@ def test_the_watches_of_etcd_s_api_ask_the_leader() -> None:
     world.session._search.leader = leader
     request = read(3)._replace(range=WatchedRange(b"a", b""))
     for replica in world.replicas.values():
-        replica.script = ignores(EventsRequest)
+        replica.script = ignores(Watch)
     world.ask(request, SECOND // 100)
     asked = {
         name
         for name, replica in world.replicas.items()
-        if any(isinstance(each, EventsRequest) for each in replica.received)
+        if any(isinstance(each, Watch) and each.for_etcd for each in replica.received)
     }
     assert asked == {"ss-0"}
 
@@ -111,7 +105,7 @@ def test_without_a_leader_it_watches_the_key() -> None:
     world.session._search.leader = None
     for _ in range(3):
         world.ask(read(3)._replace(is_for_lock=True), SECOND // 100)
-    assert [request.wait_ms for request in world.received(WatchRequest)] == [0, 1_000, 1_000]
+    assert [request.wait_ms for request in world.received(LockWait)] == [0, 1_000, 1_000]
 
 
 def test_a_silent_replica_is_replaced() -> None:
@@ -166,7 +160,7 @@ def test_a_recovery_loses_changes() -> None:
 def test_a_position_of_another_cluster_is_refused() -> None:
     """The error names both clusters."""
     world = World()
-    world.change(cluster=FOREIGN, script=ignores(WatchRequest))
+    world.change(cluster=FOREIGN, script=ignores(Watch))
     lost = expect(world.ask(read(), 60 * SECOND), ChangesLost)
     assert CLUSTER.cluster_id.hex() in str(lost) and FOREIGN.cluster_id.hex() in str(lost)
 
@@ -174,7 +168,7 @@ def test_a_position_of_another_cluster_is_refused() -> None:
 def test_a_replica_that_is_behind_is_replaced() -> None:
     """It refuses the request. If all refuse, they are asked again after a pause."""
     world = changed()
-    world.change(script=refuses(RefusalReason.NOT_READY, WatchRequest))
+    world.change(script=refuses(RefusalReason.NOT_READY, Watch))
     before = world.datagrams
     assert isinstance(world.ask(read()), NoAnswer)
     assert world.datagrams - before < 200
@@ -188,7 +182,7 @@ def test_changes_that_are_not_valid_are_ignored() -> None:
     spoilt = [b"x", b"\x81\x83\x01\x41a\x40"]
 
     def spoil(request: Request) -> list[Answer] | None:
-        if isinstance(request, WatchRequest) and spoilt:
+        if isinstance(request, Watch) and spoilt:
             return [WatchPage(request.request, Loss.NONE, 3, Place(3), spoilt.pop())]
         return None
 
@@ -231,11 +225,11 @@ def test_a_watch_of_etcd_learns_where_the_changes_begin() -> None:
     world = changed()
     request = read(3)._replace(range=WatchedRange(b"a", b""))
 
-    def forgotten(first: int, asked: EventsRequest) -> list[Answer]:
+    def forgotten(first: int, asked: Watch) -> list[Answer]:
         return [EventsAnswer(asked.request, Failure.FORGOTTEN, first, asked.place, ())]
 
     for first, replica in enumerate(world.replicas.values(), 7):
-        replica.script = for_kind(EventsRequest, partial(forgotten, first))
+        replica.script = for_kind(Watch, partial(forgotten, first))
     expect(world.ask(request), ChangesLost, begins_after=6)
 
 
@@ -247,11 +241,11 @@ def page_of(request: int, keys: bytes, place: Place, revision: int = 5) -> list[
 def in_three_pages(request: Request) -> list[Answer] | None:
     """The revision 5 has deleted four keys."""
     match request:
-        case WatchRequest(number):
+        case Watch(number, place=Place(_, 0)):
             return page_of(number, b"ab", Place(4, 2))
-        case ContinueWatch(number, _, Place(4, 2)):
+        case Watch(number, place=Place(4, 2)):
             return page_of(number, b"c", Place(4, 3))
-        case ContinueWatch(number, _, Place(4, 3)):
+        case Watch(number, place=Place(4, 3)):
             return page_of(number, b"d", Place(5))
         case _:
             return None
@@ -285,16 +279,16 @@ def test_after_a_failure_the_next_replica_is_asked_for_the_whole_revision() -> N
     asked: list[Request] = []
 
     def fail_after_a_page(request: Request) -> list[Answer] | None:
-        if not isinstance(request, WatchRequest | ContinueWatch):
+        if not isinstance(request, Watch):
             return None
         asked.append(request)
         if len(asked) == 1:
             return page_of(request.request, b"x", Place(1, 1), 2)
-        return refuses(RefusalReason.NOT_READY, ContinueWatch)(request)
+        return refuses(RefusalReason.NOT_READY, Watch)(request) if len(asked) == 2 else None
 
     world.change(script=fail_after_a_page)
     assert keys_in(world.ask(read())) == b"aa"
-    assert [type(request) for request in asked] == [WatchRequest, ContinueWatch, WatchRequest]
+    assert [request.place for request in asked] == [Place(1), Place(1, 1), Place(1)]
 
 
 def test_a_revision_is_read_again_if_its_number_changes() -> None:
@@ -303,9 +297,7 @@ def test_a_revision_is_read_again_if_its_number_changes() -> None:
     pages = [(b"a", Place(4, 1), 5), (b"b", Place(8), 8), (b"ab", Place(8), 8)]
     world.change(
         script=lambda asked: (
-            page_of(asked.request, *pages.pop(0))
-            if isinstance(asked, WatchRequest | ContinueWatch)
-            else None
+            page_of(asked.request, *pages.pop(0)) if isinstance(asked, Watch) else None
         )
     )
     assert [change.revision for change in expect(world.ask(read()), Changes).changes] == [8, 8]
@@ -323,9 +315,9 @@ def test_a_loss_names_its_cause(loss: Loss, cause: str) -> None:
     """That of the replica which reaches back furthest."""
     world = changed()
 
-    def lacks(why: Loss, begins_after: int, asked: WatchRequest) -> list[Answer]:
+    def lacks(why: Loss, begins_after: int, asked: Watch) -> list[Answer]:
         return [WatchPage(asked.request, why, begins_after, Place(0), b"")]
 
-    world.change(script=for_kind(WatchRequest, partial(lacks, Loss.NOT_APPLIED, 9)))
-    world["ss-1"].script = for_kind(WatchRequest, partial(lacks, loss, 7))
+    world.change(script=for_kind(Watch, partial(lacks, Loss.NOT_APPLIED, 9)))
+    world["ss-1"].script = for_kind(Watch, partial(lacks, loss, 7))
     expect(world.ask(read()), ChangesLost, cause, begins_after=7)

@@ -18,7 +18,6 @@ from raftudp.store.commands import Put, PutWithTtl
 from raftudp.store.keys.commands import Compare, DeleteRange, Relation, Target, Txn
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import (
-    Admin,
     Answer,
     Hello,
     RangePages,
@@ -415,14 +414,14 @@ def test_a_client_can_write_after_a_lost_quorum() -> None:
     ],
 )
 def test_a_revision_is_not_used_in_a_later_epoch(operation: Operation) -> None:
-    """It can be that of another write there. So a change that waited for the feature level during
+    """It can be that of another write there. So a change that waited for its session during
     the recovery ends, and one without a revision continues.
     """
-    world = opened()
+    world = World()
+    world.state.machine = opened().state.machine
     found = world.ask(Get(b"first"))
     assert isinstance(found, Found) and found.item is not None and found.item.revision == 2
-    world.session._writes._gate.level = 0
-    world["ss-0"].script = ignores(Admin)
+    world["ss-0"].script = ignores(Write)
     others = [calls.put("other", "1", 5), calls.transact(put={"another": "1"})]
     handles = [world.submit(each) for each in (operation, *others)]
     world.run_for(10 * MS)
@@ -466,8 +465,7 @@ def test_a_change_that_was_never_sent_is_made_in_the_new_epoch() -> None:
 def test_nothing_is_asked_for_a_change_that_a_recovery_ended() -> None:
     """Otherwise the session would look for a leader until there is one."""
     world = World()
-    world.state.level = 0
-    world["ss-0"].script = ignores(Admin)
+    world["ss-0"].script = ignores(Write)
     handle = world.submit(calls.renew("first", 2, 5))
     world.run_for(10 * MS)
     world.change(cluster=RECOVERED)

@@ -17,7 +17,7 @@ from raftudp.client.results import Value, Written
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.client.session.roster import AnswerSource
-from raftudp.compat.clients.messages import LEVEL_SEQUENCE, PartsReceived, WatchRequest
+from raftudp.compat.clients.messages import PartsReceived
 from raftudp.congestion.runs import Run, cut
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, ServerId
 from raftudp.diagnosis.commands import Places
@@ -61,6 +61,7 @@ from raftudp.wire.client_messages import (
     LeaderHint,
     LifetimeAnswer,
     LifetimeRequest,
+    LockWait,
     Part,
     PartsArrived,
     RaiseLevel,
@@ -71,9 +72,11 @@ from raftudp.wire.client_messages import (
     RefusalReason,
     Request,
     RequestRefused,
+    SessionOpened,
     StartMachine,
     Status,
     StatusAnswer,
+    Watch,
     WatchPage,
     Write,
     WriteAnswer,
@@ -108,7 +111,8 @@ def refusal_of(
         sequences = tuple(command.sequence for command in commands) * times
         return WriteRefused(commands[0].client_id, request.attempt, reason, hint, sequences)
     asked = request.gets if isinstance(request, Read) else (request,)
-    return RequestRefused(tuple(each.request for each in asked) * times, reason, hint)
+    member = hint if isinstance(request, Admin) and hint.name else None
+    return RequestRefused(tuple(each.request for each in asked) * times, reason, hint, member)
 
 
 def watch_page(number: int, changes: Sequence[Any], revision: int, current: int) -> WatchPage:
@@ -224,7 +228,7 @@ class Replica:
         self.state = state
         self.replicas = replicas
         self.is_up = True
-        self.version = "0.6.0"
+        self.version = "0.7.0"
         self.is_open = True
         self.cluster: Cluster | None = CLUSTER
         self.membership = Membership(())
@@ -308,14 +312,17 @@ class Replica:
 
     def _fenced(self, request: Request) -> list[Answer]:
         """The answers to a request that does not name this replica's epoch."""
-        if isinstance(request, Write | Read | RangePages | Ask | LifetimeRequest | WatchRequest):
+        if isinstance(
+            request, Write | Read | RangePages | Ask | LifetimeRequest | Watch | LockWait
+        ):
             return [refusal_of(request, RefusalReason.OTHER_EPOCH, self.hint)]
         return self._answer(request)
 
     def _answer(self, request: Request) -> list[Answer]:
         match request:
             case Hello(number):
-                return [HelloAnswer(number, self.process, self.hint, self.is_open)]
+                protocol = int(self.version > "0.6.0")
+                return [HelloAnswer(number, self.process, self.hint, self.is_open, protocol)]
             case Write():
                 return [self._write(request)]
             case _ if isinstance(request, Read | RangePages) and not (request.stale or self.leads):
@@ -324,25 +331,26 @@ class Replica:
                 return [ReadAnswer(self.applied, (self._get(*get),)) for get in gets]
             case _ if isinstance(request, RangePages):
                 return self._range(request)
-            case WatchRequest():
+            case Watch() | LockWait():
                 return self._watch(request)
             case _:
                 return [self._answer_other(request)]
 
     def _range(self, request: RangePages) -> list[Answer]:
         state = self.state.machine
-        if self.version <= "0.5.0":
+        if self.version <= "0.6.0":
             return []
         if request.size_bytes:
             steps = range_requests.series(state, ORIGIN, request)
             return [step for step in steps if not isinstance(step, int)]
         return [finish(range_requests.one_page(state, ORIGIN, request))]
 
-    def _watch(self, watch: WatchRequest) -> list[Answer]:
+    def _watch(self, watch: Watch | LockWait) -> list[Answer]:
         """The changes. If there are none, the request waits for ever, unless it must not wait."""
-        if self.version <= "0.5.0":
+        if self.version <= "0.6.0":
             return []  # this client does not read its answer
-        number, prefix, after, wait_ms = watch
+        number, prefix, wait_ms = watch.request, watch.key, watch.wait_ms
+        after = watch.place.after if isinstance(watch, Watch) else watch.after
         history, applied = self.state.machine.history, self.applied
         begins_after = max(history.begins_after, self.knows_after)
         if after < begins_after:
@@ -402,8 +410,8 @@ class Replica:
             called = self.state.machine.call_answer(revision)
             assert called is not None
             return Called(client_id, sequence, revision, *called)
-        if sequence == 0:
-            results += (WriteResult(LEVEL_SEQUENCE, Outcome.DONE, self.state.level),)
+        if sequence == 0 and self.version > "0.6.0":
+            return SessionOpened(client_id, revision, self.state.level, None)
         return WriteAnswer(client_id, results)
 
     def _get(self, number: int, key: bytes) -> GetResult:

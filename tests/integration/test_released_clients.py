@@ -79,7 +79,7 @@ def test_programs_keep_working(release: str, cluster: RealCluster) -> None:
     assert run_program(release, cluster, "use_all") == release
 
 
-@pytest.mark.parametrize("release", RELEASES[-2:])
+@pytest.mark.parametrize("release", RELEASES[RELEASES.index("0.5.0") :])
 def test_servers_keep_working(release: str, cluster: RealCluster) -> None:
     """They are clients too, and may be upgraded last."""
     use_servers(release, cluster)

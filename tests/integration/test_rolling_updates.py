@@ -27,7 +27,13 @@ from tests.integration.released_version import (
     start,
     stop,
 )
-from tests.integration.replicas import TIMEOUT_S, RealCluster, until_timeout, wait_until
+from tests.integration.replicas import (
+    STABLE_LEADER,
+    TIMEOUT_S,
+    RealCluster,
+    until_timeout,
+    wait_until,
+)
 from tests.integration.writers import Writers, check_nothing_lost
 from tests.released.sources import PREVIOUS, RELEASES, TOO_OLD
 
@@ -163,14 +169,19 @@ def test_a_rollout_from_the_first_release_stops(tmp_path: Path) -> None:
         check_new_commands(RELEASES[0], cluster)
 
 
-def test_a_new_client_raises_the_previous_release_to_the_floor(tmp_path: Path) -> None:
-    """So it needs no other ways for a cluster that an older release has created."""
-    cluster = cluster_of(TOO_OLD, "disk", tmp_path, 1)
-    with cluster, cluster.client(timeout=TIMEOUT_S) as client:
-        roll(cluster, client, PREVIOUS)
+def test_only_a_new_leader_raises_the_level_to_the_floor(tmp_path: Path) -> None:
+    """New clients and followers work below it, with the same revisions."""
+    cluster = cluster_of(PREVIOUS, "disk", tmp_path, options=STABLE_LEADER)
+    with cluster, cluster.client(timeout=LONG_TIMEOUT_S) as client:
+        wait_for_voters(client, *cluster.names)
+        new = min({*cluster.names} - {cluster.leader(client)})
+        roll(cluster, client, NEW, new)
+        with client.watch("large", timeout=LONG_TIMEOUT_S) as watch:
+            watch.read()
+            use(client, watch, client.grant_lease(600).id)
+        wait_until(lambda: client.get("large") in client.store(new).items)
         assert level_of(client) < FLOOR
-        first, last = (client.put("a", value).revision for value in "12")
-        item = client.get("a")
-        assert (item.create_revision, item.revision, item.version) == (first, last, 2)
+        make_leader(cluster, client, new)
         wait_until(lambda: client.feature_level().level == FLOOR)
+        assert client.compare().equal
         check_all_understood(cluster)

@@ -20,6 +20,7 @@ from typing import Any
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.store import commands as c
 from raftudp.store.keys import commands as k
+from raftudp.store.restores import commands as r
 from raftudp.store.state_machine import ReplicatedState
 from tests.released import entries
 
@@ -106,12 +107,28 @@ def draw(random: Random, machine: ReplicatedState) -> Any:
     )
 
 
+def draw_restore(random: Random, machine: ReplicatedState, backups: list[Any]) -> Any:
+    """The next step of a restore of an earlier state. Some steps are wrong or out of order."""
+    frozen = machine.freeze(only_data=True)
+    backups.append(tuple(one for one in iter(frozen.read, None) if isinstance(one, r.DataSlice)))
+    frozen.release()
+    source, expects_empty = random.choice([*r.Source]), random.random() < 0.1
+    steps = (
+        r.BeginRestore(9, "file", source, 1, 1, expects_empty, revision=machine.revision),
+        r.RestoreBlock(9, int(random.random() < 0.05), random.choice(backups)),
+        r.SwitchRestore(9, 1, random.choice((0, 1 << 40)), random.choice((0, 1 << 45))),
+        r.CancelRestore(random.choice((0, 8, 9))),
+    )
+    return random.choices(steps, (1, 8, 8, 1) if machine.restore else (9, 1, 1, 1))[0]
+
+
 def draw_log(seed: int, highest_level: int) -> list[entries.Entry]:
     """Some commands are repeated, damaged, in no session, above the level, or in several entries.
     A change of term leaves some of these incomplete.
     """
     random, machine, term = Random(seed), ReplicatedState(decode_command), 1
     log: list[entries.Entry] = []
+    backups: list[Any] = []
 
     def add(kind: str, data: int | bytes) -> None:
         log.append((term, kind, data if isinstance(data, int) else data.hex()))
@@ -122,8 +139,10 @@ def draw_log(seed: int, highest_level: int) -> list[entries.Entry]:
         if level:
             add("part", b"incomplete")
             add("level", level)
-        for _ in range(120 if level >= min(5, highest_level) else 30):
+        for _ in range(500 if level >= 7 else 120 if level >= min(5, highest_level) else 30):
             operation, drawn = draw(random, machine), random.random()
+            if level >= 6 and random.random() < (0.5 if machine.restore else 0.05):
+                operation = draw_restore(random, machine, backups)
             sequence = 0 if isinstance(operation, c.OF_LEADERS) else len(log)
             session = CLIENT, 1 + (drawn < 0.01), sequence, max(sequence - 5, 0)
             data = encode_command(c.Command(*session, operation))

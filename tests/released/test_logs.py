@@ -11,11 +11,12 @@ import pytest
 from raftudp.encoding.records import decode_command
 from raftudp.store.state_machine import ReplicatedState
 from tests.released.entries import apply
+from tests.released.sources import RELEASES
 
 LOGS = Path(__file__).parent / "files" / "logs"
 
 
-@pytest.mark.parametrize("version", ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"])
+@pytest.mark.parametrize("version", RELEASES)
 def test_each_entry_has_the_same_result_and_digest(version: str) -> None:
     """Also those that the release could not decode."""
     for log in json.loads(lzma.decompress((LOGS / f"{version}.json.xz").read_bytes())):

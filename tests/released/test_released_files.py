@@ -15,7 +15,6 @@ from typing import Any
 import pytest
 
 from raftudp.administration import backup_file
-from raftudp.compat.peers import packed
 from raftudp.consensus.vocabulary import EntryKind, Membership
 from raftudp.disk.data_directory import DataDirectory
 from raftudp.disk.recovery import recover
@@ -80,7 +79,7 @@ def test_messages() -> None:
     """
     decryptor = DatagramDecryptor(released_keys())
     for message in MESSAGES:
-        if message["type"] == "InstallSnapshotResponse":
+        if message["type"] in ("InstallSnapshotResponse", "AppendEntriesResponse"):
             continue  # only between replicas below the floor
         decrypted = decryptor.decrypt(bytes.fromhex(message["datagram"]))
         encode, decode = CODECS[decrypted.kind]
@@ -89,9 +88,9 @@ def test_messages() -> None:
             message["kind"],
             message["type"],
         )
-        fields, count = plain(packed(decoded)), len(message["content"])
+        fields, count = plain(decoded), len(message["content"])
         assert fields[:count] == message["content"] and not any(fields[count:])  # later fields
-        assert encode(packed(decoded)) == decrypted.body
+        assert encode(decoded) == decrypted.body
 
 
 def test_marker_and_backup() -> None:

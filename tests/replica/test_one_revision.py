@@ -35,7 +35,7 @@ def upgraded(level: int) -> InMemoryClient:
 @pytest.fixture
 def earlier_writes(monkeypatch: pytest.MonkeyPatch) -> None:
     """Leaders accept writes below the floor, as those of earlier releases did."""
-    monkeypatch.setattr("raftudp.replica.requests.write_requests.FLOOR", 0)
+    monkeypatch.setattr("raftudp.replica.requests.write_requests.SERVING_LEVEL", 0)
 
 
 def raise_level(client: InMemoryClient, level: int) -> None:

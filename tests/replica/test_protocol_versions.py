@@ -7,14 +7,8 @@ import pytest
 from raftudp.compat.clients import messages as old
 from raftudp.compat.clients.answers import BY_TYPE
 from raftudp.compat.clients.door import _current
-from raftudp.compat.clients.previous_replicas import (
-    NEW_REQUESTS,
-    current_answer,
-    opened_session,
-    previous_request,
-)
 from raftudp.encoding import cbor
-from raftudp.feature_level import FLOOR
+from raftudp.feature_level import FLOOR, SERVING_LEVEL
 from raftudp.replica.received import UnversionedOrigin
 from raftudp.store.commands import Put
 from raftudp.store.keys.changes import Place
@@ -48,25 +42,31 @@ def test_an_old_client_gets_no_further_field(client: InMemoryClient, leader: Nod
     refused = w.RequestRefused((1,), w.RefusalReason.NOT_SUPPORTED, hello.leader, member)
     body = encode_answer(BY_TYPE[w.RequestRefused](refused))
     assert cbor.decode(body) == (45, (1,), 23, member)
-    assert current_answer(decode_answer(body)).member == member
 
 
 @pytest.mark.parametrize(
-    "asked",
+    ("previous", "asked"),
     [
-        w.watch_of(1, b"a", Place(3), 5),
-        w.watch_of(1, b"\xff", Place(3, 0, b"k"), 5),
-        w.Watch(1, b"a", b"c", Place(3), True, True, False, 5),
-        w.LockWait(old.WAITS_FOR_LOCK, b"a", 3, 5),
-        w.RenewLeases(1, bytes(16)),
-        w.LeaseCheck(1, 7, b"a"),
-        w.BackupSaved(1, bytes(16)),
+        (old.WatchRequest(1, b"a", 3, 5), w.watch_of(1, b"a", Place(3), 5)),
+        (
+            old.ContinueWatch(1, b"\xff", Place(3, 0, b"k"), 5),
+            w.watch_of(1, b"\xff", Place(3, 0, b"k"), 5),
+        ),
+        (
+            old.EventsRequest(1, b"a", b"c", Place(3), True, False, 5),
+            w.Watch(1, b"a", b"c", Place(3), True, True, False, 5),
+        ),
+        (
+            old.WatchRequest(old.WAITS_FOR_LOCK, b"a", 3, 5),
+            w.LockWait(old.WAITS_FOR_LOCK, b"a", 3, 5),
+        ),
+        (w.LeaseRequest(1, old.RENEWING_LEASE, bytes(16)), w.RenewLeases(1, bytes(16))),
+        (w.LeaseRequest(1, 7, b"a"), w.LeaseCheck(1, 7, b"a")),
+        (w.Backup(1, bytes(16), old.BACKUP_SAVED_NUMBER), w.BackupSaved(1, bytes(16))),
     ],
 )
-def test_the_old_form_of_a_request_means_the_same(asked: w.Request) -> None:
-    """The two translations are each other's reverse."""
-    previous = previous_request(asked)
-    assert type(previous) not in NEW_REQUESTS
+def test_the_old_form_of_a_request_means_the_same(previous: object, asked: w.Request) -> None:
+    """Clients up to 0.7.0 send these."""
     assert (type(_current(previous)), _current(previous)) == (type(asked), asked)
 
 
@@ -74,12 +74,17 @@ def test_the_old_form_of_a_request_means_the_same(asked: w.Request) -> None:
 def test_the_old_form_of_a_new_session_means_the_same(version: int | None) -> None:
     """With and without a state machine."""
     opened = w.SessionOpened(bytes(16), 9, FLOOR, version)
-    assert opened_session(only([BY_TYPE[w.SessionOpened](opened)], w.WriteAnswer)) == opened
+    told = {one.sequence: one.revision for one in BY_TYPE[w.SessionOpened](opened).results}
+    assert (told[0], told[old.LEVEL_SEQUENCE], told.get(old.MACHINE_SEQUENCE)) == (
+        9,
+        FLOOR,
+        version,
+    )
 
 
-def test_nothing_is_served_below_the_floor() -> None:
+def test_nothing_is_served_below_the_serving_level() -> None:
     """Revisions would be log indexes."""
-    cluster = InMemoryCluster(1).run_version(FLOOR - 1).create_cluster()
+    cluster = InMemoryCluster(1).run_version(SERVING_LEVEL - 1).create_cluster()
     client, leader = cluster.connect(), cluster.leader()
     assert only(client.execute(Put(b"a", b"")), w.WriteRefused).reason is w.RefusalReason.NOT_READY
     for asked in (

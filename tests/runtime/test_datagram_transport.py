@@ -11,7 +11,6 @@ from typing import Any, cast
 import pytest
 
 from raftudp.compat.clients.messages import PartsReceived
-from raftudp.compat.clients.previous_replicas import current_answer
 from raftudp.congestion.runs import Run, Segments, cut_runs, split_segments
 from raftudp.consensus.messages import (
     AddressedMessage,
@@ -100,7 +99,7 @@ class Place:
         self.transport.take_identity(identity)
         self.transport.cluster = CLUSTER
         for known in (ME, PEER, STRANGER):  # the meeting has tests of its own
-            self.transport.versions.accepted[known.instance_id[:15] + b"!"] = None
+            self.transport.versions.accepted.add(known.instance_id[:15] + b"!")
 
     def send(self, receiver: ServerId) -> Datagram:
         """Send any message, and take its datagram from the socket."""
@@ -462,7 +461,7 @@ def test_runs_of_an_application(me: Place) -> None:
 
 
 def test_an_old_client_gets_packed_figures(me: Place) -> None:
-    """It accepts only 16. A new client unpacks those of the previous release."""
+    """It accepts only 16."""
     figures = {"level": 3, "level_supported": 6, "loss:0": 0, "loss:1": 1_000}
     me.transport.figures = figures | {f"other{number}": 0 for number in range(18)}
     old = ServerId("", b"client-process-1")
@@ -472,7 +471,6 @@ def test_an_old_client_gets_packed_figures(me: Place) -> None:
     told = decode_answer(DatagramDecryptor(KEYS).decrypt(me.wire.sent[0][0]).body)
     assert isinstance(told, DiagnosisAnswer) and len(told.figures) == 16
     assert dict(told.figures[:2]) == {"levels": 6_003, "follower_losses": 1 + (1_001 << 10)}
-    assert dict(current_answer(told).figures[:4]) == figures
 
 
 def test_a_new_address_of_a_peer_is_used_at_once(me: Place, peer: Place) -> None:

@@ -5,9 +5,8 @@ from __future__ import annotations
 import pytest
 
 from raftudp.compat.clients.messages import PACED
-from raftudp.compat.peers import packed
 from raftudp.compat.releases import PREVIOUS
-from raftudp.consensus.messages import AddressedMessage, Message, TimeoutNow, acceptance, rejection
+from raftudp.consensus.messages import Message, TimeoutNow
 from raftudp.encoding import cbor
 from raftudp.replica.received import AnswerTo, Origin
 from raftudp.runtime.transport.peer_versions import (
@@ -18,13 +17,11 @@ from raftudp.runtime.transport.peer_versions import (
 )
 from raftudp.version import reported_version
 from raftudp.wire.client_messages import Answer, Part, Status
-from raftudp.wire.codec import decode_message, decode_request, encode_answer, encode_message
-from raftudp.wire.envelope import DatagramDecryptor
+from raftudp.wire.codec import decode_request, encode_answer
+from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, Kind
 from tests.replica.in_memory_cluster import CLUSTER
 from tests.runtime.test_datagram_transport import HOME, KEYS, ME, OTHER_CLUSTER, PEER, Place
 from tests.wire.test_sizes import largest_status
-
-ACCEPTANCE = acceptance(1, 2, 3, 4, 6)
 
 
 class Meeting:
@@ -83,7 +80,7 @@ def test_the_status_of_a_large_cluster_comes_in_parts(transfer: int) -> None:
     assert len(meeting.take_sent()) == 3
 
 
-@pytest.mark.parametrize("version", ["0.1.0", "0.5.0+native"])
+@pytest.mark.parametrize("version", ["0.1.0", "0.6.0+native"])
 def test_a_peer_that_is_too_old_is_ignored_and_watched(version: str) -> None:
     """It counts as running until it is silent, or another process has its address."""
     meeting = Meeting()
@@ -103,7 +100,7 @@ def test_a_peer_that_is_too_old_is_ignored_and_watched(version: str) -> None:
 def test_a_pause_of_this_replica_is_no_silence_of_the_peer() -> None:
     """Otherwise this replica would be ready, and a rollout would stop the next one."""
     meeting = Meeting()
-    assert not (meeting.hear() or meeting.tell("0.5.0"))
+    assert not (meeting.hear() or meeting.tell("0.6.0"))
     for now_us in (2 * RUNNING_US, 2 * RUNNING_US + WATCH_INTERVAL_US):
         meeting.versions.watch(now_us)
         assert meeting.versions.too_old == {"peer"}
@@ -113,7 +110,7 @@ def test_a_pause_of_this_replica_is_no_silence_of_the_peer() -> None:
 def test_a_silent_peer_is_asked_until_it_is_replaced(has_answered: bool) -> None:
     """A follower sends nothing to another one, also not after a loss or a broken link."""
     meeting = Meeting()
-    assert not (meeting.hear() or (has_answered and meeting.tell("0.5.0")))
+    assert not (meeting.hear() or (has_answered and meeting.tell("0.6.0")))
     meeting.take_sent()
     for meeting.now_us in (RUNNING_US, 2 * RUNNING_US, 3 * RUNNING_US):
         meeting.versions.watch(meeting.now_us)
@@ -135,7 +132,7 @@ def test_a_server_of_another_cluster_is_not_asked() -> None:
 def test_a_server_that_is_too_old_learns_of_a_recovery() -> None:
     """The core answers its messages with a notice. Otherwise it could go on serving its epoch."""
     meeting = Meeting()
-    assert not meeting.hear() and not meeting.tell("0.5.0")
+    assert not meeting.hear() and not meeting.tell("0.6.0")
     meeting.me.transport.cluster = CLUSTER._replace(epoch=2)
     assert meeting.hear()
 
@@ -148,26 +145,11 @@ def test_a_server_of_a_later_epoch_is_asked() -> None:
     assert meeting.hear() and meeting.me.transport.refused == {"misaddressed": 1}
 
 
-def test_a_peer_that_goes_back_gets_the_packed_form_again() -> None:
-    """It is the same instance. The metrics have one label for both forms."""
+def test_the_sender_of_an_unknown_message_is_asked() -> None:
+    """A follower of 0.6.0 may send nothing but its own form of AppendEntriesResponse."""
     meeting = Meeting()
-    for number, version in enumerate([PREVIOUS, reported_version()] * 2):
-        meeting.restart_peer(b"%d" % number)
-        assert not meeting.hear() and meeting.tell(version)
-        meeting.me.transport.send_messages([AddressedMessage(ME, PEER, CLUSTER, ACCEPTANCE)])
-        is_todays = meeting.take_sent()[-1] == encode_message(ACCEPTANCE)
-        assert is_todays == (version != PREVIOUS)
-    assert meeting.me.transport.sent == {type(ACCEPTANCE): 4}
-
-
-@pytest.mark.parametrize(
-    ("message", "fields"),
-    [
-        (ACCEPTANCE, (1, 2, True, 3, 4, 0, 6)),
-        (rejection(1, 2, 3, (4, 5), 6), (1, 2, False, 6, 3, 4, 5)),
-    ],
-)
-def test_the_packed_form(message: Message, fields: tuple[int, ...]) -> None:
-    """It is what 0.6.0 sends and reads."""
-    assert packed(message) == fields
-    assert decode_message(cbor.encode((2, *fields))) == message
+    body = cbor.encode((2, 1, 2, True, 3, 4, 0, 6))
+    meeting.peer.send(ME)  # so that its answer has another number than this datagram
+    encryptor = DatagramEncryptor(KEYS, meeting.peer.process)
+    assert not meeting._open(encryptor.encrypt(Kind.SERVER, PEER, ME, CLUSTER, body))
+    assert not meeting.tell("0.6.0") and meeting.versions.too_old == {"peer"}

@@ -6,7 +6,7 @@ import pytest
 
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import DecodeError
-from raftudp.feature_level import FLOOR, RESTORES
+from raftudp.feature_level import RESTORES, SERVING_LEVEL
 from raftudp.limits import (
     CODE_PREFIX,
     KEY_BYTES_MAXIMUM,
@@ -113,7 +113,7 @@ def test_a_new_restore_replaces_the_pending_one() -> None:
     assert run(state, block(1), SWITCH, CancelRestore(9)) == [Outcome.ABSENT] * 3
     assert state.restore and state.restore.is_closed and not state.restore.keys
     assert run(state_with(c.Put(b"", b"")), first) == [Outcome.DIFFERENT]
-    assert run(state_with(level=FLOOR), first) == [Outcome.INVALID]
+    assert run(state_with(level=SERVING_LEVEL), first) == [Outcome.INVALID]
 
 
 @pytest.mark.parametrize(
@@ -242,12 +242,16 @@ def test_a_snapshot_has_the_restore_that_was_pending_at_the_freeze(end: Operatio
 
 def test_a_snapshot_of_the_floor_has_no_restore_but_can_take_one() -> None:
     """A block must follow the record of its restore, once."""
-    old = state_with(c.Put(b"old", b""), level=FLOOR)
-    state = through_stream(read_all(old.freeze()), old.last_applied, FLOOR)
+    old = state_with(c.Put(b"old", b""), level=SERVING_LEVEL)
+    state = through_stream(read_all(old.freeze()), old.last_applied, SERVING_LEVEL)
     state.apply_level(state.last_applied + 1, RESTORES)
     run(state, BEGIN, block(0, b"a"))
     *first, head, saved, revisions, parts = read_all(state.freeze())
-    for level, pending in [(FLOOR, [head]), (RESTORES, [saved]), (RESTORES, [head, saved, saved])]:
+    for level, pending in [
+        (SERVING_LEVEL, [head]),
+        (RESTORES, [saved]),
+        (RESTORES, [head, saved, saved]),
+    ]:
         with pytest.raises(DecodeError):
             through_stream([*first, *pending, revisions, parts], state.last_applied, level)
     assert run(state, SWITCH) == [Outcome.DONE] and values(state) == {b"a": b"saved"}

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from raftudp.compat.clients.answers import BY_TYPE
-from raftudp.compat.clients.previous_replicas import current_answer
 from raftudp.encoding import cbor
 from raftudp.wire.client_messages import LeaderHint, RefusalReason, WriteRefused
 from raftudp.wire.codec import decode_answer, encode_answer
@@ -21,7 +20,6 @@ def test_older_clients_read_that_the_write_is_too_large() -> None:
     that no write has.
     """
     old = BY_TYPE[WriteRefused](REFUSED)
-    assert current_answer(old) == REFUSED
     _, _, attempt, reason, _, sequences = cbor.decode(encode_answer(old))  # type: ignore[misc]  # an array
     assert (attempt, reason) == (7, 7)
     assert sequences[:2] == (3, 4)
@@ -31,4 +29,4 @@ def test_older_clients_read_that_the_write_is_too_large() -> None:
 def test_a_write_that_is_too_large_stays_so() -> None:
     """The real TOO_LARGE has no such number."""
     too_large = REFUSED._replace(reason=RefusalReason.TOO_LARGE)
-    assert current_answer(BY_TYPE[WriteRefused](too_large)) == too_large
+    assert BY_TYPE[WriteRefused](too_large) == too_large

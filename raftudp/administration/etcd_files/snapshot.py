@@ -22,7 +22,7 @@ from raftudp.common.sizes import size_text
 from raftudp.common.sqlite import replace_rows
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import BackupError, DecodeError
-from raftudp.feature_level import FLOOR
+from raftudp.feature_level import BACKUP_LEVEL
 from raftudp.limits import (
     BACKUP_BLOCK_BYTES,
     DIGEST_BYTES,
@@ -264,7 +264,7 @@ class EtcdSnapshot:
             term=0,
             keys=keys,
             size_bytes=self._bolt.size_bytes,
-            level=FLOOR,
+            level=BACKUP_LEVEL,
             revision=revision,
             leases=leases,
             memory_bytes=int(data_bytes) + KEY_MEMORY_BYTES * (keys + leases),

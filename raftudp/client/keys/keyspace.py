@@ -30,7 +30,6 @@ from raftudp.client.keys.types import (
 from raftudp.client.keys.watches import NO_HISTORY, Position, WatchProgress
 from raftudp.client.requests import (
     Get,
-    KnownLevel,
     Operation,
     PageSink,
     Question,
@@ -43,7 +42,6 @@ from raftudp.client.results import (
     Changes,
     Executed,
     Found,
-    LevelAtLeast,
     RangeKeys,
     Swapped,
     Value,
@@ -61,7 +59,6 @@ from raftudp.errors import (
     NotDone,
     RestoreInProgress,
 )
-from raftudp.feature_level import FLOOR
 from raftudp.limits import (
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
@@ -87,7 +84,6 @@ from raftudp.store.keys.records import KeyValue
 from raftudp.store.keys.visibility import USER_KEYS
 from raftudp.wire import client_messages as wire
 
-_NOTHING: Final = Txn()
 _NO_KEYS: Final = commands.GetRange(b"", b"", 0, False)
 
 Outcomes: TypeAlias = Sequence[Value | ClientError]
@@ -127,13 +123,11 @@ class Keyspace:
         self._result_of = result_of
         self._timeout_s = timeout_s
         self._cluster = cluster
-        self._floor_in: Cluster | None = None
-        """The recovery epoch whose log is known to have the floor."""
         self._long_comparisons = long_comparisons or nullcontext()
 
     async def enable(self, *, timeout: float | None = None) -> int:
-        """Raise the feature level, unless the log has it. Returns the current revision."""
-        return (await self.execute(_NOTHING, timeout)).revision
+        """Open the session with a write that changes nothing. Returns the current revision."""
+        return (await self.execute(Txn(), timeout)).revision
 
     async def revision(self, *, stale: bool = False, timeout: float | None = None) -> int:
         """The current revision."""
@@ -157,34 +151,20 @@ class Keyspace:
         self, wanted: Range, *, stale: bool = False, timeout: float | None = None
     ) -> RangeResult:
         """Read keys at one revision. With `stale`, any replica answers."""
-        if not self.is_prepared(wanted, stale=stale):
-            await self._learn_floor(timeout)
-        timeout_s = call_timeout(timeout, self._timeout_s)
-        while True:
-            read, cluster = self.range_request(wanted, stale=stale)
-            if result := self.range_result(wanted, cluster, await self._result_of(read, timeout_s)):
-                return result
+        read = self.range_request(wanted, stale=stale)
+        outcome = await self._result_of(read, call_timeout(timeout, self._timeout_s))
+        return self.range_result(wanted, outcome)
 
-    def is_prepared(self, wanted: Range, *, stale: bool) -> bool:
-        """Whether `range_request` knows the cheapest operation. Otherwise `range` finds it."""
-        return stale or self._knows_floor or not _is_plain_key(wanted)
-
-    def range_request(
-        self, wanted: Range, *, stale: bool
-    ) -> tuple[Get | ReadRange, Cluster | None]:
-        """The operation for a range, and the recovery epoch that it relies on, if any."""
-        if not stale and _is_plain_key(wanted) and self._knows_floor:
+    def range_request(self, wanted: Range, *, stale: bool) -> Get | ReadRange:
+        """The operation for a range."""
+        if not stale and _is_plain_key(wanted):
             # A get tells the same. Gets share datagrams, and cost much less.
-            return Get(wanted.key, False), self._floor_in
-        return ReadRange(ranges.fetch_of(wanted), max(wanted.revision, 0), stale=stale), None
+            return Get(wanted.key, False)
+        return ReadRange(ranges.fetch_of(wanted), max(wanted.revision, 0), stale=stale)
 
-    def range_result(
-        self, wanted: Range, cluster: Cluster | None, outcome: Value | ClientError
-    ) -> RangeResult | None:
-        """The result of `range_request`. None if the range must be read again."""
+    def range_result(self, wanted: Range, outcome: Value | ClientError) -> RangeResult:
+        """The result of `range_request`."""
         if isinstance(outcome, Found):
-            if self._cluster() != cluster:  # a recovery may have lost the level
-                return None
             items = () if outcome.item is None else (_key_value(outcome.item),)
             return RangeResult(outcome.applied_index, items, False, len(items))
         found = value_or_raise(outcome, RangeKeys)
@@ -471,16 +451,6 @@ class Keyspace:
             if not more:
                 return
             first = prefix_end(min(filter(page.keys[-1].startswith, within)))
-
-    @property
-    def _knows_floor(self) -> bool:
-        """Whether the log is known to have the floor."""
-        return self._floor_in is not None and self._floor_in == self._cluster()
-
-    async def _learn_floor(self, timeout: float | None) -> None:
-        """Ask the session. Nothing is sent."""
-        if (await self.call(KnownLevel(), LevelAtLeast, timeout)).level >= FLOOR:
-            self._floor_in = self._cluster()
 
     async def time_to_live(
         self, lease: int, *, with_keys: bool = False, timeout: float | None = None

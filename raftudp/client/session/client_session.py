@@ -24,7 +24,6 @@ from raftudp.client.requests import (
     Administer,
     AskMachine,
     Get,
-    KnownLevel,
     ListKeys,
     Operation,
     Question,
@@ -33,7 +32,7 @@ from raftudp.client.requests import (
     Release,
     check_limits,
 )
-from raftudp.client.results import LevelAtLeast, Value
+from raftudp.client.results import Value
 from raftudp.client.session.address_requests import AddressRequests
 from raftudp.client.session.administrative_requests import PendingAction
 from raftudp.client.session.change_requests import PendingChanges, WatchedServers
@@ -49,12 +48,12 @@ from raftudp.client.session.response_timer import ResponseTimers
 from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
 from raftudp.client.session.timers import Deadlines, Timers
 from raftudp.client.session.writes import RECOVERED, RENEWALS, PendingWrite, Writes
-from raftudp.compat.clients import previous_replicas
+from raftudp.compat.releases import is_too_old
 from raftudp.congestion.runs import Run
 from raftudp.diagnosis.commands import NOWHERE, Places
 from raftudp.errors import ClientError, NoAnswer, NotDone
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN, IDENTIFIER_BYTES
-from raftudp.store.commands import Put, Transaction
+from raftudp.store.commands import Outcome, Put, Transaction
 from raftudp.store.keys.commands import PlainPut, Txn
 from raftudp.wire.client_messages import (
     AddressAnswer,
@@ -71,6 +70,7 @@ from raftudp.wire.client_messages import (
     StatusAnswer,
     WriteAnswer,
     WriteRefused,
+    WriteResult,
 )
 from raftudp.wire.codec import decode_answer, encode_request
 
@@ -109,13 +109,12 @@ class Session:
         self._completions: list[Completion] = []
         self._timers = Timers()
         self.roster = Roster(tuple(dict.fromkeys(servers)), places)
-        self._numbers = count(previous_replicas.FIRST_NUMBER)
+        self._numbers = count(1)
         self._on_recovery = on_recovery
         self._encode = encode
         self._transport = RequestTransport(
             self._timers, random, body_bytes, self.roster.cluster_at, encode
         )
-        self._transport.is_current = self.roster.is_current
         self._search = LeaderSearch(
             roster=self.roster,
             timers=self._timers,
@@ -189,8 +188,6 @@ class Session:
                 PendingChanges(submission, operation, self._watched, self._deadlines)
             case Administer():
                 PendingAction(submission, operation, self._client_name)
-            case KnownLevel():
-                self._complete(handle, LevelAtLeast(self._writes.level))
             case Release(_, cluster) if cluster not in (None, self.roster.cluster):
                 self._complete(handle, NotDone(RECOVERED))
             case Release():
@@ -220,8 +217,6 @@ class Session:
 
     def receive_answer(self, source: AnswerSource, answer: Answer, now_us: int) -> None:
         """Process an authentic answer that is already decoded."""
-        if type(answer) in previous_replicas.CHANGED_ANSWERS:
-            answer = previous_replicas.current_answer(answer)
         server = self._server_of(source, answer)
         if isinstance(answer, HelloAnswer) and answer.is_open:
             self.roster.note_open(source.cluster)
@@ -243,7 +238,7 @@ class Session:
             self._served(source)
         self._dispatch(server, source, answer, now_us)
 
-    def _dispatch(  # noqa: C901, PLR0912  # one case for each answer
+    def _dispatch(  # one case for each answer
         self, server: KnownServer | None, source: AnswerSource, answer: Answer, now_us: int
     ) -> None:
         """Give an answer to its request. Only answers without a number in `pending` have a case."""
@@ -253,12 +248,11 @@ class Session:
                 body = self._transport.receive_part(address, source.process, answer, now_us)
                 if body is not None:
                     self._receive_whole(source, decode_answer(body), now_us)
+            case WriteAnswer(results=(WriteResult(sequence=0, outcome=Outcome.DONE), *_)):
+                # Only a replica that is too old opens a session in this way.
+                self._requests.compat.takes(server, source, answer, now_us)
             case WriteAnswer():
-                writes = self._writes_of(answer.client_id)
-                if server is None or not server.checked_process:
-                    if opened := previous_replicas.opened_session(answer):
-                        writes.receive_session(source, opened)
-                writes.receive_results(source, answer)
+                self._writes_of(answer.client_id).receive_results(source, answer)
             case SessionOpened():
                 self._writes_of(answer.client_id).receive_session(source, answer)
             case Called():
@@ -287,7 +281,11 @@ class Session:
     ) -> None:
         """Record what an answer shows about the servers, also if no request waits for it."""
         if server is not None and isinstance(answer, HelloAnswer | StatusAnswer):
-            if previous_replicas.knows_new_requests(answer):
+            if (
+                answer.protocol
+                if isinstance(answer, HelloAnswer)
+                else not is_too_old(answer.version)
+            ):
                 server.checked_process = source.process
         if isinstance(answer, HelloAnswer):
             self._receive_hello(server, source, answer, now_us)

@@ -16,7 +16,6 @@ from raftudp.client.results import Value
 from raftudp.client.session.administrative_requests import PendingAction
 from raftudp.client.session.pending import PendingRequests, Submission
 from raftudp.errors import ClientError, NoAnswer, NotDone
-from raftudp.feature_level import FLOOR
 from raftudp.store.commands import Call, Operation, RestoreMachine, level_of
 from raftudp.store.restores.commands import BeginRestore
 from raftudp.wire.client_messages import (
@@ -48,24 +47,21 @@ class FeatureGate:
 
     def request_for(self, operation: Operation, submitted_us: int) -> FeatureRequest | None:
         """The request that this write must wait for. None if it can be sent."""
-        if self.level < FLOOR:
-            if request := self._requests.compat.floor.request_for(self, operation, submitted_us):
-                return request
-        if (level := level_of(operation)) > FLOOR and level > self.level:
-            return self.ask(FeatureRequest, RaiseLevel(level), submitted_us)
+        if (level := level_of(operation)) > self.level:
+            return self._ask(RaiseLevel(level), submitted_us)
         if not self.has_machine and (
             isinstance(operation, Call | RestoreMachine)
             or (type(operation) is BeginRestore and operation.machine)
         ):
-            return self.ask(FeatureRequest, StartMachine(), submitted_us)
+            return self._ask(StartMachine(), submitted_us)
         return None
 
-    def ask(self, kind: type[FeatureRequest], action: Action, submitted_us: int) -> FeatureRequest:
+    def _ask(self, action: Action, submitted_us: int) -> FeatureRequest:
         """Start a request, unless one for this action is pending."""
         if action not in self._asked or self._asked[action].is_ended:
             handle = -next(self._requests.numbers)  # callers have positive ones
             submission = Submission(self._requests, handle, submitted_us)
-            self._asked[action] = kind(submission, action, self)
+            self._asked[action] = FeatureRequest(submission, action, self)
         return self._asked[action]
 
 

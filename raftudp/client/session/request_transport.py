@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raftudp.client.session.request_table import SCOPES, Scope
 from raftudp.client.session.timers import Timer, Timers
-from raftudp.compat.clients import previous_replicas
 from raftudp.compat.clients.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged
 from raftudp.congestion.path import NEVER
 from raftudp.congestion.runs import Run
@@ -125,8 +124,6 @@ class RequestTransport:
         `cluster_at` returns the cluster that a request to this server must name.
         """
         self._encode = encode
-        self.is_current: Callable[[str], bool] = lambda _server: False
-        """Whether a server is known to have all requests of this version. The session sets it."""
         self._timers = timers
         self._random = random
         self.body_bytes = body_bytes
@@ -175,8 +172,6 @@ class RequestTransport:
         budget = self.body_bytes(server)
         if cluster is None and SCOPES[type(request)] is Scope.STORE:
             cluster = self._cluster_at(server)
-        if type(request) in previous_replicas.NEW_REQUESTS and not self.is_current(server):
-            request = previous_replicas.previous_request(request)
         body = self._encode(request)
         if len(body) <= budget:
             self._out.append(Outgoing(server, body, cluster, request))

@@ -167,11 +167,6 @@ class Roster:
         server = self.servers.get(address)
         return self.cluster or (None if server is None else server.told_cluster)
 
-    def is_current(self, address: str) -> bool:
-        """Whether the server has all requests of this version. A silent one may have gone back."""
-        server = self.servers.get(address)
-        return bool(server and server.checked_process and not server.unanswered_count)
-
     def handle_hello(self, server: KnownServer, source: AnswerSource, answer: HelloAnswer) -> bool:
         """Process the answer to a Hello. Returns True if the server's process is a new one."""
         changed = server.process != source.process

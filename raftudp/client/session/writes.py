@@ -44,7 +44,6 @@ from raftudp.client.session.window import RequestWindow
 from raftudp.encoding.keyspace import decode_result
 from raftudp.encoding.records import encode_command, encode_put
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown, SessionExpired, StoreFull
-from raftudp.feature_level import FLOOR
 from raftudp.limits import (
     CLIENT_ID_BYTES_SHOWN,
     COMMANDS_PER_REQUEST_MAXIMUM,
@@ -331,11 +330,6 @@ class Writes:
         waiting_count = self.renewals.waiting_count + self.others.waiting_count
         return self._current.room() - waiting_count < SESSION_OUTSTANDING_MAXIMUM // 2
 
-    @property
-    def level(self) -> int:
-        """The highest feature level that a leader has told in this recovery epoch."""
-        return self._gate.level
-
     def has_session(self, client_id: bytes) -> bool:
         """Whether answers for this client ID are for these writes."""
         return client_id in self._sessions
@@ -348,9 +342,7 @@ class Writes:
         write.window.add(write, now_us)
 
     def idle_session(self) -> WriteSession | None:
-        """The session of the next write, if nothing is pending and a put need not wait."""
-        if self._current.opened_at and self._gate.level < FLOOR:
-            return None
+        """The session of the next write, if nothing is pending."""
         return None if self._current.pending or self._requests.by_handle else self._current
 
     def take_over(
@@ -466,7 +458,7 @@ class Writes:
         while session.opened_at and (writes := window.take_new(now_us, session.room())):
             for write in writes:
                 operation = write.operation
-                if type(operation) is not Put or self._gate.level < FLOOR:
+                if type(operation) is not Put:
                     if request := self._gate.request_for(operation, write.submitted_us):
                         self._held[write] = request
                         window.remove(write, is_answered=False)

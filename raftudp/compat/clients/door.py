@@ -27,7 +27,7 @@ TRANSLATED: Final = frozenset(
     {kind for kind, _ in old.REQUESTS.values()} - {old.PartsReceived}
     | {wire.LeaseRequest, wire.Backup}
 )
-"""A client of this version sends their old forms too, until it knows the replica's version."""
+"""A client of 0.7.0 sends their old forms too, until it knows the replica's version."""
 _PAGES: Final = frozenset({wire.RangePage, wire.WatchPage, wire.EventsAnswer})
 
 

@@ -28,18 +28,3 @@ def packed_figures(answer: DiagnosisAnswer) -> DiagnosisAnswer:
         else:
             figures[name] = value
     return answer._replace(figures=tuple(map(Figure._make, figures.items()))[:_FIGURES_MAXIMUM])
-
-
-def unpacked_figures(answer: DiagnosisAnswer) -> DiagnosisAnswer:
-    """Today's form of a replica's answer."""
-    figures: list[Figure] = []
-    for name, value in answer.figures:
-        if name == _LEVELS:
-            figures += Figure(LOG_LEVEL, value % _BASE), Figure(SUPPORTED_LEVEL, value // _BASE)
-        elif name == _LOSSES:
-            for place, loss_name in enumerate(LOSSES):
-                if loss := (value >> (_BITS * place)) % (1 << _BITS):
-                    figures.append(Figure(loss_name, loss - 1))
-        else:
-            figures.append(Figure(name, value))
-    return answer._replace(figures=tuple(figures))

@@ -9,6 +9,7 @@ from raftudp.compat.limits import (
     KEY_BYTES_OLD,
     VALUE_BYTES_OLD,
 )
+from raftudp.feature_level import RESTORES
 from raftudp.limits import COMMAND_BYTES_MAXIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 
 COMMAND_PART_BYTES_MAXIMUM: Final = ENTRY_DATA_BYTES_MAXIMUM
@@ -23,6 +24,7 @@ class StateFormat(NamedTuple):
     """Long records, leases, and the record of revisions."""
     has_advances: bool = True
     """Without them, that record has four numbers."""
+    has_restores: bool = True
     key_bytes_maximum: int = KEY_BYTES_MAXIMUM
     value_bytes_maximum: int = VALUE_BYTES_MAXIMUM
     command_bytes_maximum: int = COMMAND_BYTES_MAXIMUM
@@ -31,6 +33,6 @@ class StateFormat(NamedTuple):
 def format_at(level: int) -> StateFormat:
     """The format at a feature level."""
     if level >= ONE_REVISION:
-        return StateFormat()
+        return StateFormat(has_restores=level >= RESTORES)
     limits = KEY_BYTES_OLD, VALUE_BYTES_OLD, COMMAND_BYTES_OLD
-    return StateFormat(level >= TIMES_TO_LIVE, level >= KEYSPACE, False, *limits)
+    return StateFormat(level >= TIMES_TO_LIVE, level >= KEYSPACE, False, False, *limits)

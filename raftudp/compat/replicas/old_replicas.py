@@ -1,7 +1,7 @@
 """What a session does about replicas that have not said their version.
 
 Up to 0.6.0 only the status has it. That is asked for beside the first request, so no call waits
-for it. If the leader is older than 0.6.0, all reads and writes end with an error. Backups,
+for it. If the leader is older than 0.7.0, all reads and writes end with an error. Backups,
 questions about servers and changes of members go on. An older follower only counts as silent.
 """
 
@@ -15,8 +15,7 @@ from raftudp.client.session.pending import PendingRequest, PendingRequests
 from raftudp.client.session.request_table import REQUESTS, Scope
 from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.client.session.writes import PendingWrite
-from raftudp.compat.releases import is_too_old, too_old_text
-from raftudp.compat.replicas.floor import Floor
+from raftudp.compat.releases import too_old_text
 from raftudp.errors import NotDone
 from raftudp.wire import client_messages as wire
 from raftudp.wire.replica_states import CATCHING_UP
@@ -30,20 +29,16 @@ class OldReplicas:
 
     def __init__(self, requests: PendingRequests) -> None:
         self._requests = requests
-        self.floor: Final = Floor(requests)
         self._versions: WeakKeyDictionary[KnownServer, tuple[bytes, wire.StatusAnswer]] = (
             WeakKeyDictionary()
         )
-        """The process and the latest status of each server."""
+        """The process and the latest status of each server that is too old."""
         self._ask_us: WeakKeyDictionary[KnownServer, int] = WeakKeyDictionary()
         """When each server may be asked again."""
 
     def ask_version(self, server: KnownServer, now_us: int) -> None:
-        """Ask for the status, unless that was just done or has shown a version that works."""
-        known = self._versions.get(server)
-        if (known is None or is_too_old(known[1].version)) and now_us >= self._ask_us.get(
-            server, 0
-        ):
+        """Ask for the status, unless that was just done."""
+        if now_us >= self._ask_us.get(server, 0):
             self._ask_us[server] = now_us + ASK_AGAIN_US
             self._requests.send_once(server.address, wire.Status, now_us)
 
@@ -61,7 +56,8 @@ class OldReplicas:
                 self._versions.pop(server, None)
                 if server is requests.search.leader:
                     self.ask_version(server, now_us)
-            elif is_useless := is_too_old(known[1].version):
+            else:
+                is_useless = True
                 if known[1].role != "leader" and server is not requests.search.leader:
                     server.unanswered_count = 1  # so that requests prefer the others
                 # The requests at other followers may have waited for the leader's version.
@@ -70,15 +66,13 @@ class OldReplicas:
                     if is_asked and self._has_no_other_way(one, status, now_us):
                         self._refuse_all(one, status.version)
         request = requests.by_number.get(getattr(answer, "request", 0))
-        if request is None:
-            return False
-        return (is_useless and not _works_anywhere(request)) or self.floor.holds(request, answer)
+        return is_useless and request is not None and not _works_anywhere(request)
 
     def _has_no_other_way(
         self, server: KnownServer, status: wire.StatusAnswer, now_us: int
     ) -> bool:
         """Whether the server is too old, and no newer leader may serve without it."""
-        if server.checked_process or not is_too_old(status.version):
+        if server.checked_process:
             return False
         if server is self._requests.search.leader:
             return True
@@ -87,8 +81,8 @@ class OldReplicas:
         leader = self._requests.roster.locate(status.leader)
         if leader.checked_process:
             return False
-        if known := self._versions.get(leader):
-            return is_too_old(known[1].version)
+        if leader in self._versions:
+            return True
         self.ask_version(leader, now_us)
         return False
 
@@ -112,7 +106,4 @@ class OldReplicas:
 def _works_anywhere(request: PendingRequest) -> bool:
     if isinstance(request, PendingAction):
         return not isinstance(request.action, _FOR_FEATURES)
-    return request.kind.scope is not Scope.STORE or request.kind in (
-        REQUESTS[wire.Backup],
-        REQUESTS[wire.BackupSaved],
-    )
+    return request.kind.scope is not Scope.STORE or request.kind is REQUESTS[wire.Backup]

@@ -16,7 +16,7 @@ from raftudp.consensus.inputs import CommandsProposed
 from raftudp.consensus.outputs import ServerStatus
 from raftudp.consensus.vocabulary import FIRST_EPOCH, Role
 from raftudp.encoding.keyspace import decode_reading, encode_result
-from raftudp.feature_level import FLOOR
+from raftudp.feature_level import SERVING_LEVEL
 from raftudp.limits import (
     CALL_RESULT_BYTES_MAXIMUM,
     LIST_BYTES_MAXIMUM,
@@ -101,7 +101,7 @@ class KeyspaceRequests:
         """Why all writes and linearizable reads are refused. If this replica can't become the
         leader, the core refuses them and has the better reason.
         """
-        if self.must_wait() or (self._state_machine.level < FLOOR and self._may_lead):
+        if self.must_wait() or (self._state_machine.level < SERVING_LEVEL and self._may_lead):
             return RefusalReason.NOT_READY if self._is_leader else RefusalReason.NOT_LEADER
         return None
 
@@ -109,7 +109,7 @@ class KeyspaceRequests:
         """Whether revisions may have fallen in a recovery, and have not advanced yet."""
         machine = self._state_machine
         is_behind = machine.store.revisions.epoch < self.epoch
-        self.is_advance_wanted = is_behind and machine.level >= FLOOR
+        self.is_advance_wanted = is_behind and machine.level >= SERVING_LEVEL
         return is_behind
 
     def core_inputs(self, now_us: int) -> list[CommandsProposed]:

@@ -24,7 +24,7 @@ from raftudp.consensus.reading import ROUND_WAIT_US
 from raftudp.consensus.state import NEVER
 from raftudp.consensus.vocabulary import FIRST_EPOCH
 from raftudp.errors import DecodeError
-from raftudp.feature_level import FLOOR
+from raftudp.feature_level import SERVING_LEVEL
 from raftudp.limits import (
     KIB,
     PENDING_READS_MAXIMUM,
@@ -376,7 +376,7 @@ class Reads:
         assert batch.read_index is not None
         is_early = batch.read_index > self._state_machine.last_applied
         is_searched = batch.read_index <= self._unapplied.searched
-        if is_early and not is_searched and self._state_machine.level >= FLOOR:
+        if is_early and not is_searched and self._state_machine.level >= SERVING_LEVEL:
             return self._unapplied.search(batch.read_index, allowance)
         origin, one = read = batch.urgent.popleft()
         if not batch.urgent:
@@ -399,7 +399,7 @@ class Reads:
         index is not applied yet.
         """
         machine, keyspace, unapplied = self._state_machine, self._keyspace, self._unapplied
-        if is_early and machine.level < FLOOR:
+        if is_early and machine.level < SERVING_LEVEL:
             self._responses.add_refused(origin, RefusalReason.NOT_READY, one.request)
             return REFUSAL_WORK
         if keyspace.epoch > FIRST_EPOCH and (reason := keyspace.refusal_of_all()):

@@ -15,7 +15,7 @@ from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.vocabulary import FIRST_EPOCH, Cluster
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import DecodeError
-from raftudp.feature_level import FLOOR
+from raftudp.feature_level import SERVING_LEVEL
 from raftudp.limits import (
     PENDING_WRITES_MAXIMUM,
     SMALL_WORK,
@@ -226,8 +226,8 @@ class WriteRequests:
         pending = ProposedWrite(origin, write.attempt, now_us, self._proposal, [])
         is_application = origin.is_application
         keys, is_checked = pending.keys, refusal is not None or is_application
-        is_below_floor, held = state_machine.level < FLOOR, None
-        if is_below_floor or self._keyspace.epoch > FIRST_EPOCH:
+        is_level_too_low, held = state_machine.level < SERVING_LEVEL, None
+        if is_level_too_low or self._keyspace.epoch > FIRST_EPOCH:
             held = self._keyspace.refusal_of_all()
         commands, work = self._read_commands(write)
         work += CHANGE_WORK * len(commands) * is_application
@@ -242,8 +242,8 @@ class WriteRequests:
                 if all_pending[key].proposal == self._proposal:
                     keys.append(key)
             elif (result := state_machine.result_of(*key)) is not None:
-                # Below the floor, its revision is not known yet. The client asks again.
-                if not is_below_floor or type(operation) is OpenSession:
+                # At such a level, its revision is not known yet. The client asks again.
+                if not is_level_too_low or type(operation) is OpenSession:
                     work += self._answer(origin, key, result, now_us, operation)
             elif write.process != self._process:
                 # The earlier process may have refused this write, so that its client reported "not

@@ -20,7 +20,6 @@ from raftudp.consensus.outputs import PieceReceived, PieceToSend
 from raftudp.consensus.vocabulary import Index, ServerId, SnapshotHead
 from raftudp.encoding.snapshots import SnapshotDecoder, SnapshotEncoder, encode_slice
 from raftudp.errors import DecodeError
-from raftudp.feature_level import RESTORES
 from raftudp.limits import (
     DATAGRAMS_PER_WAKEUP,
     REORDER_BYTES_MAXIMUM,
@@ -292,9 +291,9 @@ class _Transfer:
             raise DecodeError("an incomplete snapshot")
 
     def _shared(self, arrived: Slice) -> Slice:
-        """Only the end of a snapshot shows whether it has a restore, so its level decides."""
-        present, head = self._present, self._decoder.head
-        if present is None or head is None or head.level < RESTORES:
+        """Done for each snapshot, because only its end shows whether it has a restore."""
+        present = self._present
+        if present is None:
             return arrived
         return shared(arrived, present.store, present.restore)
 

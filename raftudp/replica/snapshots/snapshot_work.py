@@ -16,11 +16,7 @@ from raftudp.consensus.outputs import Outputs, PieceToSend
 from raftudp.consensus.server import Server
 from raftudp.consensus.state import NEVER
 from raftudp.consensus.vocabulary import Cluster, ServerId, SnapshotHead
-from raftudp.limits import (
-    SNAPSHOT_BACKLOG_BYTES,
-    SNAPSHOT_NUMBER_FIRST,
-    SNAPSHOTS_PER_PROCESS_BITS,
-)
+from raftudp.limits import SNAPSHOT_BACKLOG_BYTES, SNAPSHOTS_PER_PROCESS_BITS
 from raftudp.replica.scheduling.alarms import NOW, Alarm
 from raftudp.replica.snapshots.backup_requests import Backups
 from raftudp.replica.snapshots.compaction import Compaction
@@ -57,7 +53,7 @@ class SnapshotWork:
         self._state_machine = state_machine
         # The term is in the high bits. A server that restarts and leads again has a higher term, so
         # the numbers of snapshots never repeat.
-        number = server.status(0).term << SNAPSHOTS_PER_PROCESS_BITS | SNAPSHOT_NUMBER_FIRST
+        number = server.status(0).term << SNAPSHOTS_PER_PROCESS_BITS
         self._outgoing = OutgoingSnapshots(state_machine, number)
         self._incoming = IncomingSnapshots(make_state_machine, files, state_machine)
         self.backups = Backups(state_machine)

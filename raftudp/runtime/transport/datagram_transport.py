@@ -5,7 +5,7 @@ what is sent, and counts both.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -93,8 +93,6 @@ class DatagramTransport:
             socket, datagram_bytes_maximum, self._probe_for_client, self._probe_at
         )
         self.versions: Final = PeerVersions(self._send_request)
-        self._translations: dict[str, Callable[[Message], Message] | None] = {}
-        """By a peer's name: the one for its process that was heard last."""
         self._noted: dict[str, object] = {}
         """By a peer's name: the source and the time of the latest `_note_heard`."""
         self.paths_deadline_us = NEVER
@@ -180,13 +178,12 @@ class DatagramTransport:
             return
         if message is None:
             self.refused["malformed"] += 1
+            if process not in self.versions.accepted and cluster == self.cluster:
+                self.versions.hold(process, sender.name, [], address, now_us)  # it may be too old
             return
         self.received[message_class] += count
         addressed = AddressedMessage(sender, receiver, cluster, message)
-        if process in self.versions.accepted:
-            self._translations[sender.name] = self.versions.accepted[process]
-            arrivals.addressed_messages.append(addressed)
-        elif self._is_of_earlier_epoch(opened):  # the core only tells it of the recovery
+        if process in self.versions.accepted or self._is_of_earlier_epoch(opened):
             arrivals.addressed_messages.append(addressed)
         elif not self._hold(opened, addressed, address, now_us):
             self.refused["misaddressed"] += count
@@ -318,9 +315,7 @@ class DatagramTransport:
                 self.without_address += count
                 continue
             self.sent[message_class] += count
-            translate = self._translations.get(receiver.name)
-            sent = message if translate is None else translate(message)
-            messages.append(((address, (kind, sender, receiver, cluster)), sent))
+            messages.append(((address, (kind, sender, receiver, cluster)), message))
         self._socket.send_batch(encrypt_messages(self._encryptor, messages))
 
     def send_answers(self, answers: Sequence[AnswerTo]) -> None:
@@ -407,6 +402,6 @@ class DatagramTransport:
         elif isinstance(answer, PartsArrived):
             self._peer_paths.acknowledge(opened.sender.name, answer, now_us)
             self.paths_deadline_us = 0  # its size may have changed
-        elif held := self.versions.handle_answer(opened.process, answer, now_us):
-            self._translations[opened.sender.name] = self.versions.accepted[opened.process]
+        else:
+            held = self.versions.handle_answer(opened.process, answer, now_us)
             arrivals.addressed_messages.extend(held)

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import Any, Final
 
-from raftudp.compat import peers, releases
+from raftudp.compat import releases
 from raftudp.compat.clients.parts import PartReceiver
 from raftudp.congestion.runs import message_of
 from raftudp.consensus.messages import AddressedMessage
@@ -58,10 +58,8 @@ class PeerVersions:
         self._processes: dict[bytes, _Process] = {}
         self._parts = PartReceiver()
         self._numbers = count(1)
-        self.accepted: Final[dict[bytes, Callable[[Any], Any] | None]] = {}
-        """The processes whose messages count, with the translation of messages for each. None if it
-        needs none.
-        """
+        self.accepted: Final[set[bytes]] = set()
+        """The processes whose messages count."""
         self.too_old: frozenset[str] = frozenset()
         """The names of the running replicas whose messages are ignored."""
 
@@ -79,7 +77,7 @@ class PeerVersions:
             if len(self._processes) == PROCESSES_MAXIMUM:
                 oldest = next(iter(self._processes))
                 del self._processes[oldest]
-                self.accepted.pop(oldest, None)
+                self.accepted.discard(oldest)
             known = _Process(name, address, now_us, now_us - ASK_INTERVAL_US)
             self._processes[process] = known
         known.address, known.heard_us = address, now_us
@@ -107,7 +105,7 @@ class PeerVersions:
         known.held.clear()
         known.heard_us, known.is_too_old = now_us, releases.is_too_old(answer.version)
         if not known.is_too_old:
-            self.accepted[process] = peers.packed if releases.is_previous(answer.version) else None
+            self.accepted.add(process)
         for earlier, other in list(self._processes.items()):
             if other is not known and earlier not in self.accepted:
                 # Only one process has an address, but two may run with one name.
@@ -142,4 +140,4 @@ class PeerVersions:
 
 def too_old_finding(names: Sequence[str]) -> Finding:
     """What a replica in the state `PEERS_TOO_OLD` reports."""
-    return Finding(PEERS_TOO_OLD, peers.refusal_text(names), servers=tuple(names))
+    return Finding(PEERS_TOO_OLD, releases.refusal_text(names), servers=tuple(names))

@@ -63,6 +63,12 @@ EARLIER_NAMES: Final = {
     "rebind": "second-cluster-joined",
     "recovery-keeps-its-level": "floor-only-in-new-clusters",
     "vacated-filled-again": "replaced-instance-returns",
+    # Only the feature level keeps from the previous release what it can't read.
+    "answer-not-translated": "level-raised-early",
+    "rejection-translated-as-acceptance": "level-raised-early",
+    "request-not-translated": "level-raised-early",
+    "response-not-translated": "level-raised-early",
+    "translated-watch-skips-a-revision": "level-raised-early",
 }
 """Released names, which stay accepted. If another rule has replaced theirs, they name its bug."""
 

@@ -11,7 +11,7 @@ from raftudp.administration.restore_steps import RestoreSteps, SavePresent
 from raftudp.consensus import levels
 from raftudp.consensus.inputs import OpenRequested
 from raftudp.consensus.server import Server
-from raftudp.feature_level import FLOOR
+from raftudp.feature_level import SERVING_LEVEL
 from raftudp.limits import ACCESS_PREFIX, LOCK_PREFIX
 from raftudp.replica.expiry.ttl_expiry import TtlExpiry
 from raftudp.replica.requests import read_requests
@@ -87,7 +87,7 @@ def _without_placeholder(self: Server, request: OpenRequested, now_us: int) -> N
 @replaces(ClientService, "_is_readable")
 def _before_opening(self: ClientService) -> bool:
     """It answers stale reads before it is open."""
-    return self._state_machine.level >= FLOOR
+    return self._state_machine.level >= SERVING_LEVEL
 
 
 @bug("restore-brings-token-back", WRONG_DATA, script=schedules.revoked_token)

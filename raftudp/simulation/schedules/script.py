@@ -17,7 +17,7 @@ from raftudp.consensus.recovered import RecoveredState
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import EntryKind, Role
 from raftudp.encoding.records import encode_command
-from raftudp.feature_level import FLOOR
+from raftudp.feature_level import SERVING_LEVEL
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.clients import enlarged
 from raftudp.simulation.late_upgrade import append_in_parts
@@ -302,7 +302,7 @@ class Script:
         put = Put(key.encode(), bytes(int(value_bytes)))
         command = Command(self._session.to_bytes(16), self._session, self._puts, 1, put)
         state = self.cluster.machines[name].state
-        if state.log.level < FLOOR and int(value_bytes) > LARGE_COMMAND_BYTES:
+        if state.log.level < SERVING_LEVEL and int(value_bytes) > LARGE_COMMAND_BYTES:
             append_in_parts(state, command)
             self.cluster.step(name)
         else:
