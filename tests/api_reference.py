@@ -49,7 +49,7 @@ INTERNAL = {
     *("progress", "is_released", "client_closed", "ask_to_stop", "check_time"),  # of Held
     *("take", "is_client_closed", "may_be_taken"),  # of Lock
     *("processes", "create", "close_clients", "wait_until_answering"),  # of LocalCluster
-    "with_numbers",
+    *("Client.keys", "AsyncClient.keys", "with_numbers"),
     *("of_setting", "because", "without_advice", "setting", "outcome"),  # of errors
 }
 """Members that only other modules of raftudp use."""
@@ -119,7 +119,8 @@ def members(kind: type) -> dict[str, tuple[str, str]]:
     found: dict[str, tuple[str, str]] = {}
     for base in reversed(kind.__mro__):
         is_elsewhere = base is not kind and base.__name__ in raftudp.__all__
-        if is_elsewhere or not base.__module__.startswith("raftudp."):
+        is_for_old_programs = base.__module__.startswith("raftudp.compat.")
+        if is_elsewhere or is_for_old_programs or not base.__module__.startswith("raftudp."):
             continue
         body = definition(base).body
         found |= {name: (text, docstring) for name, text, docstring in attributes(body)}
@@ -131,6 +132,7 @@ def members(kind: type) -> dict[str, tuple[str, str]]:
                 found |= {name: (text, about) for name, text, about in attributes(node.body)}
             if node.name != "__init__" or name in CREATED_BY_USERS:
                 declaration = with_values(signature(node, name), base)
+                found.pop(name, None)  # an override has the place that its own class gives it
                 found[name] = declaration, ast.get_docstring(node) or ""
     return {name: one for name, one in found.items() if is_public(kind, name)}
 

@@ -7,7 +7,7 @@ import builtins
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from functools import cached_property, partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Self, TypeVar
 
 from raftudp.client import calls, methods
 from raftudp.client.calls import (
@@ -86,7 +86,7 @@ class AsyncClient(ClientBase):
         self._loop = asyncio.get_running_loop()
         self._link = self._open_link(self._wake)
         self._outcomes: dict[int, asyncio.Future[Value | ClientError]] = {}
-        self._receivers: dict[int, Receiver] = {}
+        self._raftudp_receivers: dict[int, Receiver] = {}
         """For the operations that no task awaits."""
         self._next_turn: asyncio.Handle | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -97,7 +97,7 @@ class AsyncClient(ClientBase):
         self._loop.add_reader(self._link.socket.fileno(), self._turn)
         return self._link
 
-    async def __aenter__(self) -> AsyncClient:
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -142,9 +142,9 @@ class AsyncClient(ClientBase):
         for outcome in self._outcomes.values():
             if not outcome.done():
                 outcome.set_result(ClientError(why))
-        for receive in self._receivers.values():
+        for receive in self._raftudp_receivers.values():
             receive(ClientError(why))
-        self._receivers = dict.fromkeys(self._receivers, lambda _outcome: None)
+        self._raftudp_receivers = dict.fromkeys(self._raftudp_receivers, lambda _outcome: None)
 
     def _end_after_fork(self) -> None:
         """Close this copy in a forked process, and keep the parent's open.
@@ -174,7 +174,7 @@ class AsyncClient(ClientBase):
     def _complete(self, completions: Iterable[Completion]) -> None:
         for handle, value in completions:
             if (outcome := self._outcomes.pop(handle, None)) is None:
-                self._receivers.pop(handle)(value)
+                self._raftudp_receivers.pop(handle)(value)
             elif not outcome.done():
                 outcome.set_result(value)
 
@@ -373,7 +373,7 @@ class AsyncClient(ClientBase):
     ) -> AbstractAsyncContextManager[None]:
         """Keep a key during an `async with` block. See `Client.present`."""
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        return self._keeper.keep(PresenceJob(key, value, ttl, timeout_s), None)
+        return self._keeper.block(lambda: (PresenceJob(key, value, ttl, timeout_s), None))
 
     async def run_as_leader(
         self,
@@ -399,7 +399,14 @@ class AsyncClient(ClientBase):
         """A lock that only one client can hold at a time, for `async with`. See `Client.lock`."""
         timeout_s, waits = calls.lock_timeout(timeout, self._timeout_s, wait=wait)
         return AsyncLock(
-            self._keeper, name, timeout_s, waits=waits, ttl=ttl, owner=owner, hold=hold
+            self._keeper,
+            self._cluster,
+            name,
+            timeout_s,
+            waits=waits,
+            ttl=ttl,
+            owner=owner,
+            hold=hold,
         )
 
     def _cluster(self) -> Cluster | None:
@@ -416,14 +423,16 @@ class AsyncClient(ClientBase):
     ) -> AbstractAsyncContextManager[AsyncLease]:
         """A lease that is kept alive during an `async with` block. See `Client.lease`."""
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        return self._keeper.keep(*new_lease(AsyncLease, ttl, lease_id, timeout_s, self._own_locks))
+        new_job = partial(new_lease, AsyncLease, ttl, lease_id, timeout_s, self._own_locks)
+        return self._keeper.block(new_job)
 
     def keep_lease_alive(
         self, lease: LeaseOrId, *, timeout: float | None = None
     ) -> AbstractAsyncContextManager[AsyncLease]:
         """Renew an existing lease during an `async with` block. See `Client.keep_lease_alive`."""
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        return self._keeper.keep(*existing_lease(AsyncLease, lease, timeout_s, self._own_locks))
+        new_job = partial(existing_lease, AsyncLease, lease, timeout_s, self._own_locks)
+        return self._keeper.block(new_job)
 
     @cached_property
     def _keeper(self) -> TaskKeeper:
@@ -431,9 +440,8 @@ class AsyncClient(ClientBase):
             self._loop,
             self._begin_for,
             self._own_locks,
-            self._cluster,
             require_open=self._require_open,
-            settle=self._settle,
+            settle=self._raftudp_settle,
         )
 
     async def grant_lease(
@@ -540,7 +548,7 @@ class AsyncClient(ClientBase):
     # -- the event loop ---------------------------------------------------------------------------
 
     @cached_property
-    def _keys(self) -> Keyspace:
+    def _raftudp_keys(self) -> Keyspace:
         long_comparisons = Slots(LONG_CALLS_AT_A_TIME)
         return Keyspace(
             self._result_of,
@@ -551,10 +559,10 @@ class AsyncClient(ClientBase):
             begin=self._begin_for,
         )
 
-    async def _sleep(self, seconds: float) -> None:
+    async def _raftudp_sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
 
-    async def _run_slow(self, function: Callable[[], T]) -> T:
+    async def _raftudp_run_slow(self, function: Callable[[], T]) -> T:
         return await asyncio.to_thread(function)
 
     async def _ask_servers(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
@@ -593,10 +601,10 @@ class AsyncClient(ClientBase):
         self, operation: Operation, timeout_s: float, receive: Receiver
     ) -> Callable[[], None]:
         """See `Keyspace.begin`."""
-        return partial(self._withdraw, self._begin(operation, timeout_s, receive), receive)
+        return partial(self._raftudp_withdraw, self._begin(operation, timeout_s, receive), receive)
 
-    def _withdraw(self, handle: int, receive: Receiver) -> None:
-        if self._receivers.get(handle) is receive:  # otherwise it has ended
+    def _raftudp_withdraw(self, handle: int, receive: Receiver) -> None:
+        if self._raftudp_receivers.get(handle) is receive:  # otherwise it has ended
             self._cancel(handle)
 
     def _cancel(self, handle: int) -> None:
@@ -605,7 +613,7 @@ class AsyncClient(ClientBase):
         if self._next_turn is None and not self._loop.is_closed():
             self._next_turn = self._loop.call_soon(self._turn)
 
-    async def _settle(self, job: Job) -> None:
+    async def _raftudp_settle(self, job: Job) -> None:
         """Wait for the job of a cancelled caller, and for the writes that it has given up."""
         session = self._link.session
         await self._wait_while(lambda: not job.has_ended or session.is_ending_locks, SETTLE_S)
@@ -643,7 +651,7 @@ class AsyncClient(ClientBase):
         if receive is None:
             self._outcomes[handle] = self._loop.create_future()
         else:
-            self._receivers[handle] = receive
+            self._raftudp_receivers[handle] = receive
         if self._next_turn is None:
             self._next_turn = self._loop.call_soon(self._turn, False)
         return handle

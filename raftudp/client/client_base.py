@@ -1,20 +1,24 @@
-"""What the blocking client and the one for asyncio share: their settings and their state."""
+"""What the blocking client and the one for asyncio share: their settings and their state.
+
+Users derive classes from both. So each new private name of a client begins with `_raftudp_`.
+"""
 
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
 from raftudp.client import calls
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.not_copied import NotCopied
 from raftudp.client.requests import Operation, TimedQuestions
-from raftudp.client.results import Value
-from raftudp.compat.clients.methods import RELEASED, add_released_methods
+from raftudp.client.results import Deleted, ServerReport, Swapped, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
+from raftudp.store.keys.items import Item
+from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer
 
 if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from pathlib import Path
@@ -23,10 +27,21 @@ if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from raftudp.client.keys import Keyspace
 
 T = TypeVar("T")
+Overridable: TypeAlias = Callable[..., Awaitable[T] | T]
+"""A public method that other methods call, because a subclass may override it, for example to
+encrypt values. It may lack parameters, so pass a new option only if the user has given it.
+"""
 
 
 class ClientBase(NotCopied):
     """The parts of a client that never wait, and what each driver must add."""
+
+    get: Overridable[Item | None]
+    delete: Overridable[Deleted]
+    compare_and_set: Overridable[Swapped]
+    status: Overridable[list[ServerReport]]
+    ask_diagnosis: Overridable[Mapping[str, DiagnosisAnswer]]
+    ask_history: Overridable[Mapping[str, HistoryAnswer]]
 
     def __init__(
         self,
@@ -93,25 +108,29 @@ class ClientBase(NotCopied):
         """Ask servers at the same time."""
 
     @abstractmethod
-    async def _sleep(self, seconds: float) -> None:
+    async def _raftudp_sleep(self, seconds: float) -> None:
         """Pause."""
 
     @abstractmethod
-    async def _run_slow(self, function: Callable[[], T]) -> T:
+    async def _raftudp_run_slow(self, function: Callable[[], T]) -> T:
         """Call a function that would block an event loop."""
 
     @property
     @abstractmethod
-    def _keys(self) -> Keyspace:
+    def _raftudp_keys(self) -> Keyspace:
         """See `keyspace_of`."""
 
-    def __init_subclass__(cls, **options: object) -> None:
-        super().__init_subclass__(**options)
-        if ClientBase in cls.__bases__:
-            add_released_methods(cls)
+    @property
+    def keys(self) -> Keyspace:
+        """Ranges, transactions and leases as etcd has them. Not for applications."""
+        return self._raftudp_keys
 
-    def __dir__(self) -> list[str]:
-        return [name for name in super().__dir__() if name not in RELEASED]
+    def begin_anew(self) -> None:
+        """Continue with the next cluster that answers, after a new one has replaced the old one.
+
+        Pending calls end as if their time were over.
+        """
+        self._begin_anew()
 
     @property
     def cluster(self) -> Cluster | None:
@@ -135,12 +154,9 @@ class ClientBase(NotCopied):
 
 def keyspace_of(client: ClientBase) -> Keyspace:
     """The calls of etcd's model, for other parts of raftudp."""
-    return client._keys
+    return client._raftudp_keys
 
 
 def begin_anew(client: ClientBase) -> None:
-    """Continue with the next cluster that answers, after a new cluster has replaced the old one.
-
-    Pending calls end as if their time were over.
-    """
+    """The method of this name, for other parts of raftudp."""
     client._begin_anew()

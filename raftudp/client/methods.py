@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Se
 from contextlib import suppress
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from raftudp.client import calls
 from raftudp.client.calls import (
@@ -21,7 +21,7 @@ from raftudp.client.calls import (
     in_bytes,
     run,
 )
-from raftudp.client.client_base import ClientBase
+from raftudp.client.client_base import ClientBase, keyspace_of
 from raftudp.client.coroutines import StoppedIteration, run_blocking
 from raftudp.client.requests import Get, ListKeys, Question, TimedQuestions, check_limits
 from raftudp.client.results import (
@@ -69,6 +69,12 @@ if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
 T = TypeVar("T")
 LIFETIMES_AT_A_TIME: Final = 64
 
+
+async def _awaited(result: Awaitable[T] | T) -> T:
+    """The result of a public method of either client. See `Overridable`."""
+    return await result if isinstance(result, Awaitable) else result
+
+
 # ---- keys and values
 
 
@@ -86,7 +92,7 @@ async def put(
     """A plain put needs no transaction."""
     if lease is None and not keep_lease and not must_exist:
         return await run(client, calls.put(key, value, ttl), Written, timeout)
-    call = client._keys.put_with_lease(
+    call = keyspace_of(client).put_with_lease(
         key,
         value,
         lease,
@@ -150,7 +156,7 @@ async def compare_and_set(
 ) -> Swapped:
     """Write with the cheapest command that has this condition."""
     if lease is not None or keep_lease:
-        call = client._keys.put_with_lease(
+        call = keyspace_of(client).put_with_lease(
             key,
             value,
             lease,
@@ -216,27 +222,8 @@ async def ask(
     return calls.reply(await run(client, operation, Replied, timeout))
 
 
-class _Overridable(Protocol):
-    """`update` and `holder` call these public methods, because a subclass may override them, for
-    example to encrypt values.
-    """
-
-    _timeout_s: float
-
-    def get(self, *arguments: Any, **options: Any) -> Awaitable[Item | None] | Item | None: ...
-
-    def delete(self, *arguments: Any, **options: Any) -> Awaitable[Deleted] | Deleted: ...
-
-    def compare_and_set(self, *arguments: Any, **options: Any) -> Awaitable[Swapped] | Swapped: ...
-
-
-async def _awaited(result: Awaitable[T] | T) -> T:
-    """The result of a public method of either client."""
-    return await result if isinstance(result, Awaitable) else result
-
-
 async def update(
-    client: _Overridable,
+    client: ClientBase,
     key: str | bytes,
     function: Callable[[bytes | None], str | bytes | None],
     *,
@@ -245,6 +232,7 @@ async def update(
 ) -> Item | None:
     """Read and write until no other client has come between the two."""
     left = calls.TimeLeft(calls.call_timeout(timeout, client._timeout_s))
+    options = {"keep_lease": True} if keep_lease else {}
     while True:
         item = await _awaited(client.get(key, timeout=left.seconds()))
         if keep_lease and item is None:
@@ -261,9 +249,7 @@ async def update(
             if await _awaited(client.delete(key, expected=before, timeout=left.seconds())):
                 return None
         elif swapped := await _awaited(
-            client.compare_and_set(
-                key, before, value, keep_lease=keep_lease, timeout=left.seconds()
-            )
+            client.compare_and_set(key, before, value, timeout=left.seconds(), **options)
         ):
             written = Item(in_bytes(key), value, swapped.revision)
             if item is None:
@@ -341,7 +327,7 @@ def _revision(revision: object) -> int:
     return revision
 
 
-async def holder(client: _Overridable, name: str, *, timeout: float | None) -> Holder | None:
+async def holder(client: ClientBase, name: str, *, timeout: float | None) -> Holder | None:
     """Read the key of a lock."""
     from raftudp.client.locks.lock_progress import holder_of, key_of
 
@@ -355,19 +341,19 @@ async def grant_lease(
     client: ClientBase, ttl: int, *, lease_id: int, timeout: float | None
 ) -> LeaseInfo:
     """Create a lease."""
-    return await client._keys.grant(
+    return await keyspace_of(client).grant(
         calls.lease_seconds(ttl), calls.lease_id(lease_id), timeout=timeout
     )
 
 
 async def renew_lease(client: ClientBase, lease: LeaseOrId, *, timeout: float | None) -> LeaseInfo:
     """Renew a lease once."""
-    return await client._keys.keep_alive(calls.lease_id(lease), timeout=timeout)
+    return await keyspace_of(client).keep_alive(calls.lease_id(lease), timeout=timeout)
 
 
 async def revoke_lease(client: ClientBase, lease: LeaseOrId, *, timeout: float | None) -> int:
     """End a lease."""
-    return await client._keys.revoke(calls.lease_id(lease), timeout=timeout)
+    return await keyspace_of(client).revoke(calls.lease_id(lease), timeout=timeout)
 
 
 async def lease_info(
@@ -375,12 +361,12 @@ async def lease_info(
 ) -> LeaseInfo:
     """Ask the leader about a lease."""
     lease_id = calls.lease_id(lease)
-    return await client._keys.time_to_live(lease_id, with_keys=bool(keys), timeout=timeout)
+    return await keyspace_of(client).time_to_live(lease_id, with_keys=bool(keys), timeout=timeout)
 
 
 async def leases(client: ClientBase, *, timeout: float | None) -> list[int]:
     """The IDs of all leases."""
-    return [*(await client._keys.leases(timeout=timeout)).leases]
+    return [*(await keyspace_of(client).leases(timeout=timeout)).leases]
 
 
 # ---- servers
@@ -404,9 +390,13 @@ async def explain(client: ClientBase, *, timeout: float | None) -> Explanation:
 
     deadline = monotonic_s() + explanation.ELECTION_S
     while True:
-        has_waited, reports = monotonic_s() >= deadline, await status(client, timeout=timeout)
+        has_waited = monotonic_s() >= deadline
+        reports = await _awaited(client.status(timeout=timeout))
         answering = [report.server for report in reports if report.answer is not None]
-        told = await ask_diagnosis(client, answering), await ask_history(client, answering)
+        told = (
+            await _awaited(client.ask_diagnosis(answering)),
+            await _awaited(client.ask_history(answering)),
+        )
         asked = Evidence(
             reports, client._places, *told, used_cluster=client.cluster_id, has_waited=has_waited
         )
@@ -414,25 +404,29 @@ async def explain(client: ClientBase, *, timeout: float | None) -> Explanation:
             with suppress(ClientError):
                 items = await explanation.list_certificates(partial(list_keys, client))
                 asked = explanation.with_certificates(asked, items)
-        evidence = await client._run_slow(partial(explanation.completed, asked))
+        evidence = await client._raftudp_run_slow(partial(explanation.completed, asked))
         if found := explanation.unless_electing(evidence):
             return found
-        await client._sleep(explanation.PAUSE_S)
+        await client._raftudp_sleep(explanation.PAUSE_S)
 
 
 async def feature_level(client: ClientBase, *, timeout: float | None) -> FeatureLevel:
     """Ask all servers for their levels."""
+    return await _levels(client, await _awaited(client.status(timeout=timeout)))
+
+
+async def _levels(client: ClientBase, reports: list[ServerReport]) -> FeatureLevel:
     from raftudp.client.inspection.levels import feature_level_of
 
-    reports = await status(client, timeout=timeout)
     answering = [report.server for report in reports if report.answer is not None]
-    return feature_level_of(reports, await ask_diagnosis(client, answering))
+    return feature_level_of(reports, await _awaited(client.ask_diagnosis(answering)))
 
 
 async def raise_feature_level(client: ClientBase, *, timeout: float | None) -> Administered:
     """Ask the leader for the level that `feature_level` calls the newest."""
     timeout_s = calls.call_timeout(timeout, client._timeout_s)
-    found = await feature_level(client, timeout=min(STATUS_TIMEOUT_S, timeout_s / 4))
+    reports = await status(client, timeout=min(STATUS_TIMEOUT_S, timeout_s / 4))
+    found = await _levels(client, reports)
     request = calls.RAISE_TO_FLOOR if found.newest == FLOOR else calls.RAISE_LEVEL
     return await run(client, request, Administered, timeout_s)
 
@@ -463,16 +457,12 @@ async def compare(client: ClientBase, *, timeout: float | None) -> Comparison:
     from raftudp.client.inspection.comparison import PAUSE_S, ComparisonProgress
 
     timeout_us = int(calls.call_timeout(timeout, client._timeout_s) * 1_000_000)
-    progress = ComparisonProgress(
-        await status(client, timeout=calls.STATUS_TIMEOUT_S),
-        monotonic_us(),
-        timeout_us,
-    )
+    progress = ComparisonProgress(await _awaited(client.status()), monotonic_us(), timeout_us)
     while True:
         outcomes = await client._ask_servers(progress.questions())
         if comparison := progress.receive(outcomes, monotonic_us()):
             return comparison
-        await client._sleep(PAUSE_S)
+        await client._raftudp_sleep(PAUSE_S)
 
 
 async def ask_status(
@@ -527,7 +517,7 @@ async def _find(
     began_us = monotonic_us()
     if client._directory.address_of(server) is None:
         # `status` may ask twice, because answers name more servers.
-        await status(client, timeout=min(STATUS_TIMEOUT_S, timeout_s / 4))
+        await _awaited(client.status(timeout=min(STATUS_TIMEOUT_S, timeout_s / 4)))
     address = client._directory.require_address(server, is_change=is_change)
     left_s = timeout_s - (monotonic_us() - began_us) / 1_000_000
     return address, max(left_s, timeout_s / 4)

@@ -8,8 +8,7 @@ import warnings
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
-from functools import cached_property
-from queue import SimpleQueue
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from raftudp.client import calls, methods
@@ -43,6 +42,7 @@ from raftudp.client.results import (
     Value,
     Written,
 )
+from raftudp.compat.clients.methods import LowLevelMethods
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError
@@ -64,7 +64,7 @@ if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
 T = TypeVar("T")
 
 
-class Client(ClientBase):
+class Client(ClientBase, LowLevelMethods):
     """A client of a cluster. Calls block, and any number of threads can use it.
 
         with Client(["127.0.0.1:6000", "127.0.0.1:6001"], key_file="key") as client:
@@ -386,7 +386,7 @@ class Client(ClientBase):
         from raftudp.client.locks.presence import PresenceJob
 
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        return self._keeper.keep(PresenceJob(key, value, ttl, timeout_s), None)
+        return self._keeper.block(self, lambda: (PresenceJob(key, value, ttl, timeout_s), None))
 
     def run_as_leader(
         self,
@@ -433,7 +433,16 @@ class Client(ClientBase):
         from raftudp.client.locks.held_lock import Lock
 
         timeout_s, waits = calls.lock_timeout(timeout, self._timeout_s, wait=wait)
-        return Lock(self._keeper, name, timeout_s, waits=waits, ttl=ttl, owner=owner, hold=hold)
+        return Lock(
+            self._keeper,
+            self._cluster,
+            name,
+            timeout_s,
+            waits=waits,
+            ttl=ttl,
+            owner=owner,
+            hold=hold,
+        )
 
     def _cluster(self) -> Cluster | None:
         return self._thread.link.cluster
@@ -493,7 +502,8 @@ class Client(ClientBase):
         from raftudp.client.keys.leases import Lease, new_lease
 
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        return self._keeper.keep(*new_lease(Lease, ttl, lease_id, timeout_s, self._own_locks))
+        new_job = partial(new_lease, Lease, ttl, lease_id, timeout_s, self._own_locks)
+        return self._keeper.block(self, new_job)
 
     def keep_lease_alive(
         self, lease: LeaseOrId, *, timeout: float | None = None
@@ -504,19 +514,14 @@ class Client(ClientBase):
         from raftudp.client.keys.leases import Lease, existing_lease
 
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        return self._keeper.keep(*existing_lease(Lease, lease, timeout_s, self._own_locks))
+        new_job = partial(existing_lease, Lease, lease, timeout_s, self._own_locks)
+        return self._keeper.block(self, new_job)
 
     @cached_property
     def _keeper(self) -> ThreadKeeper:
         from raftudp.client.locks.thread_keeper import ThreadKeeper
 
-        return ThreadKeeper(
-            self._thread.submit_for,
-            self._own_locks,
-            self._cluster,
-            require_open=self._thread.require_thread,
-            wait=self._thread.wait_for_job,
-        )
+        return ThreadKeeper(self._thread, self._own_locks)
 
     def grant_lease(
         self, ttl: int, *, lease_id: int = 0, timeout: float | None = None
@@ -643,7 +648,7 @@ class Client(ClientBase):
     # -- the thread of the session -----------------------------------------------------------------
 
     @property
-    def _keys(self) -> Keyspace:
+    def _raftudp_keys(self) -> Keyspace:
         """It is not kept: in a cycle of references, a dropped client would not end its thread."""
         from raftudp.client.keys import Keyspace
 
@@ -651,10 +656,10 @@ class Client(ClientBase):
             self._result_of, self._timeout_s, self._cluster, results_of=self._results_of
         )
 
-    async def _sleep(self, seconds: float) -> None:
+    async def _raftudp_sleep(self, seconds: float) -> None:
         time.sleep(seconds)
 
-    async def _run_slow(self, function: Callable[[], T]) -> T:
+    async def _raftudp_run_slow(self, function: Callable[[], T]) -> T:
         return function()
 
     async def _ask_servers(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
@@ -663,7 +668,7 @@ class Client(ClientBase):
         return {str(each[0].server): self._thread.wait(*each) for each in asked}
 
     async def _result_of(self, operation: Operation, timeout_s: float) -> Value | ClientError:
-        outcome: ResultQueue = SimpleQueue()
+        outcome: ResultQueue = self._thread.new_queue()
         try:
             self._thread.submit(operation, timeout_s, outcome)
             return self._thread.wait(operation, timeout_s, outcome)
@@ -689,7 +694,7 @@ class Client(ClientBase):
 
     def _begin(self, operation: Operation, timeout_s: float) -> ResultQueue:
         """Start a call without waiting for its result."""
-        outcome: ResultQueue = SimpleQueue()
+        outcome: ResultQueue = self._thread.new_queue()
         self._thread.submit(operation, timeout_s, outcome)
         return outcome
 

@@ -7,7 +7,7 @@ import time
 import weakref
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final, Self, TypeVar
 
 from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.cluster_creation import CreatedCluster, create_cluster
@@ -106,7 +106,7 @@ class LocalCluster:
         """The names of all replicas."""
         return [*self.addresses]
 
-    def __enter__(self) -> LocalCluster:
+    def __enter__(self) -> Self:
         """Start the replicas and create the cluster. It serves clients then."""
         try:
             self._require_new_directory()

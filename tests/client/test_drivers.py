@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import ast
 import asyncio
+import pydoc
+import re
 from typing import Any
-from unittest.mock import AsyncMock, create_autospec, patch
+from unittest.mock import AsyncMock, Mock, create_autospec, patch
 
 import pytest
 
+import raftudp
 from raftudp import AsyncClient, Client, ClientError, Found, InvalidRequest, Item, Swapped
-from raftudp.compat.clients.methods import RELEASED
 from tests import api_reference
 
 OWN_LOGIC = {"close"}
@@ -55,18 +57,18 @@ def test_update_passes_on_the_stop_iteration_of_its_function(silent_server: str)
             client.update("a", lambda _: next(iter(())))
 
 
-def test_internal_methods_are_hidden_and_still_there(silent_server: str) -> None:
-    """Completion and the reference don't offer them. Programs and their mocks find them."""
-
-    async def offered() -> list[str]:
-        async with AsyncClient(silent_server) as client:
-            return dir(client)
-
+def test_mocks_have_the_methods_that_the_reference_leaves_out(silent_server: str) -> None:
+    """They are released, but not for applications."""
+    assert "create_cluster" not in api_reference.members(Client)
     with Client(silent_server) as client:
-        shown = {*dir(client), *asyncio.run(offered()), *api_reference.members(Client)}
-        assert "put" in shown and shown.isdisjoint(RELEASED)
-        for one in (client, create_autospec(Client, instance=True)):
-            assert all(hasattr(one, name) for name in RELEASED)
+        for one in (Mock(spec=client), create_autospec(Client, instance=True)):
+            assert hasattr(one, "create_cluster")
+
+
+@pytest.mark.parametrize("kind", [Client, AsyncClient])
+def test_help_refers_only_to_exported_names(kind: type) -> None:
+    """A user can't look up the others."""
+    assert {*re.findall(r"See `(\w+)", pydoc.render_doc(kind))} <= {*raftudp.__all__}
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])

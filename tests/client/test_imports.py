@@ -39,6 +39,6 @@ def test_the_released_steps_of_administration_are_ordinary_methods(silent_server
     """Type checkers, subclasses and mocks would not see methods that are found at run time."""
     steps = {"create_cluster", "found_cluster", "recover_epoch", "open_cluster", "fetch_backup"}
     steps |= {"restore_machine", "raise_token", "list_page", "create_all"}
-    assert steps <= vars(raftudp.Client).keys()
+    assert steps <= {*dir(raftudp.Client)}
     with raftudp.Client(silent_server) as client, pytest.raises(raftudp.NoAnswer):
         client.list_page(None, 1, timeout=0.01)

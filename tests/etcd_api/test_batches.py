@@ -280,7 +280,7 @@ def test_an_operation_without_a_task_ends_once(world: World, server: Served, end
         cancel()
         world.run(client.put("b", ""))
         assert isinstance(outcomes[0], ClientError) and world.store.value(b"a") is None
-    assert len(outcomes) == 1 and not client._receivers
+    assert len(outcomes) == 1 and not client._raftudp_receivers
 
 
 def test_the_calls_of_a_crowd_wait_in_their_sockets(

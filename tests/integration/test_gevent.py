@@ -3,13 +3,15 @@
 import subprocess
 import sys
 from importlib.util import find_spec
-from pathlib import Path
 
 import pytest
 
+from tests.integration import test_lease_calls
 from tests.integration.replicas import RealCluster, clean_environment
 
-pytestmark = pytest.mark.timeout(120)
+pytestmark = pytest.mark.skipif(find_spec("gevent") is None, reason="gevent is not installed")
+cluster = test_lease_calls.cluster
+PRELOAD = "from raftudp import *; import raftudp.client.locks.leader_loop"
 PROGRAM = """
 from gevent import monkey
 monkey.patch_all()
@@ -29,6 +31,9 @@ with Client(sys.argv[1], key_file=sys.argv[2], timeout=60) as client:
     client.put("count", "")
     gevent.joinall([gevent.spawn(count) for _ in range(5)], raise_error=True)
     assert client.get("count").value == b"+++++"
+    assert client.run_as_leader("n", lambda held: held.lost.wait(0.01), ttl=600) is False
+    client.begin_anew()
+    client.delete("ready")
 
     holder = gevent.spawn(hold)
     with client.mirror("ready") as mirror:
@@ -48,19 +53,33 @@ with Client(sys.argv[1], key_file=sys.argv[2], timeout=60) as client:
         assert os.waitpid(child, 0)[1] == 0
         assert client.holder("n").token == held.token
 """
+EARLY_CLIENT = """
+import sys
+client = Client(sys.argv[1], key_file=sys.argv[2], timeout=600)
+from gevent import monkey
+monkey.patch_all()
+with client.lock("early", ttl=600) as held, client.present("early", "", ttl=600):
+    assert client.holder("early").token == held.token
+    assert next(client.watch("early")).key == b"early"
+"""
 
 
-@pytest.mark.skipif(find_spec("gevent") is None, reason="gevent is not installed")
-def test_greenlets_share_a_client(tmp_path: Path) -> None:
-    """They take turns. A killed one releases what it holds, and a forked child does not."""
-    with RealCluster(tmp_path, 1) as cluster:
-        command = [
-            sys.executable,
-            "-Wignore",
-            "-c",
-            PROGRAM,
-            cluster.servers,
-            str(cluster.key_file),
-        ]
-        ended = subprocess.run(command, env=clean_environment(), capture_output=True, check=False)
-    assert (ended.returncode, ended.stderr) == (0, b"")
+def run(program: str, cluster: RealCluster) -> None:
+    servers = cluster.servers.replace("127.0.0.1", "localhost")  # another thread resolves it
+    command = [sys.executable, "-Wignore", "-c", program, servers, str(cluster.key_file)]
+    ended = subprocess.run(command, env=clean_environment(), capture_output=True, check=False)
+    assert (ended.returncode, ended.stderr.decode()) == (0, "")
+
+
+@pytest.mark.parametrize("first", ["", PRELOAD], ids=["patched first", "imported first"])
+def test_greenlets_share_a_client(cluster: RealCluster, first: str) -> None:
+    """They take turns. A killed one releases what it holds, and a forked child does not.
+
+    `gunicorn --preload -k gevent` patches after the import.
+    """
+    run(first + PROGRAM, cluster)
+
+
+def test_a_client_from_before_the_patch_works(cluster: RealCluster) -> None:
+    """Its thread is a real one. It stays open: with gevent, such a thread ends with a KeyError."""
+    run(PRELOAD + EARLY_CLIENT, cluster)

@@ -15,6 +15,7 @@ import pytest
 
 from raftudp import AsyncClient, Client, InvalidRequest, Lease, LeaseExists, LeaseNotFound
 from raftudp.client.keys import PutKey, ReservedKey, blocking
+from raftudp.limits import KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 from raftudp.wire.keys import application_key_text
 from tests.integration.replicas import TIMEOUT_S, RealCluster, clean_environment, wait_until
 
@@ -189,3 +190,18 @@ def test_the_blocking_client_can_keep_a_lease_alive(client: Client) -> None:
     for absent in (lease, 0):
         with pytest.raises(LeaseNotFound), client.keep_lease_alive(absent):
             pass
+
+
+def test_the_largest_value_can_keep_its_lease(client: Client) -> None:
+    """With each kind of condition, and with the longest key."""
+    key, old, new = "k" * KEY_BYTES_MAXIMUM, b"a" * VALUE_BYTES_MAXIMUM, b"b" * VALUE_BYTES_MAXIMUM
+    with client.lease(LONG_S) as lease:
+        assert not client.compare_and_set(key, "", new, keep_lease=True)
+        assert client.compare_and_set(key, None, new, keep_lease=True)
+        assert client.compare_and_set(key, new, old, lease=lease)
+        assert not client.compare_and_set(key, None, new, keep_lease=True)
+        assert client.compare_and_set(key, old, new, keep_lease=True)
+        revision = client.put(key, new, keep_lease=True).revision
+        assert client.compare_and_set(key, revision, old, keep_lease=True)
+        client.update(key, lambda _: new, keep_lease=True)
+        assert [(item.value, item.lease) for item in client.list()] == [(new, lease.id)]

@@ -13,6 +13,8 @@ from zipfile import ZipFile
 
 import pytest
 
+from raftudp import Client
+
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = [
     ROOT / "README.md",
@@ -90,3 +92,27 @@ def test_leases_are_typed_for_asyncio_too(user_python: Path, tmp_path: Path) -> 
     """The only error is an ID as text."""
     (error,) = errors_in([ASYNC_LEASE], user_python, tmp_path).splitlines()
     assert '"lease" to "put" of "AsyncClient" has incompatible type "str"' in error
+
+
+SUBCLASSES = """
+from collections.abc import Sequence
+from typing import assert_type
+from raftudp import AsyncClient, Client, Item, LocalCluster
+
+class Own(AsyncClient): ...
+class OwnCluster(LocalCluster): ...
+
+async def use(client: Client) -> None:
+    client.begin_anew()
+    assert_type(client.list_page(None, 5, timeout=1), Sequence[Item])
+    async with Own() as own:
+        assert_type(own, Own).begin_anew()
+    with OwnCluster() as cluster:
+        assert_type(cluster, OwnCluster)
+"""
+
+
+def test_all_methods_and_subclasses_are_typed(user_python: Path, tmp_path: Path) -> None:
+    """No method exists only at run time, and a block keeps the type of a subclass."""
+    names = "".join(f"Client.{name}\n" for name in dir(Client) if name[0] != "_")
+    assert errors_in([SUBCLASSES + names], user_python, tmp_path) == ""

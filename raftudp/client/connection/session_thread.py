@@ -6,8 +6,10 @@ which ends the thread.
 
 from __future__ import annotations
 
+import _thread
 import atexit
 import os
+import queue
 import selectors
 import socket
 import sys
@@ -17,7 +19,7 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import ExitStack
 from queue import Empty, SimpleQueue
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
 from weakref import WeakSet
 
 from raftudp.client import calls
@@ -92,6 +94,9 @@ class SessionThread:
         """`open_link` gets a function that wakes the thread. Its exceptions are passed on, and
         OSError. The thread releases the locks of `own_locks` before it ends.
         """
+        # gevent can replace these at any time. They must be of the same kind as this thread.
+        self.new_queue: Final[Callable[[], SimpleQueue[Any]]] = queue.SimpleQueue
+        self.start_thread: Final = _thread.start_new_thread
         with ExitStack() as opened:
             self._waker, self._wakened = socket.socketpair()
             for end in (self._waker, self._wakened):
@@ -184,7 +189,7 @@ class SessionThread:
             return OutcomeUnknown(f"outcome unknown: {STANDS_STILL}", "")
         return None
 
-    def _take_while_running(self, queue: SimpleQueue[T], timeout_s: float) -> T:
+    def _take_while_running(self, answers: SimpleQueue[T], timeout_s: float) -> T:
         """Wait for the thread's answer. Raises Empty if it stands still after `timeout_s`.
 
         A thread that runs may take longer: the timeout of a list is for each of its pages.
@@ -193,7 +198,7 @@ class SessionThread:
         wait_s, turns, checks = min(timeout_s, WAIT_S_MAXIMUM), -1, 0
         while checks < STANDSTILL_CHECKS:
             try:
-                return queue.get(timeout=wait_s)
+                return answers.get(timeout=wait_s)
             except Empty:
                 if monotonic_us() >= end_us:
                     checks = checks + 1 if turns == self._turns else 0
@@ -208,7 +213,7 @@ class SessionThread:
 
     def renew(self, link: Link) -> None:
         """Continue with another link. Returns when the thread uses it. Raises ClientError."""
-        renewal = _Renewal(link, SimpleQueue())
+        renewal = _Renewal(link, self.new_queue())
         with ExitStack() as opened:
             opened.callback(link.close)
             self.require_thread()

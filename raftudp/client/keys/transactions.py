@@ -59,11 +59,14 @@ def put_with_lease(
         assert isinstance(expected, NoCondition), "a condition says itself whether the key exists"
         exists = Compare(name, b"", Target.MOD, Relation.GREATER, 0)
         return Txn((exists,), (put._replace(keeps_lease=bool(keep_lease)),))
-    step: PutKey | Txn = put
-    if keep_lease:  # an absent key has no lease to keep
-        step = Txn((_is(name, 0),), (put,), (put._replace(keeps_lease=True),))
-    compares = () if isinstance(expected, NoCondition) else (_is(name, expectation(expected)),)
-    return Txn(compares, (step,))
+    # An absent key has no lease to keep.
+    if not isinstance(expected, NoCondition):
+        content = expectation(expected)
+        keeps_lease = bool(keep_lease) and content != 0
+        return Txn((_is(name, content),), (put._replace(keeps_lease=keeps_lease),))
+    if keep_lease:
+        return Txn((), (Txn((_is(name, 0),), (put,), (put._replace(keeps_lease=True),)),))
+    return Txn((), (put,))
 
 
 def _is(key: bytes, content: bytes | int) -> Compare:

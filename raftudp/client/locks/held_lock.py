@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
+from raftudp.client.locks.exit_guard import guard_exit, guarded
 from raftudp.client.locks.jobs import GIVEN_UP_S, RELEASE_TIMEOUT_S, AskCluster, Job, Pause, Steps
 from raftudp.client.locks.keeper import Keeper
 from raftudp.client.locks.lock_attempt import CLOCK_TOLERANCE_S, LockAttempt, LockWanted
@@ -16,6 +17,7 @@ from raftudp.client.locks.new_lock import new_lock
 from raftudp.client.locks.thread_keeper import LostEvent, ThreadKeeper
 from raftudp.client.not_copied import NotCopied
 from raftudp.common.clock import boot_us
+from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError, LockHeld, LockLost, OutcomeUnknown
 from raftudp.wire.forks import fork_count
 
@@ -253,6 +255,7 @@ class _LockObject(NotCopied, Generic[KeeperT, HeldT]):
     def __init__(
         self,
         keeper: KeeperT,
+        cluster: Callable[[], Cluster | None],
         name: str,
         timeout_s: float,
         *,
@@ -261,8 +264,9 @@ class _LockObject(NotCopied, Generic[KeeperT, HeldT]):
         owner: str | None,
         hold: float,
     ) -> None:
+        """`cluster` is a method of the client, so the lock and its jobs keep the client alive."""
         start = partial(new_lock, name, ttl, owner, hold)
-        self._wanted = LockWanted(name, start, keeper.cluster, timeout_s, keeper.own_locks, waits)
+        self._wanted = LockWanted(name, start, cluster, timeout_s, keeper.own_locks, waits)
         self._keeper = keeper
         self._jobs: dict[object, _LockJob[HeldT]] = {}
         """By the thread or task that entered the block."""
@@ -325,12 +329,14 @@ class Lock(_LockObject[ThreadKeeper, Held]):
         who, job = threading.current_thread(), _LockJob(self._wanted, Held)
         try:
             self._add(who, job)
+            job.guard = guard_exit(self, partial(self._give_up, who, job))
             self._keeper.enter(job)
             return self._begin(who, job)
         except BaseException:
             self._give_up(who, job)
             raise
 
+    @guarded
     def __exit__(self, _: object, error: BaseException | None, *__: object) -> None:
         # Ctrl-C can interrupt any step. The steps are then repeated, or the lock would stay taken.
         found = None

@@ -58,7 +58,11 @@ class Job(ABC):
         self.has_left = False
         """Whether the block has ended, or its caller has given up before it."""
         self.is_client_closed = False
+        self.has_begun = False
+        """Whether `begin` has ended without an error."""
         self.has_ended = False
+        self.guard: object = None
+        """From `guard_exit`, until the caller has left."""
         self.error: Exception | None = None
         """Why the block can't begin."""
         self.on_begin: Callable[[], None] = lambda: None
@@ -112,15 +116,22 @@ class Job(ABC):
         """What the caller raises if it stops waiting for `begin` with this error."""
         return error
 
+    def take_error(self) -> Exception:
+        """Remove `error`. With its traceback it would form a cycle that keeps a dropped client."""
+        error, self.error = self.error, None
+        assert error is not None, "the job has failed"
+        return error
+
     def run(self) -> Steps:
         """All steps, in order."""
         if self.has_left:
             return
         try:
             yield from self.begin()
+            self.has_begun = True
         except Exception as error:
             self.error = error
         self.on_begin()
-        if self.error is None and not self.has_left:
+        if self.has_begun and not self.has_left:
             yield from self.keep()
         yield from self.end()

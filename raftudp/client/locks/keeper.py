@@ -18,7 +18,6 @@ from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.requests import Operation, Question
 from raftudp.client.results import Value
 from raftudp.common.clock import boot_us
-from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
 from raftudp.store.keys.leases import lease_name
 from raftudp.wire.client_messages import RENEWALS_MAXIMUM, RenewalAnswer, renewal_of
@@ -58,12 +57,8 @@ class _Pauses:
 class Keeper(ABC):
     """Its state belongs to one thread. Other threads, and the session, use `_post`."""
 
-    def __init__(
-        self, submit: Submit, own_locks: OwnLocks, cluster: Callable[[], Cluster | None]
-    ) -> None:
+    def __init__(self, submit: Submit, own_locks: OwnLocks) -> None:
         self.own_locks: Final = own_locks
-        self.cluster: Final = cluster
-        """Returns the cluster that answered last."""
         self._submit = submit
         self._posted: deque[Callable[[], None]] = deque()
         self._jobs: dict[Job, Steps] = {}

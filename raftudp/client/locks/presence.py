@@ -115,5 +115,5 @@ class PresenceJob(Job):
 
     def end(self) -> Steps:
         """Delete it, if it was written."""
-        if self.error is None:
+        if self.has_begun:
             yield AskCluster(self._presence.last, self.end_s, is_cancellable=False)

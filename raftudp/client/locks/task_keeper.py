@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from typing import Literal, TypeVar
 
 from raftudp.client.locks.jobs import GIVEN_UP_S, Job
 from raftudp.client.locks.keeper import Keeper, Submit
 from raftudp.client.locks.own_locks import OwnLocks
-from raftudp.consensus.vocabulary import Cluster
 
 T = TypeVar("T")
 
@@ -23,13 +22,12 @@ class TaskKeeper(Keeper):
         loop: asyncio.AbstractEventLoop,
         submit: Submit,
         own_locks: OwnLocks,
-        cluster: Callable[[], Cluster | None],
         *,
         require_open: Callable[[], None],
         settle: Callable[[Job], Awaitable[None]],
     ) -> None:
         """`settle` does that wait."""
-        super().__init__(submit, own_locks, cluster)
+        super().__init__(submit, own_locks)
         self._require_open = require_open
         self._settle = settle
         self._loop = loop
@@ -41,9 +39,14 @@ class TaskKeeper(Keeper):
         """The task that runs now."""
         return asyncio.current_task()
 
+    def block(self, new_job: Callable[[], tuple[Job, T]]) -> AbstractAsyncContextManager[T]:
+        """As `ThreadKeeper.block`."""
+        new_job()  # wrong arguments are refused now
+        return self._keep(new_job)
+
     @asynccontextmanager
-    async def keep(self, job: Job, value: T) -> AsyncIterator[T]:
-        """Run a job during a block, which gets `value`."""
+    async def _keep(self, new_job: Callable[[], tuple[Job, T]]) -> AsyncIterator[T]:
+        job, value = new_job()
         await self.enter(job)
         try:
             yield value

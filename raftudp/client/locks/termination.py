@@ -8,12 +8,12 @@ is called after the release.
 from __future__ import annotations
 
 import _thread
+import queue
 import signal
 import sys
 import threading
 from abc import ABC, abstractmethod
 from contextlib import suppress
-from queue import Empty, SimpleQueue
 from types import FrameType
 from typing import Final
 
@@ -83,7 +83,7 @@ class Termination(SigtermHandler):
         super().__init__()
         self.held: Held | None = None
         """The lock, while the function runs."""
-        self._ended: SimpleQueue[None] = SimpleQueue()
+        self._ended: queue.SimpleQueue[None] = queue.SimpleQueue()
 
     def __enter__(self) -> Termination:
         self.install()
@@ -111,7 +111,7 @@ class Termination(SigtermHandler):
     def _stop_function(self, held: Held) -> None:
         held.ask_to_stop()
         if callable(self._earlier):
-            with suppress(Empty):
+            with suppress(queue.Empty):
                 self._ended.get(timeout=EARLIER_HANDLER_S)
                 return
             if signal.getsignal(signal.SIGTERM) is self:  # handlers run in the main thread only

@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
-import _thread
+import queue
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, ContextDecorator, contextmanager, suppress
 from functools import partial
 from math import inf
 from queue import Empty, SimpleQueue
-from typing import TypeVar
+from typing import Generic, TypeVar
 
+from raftudp.client.connection.session_thread import SessionThread
+from raftudp.client.locks.exit_guard import guard_exit, guarded
 from raftudp.client.locks.jobs import GIVEN_UP_S, Job
-from raftudp.client.locks.keeper import Keeper, Submit
+from raftudp.client.locks.keeper import Keeper
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.common.clock import monotonic_s
-from raftudp.consensus.vocabulary import Cluster
-from raftudp.errors import ClientError, OutcomeUnknown
+from raftudp.errors import ClientError
 
 T = TypeVar("T")
 
@@ -24,22 +25,21 @@ T = TypeVar("T")
 class ThreadKeeper(Keeper):
     """Callers take no lock and wait only in queues, so Ctrl-C can interrupt them anywhere."""
 
-    def __init__(
-        self,
-        submit: Submit,
-        own_locks: OwnLocks,
-        cluster: Callable[[], Cluster | None],
-        *,
-        require_open: Callable[[], None],
-        wait: Callable[[SimpleQueue[None], float], OutcomeUnknown | None],
-    ) -> None:
-        """`wait` is `SessionThread.wait_for_job`."""
-        super().__init__(submit, own_locks, cluster)
-        self._require_open = require_open
-        self._wait = wait
-        self._woken: SimpleQueue[None] = SimpleQueue()
+    def __init__(self, thread: SessionThread, own_locks: OwnLocks) -> None:
+        """It has no reference to the client. In a cycle, a dropped client would keep its thread."""
+        super().__init__(thread.submit_for, own_locks)
+        self._thread = thread
+        self._woken: SimpleQueue[None] = self._thread.new_queue()
         self._running = threading.Lock()
         self._thread_id: int | None = None
+
+    def block(
+        self, client: object, new_job: Callable[[], tuple[Job, T]]
+    ) -> AbstractContextManager[T]:
+        """A context manager that runs a job, and keeps the client alive. `new_job` also returns
+        what the block gets. As a decorator, it has a new job for each call.
+        """
+        return _Block(self, client, new_job)
 
     @contextmanager
     def keep(self, job: Job, value: T) -> Iterator[T]:
@@ -58,28 +58,30 @@ class ThreadKeeper(Keeper):
 
     def enter(self, job: Job) -> None:
         """Start a job, and wait until its block can begin. Call `leave` also after an error."""
-        self._require_open()
-        begun: SimpleQueue[None] = SimpleQueue()
+        self._thread.require_thread()
+        begun: SimpleQueue[None] = self._thread.new_queue()
         job.on_begin = partial(begun.put, None)
-        job.log = _log_in_thread
+        job.log = self._log_in_thread
         self._post(self._start, job)
         if not self._running.locked():
             try:
                 # Ctrl-C in `Thread.start` can become a RuntimeError, or block the thread for ever.
-                _thread.start_new_thread(self._run, ())
+                self._thread.start_thread(self._run, ())
             except RuntimeError as error:  # for example while Python shuts down
                 raise ClientError(f"not done: this call needs a thread: {error}") from None
-        if standstill := self._wait(begun, job.timeout_s):
+        if standstill := self._thread.wait_for_job(begun, job.timeout_s):
             raise job.unanswered(standstill)
         if job.error is not None:
-            raise job.error
+            raise job.take_error()
 
     def leave(self, job: Job, wait_s: float) -> None:
         """End a job, and wait for that for so long at most."""
-        ended: SimpleQueue[None] = SimpleQueue()
+        ended: SimpleQueue[None] = self._thread.new_queue()
         job.on_end = partial(ended.put, None)
+        still_runs = self._leave(job)
+        job.guard = None
         # The garbage collector can end a block in the keeper, which must not wait for itself.
-        if self._leave(job) and threading.get_ident() != self._thread_id:
+        if still_runs and threading.get_ident() != self._thread_id:
             with suppress(Empty):
                 ended.get(timeout=wait_s)
 
@@ -99,10 +101,36 @@ class ThreadKeeper(Keeper):
                 self._thread_id = None
                 self._running.release()
 
+    def _log_in_thread(self, write: Callable[[], None]) -> None:
+        with suppress(RuntimeError):  # no thread can start; the renewals matter more
+            self._thread.start_thread(write, ())
 
-def _log_in_thread(write: Callable[[], None]) -> None:
-    with suppress(RuntimeError):  # no thread can start; the renewals matter more than the message
-        _thread.start_new_thread(write, ())
+
+class _Block(ContextDecorator, Generic[T]):
+    """See `ThreadKeeper.block`."""
+
+    def __init__(
+        self, keeper: ThreadKeeper, client: object, new_job: Callable[[], tuple[Job, T]]
+    ) -> None:
+        self._keeper, self._client, self._new_job = keeper, client, new_job
+        self._job, value = new_job()
+        self._kept = keeper.keep(self._job, value)
+        self._was_entered = False
+
+    def _recreate_cm(self) -> _Block[T]:
+        """`ContextDecorator` calls this for each call of its function."""
+        return _Block(self._keeper, self._client, self._new_job)
+
+    def __enter__(self) -> T:
+        if self._was_entered:
+            raise ClientError("this object was used before: call the client again for each block")
+        self._was_entered = True
+        self._job.guard = guard_exit(self, partial(self._keeper.leave, self._job, GIVEN_UP_S))
+        return self._kept.__enter__()
+
+    @guarded
+    def __exit__(self, *_: object) -> None:
+        self._kept.__exit__(None, None, None)
 
 
 class LostEvent(threading.Event):
@@ -134,7 +162,7 @@ class LostEvent(threading.Event):
     def wait(self, timeout: float | None = None) -> bool:
         """Wait until it is lost."""
         end_s = inf if timeout is None else monotonic_s() + timeout
-        waiter: SimpleQueue[None] = SimpleQueue()
+        waiter: SimpleQueue[None] = queue.SimpleQueue()  # gevent may have replaced it by now
         self._waiters.append(waiter)
         try:
             while not self.is_set() and (rest_s := end_s - monotonic_s()) > 0:

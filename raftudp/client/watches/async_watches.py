@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable, Generator
-from typing import Any
+from typing import Any, Self
 
 from raftudp.client import calls
 from raftudp.client.keys.watches import WatchProgress, WatchStep
@@ -29,7 +29,7 @@ class AsyncWatch(WatchState):
         self._asked: asyncio.Future[Value | ClientError] | None = None
         """What the iteration waits for."""
 
-    async def __aenter__(self) -> AsyncWatch:
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -75,7 +75,7 @@ class AsyncMirror(MirrorState[AsyncWatch]):
         self._waits = wait
         self._task: asyncio.Task[None] | None = None
 
-    async def __aenter__(self) -> AsyncMirror:
+    async def __aenter__(self) -> Self:
         if self._task is None:
             if self._is_closed.is_set():  # it is used again
                 self._watch = self._start_watch()

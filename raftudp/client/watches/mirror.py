@@ -8,7 +8,7 @@ import math
 import threading
 from abc import abstractmethod
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
-from typing import Final, Generic, TypeAlias, TypeVar, overload
+from typing import Final, Generic, Self, TypeAlias, TypeVar, overload
 
 from raftudp.client import calls
 from raftudp.client.coroutines import run_blocking
@@ -206,7 +206,7 @@ class Mirror(MirrorState[Watch]):
         self._is_closed.set()
         self._watch.close()
 
-    def __enter__(self) -> Mirror:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from queue import SimpleQueue
+from typing import Self
 
 from raftudp.client import calls
 from raftudp.client.connection.session_thread import ResultQueue, SessionThread
@@ -92,7 +92,7 @@ class Watch(WatchState):
         self._outcome: ResultQueue | None = None
         """What `next` waits for."""
 
-    def __enter__(self) -> Watch:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -119,7 +119,7 @@ class Watch(WatchState):
         run_blocking(self._read)
 
     async def _ask(self, operation: WatchStep) -> Value | ClientError:
-        outcome: ResultQueue = SimpleQueue()
+        outcome: ResultQueue = self._thread.new_queue()
         self._outcome = outcome
         try:
             if self._key.is_closed:
