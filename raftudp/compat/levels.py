@@ -1,4 +1,4 @@
-"""The feature levels up to the floor. Old logs, snapshots and backups have them."""
+"""The feature levels up to 6. Old logs, snapshots and backups have them."""
 
 from __future__ import annotations
 

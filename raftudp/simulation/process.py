@@ -460,7 +460,11 @@ class Process:
         )
         addressed_messages, requests = self.transport.open(packets)
         if self.runs_previous_release:
-            requests = [one._replace(request=request_as_read(one.request)) for one in requests]
+            requests = [
+                one._replace(request=request_as_read(one.request))
+                for one in requests
+                if not self._is_read_at_old_level(one)
+            ]
         try:
             self.replica.handle(addressed_messages, requests, self.now_us())
         except Crash:

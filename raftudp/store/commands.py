@@ -166,7 +166,7 @@ _LEVELS: Final[dict[type[Operation], int]] = {
 
 
 def level_of(operation: Operation) -> int:
-    """The feature level that the log needs for this operation. 0 if the floor is enough."""
+    """The feature level that the log needs for this operation. 0 if it needs no check."""
     if type(operation) is BeginRestore and operation.keeping != NOTHING_KEPT:
         return KEPT_LEASES
     return _LEVELS.get(type(operation), 0)

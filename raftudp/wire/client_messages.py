@@ -398,7 +398,7 @@ class RangePage(NamedTuple):
     """If the range is not counted, `total` is one more than the page has if more keys follow."""
     has_indexes: bool
     """Whether `revision` is a log index that differs from the revision, which happens in a list
-    that began below the floor. Then each key is shown with its log index too.
+    that began below the serving level. Then each key is shown with its log index too.
     """
     is_last: bool
     """Whether the client must ask again if it wants more keys."""

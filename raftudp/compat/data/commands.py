@@ -1,4 +1,4 @@
-"""Which commands a log below the floor may have. All others are invalid there, and change nothing,
+"""Which commands a log below level 6 may have. All others are invalid there, and change nothing,
 as in the releases that could not decode them.
 """
 

@@ -1,4 +1,4 @@
-"""Turns the entries of a log below the floor into today's commands.
+"""Turns the entries of a log below level 6 into today's commands.
 
 There, a large command is several consecutive entries of one term, of which the last is an ordinary
 command entry. If the leader changes in between, the command stays incomplete: its parts are dropped

@@ -97,8 +97,8 @@ def _view(origin: Origin, wanted: RangePages) -> View:
 def _numbers(state: ReplicatedState, wanted: RangePages) -> tuple[int, int, int]:
     """The current revision, the wanted one, and by how much that is above its log index.
 
-    A list that another replica began below the floor names a log index. It continues so until the
-    next advance: after a recovery, its index may be that of a lost entry.
+    A list that another replica began below the serving level names a log index. It continues so
+    until the next advance: after a recovery, its index may be that of a lost entry.
     """
     store = state.store
     current = store.revision if wanted.for_etcd else state.revision

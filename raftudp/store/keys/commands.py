@@ -311,7 +311,7 @@ class Declaration(NamedTuple):
     code: int
     """Its number in the log and on the wire. It never changes."""
     level: int
-    """The feature level that it needs. 0 if the floor is enough."""
+    """The feature level that it needs. 0 if it needs no check."""
     fields: tuple[FieldKind, ...]
     """Limits, rights, the audit log and the data limit follow from these."""
     for_applications: bool = False

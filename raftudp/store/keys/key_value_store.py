@@ -47,7 +47,7 @@ class KeyValueStore:
         """The keys that have a time to live. An ordinary change ends it."""
         self.leases: Final = Leases(self.records)
         self.counts_versions = False
-        """False only while entries from below the floor are applied: their records are short."""
+        """False only while entries of the first levels are applied: their records are short."""
         self.revisions = Revisions()
         self.changed_at = 0
         """The log index of the current revision. No key has changed since."""
