@@ -179,6 +179,10 @@ class PageSink(Protocol):
         """
 
 
+NO_KEYS: Final = GetRange(b"", b"", 0, False)
+"""A read of this range only tells the current revision."""
+
+
 class ReadRange(NamedTuple):
     """Read one of etcd's ranges at one revision, page by page."""
 

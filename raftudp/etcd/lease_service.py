@@ -95,7 +95,11 @@ class _KeepAlive:
         renewed = await caller.shared.renewals.renew(leases)
         if not renewed:
             return leases
-        header = caller.response(kind, max([each.revision for each in renewed.values()])).header
+        # A new leader renews leases before it has applied all that this server has seen.
+        seen = caller.shared.streams.latest.revision
+        header = caller.response(
+            kind, max(seen, *[one.revision for one in renewed.values()])
+        ).header
         async with self._sending:
             for piece, work in pieces([one for one in leases if one in renewed], lambda _: 1):
                 await self._share.take(work)

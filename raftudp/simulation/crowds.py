@@ -21,9 +21,9 @@ from raftudp.client.requests import (
     ReadRange,
     WatchedRange,
 )
-from raftudp.client.results import Changes, Listing, RangeKeys, Value, Written
+from raftudp.client.results import Changes, Executed, Listing, RangeKeys, Value, Written
 from raftudp.consensus.vocabulary import FIRST_EPOCH, Cluster
-from raftudp.encoding.keyspace import decode_result, encode_operation
+from raftudp.encoding.keyspace import encode_operation
 from raftudp.errors import ChangesLost, ClientError
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
@@ -45,7 +45,6 @@ from raftudp.store.keys.commands import (
 from raftudp.store.keys.leases import lease_name
 from raftudp.store.keys.records import KeyValue, key_value_of
 from raftudp.wire.client_messages import (
-    TxnAnswer,
     TxnRequest,
     renewal_of,
 )
@@ -203,7 +202,7 @@ class Crowd(SimulatedCaller):
             self._revision = value.current
             revision = operation.revision or value.current
             check = partial(_check_range, operation.fetch, revision, value.total, value.items)
-        elif isinstance(value, TxnAnswer):
+        elif isinstance(operation, Question) and isinstance(value, Executed):
             check = partial(_check_long_read, value)
         else:
             if isinstance(value, Written):
@@ -224,8 +223,8 @@ def _check_range(
         )
 
 
-def _check_long_read(answer: TxnAnswer, model: Model) -> None:
-    receipt, pages = decode_result(answer.result)
+def _check_long_read(answer: Executed, model: Model) -> None:
+    receipt, pages = answer.receipt, answer.pages
     for page in filter(None, pages):
         read = [*map(key_value_of, page.keys, page.records)]
         _check_range(FIRST_KEYS, receipt.before, page.total, read, model)

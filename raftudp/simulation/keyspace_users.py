@@ -97,7 +97,7 @@ class KeyspaceUser(CoroutineCaller):
 
     def _complete(self, handle: int, value: Value | ClientError, cluster: Cluster | None) -> None:
         self._answered_by.append(cluster)
-        if isinstance(value, Executed):
+        if isinstance(value, Executed) and value.request_id:
             self._request_id = value.request_id
         super()._complete(handle, value, cluster)
 

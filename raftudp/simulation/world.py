@@ -69,6 +69,7 @@ from raftudp.simulation.settings import (
 )
 from raftudp.simulation.simulated_clock import MILLION, SimulatedClock
 from raftudp.simulation.simulated_storage import Disk
+from raftudp.simulation.stale_readers import StaleReader
 from raftudp.simulation.tested_machine import find_tested_machine
 from raftudp.simulation.trace_lines import Event, Incident, lost_message
 from raftudp.simulation.transport import (
@@ -423,6 +424,8 @@ class World:
         ]
         for caller in (*self._clients, *self._watchers, *self._lockers, *self._keyspace_users):
             self._callers[caller.name] = caller
+        if self.seed % 4 == 3:
+            self._callers["reader"] = StaleReader("reader", self._new_environment(names))
         for i in range(CROWDS if "crowds" in self.drawn_faults.faults else 0):
             crowd = Crowd(f"crowd-{i}", self._new_environment(names), self.checks)
             self._callers[crowd.name] = crowd

@@ -29,6 +29,7 @@ from raftudp.client.keys.types import (
 )
 from raftudp.client.keys.watches import NO_HISTORY, Position, WatchProgress
 from raftudp.client.requests import (
+    NO_KEYS,
     Get,
     Operation,
     PageSink,
@@ -84,8 +85,6 @@ from raftudp.store.keys.records import KeyValue
 from raftudp.store.keys.visibility import USER_KEYS
 from raftudp.wire import client_messages as wire
 
-_NO_KEYS: Final = commands.GetRange(b"", b"", 0, False)
-
 Outcomes: TypeAlias = Sequence[Value | ClientError]
 Receiver: TypeAlias = Callable[[Value | ClientError], None]
 T = TypeVar("T")
@@ -131,7 +130,7 @@ class Keyspace:
 
     async def revision(self, *, stale: bool = False, timeout: float | None = None) -> int:
         """The current revision."""
-        return (await self._read_range(ReadRange(_NO_KEYS, stale=stale), timeout)).current
+        return (await self._read_range(ReadRange(NO_KEYS, stale=stale), timeout)).current
 
     async def was_replaced(self, since: int, *, timeout: float | None = None) -> bool:
         """Whether the cluster was restored or recovered after this revision."""

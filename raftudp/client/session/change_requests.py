@@ -337,7 +337,9 @@ class PendingChanges(PendingRequest):
             while held and held[-1].revision > place.after:
                 held.pop()
             # A watch that starts in the future must not report that revision as progress.
-            self.finish(Changes(tuple(held), min(place.after, current), place.after < current))
+            revision, seen = min(place.after, current), self.requests.seen_keys
+            seen.highest = max(seen.highest, revision)
+            self.finish(Changes(tuple(held), revision, place.after < current))
             return
         self._deadlines.remove(self.handle)
         self._deadlines.add(self.handle, now_us + self._timeout_us)

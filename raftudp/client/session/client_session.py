@@ -32,13 +32,14 @@ from raftudp.client.requests import (
     Release,
     check_limits,
 )
-from raftudp.client.results import Value
+from raftudp.client.results import Replied, Value
 from raftudp.client.session.address_requests import AddressRequests
 from raftudp.client.session.administrative_requests import PendingAction
 from raftudp.client.session.change_requests import PendingChanges, WatchedServers
 from raftudp.client.session.leadership import LeaderSearch
 from raftudp.client.session.lock_endings import ENDING_US, LockEndings, wants_lock
 from raftudp.client.session.member_discovery import MemberDiscovery
+from raftudp.client.session.monotonic_reads import REVISION_FIELDS
 from raftudp.client.session.pending import PendingRequests, Submission
 from raftudp.client.session.questions import GetBatches, PendingGet, PendingQuestion
 from raftudp.client.session.read_ahead import ReadAhead
@@ -67,6 +68,7 @@ from raftudp.wire.client_messages import (
     Request,
     RequestRefused,
     SessionOpened,
+    Status,
     StatusAnswer,
     WriteAnswer,
     WriteRefused,
@@ -134,6 +136,7 @@ class Session:
             response_timers=self._response_timers,
             complete=self._complete,
         )
+        self.terms = self._requests.terms
         self.address_requests = AddressRequests(self._requests)
         self._member_discovery = MemberDiscovery(self._requests, self._timers)
         self._random = random
@@ -294,6 +297,7 @@ class Session:
         elif isinstance(answer, StatusAnswer):
             self._note_process(source, now_us)
             self._member_discovery.receive(answer)
+            self.terms.receive(server, answer, now_us)
 
     def _server_of(self, source: AnswerSource, answer: Answer) -> KnownServer | None:
         """The server that answered. For a Hello, the one that was asked."""
@@ -356,8 +360,13 @@ class Session:
 
     def _note_epoch(self, source: AnswerSource, now_us: int) -> None:
         """After a recovery of the cluster, discard the state of the older epoch."""
+        before = self.roster.cluster
         if not self.roster.remember(source.cluster, is_open=False):
             return
+        assert before is not None
+        for mark in (self._requests.seen_keys, self._requests.seen_machine):
+            mark.epoch_changed(is_same_cluster=before.cluster_id == self.cluster_id)
+        self.terms.due_us.clear()
         leader = self._search.leader
         if leader is not None:
             self._search.abandon(leader, now_us)
@@ -411,7 +420,13 @@ class Session:
         self._requests.flush(now_us)
         self._gets.flush(now_us)
         self._member_discovery.flush(now_us)
-        return self._transport.take_outgoing(now_us)
+        outgoing = self._transport.take_outgoing(now_us)
+        if outgoing and self.terms.is_followed:
+            asked = [one.server for one in outgoing if one.cluster is not None]
+            for address in self.terms.take_due(asked, now_us):
+                status = Status(next(self._numbers))  # first, so that its answer comes first
+                outgoing.insert(0, Outgoing(address, self._encode(status), None, status))
+        return outgoing
 
     def take_completions(self) -> list[Completion]:
         """The operations that have ended since the last call."""
@@ -443,6 +458,10 @@ class Session:
 
     def _complete(self, handle: int, value: Value | ClientError) -> None:
         self._deadlines.remove(handle)
+        if field := REVISION_FIELDS.get(type(value)):
+            requests = self._requests
+            mark = requests.seen_machine if type(value) is Replied else requests.seen_keys
+            mark.highest = max(mark.highest, getattr(value, field))
         if handle in self._endings:
             self._endings.take_answer(handle, value)
             return

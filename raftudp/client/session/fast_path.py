@@ -95,7 +95,14 @@ class FastPathSession(Session):
         path = self._path
         if path is None and not self._requests.by_handle:
             path = self._find_path()
-        if path is not None and self._request is None and self._may_take(path, operation):
+        if (
+            path is not None
+            and self._request is None
+            and self._may_take(path, operation)
+            and not (
+                self.terms.is_followed and now_us >= self.terms.due_us.get(path.leader.address, 0)
+            )
+        ):
             assert type(operation) is Put or type(operation) is PlainPut or type(operation) is Get
             handle = next(self._handles)
             self._request = _Request(handle, operation, now_us, deadline_us)
@@ -195,10 +202,12 @@ class FastPathSession(Session):
                     value = Written(revision, f"{writes.request_prefix}{sequence}")
         elif not is_write and type(answer) is ReadAnswer and len(answer.results) == 1:
             if answer.results[0].request == request.number:
-                value = found(operation.key, answer.results[0], answer.applied_index)
+                revision = answer.applied_index
+                value = found(operation.key, answer.results[0], revision)
         if value is None:
             return False
-        leader = path.leader
+        seen, leader = self._requests.seen_keys, path.leader
+        seen.highest = max(seen.highest, revision)
         leader.answered_us, leader.unanswered_count = now_us, 0
         self._response_timers.answered(leader, request.asked_us)
         self._request = None

@@ -13,11 +13,13 @@ from typing import TYPE_CHECKING, Final
 
 from raftudp.client.results import Value
 from raftudp.client.session.leadership import LeaderSearch
+from raftudp.client.session.monotonic_reads import HighWaterMark
 from raftudp.client.session.refusals import not_sent, overloaded
 from raftudp.client.session.request_table import Receiver, RequestKind
 from raftudp.client.session.request_transport import RequestTransport
 from raftudp.client.session.response_timer import ResponseTimer, ResponseTimers
 from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
+from raftudp.client.session.terms import Terms
 from raftudp.client.session.window import RequestWindow
 from raftudp.errors import ClientError, NoAnswer
 from raftudp.wire.client_messages import Answer, RefusalReason, Request, RequestRefused
@@ -48,6 +50,10 @@ class PendingRequests:
         self.transport = transport
         self.response_timers = response_timers
         self.complete = complete
+        self.terms = Terms(roster)
+        self.seen_keys = HighWaterMark()
+        self.seen_machine = HighWaterMark()
+        """A user's state machine has log indexes, and no revisions."""
         self.by_handle: dict[int, PendingOperation] = {}
         self.by_number: dict[int, PendingRequest] = {}
         self.queue: dict[PendingRequest, None] = {}

@@ -9,7 +9,8 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from raftudp.client.requests import Get, Question
-from raftudp.client.results import Fetched, Found, Replied
+from raftudp.client.results import Executed, Fetched, Found, Replied
+from raftudp.client.session.monotonic_reads import StaleRead
 from raftudp.client.session.pending import PendingRequest, PendingRequests, Submission
 from raftudp.client.session.refusals import (
     DATA_LOST,
@@ -23,12 +24,14 @@ from raftudp.client.session.refusals import (
 from raftudp.client.session.request_table import REQUESTS, Scope
 from raftudp.client.session.request_transport import Delivery
 from raftudp.client.session.roster import AnswerSource, KnownServer
+from raftudp.encoding.keyspace import decode_result
 from raftudp.errors import BackupGone, NoAnswer, NotDone
 from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM, RIGHTS_PREFIXES
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.records import NUMBERS
 from raftudp.wire.client_messages import (
     Answer,
+    Ask,
     AskAnswer,
     BackupBlock,
     GetRequest,
@@ -39,6 +42,7 @@ from raftudp.wire.client_messages import (
     Request,
     RequestRefused,
     StatusAnswer,
+    TxnAnswer,
 )
 
 READ_OVERHEAD_BYTES: Final = 16
@@ -59,6 +63,8 @@ class PendingQuestion(PendingRequest):
     is_pausing = False
     """Whether the latest message was refused, and the next one waits for the end of a pause."""
     _was_refused_for_epoch = False
+    _stale_read: StaleRead | None = None
+    """None if the leader answers, or the server that the caller has named."""
 
     def __init__(self, submission: Submission, question: Question) -> None:
         message, server = question
@@ -70,6 +76,30 @@ class PendingQuestion(PendingRequest):
             window = submission.requests.window_for(name, QUESTIONS_AT_A_TIME)
         super().__init__(submission, kind, server, stale=stale, window=window)
         self._message: Any = message
+        if stale and server is None:
+            requests = self.requests
+            mark = requests.seen_machine if type(message) is Ask else requests.seen_keys
+            self._stale_read = StaleRead(mark, requests.terms)
+
+    def _other_server(self, read: StaleRead, now_us: int) -> KnownServer | None:
+        """The server to ask after an answer that was too old. None if the read must pause."""
+        server = read.next_server(self.requests.roster)
+        if server is None:
+            self._pause(now_us)
+        return server
+
+    def _rejects(self, server: KnownServer | None, revision: int) -> bool:
+        """Whether an answer is too old for a stale read. Then another server is asked. The read
+        keeps its number, so the late answer of an earlier server still counts.
+        """
+        timer = self.response_timer
+        server = server or (timer.server if timer else None)
+        if self._stale_read is None or self._stale_read.accepts(server, revision):
+            return False
+        if timer is not None and timer.server is server:
+            self.stop_waiting()
+            self.enqueue()
+        return True
 
     def _message_for(self, _server: KnownServer, _now_us: int) -> Request:
         message: Request = self._message._replace(request=self.number)
@@ -77,7 +107,10 @@ class PendingQuestion(PendingRequest):
 
     def send(self, now_us: int) -> None:
         """Ask the server that can answer."""
-        server = self.choose_server(self.requests.search.open_leader)
+        if self._stale_read and self._stale_read.behind:
+            server = self._other_server(self._stale_read, now_us)
+        else:
+            server = self.choose_server(self.requests.search.open_leader)
         if server is None:
             return
         if self.tries and server.checked_process is None and self.kind.scope is Scope.STORE:
@@ -108,7 +141,12 @@ class PendingQuestion(PendingRequest):
                 # Another server answers at this member's address, so DNS was out of date.
                 roster.went_unanswered(roster.server_at(address))
         if isinstance(answer, AskAnswer):  # the same result as that of a command
-            self.finish(Replied(answer.data, answer.status, answer.applied_index))
+            if not self._rejects(roster.server_of(source), answer.applied_index):
+                self.finish(Replied(answer.data, answer.status, answer.applied_index))
+        elif isinstance(answer, TxnAnswer):  # likewise
+            receipt, pages = decode_result(answer.result)
+            if not self._rejects(roster.server_of(source), receipt.revision):
+                self.finish(Executed(receipt, pages, receipt.revision, request_id=""))
         elif isinstance(answer, BackupBlock):  # only this server has the next block
             server = roster.server_of(source)
             self.finish(Fetched(server.address if server else source.server, answer))
@@ -156,9 +194,17 @@ class PendingQuestion(PendingRequest):
 
     def epoch_changed(self) -> None:
         """Start a question about the data again."""
+        if self._stale_read:
+            self._stale_read.end_search()
         if self.kind.scope is Scope.STORE and self.response_timer is not None:
             self.renumber()
             self.enqueue()
+
+    def why_unanswered(self) -> NoAnswer:
+        """A stale read may have got only answers that were too old."""
+        if self._stale_read and self._stale_read.behind:
+            return self._stale_read.error()
+        return super().why_unanswered()
 
     def give_up(self, why: NoAnswer | None = None) -> None:
         """If the time is over, the timer runs on: later questions then avoid a silent server."""
@@ -203,10 +249,15 @@ class PendingGet(PendingQuestion):
             self, submission, REQUESTS[Read], stale=get.stale, number=number, window=window
         )
         self._batches = batches
+        if get.stale:
+            self._stale_read = StaleRead(self.requests.seen_keys, self.requests.terms)
 
-    def send(self, _now_us: int) -> None:
+    def send(self, now_us: int) -> None:
         """Join the other gets for the same server."""
-        server = self.choose_server(self.requests.search.open_leader)
+        if self._stale_read and self._stale_read.behind:
+            server = self._other_server(self._stale_read, now_us)
+        else:
+            server = self.choose_server(self.requests.search.open_leader)
         if server is not None:
             self._batches.gets.setdefault((server, self._stale), []).append(self)
 
@@ -223,6 +274,8 @@ class PendingGet(PendingQuestion):
         """
         if self.is_for_leader:
             self.requests.search.confirm(server)
+        elif self._rejects(server, applied_index):
+            return
         if is_first and len(result.value or b"") < BODY_BYTES_MINIMUM:
             if (timer := self.response_timer) is not None and timer.server is server:
                 self.requests.response_timers.answered(timer.server, self.asked_us)

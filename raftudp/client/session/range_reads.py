@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from raftudp.client.requests import ListKeys, ReadRange
+from raftudp.client.requests import NO_KEYS, ListKeys, ReadRange
 from raftudp.client.results import Listing, RangeKeys, Value
+from raftudp.client.session.monotonic_reads import StaleRead
 from raftudp.client.session.pending import GROWTH_MAXIMUM, PendingRequest, Submission
 from raftudp.client.session.questions import QUESTIONS_AT_A_TIME, PendingQuestion
 from raftudp.client.session.request_table import REQUESTS
@@ -78,6 +79,8 @@ class PendingRange(PendingQuestion):
         PendingRequest.__init__(
             self, submission, kind, wanted.server, stale=wanted.stale, window=window
         )
+        if wanted.stale and wanted.server is None and fetch != NO_KEYS:
+            self._stale_read = StaleRead(self.requests.seen_keys, self.requests.terms)
         self._timeout_us = deadlines.time_of(self.handle) - self.submitted_us
         self._turn_us: int | None = None
         """When it was its turn in its window. 0 once it has got a page there."""
@@ -163,6 +166,8 @@ class PendingRange(PendingQuestion):
             return
         if self._first is None:  # only the first page shows the round-trip time
             self._note_answer(source, now_us)
+            if self._stale_read and self._rejects(server, answer.current):
+                return
         elif self.is_for_leader:
             self.requests.search.confirm(server)
         if self.window is not None:
@@ -241,7 +246,10 @@ class PendingRange(PendingQuestion):
         assert self._first is not None
         items, first = self._items[: self.wanted.fetch.limit], self._first
         total, cluster = first.page.total, self.requests.roster.cluster
-        self.finish(RangeKeys(first.failure, self._revision, first.current, items, total, cluster))
+        current = first.current
+        if self.wanted.fetch == NO_KEYS:  # it shows no data, so a replica that is behind will do
+            current = max(current, self.requests.seen_keys.highest)
+        self.finish(RangeKeys(first.failure, self._revision, current, items, total, cluster))
 
     def _failure(self, page: wire.RangePage) -> Value | ClientError:
         return RangeKeys(page.failure, page.revision, page.current, (), 0)

@@ -1,9 +1,11 @@
-"""Planted bugs in linearizable reads."""
+"""Planted bugs in reads."""
 
 from __future__ import annotations
 
 from typing import Final
 
+from raftudp.client.session.monotonic_reads import StaleRead
+from raftudp.client.session.roster import KnownServer
 from raftudp.consensus import reading, replication
 from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse
 from raftudp.consensus.outputs import ReadGrant
@@ -112,3 +114,10 @@ def _receive_as_stale(
 ) -> None:
     """A replica answers linearizable reads from its own store at once."""
     _receive(self, origin, request._replace(stale=True), is_empty, now_us)
+
+
+@bug("stale-read-goes-back", ["monotonic reads"])
+@replaces(StaleRead, "accepts")
+def _accept_all(_self: StaleRead, _server: KnownServer | None, _revision: int) -> bool:
+    """A client takes the answer of a replica that is behind what it has already seen."""
+    return True

@@ -1,0 +1,112 @@
+"""Keeps a session's stale reads from returning older data than it has already returned.
+
+See raftudp/client/README.md#monotonic-reads.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.client import results
+from raftudp.client.session.roster import KnownServer, Roster
+from raftudp.client.session.terms import Terms
+from raftudp.errors import NoAnswer
+from raftudp.wire import client_messages as wire
+
+REVISION_FIELDS: Final[dict[type, str]] = {
+    results.Written: "revision",
+    results.Deleted: "revision",
+    results.Swapped: "revision",
+    results.Transacted: "revision",
+    results.Renewed: "revision",
+    results.Executed: "revision",
+    results.RestoreResult: "revision",
+    results.Replied: "revision",
+    results.Found: "applied_index",
+    results.Listing: "applied_index",
+    results.RangeKeys: "current",
+    wire.LeaseAnswer: "revision",
+    wire.LeasesAnswer: "revision",
+    wire.RenewalAnswer: "revision",
+}
+"""The field of each result that says how recent it is. `Replied` has a log index there."""
+
+
+class HighWaterMark:
+    """The highest revision, or log index, that a session has returned."""
+
+    __slots__ = ("before_recovery", "highest")
+
+    def __init__(self) -> None:
+        self.highest = 0
+        """In the current recovery epoch."""
+        self.before_recovery = 0
+        """It counts until the current epoch has returned something."""
+
+    @property
+    def minimum(self) -> int:
+        """What a replica must have reached to answer a new read."""
+        return self.highest or self.before_recovery
+
+    def epoch_changed(self, *, is_same_cluster: bool) -> None:
+        """The cluster was recovered or replaced."""
+        self.highest, self.before_recovery = 0, self.minimum if is_same_cluster else 0
+
+
+class StaleRead:
+    """Decides which answers one stale read accepts, and whom it asks after one that is too old."""
+
+    __slots__ = ("_asked", "_mark", "_minimum", "_terms", "behind")
+
+    def __init__(self, mark: HighWaterMark, terms: Terms) -> None:
+        self._mark = mark
+        self._terms = terms
+        self._minimum = mark.minimum
+        """Later results don't raise it. Otherwise a follower might never be recent enough."""
+        self.behind: dict[KnownServer, int] = {}
+        """The servers whose answers were too old, with their revisions."""
+        self._asked: set[str] = set()
+        """The addresses that were tried in this round."""
+
+    def accepts(self, server: KnownServer | None, revision: int) -> bool:
+        """Whether the caller may get an answer of this revision."""
+        is_recent = revision >= self._minimum or revision >= self._mark.minimum
+        if server is None:
+            return is_recent
+        if is_recent and not self._terms.is_outdated(server):
+            self.end_search()
+            return True
+        self.behind[server] = revision
+        self._asked.add(server.address)
+        return False
+
+    def end_search(self) -> None:
+        """Forget which servers were behind."""
+        self.behind.clear()
+        self._asked.clear()
+
+    def next_server(self, roster: Roster) -> KnownServer | None:
+        """The leader first, and silent servers last. None at the end of each round."""
+        addresses = [one for one in (*roster.servers, *roster.members) if one not in self._asked]
+        if not addresses:
+            self._asked.clear()
+            # The recovery may have lost what no replica has.
+            mark = self._mark
+            mark.before_recovery = min(mark.before_recovery, max(self.behind.values()))
+            return None
+        server = min(
+            map(roster.server_at, addresses),
+            key=lambda one: (one.unanswered_count, not roster.is_leader(one)),
+        )
+        self._asked.add(server.address)
+        return server
+
+    def error(self) -> NoAnswer:
+        """Why the read has failed, if some servers are `behind`."""
+        names = ", ".join(sorted({server.name or server.address for server in self.behind}))
+        return NoAnswer(
+            f"no answer: the replicas that answered ({names}) are behind what this client has"
+            " already seen. Start or reconnect the others; `raftudp why` names them. A new client"
+            " can read the older data",
+            "no-leader",
+        )

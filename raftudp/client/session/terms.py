@@ -1,0 +1,64 @@
+"""The latest Raft term that a session knows, for the headers of etcd's API.
+
+See raftudp/client/README.md#monotonic-reads.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from raftudp.client.session.roster import KnownServer, Roster
+from raftudp.consensus.vocabulary import FIRST_EPOCH, Cluster
+from raftudp.wire.client_messages import StatusAnswer
+
+TERMS_PER_EPOCH: Final = 1_000_000_000
+INTERVAL_US: Final = 100_000
+"""How long a server's term counts as current. That is less than the default election timeout."""
+REACHABLE_US: Final = 3_000_000
+"""For so long after its status, a server of a later term is expected to answer reads."""
+
+
+def rising_term(cluster: Cluster, term: int) -> int:
+    """A number that also rises in a recovery, whose surviving replica may have missed terms."""
+    return (cluster.epoch - FIRST_EPOCH) * TERMS_PER_EPOCH + term
+
+
+class Terms:
+    """Learns terms from the statuses of servers, if `is_followed`."""
+
+    def __init__(self, roster: Roster) -> None:
+        self._roster = roster
+        self.is_followed = False
+        self.due_us: dict[str, int] = {}
+        """By address: from when a request needs a question for the status before it."""
+        self.latest: dict[bytes, int] = {}
+        """The highest `rising_term`, by the ID of the cluster."""
+        self._told: dict[str, int] = {}
+        """By address: that of its last status."""
+        self._latest_us = 0
+        """When a server last told the highest term."""
+
+    def take_due(self, addresses: Iterable[str], now_us: int) -> list[str]:
+        """Those of these servers that must be asked for their status now."""
+        due = [one for one in dict.fromkeys(addresses) if now_us >= self.due_us.get(one, 0)]
+        self.due_us |= dict.fromkeys(due, now_us + INTERVAL_US)
+        return due
+
+    def receive(self, server: KnownServer | None, status: StatusAnswer, now_us: int) -> None:
+        """Only terms that had a leader count: a candidate may be ahead of a working cluster."""
+        if not self.is_followed or status.cluster is None:
+            return
+        led = status.term if status.leader.name else status.last_log_term
+        term, cluster_id = rising_term(status.cluster, led), status.cluster.cluster_id
+        if term >= self.latest.get(cluster_id, 0):
+            self.latest[cluster_id], self._latest_us = term, now_us
+        if server is not None:
+            self._told[server.address] = term
+
+    def is_outdated(self, server: KnownServer) -> bool:
+        """Whether this server has missed an election, and a reachable one has not."""
+        cluster, told = self._roster.cluster, self._told.get(server.address)
+        if cluster is None or told is None or told >= self.latest.get(cluster.cluster_id, 0):
+            return False
+        return (server.answered_us or 0) < self._latest_us + REACHABLE_US

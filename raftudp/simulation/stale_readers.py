@@ -1,0 +1,54 @@
+"""A client that checks that its stale reads never return older data than it has already seen."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.client.requests import Get, ListKeys, Operation, ReadRange
+from raftudp.client.results import Found, Listing, RangeKeys, Value
+from raftudp.consensus.vocabulary import Cluster
+from raftudp.errors import ClientError
+from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.clients import CallerEnvironment
+from raftudp.simulation.coroutine_caller import CoroutineCaller
+from raftudp.store.keys.commands import GetRange
+
+PAUSE_US: Final = 200_000
+_KEY: Final = b"last"
+_STALE_READS: Final[tuple[Operation, ...]] = (
+    Get(_KEY, stale=True),
+    ListKeys(_KEY, stale=True),
+    ReadRange(GetRange(_KEY, b""), stale=True),
+)
+
+
+class StaleReader(CoroutineCaller):
+    """Makes one read after the other."""
+
+    def __init__(self, name: str, environment: CallerEnvironment) -> None:
+        super().__init__(name, environment)
+        self._seen: dict[Cluster | None, int] = {}
+        """The highest revision of each recovery epoch."""
+        self._is_directed = False
+
+    async def _run(self) -> None:
+        random = self._random
+        while True:
+            # A stale read goes to the server that answered last, so this makes it change servers.
+            self._is_directed = True
+            await self._result_of(
+                ListKeys(_KEY, stale=True, server=random.choice(self._servers)), 0.1
+            )
+            self._is_directed = False
+            await self._result_of(random.choice(_STALE_READS))
+            await self._sleep(random.randrange(PAUSE_US))
+            await self._result_of(random.choice((Get(_KEY), *_STALE_READS)), 0.5)
+
+    def _complete(self, handle: int, value: Value | ClientError, cluster: Cluster | None) -> None:
+        super()._complete(handle, value, cluster)
+        if self._is_directed or not isinstance(value, Found | Listing | RangeKeys):
+            return
+        revision = value.current if isinstance(value, RangeKeys) else value.applied_index
+        if revision < (seen := self._seen.get(cluster, 0)):
+            raise Violation("monotonic reads", f"{self.name} got {value} after revision {seen}")
+        self._seen[cluster] = revision
