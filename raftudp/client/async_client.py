@@ -160,6 +160,7 @@ class AsyncClient(ClientBase):
     def _begin_anew(self) -> None:
         self._require_open()
         link = self._open_link(self._wake)
+        link.session.terms.is_followed = self._link.session.terms.is_followed
         self._abandon(calls.BEGUN_ANEW)
         self._link = link
         self._loop.add_reader(link.socket.fileno(), self._turn)
@@ -715,3 +716,15 @@ class AsyncClient(ClientBase):
     def _timer_ended(self) -> None:
         self._timer = None
         self._turn()
+
+
+def follow_terms(client: AsyncClient) -> None:
+    """Keep `cluster_and_term` up to date. That costs some questions for the replicas' status."""
+    client._link.session.terms.is_followed = True
+
+
+def cluster_and_term(client: AsyncClient) -> tuple[bytes, int]:
+    """The ID of the cluster, and its latest `rising_term`. Empty and 0 while they are unknown."""
+    session = client._link.session
+    cluster_id = session.cluster_id or b""
+    return cluster_id, session.terms.latest.get(cluster_id, 0)

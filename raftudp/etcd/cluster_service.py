@@ -42,7 +42,7 @@ async def status(caller: EtcdCaller, _request: Proto) -> Proto:
     if Right.STATUS in caller.token.rights.others:
         leader = answers[address]
         use = data_use((await client.ask_diagnosis([address])).get(address))
-        response.raftTerm, response.raftIndex = leader.term, leader.commit_index
+        response.raftTerm, response.raftIndex = response.header.raft_term, leader.commit_index
         response.raftAppliedIndex = leader.last_applied
         response.dbSize = response.dbSizeInUse = use.data_memory_bytes if use else 0
     return response

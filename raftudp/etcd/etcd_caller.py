@@ -9,6 +9,7 @@ from functools import lru_cache
 from time import monotonic
 from typing import Final, NamedTuple
 
+from raftudp.client.async_client import cluster_and_term
 from raftudp.client.slots import Slots
 from raftudp.etcd import failures
 from raftudp.etcd.failures import EtcdError
@@ -233,17 +234,20 @@ class EtcdCaller:
     def response(self, kind: Proto, revision: int) -> Proto:
         """A new message of this class, with its header."""
         self.shared.streams.latest.saw(revision)
-        response = kind.FromString(_with_header(self.server.client.cluster_id))
+        cluster_id, term = cluster_and_term(self.server.client)
+        # Without a revision no replica was asked, so the term may be old. Patroni would then leave
+        # this server, but it ignores a term of 0.
+        response = kind.FromString(_with_header(cluster_id, term if revision else 0))
         response.header.revision = revision
         return response
 
 
 @lru_cache(maxsize=4)
-def _with_header(cluster_id: bytes | None) -> bytes:
+def _with_header(cluster_id: bytes, term: int) -> bytes:
     """Any response that has only its header, without the revision."""
     response = pb.PutResponse()
-    response.header.cluster_id = int.from_bytes((cluster_id or b"")[:8])
+    response.header.cluster_id = int.from_bytes(cluster_id[:8])
     response.header.member_id = MEMBER_ID
-    response.header.raft_term = 1  # Patroni leaves a server whose term is lower than an earlier one
+    response.header.raft_term = term
     encoded: bytes = response.SerializeToString()
     return encoded

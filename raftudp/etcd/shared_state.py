@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
+from raftudp.client.async_client import follow_terms
 from raftudp.client.keys import Range, RangeResult
 from raftudp.client.keys.renewals import Renewals
 from raftudp.etcd.all_rights_warning import warn_of_all_rights
@@ -34,6 +35,7 @@ class SharedState:
     def __init__(self, server: ApiServer, settings: EtcdSettings) -> None:
         space = server.keyspace
         self.settings = settings
+        follow_terms(server.client)
         start_upkeep(server, is_etcd=True)
         server.start_task(warn_of_all_rights(server, settings))
         self.reads: SharedReads[tuple[Range, bool], RangeResult] = SharedReads(

@@ -17,7 +17,7 @@ from raftudp.client.keys.failures import error_of
 from raftudp.client.keys.types import StepResult, TxnResult
 from raftudp.client.requests import Question, ReadRange, check_limits
 from raftudp.client.results import Executed, Value
-from raftudp.encoding.keyspace import decode_result, encode_operation
+from raftudp.encoding.keyspace import encode_operation
 from raftudp.errors import ClientError, InvalidRequest
 from raftudp.limits import RESERVED_PREFIX
 from raftudp.store.keys.commands import (
@@ -32,7 +32,7 @@ from raftudp.store.keys.commands import (
     Txn,
 )
 from raftudp.store.keys.visibility import USER_KEYS
-from raftudp.wire.client_messages import TxnAnswer, TxnRequest
+from raftudp.wire.client_messages import TxnRequest
 
 Reads: TypeAlias = dict[int, ReadRange]
 """What reads the keys of each range that a transaction has executed, by the number of its step."""
@@ -87,10 +87,7 @@ def request_of(txn: Txn, within: Prefixes | None, *, stale: bool = False) -> Txn
 
 def receipt_of(outcome: Value | ClientError) -> tuple[Receipt, list[Page | None]]:
     """The receipt for `request_of`, and the first page of each range. Raises ClientError."""
-    if isinstance(outcome, Executed):
-        receipt, pages = outcome.receipt, outcome.pages
-    else:
-        receipt, pages = decode_result(value_or_raise(outcome, TxnAnswer).result)
+    receipt, pages, _, _ = value_or_raise(outcome, Executed)
     if receipt.failure:
         raise error_of(receipt.failure)
     return receipt, [*pages]
