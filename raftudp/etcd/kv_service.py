@@ -18,7 +18,7 @@ from raftudp.client.keys import (
 from raftudp.client.keys.failures import error_of
 from raftudp.client.requests import ReadRange, is_long
 from raftudp.client.results import Value, Written
-from raftudp.etcd import failures
+from raftudp.etcd import failures, kubernetes_compactor
 from raftudp.etcd.answer_formats import fill_item
 from raftudp.etcd.etcd_caller import EtcdCaller
 from raftudp.etcd.failures import Code, EtcdError
@@ -142,7 +142,7 @@ def transact(caller: EtcdCaller, request: Proto) -> Plan | Later:
         return Later(_transact_large, caller, request, PART_WORK * count)
     earlier: _Earlier = {}
     txn, within, change = _checked(caller, request, earlier)
-    if earlier or (change is None and is_long(txn)):
+    if earlier or (is_long(txn) if change is None else kubernetes_compactor.KEY in change[1]):
         return Later(_transact_in_steps, caller, request, 0)
     return _plan(caller, txn, request, within, change)
 
@@ -193,6 +193,8 @@ async def _transact_in_steps(caller: EtcdCaller, request: Proto, step_work: int)
         return await execute(caller, txn, request)
     operation, keys, size_bytes = change
     with caller.audited(operation, *keys, size_bytes=size_bytes):
+        if kubernetes_compactor.needs_key(txn):
+            await caller.space.txn(kubernetes_compactor.CREATE_IF_ABSENT)
         return await execute(caller, txn, request, within)
 
 

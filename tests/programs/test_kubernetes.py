@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from raftudp import Client, LocalCluster
 from tests.integration import up_process
 from tests.integration.etcd.servers import accepts, running, tcp_ports
 from tests.integration.gateway.callers import until
@@ -150,6 +151,28 @@ def test_a_running_api_server_serves_exactly_a_restored_backup(
     assert "PrevKv=nil" not in kubernetes.log_file.read_text(errors="replace")
     kubernetes("PATCH", f"{CONFIG_MAPS}/deleted", {"data": {"state": "later"}})
     create("added")
+    eventually(kubernetes.is_ready)
+
+
+def test_the_compactor_survives_a_backup_without_its_key(
+    kubernetes: Kubernetes, tmp_path: Path
+) -> None:
+    """Such as one from before the first compaction. With etcd, the API server would panic."""
+    key, file = "compact_rev_key", str(tmp_path / "backup")
+    with Client() as client, LocalCluster(1) as other, other.client() as editor:
+
+        def compactions() -> int:
+            assert "panic: " not in kubernetes.log_file.read_text(errors="replace")
+            return item.version if (item := client.get(key)) else 0
+
+        eventually(compactions)
+        cluster_id = raftudp("backup", file)["cluster_id"]
+        where = (f"--servers=ss-0={other.addresses['ss-0']}", f"--key-file={other.key_file}")
+        raftudp("restore", file, *where, f"--marker={other.marker_file}")
+        editor.delete(key)
+        raftudp("backup", file, *where)
+        raftudp("restore", file, "--yes", cluster_id)
+        eventually(lambda: compactions() >= 2)
     eventually(kubernetes.is_ready)
 
 

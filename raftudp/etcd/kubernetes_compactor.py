@@ -1,0 +1,31 @@
+"""Keeps Kubernetes' API server running if the key of its compactor has disappeared.
+
+The compactor compares the version of that key, and reads it if the version differs. If the key is
+absent then, the API server panics. That happens after a restore of a backup from before the first
+compaction. Keeping the key in a restore would not help after a total loss, so it is created again.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.store.keys.commands import Compare, GetRange, PutKey, Relation, Target, Txn
+
+KEY: Final = b"compact_rev_key"
+CREATE_IF_ABSENT: Final = Txn(
+    (Compare(KEY, b"", Target.VERSION, Relation.EQUAL, 0),), (PutKey(KEY, b"0"),), ()
+)
+"""The value is the revision that was compacted last."""
+
+
+def needs_key(txn: Txn) -> bool:
+    """Whether this is the transaction of a compactor that has seen its key before."""
+    match txn:
+        case Txn(
+            [Compare(compared, b"", Target.VERSION, Relation.EQUAL, version)],
+            [PutKey(written)],
+            [GetRange(read)],
+        ):
+            return compared == written == read == KEY and version != 0
+        case _:
+            return False
