@@ -9,10 +9,12 @@ import shutil
 import weakref
 from collections.abc import Callable
 from contextlib import suppress
+from math import inf
 from pathlib import Path
 from tempfile import TemporaryFile
 from typing import IO, TYPE_CHECKING, BinaryIO, Final, Literal, Protocol
 
+from raftudp.common.clock import monotonic_s
 from raftudp.common.machine_memory import default_data_bytes_maximum, memory_maximum
 from raftudp.common.sizes import size_text
 from raftudp.common.system import IS_LINUX
@@ -81,7 +83,7 @@ class NewFile:
 
     is_partly_out = False
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, may_replace: bool = True) -> None:
         """Raises BackupError if the path exists and is not a regular file."""
         if path.exists() and not path.is_file():
             raise BackupError(
@@ -89,6 +91,7 @@ class NewFile:
                 f" of a file, or {STANDARD_STREAM} for standard output."
             )
         self._path = path
+        self._may_replace = may_replace
         self._aside = path.with_name(f".{path.name}.{os.getpid()}.part")
         self._aside.unlink(missing_ok=True)  # in containers, process IDs repeat
         unnamed = _unnamed_file(path.parent)
@@ -112,12 +115,14 @@ class NewFile:
                 os.posix_fadvise(self._file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
     def finish(self) -> None:
-        """Give it its name. An earlier file of that name is replaced."""
+        """Give it its name. An earlier file of that name is replaced if `may_replace`."""
         self._file.flush()
         os.fsync(self._file.fileno())
         if not self._has_name:
             _link(self._file, self._aside)  # a link can't replace a file
         self._file.close()
+        if not self._may_replace and self._path.exists():
+            raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST))
         self._aside.replace(self._path)
         sync(self._path.absolute().parent)
 
@@ -175,6 +180,11 @@ class StandardOutput:
         self._held_bytes += len(data)
         if self.is_partly_out or self._held_bytes > self._held_bytes_maximum:
             self._write_held()
+
+    def write_now(self, data: bytes) -> None:
+        """Write a part of a backup that is complete already."""
+        self._held.append(data)
+        self._write_held()
 
     def finish(self) -> None:
         """Write the rest."""
@@ -308,7 +318,9 @@ class ReadOnce:
     A pipe is read only as far as needed, so input that is no backup is refused at its beginning.
     """
 
-    def __init__(self, name: str, stream: BinaryIO) -> None:
+    def __init__(self, name: str, stream: BinaryIO, timeout_s: float = inf) -> None:
+        """`timeout_s`: the longest pause of a pipe after its first byte."""
+        self._timeout_s = timeout_s
         self._name = name
         self._stream = stream
         is_file = stream.seekable() and stream.tell() == 0
@@ -341,7 +353,8 @@ class ReadOnce:
     def _copy_more(self, copy: TemporaryCopy) -> bool:
         """False at the end of the stream."""
         try:
-            copy.write(data := self._stream.read(BACKUP_BLOCK_BYTES))
+            first = b"" if copy.size_bytes else self._stream.read(1)
+            copy.write(data := first + self._read_in_time(BACKUP_BLOCK_BYTES - len(first)))
         except OSError as error:
             where = f"{copy.directory}: " if copy.directory else ""
             raise self._not_copied(f"{where}{error.strerror}") from None
@@ -351,6 +364,16 @@ class ReadOnce:
                 " backup to a file, and give its name."
             )
         return bool(data)
+
+    def _read_in_time(self, size_bytes: int) -> bytes:
+        """A restore that its administrator has given up must not begin when its input continues."""
+        began_s, data = monotonic_s(), self._stream.read(size_bytes)
+        if (waited_s := monotonic_s() - began_s) > self._timeout_s:
+            raise BackupError(
+                f"Nothing was changed: {self} stood still for {waited_s:.0f} s. If it is that slow,"
+                " give a longer --timeout."
+            )
+        return data
 
     def _not_copied(self, why: str) -> BackupError:
         return BackupError(
@@ -384,7 +407,9 @@ class _Reader(io.RawIOBase):
         return len(data)
 
 
-def source_at(path: Path, standard_input: Callable[[], BinaryIO]) -> BackupSource:
+def source_at(
+    path: Path, standard_input: Callable[[], BinaryIO], timeout_s: float = inf
+) -> BackupSource:
     """The backup at a path; standard input if the path is `-`. Raises BackupError."""
     if str(path) != STANDARD_STREAM:
         with suppress(OSError):  # the first reader says why
@@ -399,4 +424,4 @@ def source_at(path: Path, standard_input: Callable[[], BinaryIO]) -> BackupSourc
         raise BackupError(
             "No backup was given: standard input is a terminal. Add < FILE to the command."
         )
-    return ReadOnce("standard input", stream)
+    return ReadOnce("standard input", stream, timeout_s)

@@ -22,8 +22,10 @@ from raftudp.administration.comparison import BackupComparison
 from raftudp.common.standard_streams import surviving_lost_output
 from raftudp.diagnosis.advice import SAVED_OTHER_CLUSTER
 from raftudp.errors import BackupError, RestoreInProgress
-from raftudp.limits import BACKUP_BLOCK_BYTES
+from raftudp.limits import KIB
 
+_PIECE_BYTES: Final = 64 * KIB
+"""Small, so that a slow reader of standard output counts as progress."""
 _OTHER_FILE: Final = "Name another file with --save-current FILE."
 _OTHER_DIRECTORY: Final = (
     "Set TMPDIR to a writable directory with room for it. On Kubernetes, use the shell's pod."
@@ -87,16 +89,19 @@ class PresentData:
 
     def save(self) -> None:
         """Save the data as it is now. A file of an interrupted run stays if it has all of it."""
+        show = partial(self._settings.show_work, "saving the present data")
         with self._saving():
             if isinstance(place := self._place, StandardOutput):
                 self._fetch()  # a pipe can't begin again after a change of leader
-                for offset in range(0, self._copy.size_bytes, BACKUP_BLOCK_BYTES):
-                    place.write(self._copy.read_at(offset, BACKUP_BLOCK_BYTES))
+                for offset in range(0, self._copy.size_bytes, _PIECE_BYTES):
+                    show(offset / self._copy.size_bytes)
+                    place.write_now(self._copy.read_at(offset, _PIECE_BYTES))
                 place.finish()
             elif not place.exists():
                 self._copy.restart()
-                show = partial(self._settings.show_work, "saving the present data")
-                back_up(self._source, place, self._settings, advice=_OTHER_FILE, show=show)
+                # While this command is blocked, another one may save a file of the same name.
+                file = NewFile(place, may_replace=False)
+                back_up(self._source, file, self._settings, advice=_OTHER_FILE, show=show)
                 self._written = place
             elif not _has_all_of(place, self._fetch()):
                 raise _exists(place)

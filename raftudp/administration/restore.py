@@ -15,6 +15,7 @@ from raftudp.administration.backup_formats import open_backup
 from raftudp.administration.backup_places import BackupSource
 from raftudp.administration.cluster_creation import CreatedCluster, create_cluster
 from raftudp.administration.replacement import PresentData, Replacement
+from raftudp.administration.restore_lock import LOCK, RestoreLock, Superseded, dismiss_command
 from raftudp.administration.restore_steps import (
     KEYS_ONLY,
     AskToReplace,
@@ -26,9 +27,7 @@ from raftudp.administration.restore_steps import (
     SendBlocks,
     Step,
 )
-from raftudp.client.calls import LOCK_TTL_S
 from raftudp.client.inspection.data_use import data_use
-from raftudp.client.locks.held_lock import Held
 from raftudp.client.restore_requests import RestoreRequests
 from raftudp.client.steps import Steps
 from raftudp.client.udp_client import Client
@@ -43,8 +42,6 @@ from raftudp.diagnosis.level_figure import log_level, outdated
 from raftudp.errors import (
     BackupError,
     ClientError,
-    LockHeld,
-    LockLost,
     NotDone,
     RestoreInProgress,
     StoreFull,
@@ -53,19 +50,21 @@ from raftudp.feature_level import KEPT_LEASES, RESTORES
 from raftudp.limits import SYSTEM_RESERVE_BYTES
 from raftudp.marker.content import Marker
 from raftudp.store.commands import Outcome
-from raftudp.store.restores.commands import NOTHING_KEPT, BeginRestore, CancelRestore, RestoreBlock
+from raftudp.store.restores.commands import (
+    NOTHING_KEPT,
+    PLACEHOLDER,
+    BeginRestore,
+    CancelRestore,
+    LeaseRule,
+    RestoreBlock,
+)
 from raftudp.store.restores.pending import memory_of
 
-LOCK: Final = "raftudp-restore"
-"""The lock that a restore holds."""
-OWN_LOCK_TTL_S: Final = 4.0
-"""Short, because the next run waits so long for a command that was killed."""
-LOCK_WAIT_S: Final = 1.5 * LOCK_TTL_S
-"""Longer than a killed restore of any version keeps the lock."""
 BEGIN_TIMEOUT_S: Final = 10.0
 """How long to wait for silent members, without which a user's state machine can't be started."""
 _ID_BYTES: Final = 7
 _FINISH: Final = "To finish the restore, run the same command again."
+_NOT_PENDING: Final = "There is no interrupted restore. To begin a new one, leave out --resume."
 _STATES: Final = {
     RestoreStage.UNCHANGED: "Nothing was changed.",
     RestoreStage.BEGINNING: f"The cluster has its earlier data, and may refuse requests. {_FINISH}",
@@ -126,6 +125,8 @@ def restore(
                 for warning in etcd.warnings:
                     settings.progress(warning)
             settings.show_work("asking the servers", None)
+            if options.resumes:
+                options = _with_pending_options(options, client, settings.timeout_s)
             can_keep = _require_able_servers(backup, options, expected, client, settings.progress)
             closed = settings._replace(opener=RestoreRequests(client))
             created = create(expected, marker, Steps(client), closed)
@@ -149,6 +150,7 @@ def restore(
 
 def cancel_restore(client: Client, timeout_s: float) -> bool:
     """Give up a running or interrupted restore. False if there is none. Raises ClientError."""
+    dismiss_command(client, timeout_s)
     if not _is_pending(client, timeout_s):
         return False  # the command would raise the feature level for good
     cancelled = RestoreRequests(client).execute(CancelRestore(), timeout=timeout_s)
@@ -162,6 +164,24 @@ def _is_pending(client: Client, timeout_s: float) -> bool:
     except RestoreInProgress:
         return True
     return False
+
+
+def _with_pending_options(own: RestoreOptions, client: Client, timeout_s: float) -> RestoreOptions:
+    """Add the options of the interrupted restore. Raises BackupError if there is none."""
+    if not _is_pending(client, timeout_s):
+        raise BackupError(f"Nothing was changed. {_NOT_PENDING}")
+    earlier = RestoreRequests(client).pending(timeout=timeout_s)
+    if earlier is None or earlier.restore_id == PLACEHOLDER.restore_id:
+        return own
+    if not earlier.restore_id:
+        raise BackupError(
+            f"Nothing was changed: the leader or the restore has changed. {advice.RUN_AGAIN}"
+        )
+    return own._replace(
+        keys_only=own.keys_only or earlier.keys_only,
+        leases=LeaseRule(earlier.leases) if own.leases is None else own.leases,
+        kept_prefixes=own.kept_prefixes or earlier.prefixes,
+    )
 
 
 def _require_able_servers(
@@ -242,46 +262,6 @@ class _ClusterCheck(AdministrativeCommand):
                 raise self._refusal(advice.RESTORE_SILENT, cluster_id=cluster_id)
 
 
-class _RestoreLock:
-    """Keeps other restores out, and tells the cluster that this command is running.
-
-    The data is safe without it, because each command names its restore. So a lock that was lost,
-    for example during an election, is taken again.
-    """
-
-    def __init__(self, client: Client, settings: CommandSettings) -> None:
-        self._client = client
-        self._settings = settings
-        self._stack = ExitStack()
-        self._held: Held | None = None
-
-    def hold(self) -> None:
-        """Take the lock, unless it is held. Raises BackupError if another restore keeps it."""
-        if self._held is not None and self._held.left_s:
-            return
-        self.close()
-        with suppress(LockHeld):
-            self._take(self._settings.timeout_s, wait=False)
-            return
-        self._settings.progress("waiting for the lock of an earlier restore")
-        try:
-            self._take(LOCK_WAIT_S, wait=True)
-        except LockHeld:
-            raise BackupError(
-                "Can't continue: another restore into this cluster is running. Wait until it has"
-                " ended. To see then what it has changed, run the same command again."
-            ) from None
-
-    def _take(self, timeout_s: float, *, wait: bool) -> None:
-        lock = self._client.lock(LOCK, ttl=OWN_LOCK_TTL_S, timeout=timeout_s, wait=wait)
-        self._held = self._stack.enter_context(lock)
-
-    def close(self) -> None:
-        """Release it."""
-        with suppress(LockLost):
-            self._stack.close()
-
-
 class _Run:
     """Does the steps of one restore."""
 
@@ -314,11 +294,12 @@ class _Run:
             age=_age_of(backup.facts),
             can_keep=can_keep,
         )
+        self._lock = RestoreLock(client, settings)
+        watched = settings._replace(show_work=self._show_work)
         self._present = PresentData(
-            Steps(client), cluster_id, replacement.save_to, settings, backup.facts.size_bytes
+            Steps(client), cluster_id, replacement.save_to, watched, backup.facts.size_bytes
         )
         self._requests = RestoreRequests(client)
-        self._lock = _RestoreLock(client, settings)
         self._is_resumed = False
         if created.is_new:
             self._steps.stage = RestoreStage.CLOSED
@@ -327,7 +308,7 @@ class _Run:
         """Raises BackupError, or the error of a refused confirmation."""
         try:
             with closing(self._lock):
-                self._lock.hold()
+                self._lock.take()
                 if self._created.is_new:  # some servers may have started after the first check
                     _require_able_servers(
                         self._backup,
@@ -343,10 +324,16 @@ class _Run:
         except KeyboardInterrupt:
             if self._steps.stage is not RestoreStage.RESTORED:
                 raise self._failure("Interrupted.") from None
+        except Superseded:
+            raise self._failure(str(self._steps.taken_over())) from None
         except BackupError as error:
             raise self._failure(str(error)) from None
         except ClientError as error:
             raise self._failure(f"The restore of {self._backup} failed: {error}") from None
+
+    def _show_work(self, work: str, share: float | None) -> None:
+        self._lock.note_progress()
+        self._settings.show_work(work, share)
 
     def _report_no_change(self) -> None:
         changes, say = self._steps.changes, self._settings.progress
@@ -363,6 +350,26 @@ class _Run:
             self._settings.progress(
                 "An earlier restore was interrupted. The cluster refuses writes until a restore is"
                 " finished, or cancelled with --cancel."
+            )
+            self._warn_of_other_options()
+        elif self._options.resumes:
+            raise BackupError(_NOT_PENDING)
+
+    def _warn_of_other_options(self) -> None:
+        own, earlier = self._options, self._requests.pending(timeout=self._settings.timeout_s)
+        if earlier is None:
+            return
+        left_out = [
+            f"--keep {one.decode(errors='replace')!r}"
+            for one in earlier.prefixes
+            if one not in own.kept_prefixes
+        ]
+        if earlier.leases == LeaseRule.NONE and own.leases is None:
+            left_out.append("--leases none")
+        if left_out:
+            self._settings.progress(
+                f"Warning: unlike this command, it had {' '.join(left_out)}."
+                " --resume takes its options."
             )
 
     def _failure(self, text: str) -> BackupError:
@@ -387,7 +394,8 @@ class _Run:
                 except ClientError as error:
                     step = steps.throw(error)
                 else:
-                    step = steps.send(result)
+                    with self._lock.computing():
+                        step = steps.send(result)
         except StopIteration as end:
             return bool(end.value)
 
@@ -413,7 +421,7 @@ class _Run:
         return None
 
     def _begin(self, begin: BeginRestore) -> Outcome:
-        self._lock.hold()
+        self._lock.confirm()
         try:
             timeout_s = min(self._settings.timeout_s, BEGIN_TIMEOUT_S)
             return self._requests.execute(begin, timeout=timeout_s).outcome
@@ -440,8 +448,7 @@ class _Run:
         for block, result in self._requests.send_blocks(blocks, timeout=settings.timeout_s):
             if result.outcome is not Outcome.DONE:
                 return result.outcome
-            self._lock.hold()
             sent_bytes += memory_of(block)
-            settings.show_work("restoring", min(1.0, sent_bytes / all_bytes))
+            self._show_work("restoring", min(1.0, sent_bytes / all_bytes))
         settings.show_work("switching to the restored data", None)
         return Outcome.DONE

@@ -36,6 +36,8 @@ class RestoreOptions(NamedTuple):
     leases: LeaseRule | None = None
     """None: LIVE in a cluster in use, but BACKUP in an empty one and for a snapshot of etcd."""
     kept_prefixes: tuple[bytes, ...] = ()
+    resumes: bool = False
+    """Only finish an interrupted restore, with its options unless others were chosen."""
 
     def keeping(self, default: LeaseRule = LeaseRule.BACKUP) -> Keeping:
         """What stays, with this rule unless one was chosen."""
@@ -200,7 +202,7 @@ class RestoreSteps:
     def _compare_again(self) -> Steps[tuple[CheckedBackup, BackupComparison]]:
         """Clients may have written between the first comparison and Begin."""
         if (present := (yield FetchPresent())) is None:
-            raise self._taken_over()
+            raise self.taken_over()
         return present, self._compare(present)
 
     def _save(self) -> Steps[None]:
@@ -265,7 +267,7 @@ class RestoreSteps:
 
     def _require_done(self, outcome: Outcome) -> None:
         if outcome is Outcome.ABSENT:
-            raise self._taken_over()
+            raise self.taken_over()
         if outcome is Outcome.WRONG_MACHINE:
             raise self._wrong_machine("the replicas can't load its state")
         if outcome is not Outcome.DONE:
@@ -274,7 +276,8 @@ class RestoreSteps:
                 " Check it with `raftudp inspect`."
             )
 
-    def _taken_over(self) -> BackupError:
+    def taken_over(self) -> BackupError:
+        """Note that another command has ended this restore. Returns the error."""
         self.stage = RestoreStage.TAKEN_OVER
         return BackupError(
             f"{self._backup} was not restored: another command has cancelled or replaced this"

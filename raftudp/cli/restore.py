@@ -106,6 +106,12 @@ _FIELDS: Final = ("file", "cluster_id", "epoch", "is_new", "keys")
     "--gone", multiple=True, metavar="NAME", help="With --after-total-loss: as for `raftudp init`."
 )
 @click.option(
+    "--resume",
+    is_flag=True,
+    help="Finish an interrupted restore, with its --leases, --keep and --keys-only unless you give"
+    " others. If there is none, change nothing and fail.",
+)
+@click.option(
     "--cancel",
     is_flag=True,
     help="In place of FILE: give up a restore that was interrupted or is running. The cluster then"
@@ -126,6 +132,7 @@ def restore_command(
     keep: tuple[str, ...],
     lost: str | None,
     gone: tuple[str, ...],
+    resume: bool,
     cancel: bool,
     as_json: bool,
 ) -> None:
@@ -140,13 +147,15 @@ def restore_command(
     """
     if cancel == (file is not None):
         raise click.UsageError("Give either the FILE of a backup, or --cancel.")
+    if cancel and resume:
+        raise click.UsageError("Give either --resume or --cancel.")
     if gone and lost is None:
         raise WrongSettings("--gone is only for --after-total-loss: leave it out")
     if file is None:
         _cancel(servers, marker, key_file, timeout, as_json=as_json)
         return
     rule = None if leases is None else LeaseRule[leases.upper()]
-    options = RestoreOptions(keys_only, rule, _kept_prefixes(keep))
+    options = RestoreOptions(keys_only, rule, _kept_prefixes(keep), resume)
     output = Output(as_json=as_json)
     save_current = save_current or new_name(Path("stdin") if str(file) == STANDARD_STREAM else file)
     save_to = destination(save_current, "nothing was changed")
@@ -156,7 +165,7 @@ def restore_command(
         _signals_as_interrupts(),
         closing(WorkDisplay(output)) as display,
     ):
-        backup = source_at(file, lambda: sys.stdin.buffer)
+        backup = source_at(file, lambda: sys.stdin.buffer, timeout)
         expected, place = parse_named_servers(servers), marker_at(marker)
         key = optional_text(key_file)
         with client_of(expected, key_file, marker) as client:

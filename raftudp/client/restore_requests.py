@@ -10,14 +10,21 @@ from typing import Final
 
 from raftudp.client.calls import run, value_or_raise
 from raftudp.client.coroutines import run_blocking
-from raftudp.client.requests import Administer
+from raftudp.client.requests import Administer, Question
 from raftudp.client.results import Administered, RestoreResult, Value
+from raftudp.client.session.refusals import TEXTS
 from raftudp.client.udp_client import Client
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.errors import ClientError
+from raftudp.errors import ClientError, NotDone
 from raftudp.store.commands import level_of
 from raftudp.store.restores.commands import BeginRestore, RestoreBlock, RestoreOperation
-from raftudp.wire.client_messages import ForceLevel, OpenForRestore
+from raftudp.wire.client_messages import (
+    ForceLevel,
+    OpenForRestore,
+    RefusalReason,
+    RestoreAnswer,
+    RestoreRequest,
+)
 
 BLOCKS_AT_A_TIME: Final = 4
 """While one block is sent, others are replicated, written and applied."""
@@ -34,6 +41,16 @@ class RestoreRequests:
         return run_blocking(
             run, self._client, Administer(None, OpenForRestore(cluster)), Administered, timeout
         )
+
+    def pending(self, *, timeout: float) -> RestoreAnswer | None:
+        """The options of the pending restore. None if the leader is too old to have any."""
+        question = Question(RestoreRequest(0), None)
+        try:
+            return run_blocking(run, self._client, question, RestoreAnswer, timeout)
+        except NotDone as error:
+            if TEXTS[RefusalReason.UNKNOWN_REQUEST] in str(error):
+                return None
+            raise
 
     def execute(self, command: RestoreOperation, *, timeout: float) -> RestoreResult:
         """Send one command. The first one raises the cluster's feature level."""

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final, Literal, NamedTuple
 
-from raftudp.administration.restore import LOCK as RESTORE_LOCK
+from raftudp.administration.restore_lock import LOCK as RESTORE_LOCK
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.inspection.json_fields import text_or_base64
 from raftudp.client.keys import LeaseForbidden, LeaseInfo, LeaseList

@@ -373,7 +373,7 @@ class ClientService:
                 is_open = self._status.is_open
                 answer = HelloAnswer(number, self._process, self._leader, is_open, wire.PROTOCOL)
                 self.responses.add(origin, answer)
-            case Status() | HistoryRequest() | DigestRequest():
+            case Status() | HistoryRequest() | DigestRequest() | wire.RestoreRequest():
                 self.responses.add(origin, self._tell(origin, request, now_us))
             case ChallengeRequest():
                 self.administration.challenge(origin, request, self._status, now_us)
@@ -396,7 +396,10 @@ class ClientService:
             self.watches.receive(origin, wire.watch_of(number, key, Place(after), wait_ms), now_us)
 
     def _tell(
-        self, origin: Origin, request: Status | HistoryRequest | DigestRequest, now_us: int
+        self,
+        origin: Origin,
+        request: Status | HistoryRequest | DigestRequest | wire.RestoreRequest,
+        now_us: int,
     ) -> Answer:
         """Answer a question about this replica itself. That needs no leader."""
         match request:
@@ -407,8 +410,19 @@ class ClientService:
                 return self._tell_history(request)
             case DigestRequest():
                 return self._digests.answer(request, now_us)
+            case wire.RestoreRequest(number):
+                return self._tell_restore(number)
             case _:
                 assert_never(request)
+
+    def _tell_restore(self, request: int) -> wire.RestoreAnswer:
+        state = self._state_machine
+        if state.restore is None:
+            return wire.RestoreAnswer(request, 0, False, 0, ())
+        begin = state.restore.begin
+        # A new cluster uses its class only from the first call on, so `in_use` would not do.
+        keys_only = state.own_machine.latest is not None and not begin.machine
+        return wire.RestoreAnswer(request, begin.restore_id, keys_only, *begin.keeping)
 
     def _refusal_of(
         self,

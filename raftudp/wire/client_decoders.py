@@ -41,6 +41,7 @@ from raftudp.limits import (
     EVENTS_MAXIMUM,
     FIGURES_MAXIMUM,
     HEARD_MAXIMUM,
+    KEY_BYTES_MAXIMUM,
     LEASE_ID_BYTES,
     LIST_ITEMS_MAXIMUM,
     LIST_PAGES_BYTES_MAXIMUM,
@@ -49,6 +50,7 @@ from raftudp.limits import (
     MESSAGE_BYTES_MAXIMUM,
     PARTS_MAXIMUM,
     QUERY_RESULT_BYTES_MAXIMUM,
+    RESTORE_KEPT_PREFIXES_MAXIMUM,
     STATUS_TEXT_BYTES_MAXIMUM,
     TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM,
     WATCH_WAIT_MS_MAXIMUM,
@@ -57,6 +59,7 @@ from raftudp.store.commands import CallStatus, Outcome
 from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.commands import StoredEvent
 from raftudp.store.keys.records import NUMBERS
+from raftudp.store.restores.commands import LeaseRule
 from raftudp.wire import client_messages as wire
 from raftudp.wire.client_messages import LeaderHint, RefusalReason
 from raftudp.wire.field_checks import (
@@ -225,6 +228,7 @@ REQUESTS: dict[int, Row[wire.Request]] = {
     32: row(wire.DiagnosisRequest),
     33: row(wire.DigestRequest),
     34: row(wire.Ask, stale=boolean, query=bytes_up_to(CALL_BYTES_MAXIMUM)),
+    105: row(wire.RestoreRequest),
     35: row(wire.HistoryRequest, entries_maximum=in_range(0, LOG_ENTRIES_MAXIMUM)),
     36: row(wire.LifetimeRequest, key=key),
     75: row(
@@ -300,6 +304,12 @@ ANSWERS: dict[int, Row[wire.Answer]] = {
         heard=array_of(record(wire.Heard, name=name), HEARD_MAXIMUM),
         unresolved=or_empty(address),
         figures=array_of(record(wire.Figure, name=_word), FIGURES_MAXIMUM),
+    ),
+    112: row(
+        wire.RestoreAnswer,
+        keys_only=boolean,
+        leases=in_range(0, max(LeaseRule)),
+        prefixes=array_of(bytes_up_to(KEY_BYTES_MAXIMUM), RESTORE_KEPT_PREFIXES_MAXIMUM),
     ),
     53: row(wire.DigestAnswer, is_expected=boolean, digest=bytes_up_to(DIGEST_BYTES)),
     54: row(

@@ -17,7 +17,7 @@ from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.commands import Failure, GetRange, Page, StoredEvent
 from raftudp.store.keys.intervals import range_after
 
-PROTOCOL: Final = 1
+PROTOCOL: Final = 2
 """The version of these messages. It rises with each release that adds a request or an answer."""
 
 
@@ -668,6 +668,24 @@ class DigestAnswer(NamedTuple):
     """The number of keys at the index. 0 if the digest is not computed."""
 
 
+class RestoreRequest(NamedTuple):
+    """Ask for the options of the pending restore."""
+
+    request: int
+
+
+class RestoreAnswer(NamedTuple):
+    """What the pending `BeginRestore` leaves as it is."""
+
+    request: int
+    restore_id: int
+    """0 if no restore is pending."""
+    keys_only: bool
+    leases: int
+    """A `LeaseRule`."""
+    prefixes: tuple[bytes, ...]
+
+
 class HistoryRequest(NamedTuple):
     """Ask for the latest entries of a replica's log, and for its latest events."""
 
@@ -907,6 +925,7 @@ Request: TypeAlias = (
     | DiagnosisRequest
     | DigestRequest
     | HistoryRequest
+    | RestoreRequest
     | ChallengeRequest
     | Admin
     | Part
@@ -937,6 +956,7 @@ Answer: TypeAlias = (
     | DiagnosisAnswer
     | DigestAnswer
     | HistoryAnswer
+    | RestoreAnswer
     | ChallengeAnswer
     | AdminAnswer
     | Part

@@ -164,6 +164,15 @@ class Target:
     def report_backup(self, *_: object, timeout: float) -> None:
         self.reported_backups += 1
 
+    def put(self, key: bytes, value: bytes, **_: float) -> None:
+        self.latest_command = Item(key, value, 1)
+
+    def get(self, key: bytes, *, timeout: float) -> Item:
+        return self.latest_command
+
+    def pending(self, *, timeout: float) -> None:
+        """Like a leader that does not know the question."""
+
     def transact(self, *_: object, **__: object) -> None:
         if self.state.restore is not None:
             raise RestoreInProgress("a restore is running")

@@ -6,7 +6,7 @@ from typing import get_args
 
 import pytest
 
-from raftudp.administration.restore import LOCK
+from raftudp.administration.restore_lock import LOCK
 from raftudp.client.locks.lock_progress import LOCK_PREFIX
 from raftudp.compat.clients import messages as old_wire
 from raftudp.compat.levels import KEYSPACE
@@ -85,6 +85,7 @@ def test_forbidden_commands_do_not_reach_the_log(
         w.Backup(1, bytes(16), 0),
         w.DigestRequest(1, 1),
         w.HistoryRequest(1, 9, 9),
+        w.RestoreRequest(1),
         w.DiagnosisRequest(1),
     ],
 )

@@ -155,7 +155,7 @@ def names(prefix: bytes, count: int) -> list[bytes]:
 # ---- questions about the replica
 
 
-@row(w.Hello, w.Status, w.HistoryRequest, w.ChallengeRequest, w.LifetimeRequest)
+@row(w.Hello, w.Status, w.HistoryRequest, w.RestoreRequest, w.ChallengeRequest, w.LifetimeRequest)
 def test_small_questions(start: Start) -> None:
     """A full batch of each kind, for the largest cluster."""
     cluster = start(CROWD, size=limits.VOTERS_MAXIMUM)
@@ -164,6 +164,7 @@ def test_small_questions(start: Start) -> None:
     assert {len(one.followers) for one in each(cluster, w.Status(0))} == {6}
     history = w.HistoryRequest(0, limits.INTEGER_MAXIMUM, limits.LOG_ENTRIES_MAXIMUM)
     assert {len(one.entries) for one in each(cluster, history)} == {limits.LOG_ENTRIES_MAXIMUM}
+    assert {one.restore_id for one in each(cluster, w.RestoreRequest(0))} == {0}
     assert len({one.challenge for one in each(cluster, w.ChallengeRequest(0))}) == CROWD
     assert all(one.left_us for one in each(cluster, w.LifetimeRequest(0, b"a")))
 

@@ -256,4 +256,4 @@ def test_any_name_of_a_file_fits_into_a_diagnosis() -> None:
     figures = RestoreReport("ä" * 100 + "/mon\nday", 7, True, False).figures()
     told = w.DiagnosisAnswer(1, (), "", tuple(w.Figure(*one) for one in figures.items()))
     report = restore_report(only([decode_answer(encode_answer(told))], w.DiagnosisAnswer))
-    assert report == ("..." + "ä" * 22 + "/mon?day", 7, True, False)
+    assert report == ("..." + "ä" * 22 + "/mon?day", 7, True, False, False)

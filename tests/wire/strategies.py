@@ -362,6 +362,7 @@ requests = st.one_of(
         old_wire.ContinueWatch, integers, keys, places, st.integers(0, WATCH_WAIT_MS_MAXIMUM)
     ),
     st.builds(w.DiagnosisRequest, integers),
+    st.builds(w.RestoreRequest, integers),
     st.builds(w.DigestRequest, integers, integers),
     st.builds(w.HistoryRequest, integers, integers, st.integers(0, LOG_ENTRIES_MAXIMUM)),
     st.builds(w.Ask, integers, st.booleans(), values),
@@ -486,6 +487,9 @@ answers = st.one_of(
         integers,
         places,
         tuples_of(st.builds(k.StoredEvent, integers, keys, records, records)),
+    ),
+    st.builds(
+        w.RestoreAnswer, integers, integers, st.booleans(), st.integers(0, 2), tuples_of(keys)
     ),
     st.builds(
         w.DiagnosisAnswer,

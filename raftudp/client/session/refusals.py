@@ -103,7 +103,7 @@ TEXTS: Final = {
     ),
     RefusalReason.RESTORING: (
         "the cluster is being restored from a backup. Try again when the restore has ended."
-        " `raftudp why` shows its progress, and what to do if it was interrupted"
+        " `raftudp why` shows its state, and what to do if it makes no progress"
     ),
     RefusalReason.VERSION_UNKNOWN: (
         "{member} has not answered the leader yet, so it is not known whether its version supports"

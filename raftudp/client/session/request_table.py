@@ -59,6 +59,7 @@ REQUESTS: Final[dict[type[wire.Request], RequestKind]] = {
     wire.AddressRequest: RequestKind((wire.AddressAnswer,), Receiver.ANY, Scope.MEMBER),
     wire.DigestRequest: RequestKind((wire.DigestAnswer,), Receiver.ANY, Scope.MEMBER),
     wire.HistoryRequest: RequestKind((wire.HistoryAnswer,), Receiver.ANY, Scope.MEMBER),
+    wire.RestoreRequest: RequestKind((wire.RestoreAnswer,), Receiver.LEADER, Scope.MEMBER),
     wire.Status: RequestKind((wire.StatusAnswer,), Receiver.ANY, Scope.PROCESS),
     wire.DiagnosisRequest: RequestKind((wire.DiagnosisAnswer,), Receiver.ANY, Scope.PROCESS),
     wire.ChallengeRequest: RequestKind((wire.ChallengeAnswer,), Receiver.LEADER, Scope.PROCESS),

@@ -10,7 +10,7 @@ from itertools import islice
 import pytest
 
 from raftudp import Client, LocalCluster
-from raftudp.administration.restore import LOCK
+from raftudp.administration.restore_lock import LOCK
 from raftudp.cli.access import access as command
 from raftudp.gateway import sign_in
 from raftudp.gateway.local_gateway import LocalGateway

@@ -1,0 +1,144 @@
+"""Decides which command may restore, and shows the cluster whether it makes progress.
+
+See raftudp/administration/README.md#a-blocked-command.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from math import inf
+from typing import Final
+
+from raftudp.administration.administrative_command import CommandSettings
+from raftudp.client.calls import LOCK_TTL_S
+from raftudp.client.locks.held_lock import Held
+from raftudp.client.udp_client import Client
+from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, RaftudpError, StoreFull
+from raftudp.limits import IDENTIFIER_BYTES, REQUEST_RECORD_PREFIX
+from raftudp.store.keys.visibility import RESTORE_LOCK
+
+LOCK: Final = "raftudp-restore"
+"""The lock that a restore holds."""
+OWN_LOCK_TTL_S: Final = 4.0
+"""Short, because the next run waits so long for a command that was killed."""
+STALL_S: Final = 10.0
+"""A command releases the lock after this time without progress."""
+LOCK_WAIT_S: Final = 1.5 * max(LOCK_TTL_S, STALL_S)
+"""Longer than a blocked restore, or a killed one of any version, keeps the lock."""
+LATEST_COMMAND: Final = REQUEST_RECORD_PREFIX + b"restore"
+"""The key with the ID of the command that took the lock last."""
+_RECORD_TTL_S: Final = 86_400
+_CLEANUP_TIMEOUT_S: Final = 2.0
+
+
+class Superseded(RaftudpError):
+    """Another restore, or `--cancel`, has run since this command took the lock."""
+
+
+def dismiss_command(client: Client, timeout_s: float) -> None:
+    """Free the lock, and keep its command from taking it again. Raises ClientError."""
+    client.transact({}, delete=[LATEST_COMMAND, RESTORE_LOCK], timeout=timeout_s)
+
+
+class RestoreLock:
+    """The lock of one command. It is held only while that makes progress."""
+
+    def __init__(self, client: Client, settings: CommandSettings) -> None:
+        self._client = client
+        self._settings = settings
+        self._stack = ExitStack()
+        self._held: Held | None = None
+        self._id: bytes | None = None
+        """What this command has written into `LATEST_COMMAND`."""
+        self._progress_s = inf
+        self._mutex = threading.Lock()
+        self._has_ended = threading.Event()
+
+    def take(self) -> None:
+        """Take it for the first time. Raises BackupError if another restore keeps it."""
+        timeout_s = self._settings.timeout_s
+        self._acquire()
+        threading.Thread(target=self._release_if_blocked, daemon=True).start()
+        own = self._settings.random_bytes(IDENTIFIER_BYTES)
+        try:
+            self._client.put(LATEST_COMMAND, own, ttl=_RECORD_TTL_S, timeout=timeout_s)
+        except StoreFull:  # a restore must be possible however far the data is above the limit
+            self._client.delete(LATEST_COMMAND, timeout=timeout_s)
+        else:
+            self._id = own
+
+    def note_progress(self) -> None:
+        """Take it again if it was released or lost. Raises Superseded."""
+        self._progress_s = self._settings.clock()
+        if not self._is_held():
+            with suppress(ClientError):  # the step itself reports a cluster that does not answer
+                self.confirm()
+
+    def confirm(self) -> None:
+        """Hold it. Raises Superseded unless this is still the latest command, and ClientError."""
+        self._require_latest()
+        if not self._is_held():
+            try:
+                self._acquire()
+            except BackupError:
+                raise Superseded from None
+            self._require_latest()
+
+    @contextmanager
+    def computing(self) -> Iterator[None]:
+        """The block counts as progress, however long it takes."""
+        self._progress_s = inf
+        try:
+            yield
+        finally:
+            self._progress_s = self._settings.clock()
+
+    def close(self) -> None:
+        """Release it for good."""
+        self._has_ended.set()
+        if self._id is not None:
+            with suppress(ClientError):  # it expires
+                own = {LATEST_COMMAND: self._id}
+                self._client.transact(own, delete=[LATEST_COMMAND], timeout=_CLEANUP_TIMEOUT_S)
+        self._release()
+
+    def _is_held(self) -> bool:
+        return self._held is not None and self._held.left_s > 0
+
+    def _require_latest(self) -> None:
+        latest = self._client.get(LATEST_COMMAND, timeout=self._settings.timeout_s)
+        if (None if latest is None else latest.value) != self._id:
+            raise Superseded
+
+    def _acquire(self) -> None:
+        self._release()
+        with suppress(LockHeld):
+            self._enter(self._settings.timeout_s, wait=False)
+            return
+        self._settings.progress("waiting for the lock of an earlier restore")
+        try:
+            self._enter(LOCK_WAIT_S, wait=True)
+        except LockHeld:
+            raise BackupError(
+                "Can't continue: another restore into this cluster is running. Wait until it has"
+                " ended. To see then what it has changed, run the same command again."
+            ) from None
+
+    def _enter(self, timeout_s: float, *, wait: bool) -> None:
+        with self._mutex:
+            lock = self._client.lock(LOCK, ttl=OWN_LOCK_TTL_S, timeout=timeout_s, wait=wait)
+            self._held = self._stack.enter_context(lock)
+            self._progress_s = self._settings.clock()
+
+    def _release(self) -> None:
+        with self._mutex, suppress(LockLost):
+            self._stack.close()
+
+    def _release_if_blocked(self) -> None:
+        """Runs in a thread, because the client renews a lock whatever its caller does."""
+        while not self._has_ended.wait(STALL_S / 10):
+            with self._mutex, suppress(LockLost):
+                if self._settings.clock() - self._progress_s >= STALL_S:
+                    self._stack.close()
