@@ -16,6 +16,7 @@ from typing import Final
 import click
 
 from raftudp.cli.administration import explaining
+from raftudp.cli.suggestions import for_same_cluster
 from raftudp.client.udp_client import Client
 from raftudp.common.connection import running_gateways
 from raftudp.common.durations import parse_duration
@@ -28,7 +29,7 @@ from raftudp.common.program import (
     together,
 )
 from raftudp.common.user_text import decode
-from raftudp.errors import ClientError, ConfigurationError, OutcomeUnknown, TextError
+from raftudp.errors import ClientError, ConfigurationError, NotDone, OutcomeUnknown, TextError
 from raftudp.gateway.gateway_settings import PORT
 from raftudp.gateway.sign_in_link import request_link
 from raftudp.limits import PASSWORD_BYTES_MAXIMUM
@@ -87,10 +88,14 @@ def _connected(
             yield client
         except OutcomeUnknown as error:
             raise OutcomeUnknown(
-                "the cluster did not answer in time, so the change may have been made, or not. To"
-                " find out:\nraftudp access list",
+                for_same_cluster(
+                    "the cluster did not answer in time, so the change may have been made, or not."
+                    " To find out:\nraftudp access list"
+                ),
                 error.request_id,
             ) from error
+        except NotDone as error:
+            raise NotDone(for_same_cluster(str(error))) from error
         _warn_of_all_rights(client)
 
 
@@ -161,7 +166,7 @@ def rotate(
     with _connected(servers, key_file, ("name", "token"), as_json) as client:
         _print_token(name, management.rotate_token(client, name, expires), as_json)
     advice = f"When all programs use the new token:\nraftudp access remove {name} --old"
-    click.echo(advice, err=True)
+    click.echo(for_same_cluster(advice), err=True)
 
 
 def _print_token(name: str, token: str, as_json: bool) -> None:
@@ -198,7 +203,8 @@ def list_command(*, servers: str, key_file: Path | None, as_json: bool) -> None:
         for name, record in records.items():
             click.echo(json.dumps({"name": name, **_fields(record)}))
     elif not records:
-        click.echo("There are no tokens. To add one:\nraftudp access add NAME --read PREFIX")
+        advice = "There are no tokens. To add one:\nraftudp access add NAME --read PREFIX"
+        click.echo(for_same_cluster(advice))
     else:
         rows = ([name, *_cells(record)] for name, record in records.items())
         _print_table(["NAME", "READ", "WRITE", "ALLOW", "EXPIRES"], rows)

@@ -12,6 +12,7 @@ from typing import Final, NoReturn
 import click
 from click.core import ParameterSource
 
+from raftudp.cli.suggestions import for_same_cluster
 from raftudp.cli.supervisor import FAILED, TERMINATE_SHARE, SupervisedCommand, Supervisor
 from raftudp.client.calls import TIMEOUT_S, lease_seconds
 from raftudp.client.inspection.json_fields import lease_text
@@ -97,7 +98,8 @@ def lease_run(
             status = supervisor.run(lease.id, _end_of(lease))
             if supervisor.has_stopped_command:
                 lease.check()
-                _fail("the lease was not renewed in time. To see the reason, run:\nraftudp why")
+                text = "the lease was not renewed in time. To see the reason, run:\nraftudp why"
+                _fail(for_same_cluster(text))
     except (ConfigurationError, InvalidRequest) as error:
         raise WrongSettings(str(error)) from error
     except RaftudpError as error:

@@ -45,13 +45,17 @@ RESTORE_RUNNING = Case(
 )
 RESTORE_INTERRUPTED = Case(
     "restore-interrupted",
-    "A restore from {it.file} was interrupted after {it.percent} % of the data.",
-    "{it.effect} until you finish it or give it up.",
+    "A restore from {it.file} makes no progress after {it.percent} % of the data: its command was"
+    " interrupted, or is blocked.",
+    "{it.effect} until you finish it or give it up. A blocked command need not be ended first.",
     "To finish it",
-    commands.restore,
+    commands.resume_restore,
     is_urgent=True,
 )
-RESTORE_OVER_DATA_INTERRUPTED = RESTORE_INTERRUPTED._replace(command=commands.restore_over_data)
+RESTORE_OVER_DATA_INTERRUPTED = RESTORE_INTERRUPTED._replace(
+    command=lambda it: commands.resume_restore(it, saves=True)
+)
+RESTORE_WITHOUT_OPTIONS = Case("", "If it had --leases, --keep or --keys-only, add them again.")
 CANCEL_RESTORE = Case("", "", "", "To give it up, and {result}", commands.cancel_restore)
 STORE_FULL = Case(
     "store-full",
@@ -156,10 +160,10 @@ MACHINE_STOPPED = Case(
     "machine-stopped",
     "The state machine {machine} raised MemoryError on {servers}, for the command at index"
     " {index}.",
-    "Restart each replica that stays at this index with more memory, one at a time. If no replica"
-    " can execute the command, skip it: raftudp skip {index}",
+    "Restart each replica that stays at this index with more memory, one at a time.",
     is_urgent=True,
 )
+SKIP = "To skip the command, if no replica can execute it"
 DATA_DIFFERS = Case(
     "",
     "To give such a server the data of the others, stop it, delete its data directory if it has"
@@ -315,7 +319,9 @@ RECOVER_WITHOUT = Case(
     purpose="To do that",
     command=commands.recover,
 )
-REPLACE_WITHOUT = RECOVER_WITHOUT._replace(command=commands.replace)
+RESTORE_WITHOUT = RECOVER_WITHOUT._replace(
+    purpose="To do that with a backup", command=commands.restore_after_loss
+)
 
 # -- the cluster is not created or not open -------------------------------------------------------
 
@@ -348,6 +354,17 @@ NOT_OPEN = Case(
     "To finish it",
     commands.init,
     is_urgent=True,
+)
+REPLACEMENT_INTERRUPTED = Case(
+    "not-open",
+    "The cluster that replaces the lost one is not open to clients yet.",
+    _IF_IT_LASTS + "its creation was interrupted. " + RESTORE_WITHOUT_OPTIONS.problem,
+    "To finish it with a backup",
+    commands.restore,
+    is_urgent=True,
+)
+FINISH_EMPTY = Case(
+    "", "", "", "Only if you have no backup, to let clients use an empty store", commands.init
 )
 EPOCH_NOT_OPEN = NOT_OPEN._replace(
     step=_IF_IT_LASTS + "the recovery to epoch {epoch} was interrupted.",
@@ -400,14 +417,21 @@ TOTAL_LOSS = Case(
     "total-loss",
     "Total loss: all servers are empty, but a cluster existed.",
     "{check}" + _ALSO_LATER + " If no server has data, the data of {cluster} is lost."
-    " If you have a backup, write `{restore}` in place of `init` in the command, so that clients"
-    " never see an empty store.",
-    "To create a new, empty cluster in its place",
-    commands.replace,
+    " If Patroni used it, add `--leases none` to the restore.",
+    "To create a new cluster from a backup",
+    commands.restore_after_loss,
     is_urgent=True,
 )
+REPLACE_BY_EMPTY = FINISH_EMPTY._replace(command=commands.replace)
+REPLACE_BY_BACKUP = Case(
+    "", "", "", "To create it from a backup instead", commands.restore_after_loss
+)
 USED_BEFORE = Case("", "This client used that cluster before.")
-TOTAL_LOSS_HERE = TOTAL_LOSS._replace(step="The data of {cluster} is lost.")
+TOTAL_LOSS_HERE = TOTAL_LOSS._replace(
+    step="The data of {cluster} is lost.",
+    purpose="To create a new, empty cluster in its place",
+    command=commands.replace,
+)
 LOST_WITH_PROCESSES = Case(
     "total-loss",
     "Total loss: no server has data any more, because it was only in memory.",
@@ -715,8 +739,9 @@ OWN_CATCHING_UP = Case(
 OWN_APPLYING = Case("catching-up", "applying the log that it has; it is ready after that")
 OWN_REMOVAL = Case(
     "removed",
-    "an administrator removed this server from the cluster; stop it, or let it join again with"
-    " `raftudp-shell -c 'member add {servers}'`",
+    "an administrator removed this server from the cluster; stop it, or let it join again.",
+    purpose=REMOVED.purpose,
+    command=REMOVED.command,
 )
 OWN_ELECTION = Case("election", "there is no leader yet; an election takes about a second")
 OWN_SLOW_DISK = Case(

@@ -175,12 +175,40 @@ def replace(it: Subject) -> CommandLine:
     """`raftudp init --after-total-loss`, without `it.servers`: their data is lost for good."""
     if it.site.places.prompt is Prompt.SHELL_OF_UP and not it.servers:
         return CommandLine(INIT)
-    lost = UNKNOWN_CLUSTER if it.cluster_id is None else it.cluster_id.hex()
+    site, words = _after_loss(it)
+    return _with_cluster_note(_command("init", *site, words), it)
+
+
+def restore_after_loss(it: Subject) -> CommandLine:
+    """As `replace`, with a backup. In a pod it can't ask, because its input is the backup."""
+    site, words = _after_loss(it)
+    if site.places.known_in_pod is not None:
+        words += ["--yes", _cluster_id(it)]
+    return _with_cluster_note(_restore(site, words), it)
+
+
+def _after_loss(it: Subject) -> tuple[Site, list[str]]:
     others = [server for server in it.site.servers if server[0] not in it.servers]
-    command = _command("init", others, it.site.places, ["--after-total-loss", lost, *_gone(it)])
+    return Site(others, it.site.places), ["--after-total-loss", _cluster_id(it), *_gone(it)]
+
+
+def _cluster_id(it: Subject) -> str:
+    return UNKNOWN_CLUSTER if it.cluster_id is None else it.cluster_id.hex()
+
+
+def _with_cluster_note(command: CommandLine, it: Subject) -> CommandLine:
     if it.cluster_id is None:
         return _noted(command, UNKNOWN_CLUSTER, "the `cluster_id` in the marker file")
     return command
+
+
+def client_command(site: Site, *words: str) -> CommandLine:
+    """A command of `raftudp` that needs the servers and the key, and no marker file."""
+    servers, places = site
+    if places.known_in_pod is not None:
+        return _in_pod(["raftudp", *words], servers, places, [])
+    key = _files(places._replace(marker=None))
+    return _line(["raftudp", *words, "--servers", _addresses(servers), *key])
 
 
 def backup(it: Subject) -> CommandLine:
@@ -194,33 +222,27 @@ def backup(it: Subject) -> CommandLine:
 
 
 def restore(it: Subject) -> CommandLine:
-    """`raftudp restore`. A pod gets the file of the user's machine from standard input."""
-    servers, places = it.site
-    if places.known_in_pod is not None:
-        words = ("exec", "-i", places.pod, "--", "raftudp", "restore", "-")
-        command = kubectl_command(places.namespace, *words, redirect=f" < {UNKNOWN_BACKUP}")
-    else:
-        command = _command("restore", servers, places, [UNKNOWN_BACKUP])
-    return _noted(command, UNKNOWN_BACKUP, "the file of the backup")
+    """`raftudp restore` into a cluster without data."""
+    return _restore(it.site, [])
 
 
-def restore_over_data(it: Subject) -> CommandLine:
-    """`raftudp restore` into a cluster with data. A pod is no place for the saved present data."""
-    places = it.site.places
+def resume_restore(it: Subject, *, saves: bool = False) -> CommandLine:
+    """Finishes a restore, which was confirmed before. `saves`: the cluster has data."""
+    words = ["--resume", "--yes", _cluster_id(it)]
+    return _with_cluster_note(_restore(it.site, words, saves=saves), it)
+
+
+def _restore(site: Site, words: Sequence[str], *, saves: bool = False) -> CommandLine:
+    """A pod reads and writes the files of the user's machine through its standard streams."""
+    places, meaning = site.places, "the file of the backup"
     if places.known_in_pod is None:
-        return restore(it)
-    words = ("exec", "-i", places.pod, "--", "raftudp", "restore", "-", "--save-current", "-")
-    redirect = f" < {UNKNOWN_BACKUP} > {UNKNOWN_SAVED}"
-    command = kubectl_command(places.namespace, *words, redirect=redirect)
-    meaning = f"the file of the backup, and {UNKNOWN_SAVED} by a new file for the present data"
+        return _noted(_command("restore", *site, [*words, UNKNOWN_BACKUP]), UNKNOWN_BACKUP, meaning)
+    redirect = f" < {UNKNOWN_BACKUP}"
+    if saves:
+        words, redirect = [*words, "--save-current", "-"], f"{redirect} > {UNKNOWN_SAVED}"
+        meaning += f", and {UNKNOWN_SAVED} by a new file for the present data"
+    command = _in_pod(["raftudp", "restore", "-"], *site, words, redirect)
     return _noted(command, UNKNOWN_BACKUP, meaning)
-
-
-def restore_for_init(places: Places, lost: bytes | None) -> str:
-    """The words that turn the command of `replace` into a restore."""
-    if places.known_in_pod is None:
-        return f"restore {UNKNOWN_BACKUP}"
-    return f"restore - --yes {UNKNOWN_CLUSTER if lost is None else lost.hex()} < {UNKNOWN_BACKUP}"
 
 
 def cancel_restore(it: Subject) -> CommandLine:
@@ -275,14 +297,16 @@ def _files(places: Places) -> list[str]:
 
 
 def _in_pod(
-    program: list[str], servers: Servers, places: Places, words: Sequence[str]
+    program: list[str], servers: Servers, places: Places, words: Sequence[str], redirect: str = ""
 ) -> CommandLine:
     """It names the servers only if the pod's settings lack one. These may have shorter forms."""
     known = dict(places.known_in_pod or ())
     if not all(name in known and is_short_form(known[name], at) for name, at in servers):
         listed = _addresses(servers) if UNKNOWN_NAME in dict(servers) else _named(servers)
         words = ["--servers", listed, *words]
-    return kubectl_command(places.namespace, "exec", "-ti", places.pod, "--", *program, *words)
+    streams = "-i" if redirect else "-ti"  # a terminal changes binary data
+    words = [streams, places.pod, "--", *program, *words]
+    return kubectl_command(places.namespace, "exec", *words, redirect=redirect)
 
 
 def _command(name: str, servers: Servers, places: Places, words: Sequence[str]) -> CommandLine:

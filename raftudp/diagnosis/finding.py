@@ -58,7 +58,7 @@ class Finding(NamedTuple):
     def line(self) -> str:
         """For `/readyz`: all in one line."""
         text = _joined(self.text, "" if self.remedy is None else self.remedy.line)
-        return "; ".join(filter(None, (text.strip().replace("\n", " "), self.footnote)))
+        return "; ".join(filter(None, (text.strip(), self.footnote))).replace("\n", " ")
 
     @property
     def log_line(self) -> str:

@@ -17,7 +17,6 @@ from raftudp.diagnosis.commands import (
     UNKNOWN_NAME,
     Prompt,
     Site,
-    restore_for_init,
     start_command,
 )
 from raftudp.diagnosis.evidence import (
@@ -180,7 +179,9 @@ def _with_data(evidence: Evidence) -> Finding:
         return _no_majority(evidence, voters)
     machines = {evidence.names[at]: stopped_machine(one) for at, one in evidence.diagnoses.items()}
     if stopped := next(filter(None, machines.values()), None):
-        return stopped.finding(name for name in machines if machines[name] == stopped)
+        return stopped.finding(
+            [name for name in machines if machines[name] == stopped], evidence.site
+        )
     if leader is None:
         return _no_leader(evidence, voters)
     found = next(filter(None, _with_leader(evidence, leader)))
@@ -337,27 +338,39 @@ def _not_open(evidence: Evidence, leader: StatusAnswer) -> Finding:
     is_ours = marker is not None and marker.cluster == leader.cluster
     state = marker.state if marker is not None and is_ours else None
     if epoch == FIRST_EPOCH or state in (MarkerState.CREATING, MarkerState.CREATED):
-        return advice.NOT_OPEN.found(evidence.site)
+        return _unfinished_creation(advice.NOT_OPEN, evidence.site, epoch)
     if marker is not None and is_ours:
         survivor = marker.survivor.name
     return advice.EPOCH_NOT_OPEN.found(evidence.site, survivor=survivor, epoch=epoch)
 
 
+def _unfinished_creation(usual: Case, site: Site, epoch: int) -> Finding:
+    """A cluster that begins in a later epoch replaces a lost one, whose clients may be running."""
+    if epoch == FIRST_EPOCH or site.places.prompt is Prompt.SHELL_OF_UP:
+        return usual.found(site)
+    found = advice.REPLACEMENT_INTERRUPTED.found(site)
+    return found._replace(cause=usual.cause, footnote=str(advice.FINISH_EMPTY.found(site)))
+
+
 def reported_restore(evidence: Evidence) -> Finding | None:
     """Only the leader's report counts, because a follower may be behind."""
     told = {evidence.names[address]: one for address, one in evidence.diagnoses.items()}
-    report = restore_report(told.get(evidence.leader.name)) if evidence.leader else None
-    return None if report is None else pending_restore(report, evidence.site)
+    leader = evidence.leader
+    if leader is None or (report := restore_report(told.get(leader.name))) is None:
+        return None
+    cluster_id = None if leader.cluster is None else leader.cluster.cluster_id
+    return pending_restore(report, evidence.site, cluster_id)
 
 
-def pending_restore(report: RestoreReport, site: Site) -> Finding:
+def pending_restore(report: RestoreReport, site: Site, cluster_id: bytes | None) -> Finding:
     """A restore has begun and not ended."""
     if not report.is_interrupted:
         return advice.RESTORE_RUNNING.found(it=report)
     result = "serve an empty store" if report.is_closed else "keep the earlier data"
     cancel = advice.CANCEL_RESTORE.found(site, result=result)
     case = advice.RESTORE_INTERRUPTED if report.is_closed else advice.RESTORE_OVER_DATA_INTERRUPTED
-    return case.found(site, it=report)._replace(footnote=str(cancel))
+    found = case.found(site, cluster_id=cluster_id, it=report)._replace(footnote=str(cancel))
+    return found.then(advice.RESTORE_WITHOUT_OPTIONS.found() if report.is_placeholder else None)
 
 
 def _full_store(evidence: Evidence, leader: str) -> Finding | None:
@@ -436,15 +449,16 @@ def _without_data(evidence: Evidence) -> Finding:
     found = _missing(advice.DATA_SILENT, evidence, silent)
     if evidence.states != {"total-loss"} or evidence.processes:
         return found
-    last = advice.REPLACE_WITHOUT.found(site, silent, cluster_id=evidence.earlier_cluster)
+    last = _replace_without(site, silent, evidence.earlier_cluster)
     return found._replace(footnote=str(last))
 
 
 def _all_empty(evidence: Evidence) -> Finding:
     states, site = evidence.states, evidence.site
     if _is_new(evidence):
-        may_be_restore = evidence.marker is not None and evidence.processes is None
-        return (advice.CREATION_INTERRUPTED if may_be_restore else advice.NOT_CREATED).found(site)
+        if (marker := evidence.marker) is None or evidence.processes is not None:
+            return advice.NOT_CREATED.found(site)
+        return _unfinished_creation(advice.CREATION_INTERRUPTED, site, marker.cluster.epoch)
     if states == {replica_states.NOT_INITIALISED} and evidence.earlier_cluster is None:
         if not evidence.marker_problem:
             return advice.MARKER_UNUSED.found(file=evidence.unused_marker)
@@ -482,11 +496,20 @@ def _total_loss(site: Site, marker: MarkerContent | None, used: bytes | None = N
     if marker and (unlisted := {name: at for name, at in marker.servers if name not in asked}):
         everyone = Site([*site.servers, *unlisted.items()], site.places)
         return advice.DATA_UNLISTED.found(everyone, unlisted)
-    case = advice.TOTAL_LOSS_HERE if site.places.prompt is Prompt.SHELL_OF_UP else advice.TOTAL_LOSS
+    case, other = advice.TOTAL_LOSS, advice.REPLACE_BY_EMPTY
+    if site.places.prompt is Prompt.SHELL_OF_UP:
+        case, other = advice.TOTAL_LOSS_HERE, advice.REPLACE_BY_BACKUP
     cluster_id = used if marker is None else marker.cluster.cluster_id
     check = advice.other_directory_note(site.places)
-    restore = restore_for_init(site.places, cluster_id)
-    return case.found(site, cluster_id=cluster_id, check=check, restore=restore)
+    found = case.found(site, cluster_id=cluster_id, check=check)
+    return found._replace(footnote=str(other.found(site, cluster_id=cluster_id)))
+
+
+def _replace_without(site: Site, gone: Sequence[str], cluster_id: bytes | None) -> Finding:
+    """The commands of a total loss, for servers that never come back."""
+    found = advice.RESTORE_WITHOUT.found(site, gone, cluster_id=cluster_id)
+    empty = advice.REPLACE_BY_EMPTY.found(site, gone, cluster_id=cluster_id)
+    return found._replace(footnote=str(empty))
 
 
 # -- servers that do not answer -------------------------------------------------------------------
@@ -614,6 +637,8 @@ def _failed_creation(evidence: Evidence, site: Site, marker: MarkerContent) -> F
     found = advice.INIT_FAILED.found(
         site, cluster_id=marker.cluster.cluster_id, restarted=Names(restarted)
     )
+    with_backup = advice.REPLACE_BY_BACKUP.found(site, cluster_id=marker.cluster.cluster_id)
+    found = found._replace(footnote=str(with_backup))
     return found.then(advice.EMPTY_FIRST.found(servers=joined) if joined else None)
 
 
@@ -631,7 +656,7 @@ def _init_after_loss(evidence: Evidence, site: Site) -> Finding | None:
     if not silent:
         return None
     gone = sorted({*evidence.gone, *silent})
-    last = advice.REPLACE_WITHOUT.found(site, gone, cluster_id=marker.cluster.cluster_id)
+    last = _replace_without(site, gone, marker.cluster.cluster_id)
     return advice.MAY_HAVE_DATA.found(servers=silent)._replace(footnote=str(last))
 
 
@@ -757,7 +782,7 @@ def _replica(own: OwnState) -> Finding:
     if own.state == replica_states.NOT_INITIALISED and own.marker_problem:
         return advice.MARKER_UNREADABLE.found(why=own.marker_problem)
     if own.status.is_dismissed:
-        found = advice.OWN_REMOVAL.found(servers=[own.status.identity.name])
+        found = advice.OWN_REMOVAL.found(own.site, [own.status.identity.name])
     elif own.state == "ready":
         found = Finding("none", "")
     elif own.state == "total-loss":
@@ -766,7 +791,7 @@ def _replica(own: OwnState) -> Finding:
         found = _own_copy(own)
     else:
         found = _not_ready(own)
-    return found._replace(footnote=own.marker_problem)
+    return found._replace(footnote="; ".join(filter(None, (found.footnote, own.marker_problem))))
 
 
 def _own_copy(own: OwnState) -> Finding:

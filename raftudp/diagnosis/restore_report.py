@@ -14,6 +14,7 @@ _FILE: Final = "restore:"
 _FLAGS: Final = "restore"
 _INTERRUPTED: Final = 1
 _CLOSED: Final = 2
+_PLACEHOLDER: Final = 4
 
 
 class RestoreReport(NamedTuple):
@@ -23,9 +24,11 @@ class RestoreReport(NamedTuple):
     percent: int
     """How much of the backup the replica has."""
     is_interrupted: bool
-    """Whether its command has ended."""
+    """Whether its command has ended, or is blocked."""
     is_closed: bool
     """Whether reads are refused too, because the cluster had no data before."""
+    is_placeholder: bool = False
+    """Whether the command has only created the cluster, so that its options are not known."""
 
     def figures(self) -> dict[str, int]:
         """The form in which a replica reports it. Of a long name, only the end fits."""
@@ -33,6 +36,7 @@ class RestoreReport(NamedTuple):
         if len(file.encode()) > (room := STATUS_TEXT_BYTES_MAXIMUM - len(_FILE)):
             file = "..." + file.encode()[len("...") - room :].decode(errors="ignore")
         flags = _INTERRUPTED * self.is_interrupted | _CLOSED * self.is_closed
+        flags |= _PLACEHOLDER * self.is_placeholder
         return {_FLAGS: flags, _FILE + file: self.percent}
 
     @property
@@ -50,4 +54,10 @@ def restore_report(diagnosis: DiagnosisAnswer | None) -> RestoreReport | None:
     if name is None:
         return None
     file, flags = name.removeprefix(_FILE), figures.get(_FLAGS, 0)
-    return RestoreReport(file, figures[name], bool(flags & _INTERRUPTED), bool(flags & _CLOSED))
+    return RestoreReport(
+        file,
+        figures[name],
+        bool(flags & _INTERRUPTED),
+        bool(flags & _CLOSED),
+        bool(flags & _PLACEHOLDER),
+    )

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from raftudp.diagnosis.advice import MACHINE_STOPPED
+from raftudp.diagnosis.advice import MACHINE_STOPPED, SKIP
+from raftudp.diagnosis.commands import Site, client_command
 from raftudp.diagnosis.finding import Finding
 from raftudp.limits import STATUS_TEXT_BYTES_MAXIMUM
 from raftudp.wire.client_messages import DiagnosisAnswer
@@ -27,9 +28,13 @@ class StoppedMachine(NamedTuple):
         name = (_CLASS + self.name).encode()[:STATUS_TEXT_BYTES_MAXIMUM].decode(errors="ignore")
         return {_INDEX: self.stopped_at, name: 1}
 
-    def finding(self, servers: Iterable[str]) -> Finding:
-        """What happened on these replicas, and what to do."""
-        return MACHINE_STOPPED.found(servers=servers, machine=self.name, index=self.stopped_at)
+    def finding(self, servers: Iterable[str], site: Site | None = None) -> Finding:
+        """What happened on these replicas, and what to do. The command to skip needs a `site`."""
+        found = MACHINE_STOPPED.found(servers=servers, machine=self.name, index=self.stopped_at)
+        if site is None:
+            return found
+        command = client_command(site, "skip", str(self.stopped_at))
+        return found._replace(remedy=command.remedy(SKIP, site.places))
 
 
 def stopped_machine(diagnosis: DiagnosisAnswer) -> StoppedMachine | None:

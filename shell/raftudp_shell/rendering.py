@@ -21,10 +21,11 @@ _UNLIMITED_WIDTH = 100_000
 """In a pipe, nothing is wrapped, so that `grep` finds it."""
 _TRAILING_SPACES = re.compile(" +$", re.MULTILINE)
 _COMMAND = re.compile(
+    r"^(kubectl \w+|(\S*/|'.*/)?raftudp'? [\w-]+) .*[^.:]$|"
     r"(?<![`'])(kubectl exec (-n \S+ )?-ti \S+ -- )?"
-    r"\S*(?<![\w`'-])(raftudp (recover|init|serve)|raftudp-shell) --.*$"
+    r"\S*(?<![\w`'-])(raftudp (recover|restore|init|serve)|raftudp-shell) --.*$"
 )
-"""A command that ends a line. In quotes, it is a part of the sentence."""
+"""A command that fills or ends a line. In quotes, it is a part of the sentence."""
 
 
 def new_table(*columns: str) -> Table:

@@ -71,7 +71,7 @@ def test_forget_of_a_majority_shows_the_next_command(
     processes = FakeProcessManager(on_forget=lambda: setattr(cluster, "lost", lost))
     run(cluster, f"forget {' '.join(names)} ss-1 --yes", processes=processes, places=PLACES)
     assert processes.forgotten == [names]
-    assert capsys.readouterr().out.endswith(f":\n{command}\n")
+    assert f":\n{command}\n" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("empty", [set(), {"ss-1"}])

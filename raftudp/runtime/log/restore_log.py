@@ -21,7 +21,9 @@ def report_of(state: ReplicatedState) -> RestoreReport | None:
     if (restore := state.restore) is None:
         return None
     name, percent = restore.begin.name, min(100, 100 * restore.keys // max(restore.begin.keys, 1))
-    return RestoreReport(name, percent, state.is_restore_interrupted, restore.is_closed)
+    return RestoreReport(
+        name, percent, state.is_restore_interrupted, restore.is_closed, restore.begin == PLACEHOLDER
+    )
 
 
 class RestoreLog:
@@ -36,7 +38,7 @@ class RestoreLog:
         self._floor = 0
         self._placeholder_updates = 0
 
-    def update(self, state: ReplicatedState) -> None:
+    def update(self, state: ReplicatedState, cluster_id: bytes | None = None) -> None:
         """Call this only while the replica is ready. Before, it replays restores of the past."""
         restore, floor = state.restore, state.store.revisions.floor
         if restore is not None and restore.begin == PLACEHOLDER:
@@ -55,14 +57,14 @@ class RestoreLog:
             message = "The restore was cancelled. The data is as it was before."
             self._log(logging.WARNING, "restore_cancelled", message=message)
         if pending != self._pending and (report := report_of(state)):
-            self._log_pending(report)
+            self._log_pending(report, cluster_id)
         self._pending, self._switched_at, self._floor = pending, state.switched_at, floor
 
-    def _log_pending(self, report: RestoreReport) -> None:
-        found = pending_restore(report._replace(file=repr(report.file)), self._site)
+    def _log_pending(self, report: RestoreReport, cluster_id: bytes | None) -> None:
+        found = pending_restore(report._replace(file=repr(report.file)), self._site, cluster_id)
         self._log(
             logging.ERROR if report.is_interrupted else logging.WARNING,
             "restore_interrupted" if report.is_interrupted else "restore_began",
             message=found.problem,
-            what_to_do=found._replace(problem="").line.replace("\n", " "),
+            what_to_do=found._replace(problem="").line,
         )

@@ -69,6 +69,7 @@ class StatusPublisher:
         self._telemetry = telemetry
         self._health = health
         self._advise = advise
+        self._site = site
         self._restore_log = RestoreLog(telemetry, site)
         self._disk = disk
         self._last_backup_s = 0
@@ -98,7 +99,7 @@ class StatusPublisher:
             found = self._advise(state, status)
         stopped = self._stopped_machine()
         if stopped is not None and state == replica_states.CATCHING_UP:
-            found = stopped.finding(["this replica"])
+            found = stopped.finding(["this replica"], self._site)
         self._telemetry.handle_membership(status, now_us)
         self._telemetry.handle_commit_index(status, now_us)
         self._telemetry.handle_followers(status, now_us)
@@ -147,7 +148,10 @@ class StatusPublisher:
         """Log the state if it has changed. If only an administrator can help, create an event."""
         self._telemetry.handle_state(state, found.log_line, is_removed=is_removed)
         if state == "ready":
-            self._restore_log.update(self._replica.state_machine)
+            cluster = self._transport.cluster
+            self._restore_log.update(
+                self._replica.state_machine, cluster.cluster_id if cluster else None
+            )
         if state in REASONS_OF_STATES:
             self._report_event(REASONS_OF_STATES[state], found.line, now_us)
 

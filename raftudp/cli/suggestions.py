@@ -1,0 +1,27 @@
+"""Makes the command that a subcommand suggests reach the same cluster."""
+
+from __future__ import annotations
+
+import os
+import shlex
+
+import click
+from click.core import ParameterSource
+
+from raftudp.diagnosis.commands import kubectl_command
+from raftudp.diagnosis.environment import places_of
+
+
+def for_same_cluster(message: str) -> str:
+    """If the last line is a command of `raftudp`, add what the user typed to reach the cluster."""
+    text, _, command = message.rpartition("\n")
+    if not text or not command.startswith("raftudp ") or " --servers " in command:
+        return message
+    context = click.get_current_context()
+    for name, flag in (("servers", "--servers"), ("key_file", "--key-file")):
+        if context.get_parameter_source(name) is ParameterSource.COMMANDLINE:
+            command += f" {flag} {shlex.quote(str(context.params[name]))}"
+    places = places_of(os.environ.get("RAFTUDP_MARKER"), context.params["key_file"])
+    if places.known_in_pod is not None:
+        command = f"{kubectl_command(places.namespace, 'exec', places.pod, '--')} {command}"
+    return f"{text}\n{command}"
