@@ -58,6 +58,12 @@ def leader_command(operation: Operation) -> bytes:
     return encode_command(Command(bytes(IDENTIFIER_BYTES), 0, 0, 0, operation))
 
 
+def with_margin_us(ttl: TimeToLive) -> int:
+    """How long a key with this time to live lasts after a renewal."""
+    ttl_us = ttl.ttl_ms * 1_000
+    return ttl_us + ttl_us // MARGIN_DIVISOR
+
+
 class TtlExpiry:
     """The ends of all times to live, while this replica is the leader."""
 
@@ -206,8 +212,7 @@ class TtlExpiry:
 
     def _wait_us(self, ttl: TimeToLive) -> int:
         """How long a leader waits after a renewal."""
-        ttl_us = ttl.ttl_ms * 1_000
-        return ttl_us + ttl_us // MARGIN_DIVISOR
+        return with_margin_us(ttl)
 
     def _expiry_of(self, key: bytes, ttl: TimeToLive) -> Operation:
         # The command names the renewal that it ends. If another renewal is before it in the log, it
@@ -257,7 +262,8 @@ class LeaseExpiry(TtlExpiry):
             for at, name in enumerate(renewal.names):
                 if unapplied.may_end(name) if ttls_ms[at] else unapplied.may_grant(name):
                     ttls_ms[at] = None
-        return RenewalAnswer(renewal.request, self._state_machine.store.revision, tuple(ttls_ms))
+        revision = (unapplied or self._state_machine.store).revision
+        return RenewalAnswer(renewal.request, revision, tuple(ttls_ms))
 
     def _renew(self, name: bytes, now_us: int) -> int | None:
         ttl = self._ttls.get(name)

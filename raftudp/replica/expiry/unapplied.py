@@ -16,6 +16,7 @@ from raftudp.consensus.vocabulary import Entry, EntryKind, Index
 from raftudp.encoding.records import decode_command, operation_type
 from raftudp.errors import DecodeError
 from raftudp.limits import RIGHTS_PREFIXES, SYSTEM_PREFIX
+from raftudp.replica.expiry.switch_lookahead import SwitchLookahead
 from raftudp.store.commands import Operation, RenewTtl, changed_keys, decoding_work
 from raftudp.store.keys.commands import (
     DeletePrefix,
@@ -45,7 +46,9 @@ class UnappliedCommands:
         self._latest_entries = latest_entries
         self._searched: Index = 0
         self._switch: Index = 0
-        """The last switch of a restore. It may make any change."""
+        """The last switch of a restore. It may make any change, unless `lookahead` knows more."""
+        self.lookahead: SwitchLookahead | None = None
+        """On the leader, while it applies a switch. The caller keeps it current."""
         self._changes: OrderedDict[tuple[int, bytes], Index] = OrderedDict()
         """The last command that may make each change, oldest first."""
 
@@ -53,6 +56,11 @@ class UnappliedCommands:
     def searched(self) -> Index:
         """All entries up to here are applied or searched."""
         return max(self._searched, self._state_machine.last_applied)
+
+    @property
+    def revision(self) -> int:
+        """The latest one that this replica may have told."""
+        return (self.lookahead.copies if self.lookahead else self._state_machine.store).revision
 
     def search(self, committed: Index, allowance: int) -> int:
         """Search further entries, up to a committed index. Returns the work."""
@@ -86,7 +94,15 @@ class UnappliedCommands:
         return self._is_pending((_TOKEN, key)) or self._is_pending(_ANY_TOKEN)
 
     def _is_pending(self, change: tuple[int, bytes]) -> bool:
-        return max(self._changes.get(change, 0), self._switch) > self._state_machine.last_applied
+        (kind, name), switch, lookahead = change, self._switch, self.lookahead
+        if (
+            lookahead
+            and lookahead.switch == switch
+            and kind != _TOKEN
+            and lookahead.keeps_lease(name)
+        ):
+            switch = 0
+        return max(self._changes.get(change, 0), switch) > self._state_machine.last_applied
 
     def _search_command(self, data: bytes) -> int:
         kind, work = operation_type(data), work_of(0, len(data))

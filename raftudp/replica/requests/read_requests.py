@@ -33,7 +33,8 @@ from raftudp.limits import (
     SMALL_WORK,
     SYSTEM_PREFIX,
 )
-from raftudp.replica.expiry.ttl_expiry import Renewal, TtlExpiry
+from raftudp.replica.expiry.switch_lookahead import SwitchLookahead
+from raftudp.replica.expiry.ttl_expiry import Renewal, TtlExpiry, with_margin_us
 from raftudp.replica.expiry.unapplied import UnappliedCommands
 from raftudp.replica.guards.restore_refusals import refuses_read
 from raftudp.replica.received import Origin, RequestReport
@@ -55,6 +56,7 @@ from raftudp.store.work import (
     BYTES_PER_KEY,
     CHANGE_WORK,
     COMMAND_WORK,
+    PASSED_PER_KEY,
     REFUSAL_WORK,
     Steps,
     finish,
@@ -111,6 +113,8 @@ class _Batch:
     urgent: deque[tuple[Origin, ReadItem]] = field(default_factory=deque)
     read_index: int | None = None
     """None until the core grants it."""
+    tried_early: int = 0
+    """So many of `wanted` must wait for the end of a switch."""
 
 
 class Reads:
@@ -363,6 +367,48 @@ class Reads:
             else:
                 work += self._add_turn(origin, one, self._large_get(origin, one), now_us)
         return work
+
+    def answer_in_switch(self, lookahead: SwitchLookahead, allowance: int, now_us: int) -> int:
+        """Answer the reads that servers make for a renewal. Returns the work."""
+        work = 1 + len(self.batches) // PASSED_PER_KEY
+        for batch in self.batches.values():
+            if batch.read_index is None or batch.read_index > lookahead.index:
+                continue
+            while batch.tried_early < len(batch.wanted) and work < allowance:
+                origin, one = batch.wanted[batch.tried_early]
+                if answered := self._answer_early(lookahead, origin, one, now_us):
+                    del batch.wanted[batch.tried_early]
+                    self._pending -= 1
+                else:
+                    batch.tried_early += 1
+                work += answered or 1
+        return work
+
+    def _answer_early(
+        self, lookahead: SwitchLookahead, origin: Origin, one: ReadItem, now_us: int
+    ) -> int | None:
+        """Returns the work, or None if the read must wait."""
+        machine, copies = self._state_machine, lookahead.copies
+        if refuses_read(machine, one):
+            return None
+        match one:
+            case GetRequest(request, key) if lookahead.has_lock(key):
+                return self._answer_get(origin, request, copies.records[key], copies.revision)
+            case GetRequest(request, key) if lookahead.may_read_rights(key):
+                return self._answer_get(
+                    origin, request, machine.store.records.get(key), machine.revision
+                )
+            case LifetimeRequest(request, key) if lookahead.has_lock(key):
+                ttl = copies.ttls.get(key)
+                assert ttl is not None
+                self.served += 1
+                # All of it is left, because every time to live begins again after the switch.
+                self._responses.add(origin, LifetimeAnswer(request, with_margin_us(ttl)))
+                return COMMAND_WORK
+            case LeaseCheck():
+                return self._check(origin, one, now_us)
+            case _:
+                return None
 
     def _is_refused(self, origin: Origin, one: ReadItem) -> bool:
         """Refuse a read if a restore prevents it. The log tells of the restore only once."""

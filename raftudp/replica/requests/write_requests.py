@@ -13,6 +13,7 @@ from raftudp.common.histogram import Durations
 from raftudp.consensus.inputs import CommandsProposed
 from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.vocabulary import FIRST_EPOCH, Cluster
+from raftudp.encoding.keyspace import encode_result
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import DecodeError
 from raftudp.feature_level import SERVING_LEVEL
@@ -22,6 +23,7 @@ from raftudp.limits import (
     TOKEN_MINIMUM_MAXIMUM,
     TOKEN_RECORD_PREFIX,
 )
+from raftudp.replica.expiry.switch_lookahead import EarlyResult
 from raftudp.replica.guards.application_rights import may_run
 from raftudp.replica.guards.data_limit import DataLimit
 from raftudp.replica.guards.token_audit import TokenAudit
@@ -136,6 +138,8 @@ class WriteRequests:
         self._responses = responses
         self.pending: dict[CommandKey, ProposedWrite] = {}
         """Commands that are in the log and not yet applied."""
+        self.early_results: dict[CommandKey, EarlyResult] = {}
+        """Of commands behind a switch. The caller empties it when they are applied."""
         self._gathered: list[bytes] = []
         """Commands to propose in this iteration."""
         self._proposed: list[ProposedWrite] = []
@@ -245,6 +249,8 @@ class WriteRequests:
                 # At such a level, its revision is not known yet. The client asks again.
                 if not is_level_too_low or type(operation) is OpenSession:
                     work += self._answer(origin, key, result, now_us, operation)
+            elif key in self.early_results:
+                self._tell_early(origin, key, now_us)
             elif write.process != self._process:
                 # The earlier process may have refused this write, so that its client reported "not
                 # done". A late copy of the datagram must not execute it now.
@@ -406,6 +412,31 @@ class WriteRequests:
         if is_slow or result.outcome in FAILURES:
             self._report(pending.origin, key, result.outcome.name, duration_us)
         return work
+
+    def answer_early(self, results: dict[CommandKey, EarlyResult], now_us: int) -> None:
+        """Answer committed commands whose results are known before they are applied."""
+        self.early_results |= results
+        for key in results:
+            if (pending := self.pending.pop(key, None)) is not None:
+                self._audit.cancel(key)
+                self.data_limit.forget(key)
+                self.durations.note(now_us - pending.received_us)
+                self._tell_early(pending.origin, key, now_us)
+
+    def _tell_early(self, origin: Origin, key: CommandKey, now_us: int) -> None:
+        (client_id, _, sequence), (revision, receipt) = key, self.early_results[key]
+        if not sequence:
+            self._answer(origin, key, Result(Outcome.DONE, revision), now_us)
+            return
+        self.served += 1
+        if receipt is None:
+            written = WriteResult(sequence, Outcome.DONE, revision)
+            self._responses.add_written([(origin, client_id, written)])
+        else:
+            data = encode_result(receipt, ())
+            self._responses.add(
+                origin, Called(client_id, sequence, revision, CallStatus.DONE, data)
+            )
 
     def puts_applied(self, keys: list[CommandKey], index: int, now_us: int) -> None:
         """Ordinary puts were applied, the first one at `index`: answer those that this process has

@@ -1,0 +1,56 @@
+"""Answers renewals during the switch of a restore. `expiry.switch_lookahead` knows the results."""
+
+from __future__ import annotations
+
+from raftudp.consensus.vocabulary import Index
+from raftudp.replica.expiry.switch_lookahead import SwitchLookahead
+from raftudp.replica.expiry.unapplied import LatestEntries, UnappliedCommands
+from raftudp.replica.requests.keyspace_requests import KeyspaceRequests
+from raftudp.replica.requests.read_requests import Reads
+from raftudp.replica.requests.write_requests import WriteRequests
+from raftudp.store.state_machine import ReplicatedState
+
+
+class SwitchRenewals:
+    """It needs no alarm: a replica that applies a switch never waits."""
+
+    def __init__(
+        self,
+        state_machine: ReplicatedState,
+        latest_entries: LatestEntries,
+        unapplied: UnappliedCommands,
+        *,
+        keyspace: KeyspaceRequests,
+        reads: Reads,
+        writes: WriteRequests,
+    ) -> None:
+        self._state_machine = state_machine
+        self._latest_entries = latest_entries
+        self._unapplied = unapplied
+        self._keyspace = keyspace
+        self._reads = reads
+        self._writes = writes
+        self.followed: Index = 0
+        """The last entry that was looked at in advance. 0 once it is applied."""
+
+    def advance(self, committed: Index, allowance: int, now_us: int, *, leads: bool) -> int:
+        """Call this after commands were applied, while a restore is pending or `followed` is set.
+        Returns the work.
+        """
+        machine, lookahead = self._state_machine, self._unapplied.lookahead
+        if machine.last_applied >= self.followed:
+            self.followed, self._writes.early_results = 0, {}
+        is_switching = machine.restore is not None and machine.restore.new_store is not None
+        if not (is_switching and leads) or self._keyspace.refusal_of_all():
+            self._unapplied.lookahead = None
+            return 0
+        if lookahead is None or lookahead.switch != machine.last_applied + 1:
+            lookahead = self._unapplied.lookahead = SwitchLookahead(machine)
+        lookahead.is_inherited = not self._keyspace.is_current_leader
+        count = min(committed - lookahead.index, allowance)
+        if count > 0 and not lookahead.is_stopped:
+            _, entries = self._latest_entries(lookahead.index + count, count)
+            self._writes.answer_early(lookahead.follow(entries, allowance), now_us)
+        self.followed = max(self.followed, lookahead.index, lookahead.switch)
+        work, lookahead.work = lookahead.work, 0
+        return work + self._reads.answer_in_switch(lookahead, allowance, now_us)

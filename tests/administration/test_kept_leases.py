@@ -1,0 +1,137 @@
+"""Which rule for leases a restore takes, and what its preview says."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from raftudp.administration.backup_file import OwnBackup
+from raftudp.administration.comparison import BackupComparison
+from raftudp.errors import BackupError, StoreFull
+from raftudp.feature_level import RESTORES
+from raftudp.marker.file_marker import FileMarker
+from raftudp.store.commands import Operation, Put, PutWithTtl
+from raftudp.store.keys.commands import GrantLease
+from raftudp.store.restores.commands import BeginRestore, Keeping, LeaseRule
+from tests.administration.test_backup import CLUSTER, Source, backed_up
+from tests.administration.test_restore import CREATED, Asked, Target, run_restore
+from tests.store.test_kept_leases import lease
+
+SAVED = [
+    *(Put(b"data", b"then"), Put(b"sync", b"then"), PutWithTtl(b"timed", b"", 5_000, None, None)),
+    *lease(10, b"lock/a", b"event"),
+]
+PRESENT = [Put(b"data", b"now"), Put(b"sync", b"now"), *lease(11, b"lock/b")]
+
+
+def cluster_with(operations: list[Operation]) -> Target:
+    target = Target()
+    for operation in operations:
+        target.apply(operation)
+    return target
+
+
+def save(target: Target, file: Path) -> OwnBackup:
+    backed_up(Source(data=target.fetch_backup(b"", 0, None, timeout=1).block.data), file)
+    return OwnBackup(file)
+
+
+@pytest.fixture
+def place(tmp_path: Path) -> Path:
+    """It has the backup `SAVED` of another cluster, and a marker file."""
+    other = cluster_with(SAVED)
+    other.cluster = CLUSTER
+    save(other, tmp_path / "backup")
+    assert FileMarker(tmp_path / "marker").create(CREATED)
+    return tmp_path
+
+
+def test_the_preview_says_what_stays_and_what_comes_back(place: Path) -> None:
+    """A second run changes nothing, and does not call the data equal."""
+    target, confirm, told = cluster_with(PRESENT), Asked(), []
+    run_restore(place, target, confirm, keep=(b"sync",))
+    assert confirm.lines[1:-2] == [
+        "- add 2 keys: event, timed",
+        "- change 1 key: data",
+        "- keep 1 key held by a living lease: lock/b",
+        "- keep 1 key because of --keep: sync",
+        "- leave out 1 key of the backup: lock/a",
+        "- bring back 1 key with a lease: event",
+        "- bring back 1 key with a time to live: timed",
+    ]
+    assert re.match(r"What comes back is \d+s old.*--leases none", confirm.lines[-2])
+    assert [*target.held] == [b"data", b"event", b"lock/b", b"sync", b"timed"]
+    run_restore(place, target, keep=(b"sync",), tell=told.append)
+    assert "- keep 1 key because of --keep: sync" in told and "exactly" not in str(told)
+
+
+def test_the_preview_warns_if_a_holder_loses_its_key(place: Path) -> None:
+    """With --leases backup."""
+    run_restore(place, cluster_with(PRESENT), confirm := Asked(), leases=LeaseRule.BACKUP)
+    assert "- take 1 key from a living lease: lock/b" in confirm.lines
+
+
+@pytest.mark.parametrize(
+    ("present", "rule", "leased"),
+    [([], None, [b"event", b"lock/a"]), ([], LeaseRule.NONE, []), (lease(10), None, [])],
+)
+def test_an_empty_cluster_gets_all_leases_by_default(
+    place: Path, present: list[Operation], rule: LeaseRule | None, leased: list[bytes]
+) -> None:
+    """One with a lease is in use: its holder has released the lock."""
+    run_restore(place, target := cluster_with(present), leases=rule)
+    assert [key for key, item in target.held.items() if item.lease] == leased
+
+
+def test_older_replicas_restore_only_what_needs_no_keeping(place: Path) -> None:
+    """A lease counts also if it is granted during the question."""
+    save(cluster_with(SAVED[:1]), place / "plain")
+    target = cluster_with(PRESENT[:1])
+    target.figures["level_supported"] = RESTORES
+    with pytest.raises(BackupError, match="Upgrade all replicas first"):
+        run_restore(place, target, Asked(), file="plain", keep=(b"a",))
+    with pytest.raises(BackupError, match=r"(?s)Nothing was changed.*\n--leases backup"):
+        run_restore(place, target, Asked())
+    run_restore(place, target, Asked(), place / "first", file="plain")
+    assert target.held[b"data"].value == b"then"
+    target.apply(PRESENT[0])
+    with pytest.raises(BackupError, match=r"(?s)accepts writes.*\n--leases backup"):
+        run_restore(
+            place, target, Asked(meanwhile=lambda: target.apply(GrantLease(1, 5_000))), file="plain"
+        )
+    run_restore(place, target, Asked(), leases=LeaseRule.BACKUP)
+    assert b"lock/a" in target.held
+
+
+def test_kept_keys_count_for_the_data_limit(place: Path) -> None:
+    """The error says so."""
+    target = cluster_with(lease(11, b"large", value=bytes(100_000)))
+    target.before[BeginRestore] = StoreFull("full")
+    with pytest.raises(BackupError, match=r"Nothing was changed.*the keys that stay need 9\d"):
+        run_restore(place, target, Asked())
+
+
+@pytest.mark.parametrize("rule", [LeaseRule.LIVE, LeaseRule.NONE])
+def test_the_preview_agrees_with_the_switch(place: Path, rule: LeaseRule) -> None:
+    """For random keys, leases and prefixes."""
+    random, keys = Random(1), [b"%c/%d" % (name, end) for name in b"ab" for end in range(4)]
+
+    def drawn() -> Target:
+        operations = [Put(key, bytes(random.randrange(2))) for key in random.sample(keys, 4)]
+        for number in random.sample((1, 2, 3), 2):
+            operations += lease(number, *random.sample(keys, 2))
+        return cluster_with(operations)
+
+    for number in range(25):
+        target, keeping = drawn(), Keeping(rule, random.choice([(), (b"a",)]))
+        files = save(target, place / "present"), save(drawn(), place / "backup")
+        found, before = BackupComparison(*files, keeping=keeping), target.held
+        run_restore(place, target, Asked(), place / str(number), leases=rule, keep=keeping.prefixes)
+        after = target.held
+        assert found.added.keys == len(after.keys() - before)
+        assert found.deleted.keys == len(before.keys() - after)
+        assert found.changed.keys == sum(before[key] != after[key] for key in before.keys() & after)
+        assert found.memory_bytes == target.state.memory_bytes
