@@ -195,7 +195,9 @@ class _Recovery(AdministrativeCommand):
         """Open the cluster of a finished recovery to clients, if that was interrupted."""
         if self._open_again(seen.cluster) is not None:
             raise RecoveryError(str(judge(evidence, Recover(self._survivor))))
-        return Recovered(seen.cluster, self._survivor, is_new=False, notices=())
+        return Recovered(
+            seen.cluster, self._survivor, is_new=False, notices=self._stay_off(evidence.silent)
+        )
 
     def _surviving_member(self, evidence: Evidence) -> Member:
         """Check that the recovery is allowed; raises RecoveryError with what to do instead."""
@@ -212,6 +214,7 @@ class _Recovery(AdministrativeCommand):
             f"The recovery of the cluster {cluster_id.hex()} from {member.name} was interrupted.",
             f"It will be finished. The cluster continues in recovery epoch {epoch}.",
             *_changes_of_others(evidence, member.name, seen.cluster),
+            *self._stay_off(evidence.silent),
         ]
 
     def _confirmation_lines(self, seen: MarkerContent, evidence: Evidence) -> list[str]:
@@ -230,14 +233,22 @@ class _Recovery(AdministrativeCommand):
         if note and is_empty and mine.durability == "disk":
             lines.append(note)
         lines += [
-            f"- {name} does not answer. When it starts again, its old data is not used any more."
+            f"- {name} does not answer. When it reaches {mine.name}, it gives up its old data."
             for name in evidence.silent
         ]
         lines.append(
             f"Writes that {mine.name} does not have are lost, acknowledged writes too. The outcome"
             " of writes that are still waiting for an answer is unknown."
         )
-        return lines
+        return [*lines, *self._stay_off(evidence.silent)]
+
+    def _stay_off(self, silent: Collection[str]) -> tuple[str, ...]:
+        """The warning about silent servers. Those of `raftudp up` need none: they learn of the
+        recovery from the marker file that they share.
+        """
+        if not silent or self._places.prompt is Prompt.SHELL_OF_UP:
+            return ()
+        return (str(advice.STAY_OFF.found(servers=silent, survivor=self._survivor)),)
 
     # -- the steps --------------------------------------------------------------------------------
 
@@ -272,16 +283,17 @@ class _Recovery(AdministrativeCommand):
         return Recovered(content.cluster, member.name, is_new=True, notices=notices)
 
     def _notices(self, survivor: str) -> tuple[str, ...]:
-        """What to do next, if the surviving server is alone. The shell of `raftudp up` says it with
+        """What to do next, if other servers are silent. The shell of `raftudp up` says it with
         its own command.
         """
         if self._places.prompt is Prompt.SHELL_OF_UP:
             return ()
         others = [server for server in self._expected if server[0] != survivor]
         answers = self._ask(others)
+        warnings = self._stay_off(sorted({*dict(others), *self._gone} - answers.keys()))
         if answers or not others:
-            return ()
-        return (str(advice.RECOVERED_ALONE.found(servers=dict(others), leader=survivor)),)
+            return warnings
+        return (*warnings, str(advice.RECOVERED_ALONE.found(servers=dict(others), leader=survivor)))
 
     def _has_adopted(self, content: MarkerContent, member: Member) -> bool:
         """Whether any server is in the new epoch: all of them get it from the surviving server."""

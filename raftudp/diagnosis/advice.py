@@ -374,6 +374,32 @@ RECOVERY_INTERRUPTED = EPOCH_NOT_OPEN._replace(
     problem="The recovery from {survivor}, to epoch {epoch}, was interrupted.", step=""
 )
 
+# -- servers of two recovery epochs or clusters answer ---------------------------------------------
+
+SPLIT_BRAIN = Case(
+    "split-brain",
+    "The cluster is split. It was recovered on {recovered}, in recovery epoch {epoch}. But"
+    " {servers} still {servers:runs|run} with the data from before, and {effect}.",
+    "\nStop {servers} now, at {addresses}. Start {servers:it|them} again when {servers:it|they} can"
+    " reach {recovered}. Writes that only this old side has are then lost. A replica with a disk"
+    " sets them aside, and `raftudp inspect` shows them.",
+    is_urgent=True,
+)
+TWO_CLUSTERS = Case(
+    "split-brain",
+    "The servers form separate clusters, and each accepts writes: {sides}.",
+    "\nCheck the list of servers. If it is right, choose the side to keep. Stop the other servers,"
+    " move their data directories away, and start them again with the marker file of that side.",
+    is_urgent=True,
+)
+STAY_OFF = Case(
+    "",
+    "Keep {servers} switched off until {servers:it|they} can reach {survivor}, and disable any"
+    " automatic start.",
+    "Servers that start with their old data and can't reach {survivor} serve that data. A"
+    " majority of them also accepts writes, which are lost later.",
+)
+
 # -- data is lost, or may be ----------------------------------------------------------------------
 
 _UP_TO = "(up to term {log.last_log_term}, index {log.last_log_index})"
@@ -593,7 +619,10 @@ REPLACED = Case(
     "", "The new cluster is empty.", "", "To restore a backup into it", commands.restore
 )
 RECOVERED_ALONE = Case(
-    "", "Only {leader} has the data.", ONLY_COPY.step + " Until then, do not stop {leader}."
+    "",
+    "Only {leader} has the data.",
+    "Start {servers} again as soon as {servers:it|they} can reach {leader}: {servers:it|they} will"
+    " get the data from there. Until then, do not stop {leader}.",
 )
 START_OTHERS = START._replace(purpose="To start the others, which get the data from {survivor}")
 RECOVERED_ALONE_HERE = START_OTHERS._replace(

@@ -9,7 +9,7 @@ from typing import Final, assert_never, overload
 
 from raftudp.common.sentences import Names
 from raftudp.common.sizes import size_text
-from raftudp.consensus.vocabulary import FIRST_EPOCH, ServerId
+from raftudp.consensus.vocabulary import FIRST_EPOCH, Cluster, ServerId
 from raftudp.diagnosis import advice, plans, versions
 from raftudp.diagnosis.certificate_reports import CertificateReport
 from raftudp.diagnosis.commands import (
@@ -141,7 +141,36 @@ def _with_versions(evidence: Evidence) -> Finding:
     return found
 
 
+def _split_brain(evidence: Evidence) -> Finding | None:
+    """Servers that were declared gone are running, and have not heard of their replacement."""
+    sides: dict[Cluster, dict[str, StatusAnswer]] = {}
+    for address, _, answer, _ in evidence.reports:  # both sides may use the same names
+        if answer is not None and answer.cluster is not None:
+            sides.setdefault(answer.cluster, {})[address] = answer
+    opened = [one for one, side in sides.items() if any(a.is_open for a in side.values())]
+    serving = [one for one in opened if any(a.leader.name for a in sides[one].values())]
+    if len(sides) < 2 or not serving:
+        return None
+    names = {one: Names(answer.name for answer in side.values()) for one, side in sides.items()}
+    latest = max(opened, key=lambda one: one.epoch)
+    if old := [c for c in sides if c.cluster_id == latest.cluster_id and c.epoch < latest.epoch]:
+        is_written = any(one in serving for one in old)
+        return advice.SPLIT_BRAIN.found(
+            servers=[name for one in old for name in names[one]],
+            addresses=Names(address for one in old for address in sides[one]),
+            recovered=names[latest],
+            epoch=latest.epoch,
+            effect="clients can write there" if is_written else "stale reads can return it",
+        )
+    if len(serving) < 2:
+        return None
+    texts = [f"{names[c]} (cluster {c.cluster_id.hex()}, at {Names(sides[c])})" for c in serving]
+    return advice.TWO_CLUSTERS.found(sides="; ".join(texts))
+
+
 def _cluster(evidence: Evidence) -> Finding:
+    if split := _split_brain(evidence):
+        return split
     if evidence.newest:
         found = _interrupted_recovery(evidence) or _with_data(evidence)
     else:

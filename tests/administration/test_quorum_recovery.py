@@ -461,7 +461,7 @@ def test_unreachable_is_not_gone(lost: Operator) -> None:
         lost.recover()
     assert lost.state() is MarkerState.CREATED
     assert lost.recover(gone=["ss-2"]).is_new
-    told = "ss-2 does not answer. When it starts again, its old data is not used any more."
+    told = "ss-2 does not answer. When it reaches ss-0, it gives up its old data."
     assert told in "\n".join(lost.shown[-1])
 
 
@@ -648,8 +648,9 @@ def test_the_next_step_after_a_recovery_with_one_server_left(lost: Operator) -> 
     """The others must start again. Until then the surviving server has the only copy."""
     for name in ("ss-1", "ss-2"):
         lost[name].is_up = False
-    (notice,) = lost.recover("ss-0", ["ss-1", "ss-2"]).notices
-    assert "Only ss-0 has the data. Start ss-1 and ss-2 again: they start empty" in notice
+    warning, notice = lost.recover("ss-0", ["ss-1", "ss-2"]).notices
+    assert warning.startswith("Keep ss-1 and ss-2 switched off until they can reach ss-0")
+    assert "Only ss-0 has the data. Start ss-1 and ss-2 again as soon as they can" in notice
 
 
 def test_an_empty_server_may_have_another_directory(lost: Operator) -> None:

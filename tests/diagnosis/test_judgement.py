@@ -126,3 +126,15 @@ def test_an_error_if_the_judgement_can_not_be_loaded(monkeypatch: pytest.MonkeyP
     monkeypatch.setitem(sys.modules, "raftudp.diagnosis.judgement", None)
     error = Roster(("a:1",)).explain(0)
     assert (error.reason, error.finding) == ("silent", None)
+
+
+@pytest.mark.parametrize(
+    "difference", [{"cluster_id": b"x" * 16}, {"epoch": 2}, {"epoch_id": b"x" * 16}]
+)
+def test_two_sides_are_found_although_they_use_the_same_name(difference: dict[str, object]) -> None:
+    """The replacement of a server that was declared gone has its name, at another address."""
+    (one,) = Situation("leader").status()
+    answer = one.answer._replace(cluster=one.answer.cluster._replace(**difference))
+    found = judge(Evidence([one, one._replace(server="127.0.0.1:7000", answer=answer)]))
+    assert (found.cause, found.is_urgent) == ("split-brain", True)
+    assert one.server in found.text

@@ -78,7 +78,7 @@ def test_data_that_was_set_aside_can_be_read(tmp_path: Path) -> None:
             gone=STOPPED,
             confirm=lambda *_: None,
         )
-        assert "Only ss-2 has the data. Start ss-0 and ss-1 again" in recovered.notices[0]
+        assert "Only ss-2 has the data. Start ss-0 and ss-1 again" in recovered.notices[-1]
         cluster.start("ss-0")
         for _ in until_timeout():
             if lines := cluster.lines("ss-0", "data_of_an_older_epoch"):
