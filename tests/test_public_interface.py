@@ -10,7 +10,7 @@ import re
 
 import raftudp
 from raftudp import AsyncClient, Client
-from raftudp.compat.clients.methods import RELEASED
+from raftudp.compat.clients.methods import LowLevelMethods
 from tests import api_reference
 
 
@@ -32,7 +32,8 @@ def test_the_reference_page_is_current() -> None:
 
 def test_both_clients_have_the_same_methods() -> None:
     """With the same arguments and defaults. Only `Client` has the steps of administration."""
-    assert public(Client) - public(AsyncClient) - {*RELEASED} == {*api_reference.ONLY_BLOCKING}
+    only_blocking = public(Client) - public(AsyncClient) - public(LowLevelMethods)
+    assert only_blocking == {*api_reference.ONLY_BLOCKING}
     for name in public(AsyncClient):
         assert parameters(getattr(Client, name)) == parameters(getattr(AsyncClient, name)), name
 

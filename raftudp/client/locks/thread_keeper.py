@@ -9,23 +9,37 @@ from contextlib import AbstractContextManager, ContextDecorator, contextmanager,
 from functools import partial
 from math import inf
 from queue import Empty, SimpleQueue
-from typing import Generic, TypeVar
+from typing import Generic, Protocol, TypeVar
 
-from raftudp.client.connection.session_thread import SessionThread
 from raftudp.client.locks.exit_guard import guard_exit, guarded
 from raftudp.client.locks.jobs import GIVEN_UP_S, Job
-from raftudp.client.locks.keeper import Keeper
+from raftudp.client.locks.keeper import Keeper, Submit
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.common.clock import monotonic_s
-from raftudp.errors import ClientError
+from raftudp.errors import ClientError, OutcomeUnknown
 
 T = TypeVar("T")
+
+
+class _SessionThread(Protocol):
+    """What the keeper needs of `SessionThread`."""
+
+    @property
+    def submit_for(self) -> Submit: ...
+
+    def new_queue(self) -> SimpleQueue[None]: ...
+
+    def start_thread(self, function: Callable[[], None], arguments: tuple[()], /) -> int: ...
+
+    def require_thread(self) -> None: ...
+
+    def wait_for_job(self, done: SimpleQueue[None], timeout_s: float) -> OutcomeUnknown | None: ...
 
 
 class ThreadKeeper(Keeper):
     """Callers take no lock and wait only in queues, so Ctrl-C can interrupt them anywhere."""
 
-    def __init__(self, thread: SessionThread, own_locks: OwnLocks) -> None:
+    def __init__(self, thread: _SessionThread, own_locks: OwnLocks) -> None:
         """It has no reference to the client. In a cycle, a dropped client would keep its thread."""
         super().__init__(thread.submit_for, own_locks)
         self._thread = thread
