@@ -6,6 +6,7 @@ README.md in this folder explains it. Its classes and functions are None here if
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Callable
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
@@ -27,6 +28,7 @@ _REASON_FILE: Final = os.path.join(os.path.dirname(__file__), "not_built.txt")
 """Here `build_hook.py` writes what was missing."""
 _DISABLED: Final = f"disabled by {VARIABLE}"
 _NOT_LINUX: Final = "it needs Linux"
+_FREE_THREADED: Final = "it does not support free-threaded Python"
 _OFF: Final = frozenset({"0", "f", "false", "n", "no", "off"})
 
 
@@ -36,6 +38,8 @@ def _load() -> tuple[Any, str]:
         return None, _DISABLED
     if not IS_LINUX:
         return None, _NOT_LINUX
+    if "t" in sys.abiflags:
+        return None, _FREE_THREADED
     try:
         loaded: Any = import_module("raftudp.native._native")
     except ModuleNotFoundError:
@@ -77,4 +81,4 @@ def describe() -> str:
 
 def is_missing() -> bool:
     """Whether the module is not active although it could be, and nobody disabled it."""
-    return _why_not not in {"", _DISABLED, _NOT_LINUX}
+    return _why_not not in {"", _DISABLED, _NOT_LINUX, _FREE_THREADED}

@@ -44,6 +44,8 @@ class NativeModule(BuildHookInterface[Any]):
         self._directory = tempfile.TemporaryDirectory()
         if not machine and os.uname().sysname != "Linux":
             return  # the module uses system calls of Linux
+        if not machine and "t" in sys.abiflags:
+            return  # a free-threaded Python does not have the stable ABI that the module uses
         built = Path(self._directory.name, LIBRARY)
         try:
             compile_module(folder, built, machine)

@@ -105,3 +105,13 @@ def test_a_module_of_one_python_works_in_the_others() -> None:
     """Formats with `#` fail in Python 3.11 and 3.12 if the headers were those of Python 3.13."""
     for path in FOLDER.glob("*.c"):
         assert not re.search(r'"[A-Za-z!()|]*#[A-Za-z!()|]*"', path.read_text()), path.name
+
+
+def test_a_free_threaded_python_needs_no_compiler(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It would not help. A module that another Python has built must not be loaded."""
+    monkeypatch.delenv(native.VARIABLE, raising=False)
+    monkeypatch.setattr(sys, "abiflags", "t")
+    module, why_not = native._load()
+    assert (module, why_not) == (None, "it does not support free-threaded Python")
+    monkeypatch.setattr(native, "_why_not", why_not)
+    assert not native.is_missing()

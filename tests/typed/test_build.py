@@ -66,3 +66,11 @@ def test_without_a_compiler_the_wheel_works_everywhere(
     with ZipFile(wheel) as packed:
         assert LIBRARY not in packed.namelist()
         assert packed.read(REASON).decode() == why
+
+
+def test_a_free_threaded_python_gets_no_module_and_no_advice(tmp_path: Path) -> None:
+    """A compiler would not help."""
+    pretend = "import sys, sysconfig; sysconfig.get_config_vars(); sys.abiflags = 't'"
+    (tmp_path / "sitecustomize.py").write_text(pretend)
+    wheel, output = build(tmp_path, {"PYTHONPATH": str(tmp_path), "CC": "false"})
+    assert wheel.name.endswith("-py3-none-any.whl") and "compiler" not in output
