@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import os
+import json
 import sys
 from collections.abc import Callable
 from functools import cache
@@ -13,7 +13,13 @@ import click
 from click.core import ParameterSource
 
 from raftudp.cli.suggestions import for_same_cluster
-from raftudp.cli.supervisor import FAILED, TERMINATE_SHARE, SupervisedCommand, Supervisor
+from raftudp.cli.supervisor import (
+    FAILED,
+    TERMINATE_SHARE,
+    SupervisedCommand,
+    Supervisor,
+    marker_option,
+)
 from raftudp.client.calls import TIMEOUT_S, lease_seconds
 from raftudp.client.inspection.json_fields import lease_text
 from raftudp.client.keys.leases import Lease, confirmed_until_us
@@ -32,7 +38,8 @@ from raftudp.common.program import (
 )
 from raftudp.common.start import start_collecting
 from raftudp.common.system import IS_LINUX
-from raftudp.errors import ConfigurationError, InvalidRequest, RaftudpError
+from raftudp.errors import ConfigurationError, InvalidRequest, LeaseNotFound, RaftudpError
+from raftudp.kubernetes.config_map_names import CONFIG_MAP
 from raftudp_shell.entry import WrongSettings, client_addresses
 
 _NAME: Final = "raftudp lease run"
@@ -52,6 +59,7 @@ def _seconds(text: str) -> int:
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
 @some_servers_option
 @key_file_option
+@marker_option
 @option(
     "--ttl",
     default="10",
@@ -60,8 +68,16 @@ def _seconds(text: str) -> int:
     help="If this machine fails, the keys are deleted after this time. Write 10m for ten minutes.",
 )
 @timeout_option(TIMEOUT_S, "How long to wait for the cluster at the start.")
+@option("--json", "as_json", is_flag=True, help="With exit status 125, print the error as JSON.")
 def lease_run(
-    *, command: tuple[str, ...], servers: str, key_file: Path | None, ttl: int, timeout: float
+    *,
+    command: tuple[str, ...],
+    servers: str,
+    key_file: Path | None,
+    marker: str | None,
+    ttl: int,
+    timeout: float,
+    as_json: bool,
 ) -> None:
     """Run COMMAND with a new lease. When it ends, the lease is revoked and its keys are deleted.
 
@@ -77,7 +93,9 @@ def lease_run(
             "this command needs Linux to stop all processes of COMMAND in time. Run it in a"
             " container, or use `client.lease` in Python"
         )
-    cluster = _typed(servers=servers, key_file=key_file and key_file.absolute())
+    if marker and not marker.startswith(CONFIG_MAP):
+        marker = str(Path(marker).absolute())  # the command may change its directory
+    cluster = _typed(servers=servers, key_file=key_file and key_file.absolute(), marker=marker)
     job = SupervisedCommand(
         command,
         _NAME,
@@ -89,7 +107,7 @@ def lease_run(
     )
     job.check()
     try:
-        addresses, marker = list(client_addresses(servers)), os.environ.get("RAFTUDP_MARKER")
+        addresses = list(client_addresses(servers))
         supervisor = Supervisor(job)
         with (
             Client(addresses, key_file=key_file, marker=marker, timeout=timeout) as client,
@@ -99,11 +117,14 @@ def lease_run(
             if supervisor.has_stopped_command:
                 lease.check()
                 text = "the lease was not renewed in time. To see the reason, run:\nraftudp why"
-                _fail(for_same_cluster(text))
+                raise LeaseNotFound(for_same_cluster(text))
     except (ConfigurationError, InvalidRequest) as error:
         raise WrongSettings(str(error)) from error
     except RaftudpError as error:
-        _fail(str(error))
+        if as_json:
+            click.echo(json.dumps({"operation": "lease run", "error": str(error)}))
+        click.echo(f"{_NAME}: {error}", err=True)
+        sys.exit(FAILED)
     sys.exit(status)
 
 
@@ -127,11 +148,6 @@ def _end_of(lease: Lease) -> Callable[[], int]:
         return min(confirmed_until_us(lease), boot_us() + int(lease.ttl * 1e6 * TERMINATE_SHARE))
 
     return lambda: confirmed_until_us(lease) if lease.left_s else after_loss_us()
-
-
-def _fail(text: str) -> NoReturn:
-    click.echo(f"{_NAME}: {text}", err=True)
-    sys.exit(FAILED)
 
 
 def program() -> NoReturn:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -12,7 +11,7 @@ from typing import Final, NoReturn
 
 import click
 
-from raftudp.cli.supervisor import FAILED, SupervisedCommand, Supervisor
+from raftudp.cli.supervisor import FAILED, SupervisedCommand, Supervisor, marker_option
 from raftudp.client.calls import LOCK_TTL_S, TIMEOUT_S, TIMEOUT_S_MAXIMUM
 from raftudp.client.locks.held_lock import Held
 from raftudp.client.locks.leader_loop import wait_for
@@ -42,6 +41,7 @@ _LEASE_S_MAXIMUM: Final = TTL_MS_MAXIMUM / 1_000
 @click.argument("command", nargs=-1, required=True, type=click.UNPROCESSED)
 @some_servers_option
 @key_file_option
+@marker_option
 @option(
     "--ttl",
     default=LOCK_TTL_S,
@@ -79,6 +79,7 @@ def lock_command(
     command: tuple[str, ...],
     servers: str,
     key_file: Path | None,
+    marker: str | None,
     ttl: float,
     hold: float,
     wait: float,
@@ -114,7 +115,6 @@ def lock_command(
     try:
         key_of(name)
         addresses = list(client_addresses(servers))
-        marker = os.environ.get("RAFTUDP_MARKER")
         connect = partial(Client, addresses, key_file=key_file, marker=marker)
         if forever:
             sys.exit(_run_forever(connect, name, job, hold, quiet=quiet))

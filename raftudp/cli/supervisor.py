@@ -32,6 +32,8 @@ from typing import Final, NamedTuple, NoReturn
 
 from raftudp.cli.command_processes import CommandProcesses, adopt_orphans
 from raftudp.common.clock import boot_us
+from raftudp.common.program import option
+from raftudp.marker.locations import METAVAR
 from raftudp.runtime.stopping.parent_death_signal import kill_after
 
 FAILED: Final = 125
@@ -61,6 +63,12 @@ PASSED_ON: Final = (
 """Signals to the holder that the command gets."""
 _OF_TERMINALS: Final = (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)
 """They pause a process."""
+
+marker_option = option(
+    "--marker",
+    metavar=METAVAR,
+    help="The cluster's marker file. Errors name it in the commands that they advise.",
+)
 
 
 class SupervisedCommand(NamedTuple):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import signal
@@ -134,3 +135,26 @@ def test_the_prompt_names_the_command_for_a_terminal(shell: Shell) -> None:
     """It runs no programs."""
     shell("lease run --ttl 5 -- ./worker --all", status=2)
     assert "\nraftudp lease run --ttl 5 -- ./worker --all" in shell.errors
+
+
+@pytest.mark.parametrize(
+    ("words", "marker"),
+    [
+        ("--json --marker file lease run", "{}/file"),
+        ("lease run --json --marker configmap:a/b", "configmap:a/b"),
+        ("lock --marker file name", ""),
+    ],
+)
+def test_the_options_of_other_commands_work(cluster: RealCluster, words: str, marker: str) -> None:
+    """A script can give the same ones to all. Standard output has only that of the command."""
+    connection = ("--servers", cluster.servers, "--key-file", str(cluster.key_file))
+    done = run(*words.split(), *connection, "--", "sh", "-c", 'printf %s "$RAFTUDP_MARKER"')
+    assert (done.returncode, done.stderr, done.stdout) == (0, "", marker.format(Path.cwd()))
+
+
+def test_a_failure_as_json(cluster: RealCluster) -> None:
+    """Without the key, the cluster does not answer."""
+    done = run("lease", "run", "--json", "--servers", cluster.servers, "--timeout", "0.1", "true")
+    error = done.stderr.removeprefix("raftudp lease run: ").rstrip()
+    assert done.returncode == 125
+    assert json.loads(done.stdout) == {"operation": "lease run", "error": error}
