@@ -18,8 +18,8 @@ def check_printable(prefix: bytes) -> None:
     """Raise NotDone if this key or prefix belongs to the system. Those values are never printed."""
     if prefix.startswith(SYSTEM_PREFIX):
         raise NotDone(
-            f"values below {SYSTEM_PREFIX.decode()} are not shown. To see the tokens, run:\n"
-            "raftudp access list"
+            f"values below {SYSTEM_PREFIX.decode()} are not shown. In a terminal,"
+            " `raftudp access list` shows the tokens"
         )
 
 

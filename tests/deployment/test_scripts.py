@@ -620,3 +620,15 @@ def test_backups_are_not_guessed(
     done = cluster.run("backups.sh", *words)
     assert done.returncode != 0 and error in done.stderr
     assert cluster.called(f"{here} create") == cluster.called(f"{here} delete job")
+
+
+def test_options_of_a_restore_reach_the_pod(cluster: StandIns) -> None:
+    """All that follows the name of the backup."""
+    here = "kubectl --namespace default"
+    in_pod = f"{here} exec pod/files --container backup --"
+    cluster.answer(f"{here} get cronjobs", "a-backup\n")
+    cluster.answer(f"{here} get pods", "pod/files\n")
+    cluster.answer(f"{in_pod} ls", "raftudp-1\n")
+    options = "--resume --leases none --keep /a/ --keep /b/"
+    assert cluster.run("backups.sh", "restore", "latest", *options.split()).returncode == 0
+    assert cluster.called(f"{in_pod} raftudp restore /backups/raftudp-1 {options}")

@@ -35,6 +35,7 @@ NOT_RUN = {
     r"patronictl|\w\.db\b|keys\.json|\$pki": "a step of the move from a real etcd",
     r"\b(celery|gunicorn|uvicorn)\b": "test_recipes.py runs it, with its application",
     r"--accept-data-loss|--after-total-loss|set-aside|raftudp skip": "needs a damaged cluster",
+    r"--keep /registry/": "programs/test_kubernetes.py runs it, with an API server",
     r"git worktree": "changes the clone",
     r"raftudp simulate": "takes too long; the simulator has its own tests",
 }

@@ -131,7 +131,8 @@ def test_an_administrator_skips_a_command_of_an_earlier_term() -> None:
         assert asked.returncode == 2 and "all later calls are lost" in " ".join(
             asked.stderr.split()
         )
-        done = run(cluster, "skip", index, *asked.stderr.split()[-2:])
+        pasted = [*client.explain().command.split(), *asked.stderr.split()[-2:]]
+        done = subprocess.run([sys.executable, "-m", *pasted], capture_output=True, check=False)
         assert done.returncode == 0, done.stderr
         assert client.ask("0") == b"1"
         assert client.compare_and_set("key", "kept", "new")

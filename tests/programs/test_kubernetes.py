@@ -18,6 +18,7 @@ from tests.integration import up_process
 from tests.integration.etcd.servers import accepts, running, tcp_ports
 from tests.integration.gateway.callers import until
 from tests.programs.kubernetes import Kubernetes, Refused, any_kubernetes
+from tests.programs.test_move_of_kubernetes import RESTORE_OLDER
 from tests.programs.workloads import (
     CONFIG_MAPS,
     EVENTS,
@@ -151,6 +152,30 @@ def test_a_running_api_server_serves_exactly_a_restored_backup(
     assert "PrevKv=nil" not in kubernetes.log_file.read_text(errors="replace")
     kubernetes("PATCH", f"{CONFIG_MAPS}/deleted", {"data": {"state": "later"}})
     create("added")
+    eventually(kubernetes.is_ready)
+
+
+def test_the_restore_of_the_manual_keeps_leaders_and_brings_events_back(
+    kubernetes: Kubernetes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """After the backup, a Lease object is taken over, and an Event expires."""
+    leases = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
+    monkeypatch.chdir(tmp_path)
+
+    def events() -> list[Any]:
+        return kubernetes("GET", f"{EVENTS}?fieldSelector=metadata.name=saved")["items"]
+
+    kubernetes("POST", leases, {**new_object(leases, "leader"), "spec": {"holderIdentity": "a"}})
+    while True:  # on a slow machine, the Event can expire before it is saved
+        event = kubernetes("POST", EVENTS, new_object(EVENTS, "saved"))
+        cluster_id = raftudp("backup", "monday")["cluster_id"]
+        if events():
+            break
+    taken = kubernetes("PATCH", f"{leases}/leader", {"spec": {"holderIdentity": "b"}})
+    eventually(lambda: not events())
+    raftudp(*RESTORE_OLDER.split()[1:], "--yes", cluster_id)
+    assert [one["metadata"]["uid"] for one in events()] == [event["metadata"]["uid"]]
+    assert kubernetes("GET", f"{leases}/leader") == taken
     eventually(kubernetes.is_ready)
 
 

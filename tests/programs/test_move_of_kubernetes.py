@@ -43,7 +43,9 @@ KINDS = (CONFIG_MAPS, CONFIG_MAPS, SECRETS, SECRETS, EVENTS)
 """The objects are of these kinds in turn."""
 PAGE = 300
 MANUAL = (ROOT / "raftudp/docs/kubernetes-store.md").read_text()
-SAVE, RESTORE, START, API_SERVER = map(dedent, re.findall(r"```sh\n(.*?)```", MANUAL, re.DOTALL))
+SAVE, RESTORE, START, API_SERVER, RESTORE_OLDER = map(
+    dedent, re.findall(r"```sh\n(.*?)```", MANUAL, re.DOTALL)
+)
 CREATE_FILES, SERVE = re.split(r"\n(?=raftudp etcd )", START)
 SHORT_LEASES = (b"/registry/masterleases/", b"/registry/peerserverleases/")
 """These keys expire some seconds after the API server has stopped."""

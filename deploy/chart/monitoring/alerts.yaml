@@ -27,8 +27,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A restore of {{ $labels.job }} was interrupted, so it refuses writes."
-          description: Run the same `raftudp restore` again, or give it up with `raftudp restore --cancel`. `raftudp why` shows both commands.
+          summary: "A restore of {{ $labels.job }} was interrupted or makes no progress, so it refuses writes."
+          description: Run `raftudp why`. It shows the commands that finish the restore or give it up. Both work while a blocked command still exists.
 
       - alert: RaftudpRestoreStuck
         expr: |
@@ -41,7 +41,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.job }} has refused writes for 15 minutes, because a restore is running."
-          description: Run `raftudp why` to see its progress, and `raftudp locks` to see where the command runs. If it hangs, end it and run it again.
+          description: Run `raftudp why` to see its progress, and `raftudp locks` to see where the command runs. `raftudp restore --cancel` gives it up.
 
       - alert: RaftudpNoFailureTolerated
         expr: max by (namespace, job) (raftudp_failures_tolerated{job=~".+"}) == 0
