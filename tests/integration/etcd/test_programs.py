@@ -3,23 +3,18 @@
 from __future__ import annotations
 
 import json
-import os
-import signal
-import subprocess
-import sys
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import dns.exception
 import dns.message
 import dns.query
-import psycopg
 import pytest
 
 from raftudp import LocalCluster
 from raftudp.serving.access.management import add_token, rights_from
 from tests.integration.etcd.clients import Grpc, Json
+from tests.integration.etcd.databases import Database
 from tests.integration.etcd.servers import (
     etcdctl,
     etcdctl_command,
@@ -130,68 +125,6 @@ def test_traefik_follows_its_routes(cluster: LocalCluster, port: int, tmp_path: 
             until(lambda: status() == 200)
             etcdctl(port, "del", "--prefix", route)
             until(lambda: status() == 404)
-
-
-class Database:
-    """Patroni with its PostgreSQL server."""
-
-    def __init__(self, name: str, directory: Path) -> None:
-        self.name, self._directory = name, directory / name
-        self._port, self._api_port = tcp_ports(2)
-
-    @contextmanager
-    def run(self, etcd3: dict[str, object]) -> Iterator[subprocess.Popen[bytes]]:
-        address, api = f"127.0.0.1:{self._port}", f"127.0.0.1:{self._api_port}"
-        settings = {
-            "scope": "test",
-            "name": self.name,
-            "etcd3": etcd3,
-            "restapi": {"listen": api, "connect_address": api},
-            "watchdog": {"mode": "off"},
-            "bootstrap": {
-                "dcs": {"ttl": 20, "loop_wait": 1, "retry_timeout": 9},
-                "initdb": ["no-sync", {"auth": "trust"}],
-            },
-            "postgresql": {
-                "listen": address,
-                "connect_address": address,
-                "data_dir": str(self._directory / "data"),
-                "pgpass": str(self._directory / "pgpass"),
-                "bin_dir": str(Path(program("postgres")).resolve().parent),
-                "parameters": {"fsync": "off", "unix_socket_directories": ""},
-                "basebackup": ["no-sync", {"checkpoint": "fast"}],
-                "authentication": {
-                    "superuser": {"username": "postgres"},
-                    "replication": {"username": "replicator", "password": "replicator"},
-                },
-            },
-        }
-        self._directory.mkdir()
-        (self._directory / "patroni.yml").write_text(json.dumps(settings))
-        # PostgreSQL refuses to run as root. In this namespace, root has another number.
-        as_user = [] if os.getuid() else ["unshare", "--map-user=65534", "--map-group=65534"]
-        command = [*as_user, sys.executable, "-m", "patroni", "patroni.yml"]
-        try:
-            with running(command, self._directory / "patroni.log") as process:
-                yield process
-        finally:
-            self.stop_postgres()
-
-    def stop_postgres(self) -> None:
-        with suppress(FileNotFoundError, ProcessLookupError):
-            lines = (self._directory / "data/postmaster.pid").read_text().split()
-            os.kill(int(lines[0]), signal.SIGQUIT)
-
-    def query(self, text: str) -> object:
-        """The first value of the result; None if there is none, or no connection."""
-        address = f"host=127.0.0.1 port={self._port} user=postgres connect_timeout=10"
-        with suppress(psycopg.Error), psycopg.connect(address, autocommit=True) as connection:
-            return connection.execute(text).fetchone()[0]
-        return None
-
-    @property
-    def is_primary(self) -> bool:
-        return self.query("select not pg_is_in_recovery()") is True
 
 
 @pytest.mark.timeout(400)

@@ -1,0 +1,1 @@
+"""Real programs under random faults and administration. See README.md."""
