@@ -32,6 +32,7 @@ from raftudp.limits import KEY_BYTES_MAXIMUM, OWNER_BYTES_MAXIMUM, TTL_MS_MINIMU
 from raftudp.store.commands import Delete, PutWithTtl, RenewTtl, Transaction
 from raftudp.store.keys.changes import KeyChange
 from raftudp.store.keys.items import Item
+from raftudp.wire.client_messages import LockWait
 from tests.client.world import CLUSTER, RECOVERED, SECOND, World, expect
 from tests.integration import scripted_servers
 
@@ -235,7 +236,7 @@ def test_lost_changes_lead_to_another_attempt() -> None:
 def test_clients_that_wait_spread_their_attempts() -> None:
     """The longer a client has waited, the sooner it tries after a release.
 
-    It does not try if another client has the lock by then.
+    It does not try if another client has the lock by then, except rarely to find the leader.
     """
     lock = progress()
     lock.next_request(0, CLUSTER)
@@ -250,6 +251,9 @@ def test_clients_that_wait_spread_their_attempts() -> None:
         assert isinstance(lock.next_request(now_us, CLUSTER), ReadChanges)
         assert 0 < lock._try_us - now_us <= spread_us
         lock.receive(Changes((taken,), revision + 1, False), now_us)
+        if now_us != SECOND:  # that is too soon after the first time
+            assert isinstance(lock.next_request(now_us, CLUSTER), PutWithTtl)
+            lock.receive(Swapped(False, revision + 2, ""), now_us)
         assert isinstance(lock.next_request(now_us + SECOND, CLUSTER), ReadChanges)
     lock.receive(Changes((free,), 50, False), SECOND * 9)
     assert isinstance(lock.next_request(SECOND * 9 + SPREAD_US_MINIMUM, CLUSTER), PutWithTtl)
@@ -442,3 +446,21 @@ def test_the_leader_reports_the_remaining_time_to_live() -> None:
     world.ask(calls.put("k", "1", 5))
     assert world.ask(calls.lifetime(b"k")).left_us == 5 * SECOND
     assert world.ask(calls.lifetime(b"absent")).left_us is None
+
+
+def test_a_waiter_that_is_passed_over_finds_the_new_leader() -> None:
+    """The former leader reports only changes, while the new one gives each turn to the clients in
+    its queue. If the leader has no queue, the client must not write after each release.
+    """
+    world = World()
+    revision = held(world).revision
+    lock = progress()
+    step(world, lock)
+    world.state.leader = "ss-1"
+    handover = (KeyChange(KEY, None, revision), KeyChange(KEY, b"9 other", revision))
+    requests = []
+    for _ in range(3):
+        lock.receive(Changes(handover, revision, more=False), world.now_us)
+        requests.append(type(step(world, lock)))
+    assert any(isinstance(request, LockWait) for request in world["ss-1"].received)
+    assert requests == [PutWithTtl, ReadChanges, ReadChanges]

@@ -45,6 +45,8 @@ SPREAD_US_MINIMUM: Final = 20_000
 """The same for a client that has waited for long. So it is faster than those that just came."""
 SPREAD_SHARE: Final = 10
 """The time shrinks by this part of the time waited."""
+LEADER_CHECK_US: Final = 5_000_000
+"""The least time between two attempts that a waiting client makes only to find the leader."""
 KNOWS_QUEUES: Final = 1
 """The least fencing token that a client asks for. Leaders raise it to their time of day. With 0,
 it would tell a leader that the client does not wait in its queue.
@@ -133,6 +135,8 @@ class LockProgress:
         """While waiting: nobody had the lock at that revision."""
         self._try_us = 0
         """If it is free: when to try to get it."""
+        self._leader_check_us = 0
+        """The earliest time for the next attempt that is made only to find the leader."""
         self._pause_us = 0
         """How long to leave the lock to others at first, if the leader has no queue."""
         self._waiting_since_us: int | None = None
@@ -317,10 +321,20 @@ class LockProgress:
             if value is None and not self._is_free:
                 self._try_us = now_us + self._delay_us(now_us)
             elif value is not None and self._is_free:
-                self.releases_missed += 1
+                self._miss_release(now_us)
             self._is_free = value is None
         if self._waiting_since_us is None and not self._is_free:
             self._waiting_since_us = now_us
+
+    def _miss_release(self, now_us: int) -> None:
+        """Another client got the lock while this one only watched the key.
+
+        The leader may have changed. The new one gives each turn to the clients in its queue, so
+        this one would wait for ever. An attempt finds the leader, even if it fails.
+        """
+        self.releases_missed += 1
+        if now_us >= self._leader_check_us:
+            self._phase, self._leader_check_us = _Phase.TRYING, now_us + LEADER_CHECK_US
 
     def _delay_us(self, now_us: int) -> int:
         """How long after a release to try."""
