@@ -56,12 +56,17 @@ class Installation:
 
     @contextmanager
     def running(self) -> Iterator[Installation]:
-        with self.replicas, self.replicas.client() as self.client, ExitStack() as stack:
+        with self.replicas, ExitStack() as self._stack:
+            self.connect()
             self.remove_member(self.members[-1])
             for server in self.servers:
-                stack.callback(server.stop)
+                self._stack.callback(server.stop)
                 server.start()
             yield self
+
+    def connect(self) -> None:
+        """Create the test's own client. A new cluster needs a new one."""
+        self.client = self._stack.enter_context(self.replicas.client())
 
     def environment(self) -> dict[str, str]:
         """For a process that uses this cluster with the installed release."""

@@ -103,7 +103,8 @@ class Patroni(Program):
 
     def stop(self, *names: str) -> None:
         for name in names:
-            del self._processes[name]
+            self._processes.pop(name).terminate()
+        for name in names:
             self._stacks[name].close()
 
     def kill(self, *names: str) -> None:

@@ -32,6 +32,7 @@ class Schedule:
         self._report = installation.report
         self._programs = programs
         self._release = release
+        self._replica_release = installation.release
         self._random = random.Random(seed)
         self._unused_faults: list[Callable] = []
         self._backups: list[str] = []
@@ -42,7 +43,7 @@ class Schedule:
         deadline = time.monotonic() + duration_s
         self._check()
         # These come first, because a restore prevents a downgrade.
-        versions = [self._release, self._installation.release]
+        versions = [self._release, self._replica_release]
         for release in versions * (duration_s // SECONDS_PER_DOWNGRADE):
             self._roll(release)
             self._check()
@@ -103,7 +104,8 @@ class Schedule:
     def _roll(self, release: str) -> None:
         """Restart one process at a time, with faults while the versions are mixed."""
         installation = self._installation
-        self._report.event(f"rolling restart from {installation.release} to {release}")
+        self._report.event(f"rolling restart from {self._replica_release} to {release}")
+        self._replica_release = release
         for number, name in enumerate(self._random.sample(installation.members, 3)):
             if number:
                 self._fault()
@@ -111,7 +113,8 @@ class Schedule:
             installation.replicas.sources[name] = released_source(release)
             installation.start(name)
         installation.wait_until_ready()
-        installation.release = release
+        # Servers never go back: Patroni would refuse the lower term that those of 0.7.0 report.
+        installation.release = self._release
         for server in installation.servers:
             server.stop()
             server.start()
