@@ -50,18 +50,20 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the soak test starts with the previous release
       - uses: actions/setup-python@v5
         with:
           python-version: "3.13"
       - uses: mamba-org/setup-micromamba@v2
         with:
           environment-name: programs
-          create-args: --channel conda-forge kubernetes-server=1.34
+          create-args: --channel conda-forge kubernetes-server=1.34 postgresql
       - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends etcd-server etcd-client
       - name: Test with other people's programs
         run: |
           export PATH=$PATH:$MAMBA_ROOT_PREFIX/envs/programs/bin
-          type kube-apiserver etcd etcdctl # without them, tests would be skipped
+          type kube-apiserver etcd etcdctl postgres # without them, tests would be skipped
           pip install tox
           tox run -e programs
 

@@ -36,6 +36,7 @@ NOT_RUN = {
     r"\b(celery|gunicorn|uvicorn)\b": "test_recipes.py runs it, with its application",
     r"--accept-data-loss|--after-total-loss|set-aside|raftudp skip": "needs a damaged cluster",
     r"--keep /registry/": "programs/test_kubernetes.py runs it, with an API server",
+    r"--keep /service/": "tests/programs runs it, with Patroni",
     r"git worktree": "changes the clone",
     r"raftudp simulate": "takes too long; the simulator has its own tests",
 }
