@@ -382,3 +382,12 @@ def test_blocks_behind_one_that_was_not_ready_are_kept(tmp_path: Path) -> None:
     assert (tmp_path / "backup").read_bytes().endswith(source.data)
     numbers = sorted(number for _, number, _ in source.asked)
     assert numbers == sorted([2, *range(-(-len(source.data) // BLOCK_BYTES))]) and numbers[-1] > 2
+
+
+def test_a_file_that_appears_meanwhile_can_be_protected(tmp_path: Path) -> None:
+    """A restore that was blocked must not replace what another one has saved."""
+    late = NewFile(tmp_path / "saved", may_replace=False)
+    (tmp_path / "saved").write_text("of the other one")
+    with pytest.raises(BackupError, match="File exists"):
+        backed_up(Source(), late)
+    assert [file.read_text() for file in tmp_path.iterdir()] == ["of the other one"]

@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from raftudp.administration import backup_file
+from raftudp.administration.restore_lock import LATEST_COMMAND
 from raftudp.client.requests import ConditionalChange
 from raftudp.limits import TOKEN_MINIMUM_MAXIMUM
 from raftudp.marker.file_marker import FileMarker
@@ -197,7 +198,8 @@ def test_an_older_state_comes_back_into_the_same_cluster(tmp_path: Path) -> None
         assert {item.key: item.value for item in client.list()} == older
         first, second = sorted(tmp_path.glob("before-restore-*"))
         for saved in (first, second):
-            items = [item for item in backup_file.items(saved) if item.key != RESTORE_LOCK]
+            own = (RESTORE_LOCK, LATEST_COMMAND)
+            items = [item for item in backup_file.items(saved) if item.key not in own]
             assert {item.key: item.value for item in items} == later
 
 

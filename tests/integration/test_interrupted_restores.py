@@ -18,7 +18,7 @@ from raftudp.administration.backup_places import NewFile
 from raftudp.consensus.vocabulary import SnapshotHead
 from raftudp.encoding.snapshots import SnapshotEncoder
 from raftudp.errors import RestoreInProgress
-from raftudp.feature_level import RESTORES
+from raftudp.feature_level import FLOOR
 from raftudp.marker.file_marker import FileMarker
 from raftudp.store.keys.slices import RecordsSlice
 from raftudp.store.slices import PartsSlice
@@ -117,7 +117,7 @@ def test_a_restore_is_cancelled_or_finished(tmp_path: Path, file: Path) -> None:
         yes = ("--yes", id_of(cluster))
         client.put("key-0", "earlier")
         assert "No restore" in raftudp(cluster, "restore", "--cancel").stdout
-        assert client.feature_level().level < RESTORES
+        assert client.feature_level().level == FLOOR
         ended = with_signal(cluster, file, signal.SIGTERM, *yes, "--save-current", "-")
         assert ended.returncode == 1 and b"--cancel" in ended.stderr and b"earlier" in ended.stdout
         with pytest.raises(RestoreInProgress):

@@ -16,6 +16,7 @@ import pytest
 from raftudp import Client
 from raftudp.errors import RestoreInProgress
 from tests.integration.commands import COMMAND_TIMEOUT_S, places, raftudp
+from tests.integration.released_version import released_source
 from tests.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment, wait_until
 from tests.integration.test_backups import on
 from tests.integration.test_interrupted_restores import id_of
@@ -146,3 +147,16 @@ def test_input_that_stood_still_is_not_restored(
         time.sleep(1)
         assert b"--timeout" in stuck.communicate(data[200_000:])[1] and stuck.returncode == 1
     assert client.get("a").value == b"newest"
+
+
+def test_replicas_of_the_previous_release(tmp_path: Path) -> None:
+    """They report it too. `--resume` works, although they may not know its question."""
+    old, path = RealCluster(tmp_path, 1), str(tmp_path / "backup")
+    old.sources["ss-0"] = released_source("0.7.0")
+    with old, old.client(timeout=TIMEOUT_S) as client:
+        assert on(old, "backup", path).returncode == 0
+        client.put("large", LARGE)
+        with blocked(old, path):
+            done = raftudp(old, "restore", path, "--resume", f"--yes={id_of(old)}")
+        assert done.returncode == 0, done.stderr
+        assert client.get("large") is None
