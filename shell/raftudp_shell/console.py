@@ -1,48 +1,26 @@
-"""The prompt: line editing, the Tab key, history, Ctrl-C and Ctrl-D."""
+"""An interactive session: reads commands at the prompt and runs them."""
 
 from __future__ import annotations
 
 import cmd
-import os
-import readline
 import signal
-from collections import deque
-from types import FrameType
-from typing import NoReturn
+from contextlib import closing, suppress
 
 import click
 
-from raftudp_shell.command_lines import CommandLines
+from raftudp_shell.command_results import ExitStatus
 from raftudp_shell.context import CommandContext
-from raftudp_shell.line_completion import complete
 from raftudp_shell.line_runner import Runner
 from raftudp_shell.output import Output
-from raftudp_shell.prompt_history import kept_history
+from raftudp_shell.prompt.editor import LineCancelled, LineEditor
+from raftudp_shell.prompt.history import SharedHistory
+from raftudp_shell.prompt.keyboard import Keyboard
+from raftudp_shell.prompt.suggestions import Suggestions
+from raftudp_shell.prompt.terminal import PromptTerminal
 from raftudp_shell.signals import Ended
 
-CONTINUATION_PROMPT = "    ...> "
-"""A quote is open."""
-_WORD_ENDS = " \t\n"
 _END_OF_INPUT = "EOF"
-"""`cmd.Cmd` passes this text for Ctrl-D."""
-
-
-def _input_without_history(prompt: str) -> str:
-    """For lines that are no commands. From the history, they would be run as commands."""
-    readline.set_auto_history(False)
-    try:
-        return input(prompt)
-    finally:
-        readline.set_auto_history(True)
-
-
-def typed(question: str) -> str:
-    """Read the answer to a question. Empty after Ctrl-C or Ctrl-D."""
-    try:
-        return _input_without_history(question)
-    except (EOFError, KeyboardInterrupt):
-        print()  # noqa: T201 (the line of the question ends here)
-        return ""
+"""The line that means Ctrl-D for a `cmd.Cmd`."""
 
 
 class Console(cmd.Cmd):
@@ -50,99 +28,79 @@ class Console(cmd.Cmd):
 
     prompt = "raftudp> "
 
-    def __init__(self, context: CommandContext, runner: Runner, output: Output) -> None:
+    def __init__(self, context: CommandContext, output: Output) -> None:
         super().__init__()
         self._context = context
-        self._runner = runner
         self._output = output
-        self._matches: list[str] = []
+        self._runner = Runner(context._replace(ask=self._ask), output)
+        self._terminal = PromptTerminal()
+        self._keyboard = Keyboard(self._terminal.descriptor)
+        self._history = SharedHistory(output.note)
+        suggestions = Suggestions(context.command_tree, context.lookups)
+        self._editor = LineEditor(self._terminal, self._keyboard, self._history, suggestions)
         self._is_leaving = False
         """Whether the last key was Ctrl-C on an empty line."""
-        self._was_line_empty = True
-        """Whether the line was empty at the last Ctrl-C."""
+        output.release_terminal = self._terminal.released
 
-    def interact(self) -> None:
-        """Run commands until `exit`, Ctrl-D, or Ctrl-C twice on an empty line."""
-        servers = ", ".join(self._context.lookups.names())
-        where = f" on {servers}" if servers else ""
-        self.intro = f"raftudp shell{where}. 'help' or '?' lists the commands."
-        before = signal.signal(signal.SIGINT, self._interrupt)
-        readline.set_completer_delims(_WORD_ENDS)
-        if "libedit" in (readline.__doc__ or ""):  # on a Mac; `cmd` knows it from Python 3.13 on
-            readline.parse_and_bind("bind ^I rl_complete")
+    def interact(self) -> ExitStatus:
+        """Run the session. Returns the highest exit status of its commands."""
+        before = signal.signal(signal.SIGINT, signal.default_int_handler)
         try:
-            with kept_history():
-                while not self._ran_to_the_end():
-                    pass
+            with suppress(Ended), closing(self._editor), self._terminal.taken():
+                servers = ", ".join(self._context.lookups.names())
+                where = f" on {servers}" if servers else ""
+                self.cmdloop(f"raftudp shell{where}. 'help' or '?' lists the commands.")
         finally:
             signal.signal(signal.SIGINT, before)
+        return self._runner.status
 
-    def _ran_to_the_end(self) -> bool:
-        """Read and run lines. Returns False if Ctrl-C cleared a line and the session continues."""
-        try:
-            self.cmdloop()
-        except Ended:
-            self._output.new_line()
-        except KeyboardInterrupt:
-            self._output.new_line()
-            self.intro = None
-            if self._is_leaving and self._was_line_empty:
-                return True
-            self._is_leaving = self._was_line_empty
-            if self._is_leaving:
-                self._output.note("Ctrl-C again, Ctrl-D or 'exit' leaves the shell")
-            return False
-        return True
-
-    def _interrupt(self, _number: int, _frame: FrameType | None) -> NoReturn:
-        self._was_line_empty = not readline.get_line_buffer()
-        raise KeyboardInterrupt
+    def cmdloop(self, intro: object = None) -> None:
+        """Run commands until `exit`, Ctrl-D, or Ctrl-C twice on an empty line."""
+        if intro:
+            self._terminal.write(f"{intro}\n")
+        while True:
+            try:
+                if self.onecmd(self._read()):
+                    return
+            except LineCancelled as cancelled:
+                if self._is_leaving and cancelled.was_empty:
+                    return
+                self._is_leaving = cancelled.was_empty
+                if self._is_leaving:
+                    self._output.note("Ctrl-C again, Ctrl-D or 'exit' leaves the shell")
+            except KeyboardInterrupt:
+                self._keyboard.discard()
+                self._output.new_line()
+                if self._is_leaving:
+                    return
 
     def onecmd(self, line: str) -> bool:
-        """Run a line. Returns True if the session ends."""
+        """Run a command. Returns True if the session ends."""
         self._is_leaving = False
         if line == _END_OF_INPUT:
-            self._output.new_line()
             return True
         if line.strip() == "clear":
-            if os.environ.get("TERM") != "dumb":
+            if not self._terminal.is_dumb:
                 click.clear()
             return False
-        lines = deque(line.split("\n"))  # a terminal may pass pasted lines together
-        while lines:
-            command = CommandLines(lines.popleft())
-            while not command.are_complete:
-                following = lines.popleft() if lines else self._read_on()
-                if following is None:
-                    break
-                command.add(following)
-            if not self._runner.run(command.joined()):
-                return True
-        return False
+        goes_on = self._runner.run(line)
+        if self._runner.was_interrupted:
+            self._keyboard.discard()
+        return not goes_on
 
-    def _read_on(self) -> str | None:
-        """Read another line of a value in quotes. None after Ctrl-D."""
+    def _read(self) -> str:
         try:
-            return _input_without_history(CONTINUATION_PROMPT)
+            line = self._editor.read(self.prompt).removesuffix("\n")
         except EOFError:
-            self._output.new_line()
-            return None
-        except KeyboardInterrupt:
-            self._was_line_empty = False
-            raise
+            return _END_OF_INPUT
+        self._history.add(line)
+        return line
 
-    def complete(self, text: str, state: int) -> str | None:  # type: ignore[override]  # typeshed's is narrower
-        """The completer for the readline library: one candidate for each call, then None."""
-        if state == 0:
-            self._matches = self._complete_line(text)
-        return self._matches[state] if state < len(self._matches) else None
-
-    def _complete_line(self, text: str) -> list[str]:
-        """The completions of `text`, which is the part between the last space and the cursor."""
-        line = readline.get_line_buffer()[: readline.get_endidx()]
-        lookups = self._context.lookups
-        start, words = complete(
-            self._context.command_tree, line, lookups.names, lookups.keys, lookups.leases
-        )
-        typed = line[start : len(line) - len(text)]
-        return [word[len(typed) :] for word in words if word.startswith(typed)]
+    def _ask(self, question: str) -> str:
+        """Read the answer to a question. Empty after Ctrl-C or Ctrl-D."""
+        self._output.end_progress()
+        with closing(LineEditor(self._terminal, self._keyboard)) as editor:
+            try:
+                return editor.read(question)
+            except (EOFError, LineCancelled):
+                return ""

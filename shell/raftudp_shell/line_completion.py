@@ -23,13 +23,18 @@ def complete(
     """The position of the last word of `line`, and its possible completions, quoted if
     necessary.
     """
-    words = split(line).words
-    word = words[-1] if words and line.endswith(words[-1].raw) else Word("", "", len(line))
-    before = [other.text for other in words if other.start < word.start]
+    before, word = last_word(line)
     return word.start, [
         _typed(text, word.raw)
         for text in next_words(root, before, word.text, names, keys, leases=leases)
     ]
+
+
+def last_word(line: str) -> tuple[list[str], Word]:
+    """The finished words, and the one that is being typed. After a space, that one is empty."""
+    words = split(line).words
+    word = words[-1] if words and line.endswith(words[-1].raw) else Word("", "", len(line))
+    return [other.text for other in words if other.start < word.start], word
 
 
 def next_words(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import cached_property
 from itertools import chain
 from threading import Timer
@@ -58,6 +58,8 @@ class Output:
         """`has_pager`: show long results in a pager, if the terminal has too few lines for them."""
         self._as_json = as_json
         self._has_pager = has_pager
+        self.release_terminal: Callable[[], AbstractContextManager[None]] = nullcontext
+        """Gives the terminal its usual settings in a block, for the pager."""
         self._out = _Stream(sys.stdout)
         self._errors = _Stream(sys.stderr)
         self._waiting: _Spinner | None = None
@@ -140,7 +142,8 @@ class Output:
             first.append(text)
             if sum(text.count("\n") for text in first) >= self._out.console.height:
                 self.end_progress()
-                _show_in_pager(chain(first, texts))
+                with self.release_terminal():
+                    _show_in_pager(chain(first, texts))
                 return
         for text in filter(None, chain(first, texts)):
             self.end_progress()

@@ -115,15 +115,15 @@ def run_shell(
         timeout_s,
         program,
     )
+    if is_typed:
+        from raftudp_shell.console import Console
+
+        return Console(context, output).interact()
     runner = Runner(context, output)
     if isinstance(sys.stdin, io.TextIOWrapper):
         sys.stdin.reconfigure(encoding="utf-8", errors="surrogateescape")
     if commands:
         runner.run_all(commands, "command" if len(commands) > 1 else "")
-    elif is_typed:
-        from raftudp_shell.console import Console
-
-        Console(context, runner, output).interact()
     else:
         try:
             lines = read_lines(cast("Chunks", sys.stdin.buffer), encoding)
@@ -138,10 +138,15 @@ def run_shell(
 
 
 def _ask(output: Output, question: str) -> str:
-    from raftudp_shell.console import typed
-
+    """Read the answer to the question of a single command. Empty after Ctrl-C or Ctrl-D."""
     output.end_progress()
-    return typed(question)
+    try:
+        sys.stdout.write(question)  # `input` would write it to standard error
+        sys.stdout.flush()
+        return input()
+    except (EOFError, KeyboardInterrupt):
+        output.new_line()
+        return ""
 
 
 def _take_screen(output: Output) -> AbstractContextManager[Screen]:

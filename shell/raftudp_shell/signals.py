@@ -48,6 +48,31 @@ def undisturbed() -> Iterator[None]:
             signal.signal(number, handler)
 
 
+@contextmanager
+def postponed() -> Iterator[None]:
+    """These signals and Ctrl-C take effect at the end of this block. It must be short."""
+    received: list[int] = []
+    is_open = True
+    before = {number: signal.getsignal(number) for number in (signal.SIGINT, *_SIGNALS)}
+
+    def handle(number: int, _frame: FrameType | None) -> None:
+        received.append(number)
+        if not is_open:  # another signal has interrupted the loop that restores the handlers
+            signal.signal(number, before[signal.Signals(number)])
+            signal.raise_signal(number)
+
+    try:
+        for number in before:
+            signal.signal(number, handle)
+        yield
+    finally:
+        is_open = False
+        for number, handler in before.items():
+            signal.signal(number, handler)
+        for each in sorted(received, key=lambda each: each == signal.SIGINT):
+            signal.raise_signal(each)
+
+
 def _end(_number: int, _frame: FrameType | None) -> NoReturn:
     raise Ended
 

@@ -131,7 +131,7 @@ def test_a_value_in_quotes_goes_on_in_the_next_line(terminal: Terminal) -> None:
         terminal.type(key)
         assert ("the quote ' is not closed" in terminal.shown()) is (key == CTRL_D)
     assert "precious = 1" in terminal.run("get precious")
-    terminal.type(f"{UP}{UP}\r")  # the lines of a value are not in the history
+    terminal.type(f"{UP}{UP}\r")  # the lines of a value are one entry of the history
     terminal.press_until("", MORE)
     terminal.type("'\r")
     assert r"done: notes = to clean up:\n" in terminal.shown()

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import signal
 import sys
 
 import pexpect
 import pytest
 
+from raftudp_shell.signals import Ended, ending_by_signals, postponed
 from tests.integration.up_process import DEADLINE_S
 
 PROGRAM = """
-import _thread, readline, signal, sys, time
+import _thread, signal, sys, time
 from raftudp_shell.signals import ending_by_signals
 
 def send():
@@ -33,3 +35,18 @@ def test_a_signal_for_another_thread_ends_the_prompt(name: str, error: str) -> N
         terminal.expect_exact(f"got {error}")
         terminal.expect(pexpect.EOF)
         terminal.wait()
+
+
+def test_postponed_signals_take_effect_after_the_block() -> None:
+    """SIGTERM is not lost if Ctrl-C comes too."""
+    steps = []
+
+    def work() -> None:
+        with postponed():
+            signal.raise_signal(signal.SIGINT)
+            signal.raise_signal(signal.SIGTERM)
+            steps.append("finished")
+
+    with ending_by_signals(), pytest.raises(Ended):
+        work()
+    assert steps == ["finished"]

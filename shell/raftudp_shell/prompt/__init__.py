@@ -1,0 +1,1 @@
+"""Reads lines at a terminal. Only an interactive session imports this package."""

@@ -1,0 +1,131 @@
+"""The history of commands, in a file that several shells share and only the user can read.
+
+The file has one command on each line, as GNU readline writes it. The further lines of a command
+begin with a tab. A file in the format of libedit is converted.
+"""
+
+from __future__ import annotations
+
+import codecs
+import fcntl
+import os
+import re
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import BinaryIO, Final
+
+from prompt_toolkit.history import History
+
+from raftudp.common.connection import state_directory
+
+VARIABLE: Final = "RAFTUDP_HISTORY_FILE"
+ENTRIES_MAXIMUM: Final = 1_000
+ENTRY_CHARACTERS_MAXIMUM: Final = 65_536
+"""A longer command is kept only in its session. In the file, it would slow down each start."""
+_LIBEDIT_HEADER: Final = b"_HiStOrY_V2_\n"
+_LIBEDIT_ESCAPE = re.compile(rb"\\(?:([0-3][0-7]{2})|(M-|M\^|\^)(.)|\\)")
+
+
+class SharedHistory(History):
+    """Saves each command when it is entered. The shell works also if that fails."""
+
+    def __init__(self, warn: Callable[[str], None]) -> None:
+        """`warn` is called once if a file that the user chose can't be written."""
+        super().__init__()
+        self._warn = warn if VARIABLE in os.environ else None
+
+    def load_history_strings(self) -> Iterable[str]:
+        """The saved commands, the latest first. Removes the oldest ones from a long file."""
+        entries: list[str] = []
+        with suppress(OSError):
+            if path := _history_file():
+                with path.open("rb") as file:
+                    fcntl.flock(file, fcntl.LOCK_SH)
+                    entries = _decoded(file.read())
+                if len(entries) > ENTRIES_MAXIMUM:
+                    with _locked(path) as writable:
+                        _rewrite(writable)
+        return reversed(entries[-ENTRIES_MAXIMUM:])
+
+    def append_string(self, string: str) -> None:
+        """Ignore the line editor's call, which comes before the line has ended on the screen."""
+
+    def add(self, command: str) -> None:
+        """Add a command, unless it is empty, begins with a space or repeats the previous one."""
+        if command[:1].strip() and self.get_strings()[-1:] != [command]:
+            super().append_string(command)
+
+    def store_string(self, string: str) -> None:
+        """Append a command to the file."""
+        try:
+            if len(string) <= ENTRY_CHARACTERS_MAXIMUM and (path := _history_file()):
+                with _locked(path) as file:
+                    _append(file, string)
+        except OSError as error:
+            warn, self._warn = self._warn, None
+            if warn is not None:
+                warn(
+                    f"the history is not saved: {os.environ[VARIABLE]} can't be written"
+                    f" ({error.strerror}). Set {VARIABLE} to another file"
+                )
+
+
+def _history_file() -> Path | None:
+    """The file, or None if it is turned off. A device, such as /dev/null, turns it off too."""
+    chosen = os.environ.get(VARIABLE)
+    if chosen == "":
+        return None
+    path = state_directory() / "history" if chosen is None else Path(chosen)
+    with suppress(RuntimeError):  # there is no home directory
+        path = path.expanduser()
+    is_special = path.exists() and not path.is_file() and not path.is_dir()
+    return None if is_special else path
+
+
+@contextmanager
+def _locked(path: Path) -> Iterator[BinaryIO]:
+    """Open the file for one shell at a time. Others must not read it, because it has values."""
+    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with os.fdopen(os.open(path, os.O_RDWR | os.O_CREAT, 0o600), "r+b") as file:
+        os.fchmod(file.fileno(), 0o600)
+        fcntl.flock(file, fcntl.LOCK_EX)
+        yield file
+
+
+def _append(file: BinaryIO, entry: str) -> None:
+    if file.read(len(_LIBEDIT_HEADER)) == _LIBEDIT_HEADER:
+        _rewrite(file)
+    file.seek(max(0, file.seek(0, os.SEEK_END) - 1))
+    missing_line_end = b"" if file.read() in (b"", b"\n") else b"\n"
+    file.write(missing_line_end + _encoded(entry))
+
+
+def _rewrite(file: BinaryIO) -> None:
+    """Keep the latest entries. The file is not replaced, so that links and locks stay valid."""
+    file.seek(0)
+    entries = _decoded(file.read())[-ENTRIES_MAXIMUM:]
+    file.seek(0)
+    file.write(b"".join(map(_encoded, entries)))
+    file.truncate()
+
+
+def _encoded(entry: str) -> bytes:
+    return entry.replace("\n", "\n\t").encode(errors="surrogateescape") + b"\n"
+
+
+def _decoded(content: bytes) -> list[str]:
+    content = content.removeprefix(codecs.BOM_UTF8).replace(b"\r\n", b"\n")
+    if content.startswith(_LIBEDIT_HEADER):
+        entries = [_LIBEDIT_ESCAPE.sub(_libedit_byte, line) for line in content.split(b"\n")[1:]]
+    else:
+        entries = [entry.replace(b"\n\t", b"\n") for entry in re.split(rb"\n(?!\t)", content)]
+    return [entry.decode(errors="surrogateescape") for entry in entries if entry]
+
+
+def _libedit_byte(match: re.Match[bytes]) -> bytes:
+    """The byte for an escape sequence of vis(3)."""
+    octal, kind, character = match.groups()
+    if kind is None:
+        return bytes([int(octal, 8)]) if octal else b"\\"
+    return bytes([character[0] ^ {b"^": 0x40, b"M-": 0x80, b"M^": 0xC0}[kind]])

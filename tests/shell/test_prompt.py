@@ -1,0 +1,205 @@
+"""Parts of the prompt. `integration/test_prompt.py` tests it in a terminal emulator."""
+
+from __future__ import annotations
+
+import os
+import sys
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+import pytest
+
+from raftudp_shell.command_table import command_tree
+from raftudp_shell.prompt.editing_mode import editing_mode
+from raftudp_shell.prompt.editor import LineEditor
+from raftudp_shell.prompt.history import (
+    ENTRIES_MAXIMUM,
+    ENTRY_CHARACTERS_MAXIMUM,
+    VARIABLE,
+    SharedHistory,
+)
+from raftudp_shell.prompt.keyboard import Keyboard
+from raftudp_shell.prompt.suggestions import Suggestions
+from raftudp_shell.prompt.terminal import PromptTerminal
+from tests.shell.fakes import FakeCluster, context_for
+
+Editing = tuple[LineEditor, int]
+
+
+@pytest.fixture(autouse=True)
+def file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The history file, in an empty home directory."""
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv(VARIABLE, "~/lines")
+    for name in ("INPUTRC", "EDITRC", "XDG_STATE_HOME"):
+        monkeypatch.delenv(name, raising=False)
+    return tmp_path / "lines"
+
+
+def suggestions() -> Suggestions:
+    cluster = FakeCluster(values={b"alpha": (b"1", 1)})
+    return Suggestions(command_tree(with_start=True), context_for(cluster).lookups)
+
+
+def saved() -> list[str]:
+    return [*SharedHistory(pytest.fail).load_history_strings()][::-1]
+
+
+@contextmanager
+def editing() -> Iterator[Editing]:
+    """An editor, and the other side of its terminal."""
+    ours, theirs = os.openpty()
+    with os.fdopen(ours), os.fdopen(theirs) as stream, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(sys, "stdin", stream)
+        patch.setattr(sys, "stdout", stream)
+        terminal = PromptTerminal()
+        editor = LineEditor(terminal, Keyboard(theirs), SharedHistory(pytest.fail), suggestions())
+        with terminal.taken(), closing(editor):
+            yield editor, ours
+
+
+def test_keys(file: Path) -> None:
+    """They do what they do with readline, with each supported version of the library."""
+    file.write_text("get old\nget new\n")
+    with editing() as (editor, terminal):
+        for keys, line in {
+            "ge\tal\t--js\t": "get alpha --json ",
+            "a b\x17\x01\x19": "ba ",
+            "one two\x1bb\x0b": "one ",
+            "ab\x1bOD\x04": "a",
+            "a\x16\tb": "a\tb",
+            "a\x1b[15;9~\x1b[Ib": "ab",
+            "\x1b[A\x1b[A\x1b[B": "get new",
+            "\x12old": "get old",
+            "\x12old\x05er": "get older",
+            "a\x12old\x07": "a",
+            "\x1b[200~put a 'b\r\tc'\x1b[201~": "put a 'b\n\tc'",
+        }.items():
+            os.write(terminal, f"{keys}\r".encode())
+            assert editor.read("> ") == line
+
+
+def test_a_key_that_fails_keeps_the_line(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A bug in the handler of a key does not end the session."""
+    monkeypatch.setattr(LineEditor, "_tab", lambda *_: 1 / 0)
+    with editing() as (editor, terminal):
+        os.write(terminal, b"get a\tb\r")
+        assert editor.read("> ") == "get ab"
+
+
+def test_typing_does_not_wait_for_a_completion(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The lookup does not end before the next key is shown."""
+    is_shown = threading.Event()
+
+    def look_up(*_: object) -> list[object]:
+        os.write(terminal, b"bc")
+        is_shown.wait()
+        return []
+
+    def press_enter() -> None:
+        output = b""
+        while b"bc" not in output:
+            output += os.read(terminal, 1000)
+        is_shown.set()
+        os.write(terminal, b"\r")
+
+    monkeypatch.setattr(Suggestions, "completions", look_up)
+    with editing() as (editor, terminal):
+        threading.Thread(target=press_enter, daemon=True).start()
+        os.write(terminal, b"get a\t")
+        assert editor.read("> ") == "get abc"
+
+
+@pytest.mark.parametrize(
+    ("line", "hint"),
+    [
+        ("rev", ""),
+        ("rev ", "KEY REVISION"),
+        ("revert 'a b", ""),
+        ("revert 'a b'", " REVISION"),
+        ("member ", "remove|add"),
+        ("leader", " [transfer]"),
+        ("watch a --count ", "N"),
+        ("watch a --count 3 ", "[--changes]"),
+        ("put a --file ", "FILE"),
+        ("nonsense ", ""),
+    ],
+)
+def test_hints(line: str, hint: str) -> None:
+    """They name only what is still missing or possible."""
+    assert suggestions().hint(line) == hint
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        "put a 'é\nget C:\\040\n".encode(),
+        "\ufeffput a 'é\r\nget C:\\040".encode(),
+        "_HiStOrY_V2_\nput\\040a\\040'é\nget\\040C:\\134040\n".encode(),
+        b"_HiStOrY_V2_\nput\\040a\\040'\\M-C\\M-)\nget\\040C:\\\\040\n",
+    ],
+)
+def test_files_of_readline_and_libedit(file: Path, content: bytes) -> None:
+    """They open, keep their entries when one is added, and become private."""
+    file.write_bytes(content)
+    old, new = ["put a 'é", "get C:\\040"], "put b '\\040\n\n\t\udcff'"
+    assert saved() == old
+    SharedHistory(pytest.fail).add(new)
+    assert saved() == [*old, new]
+    assert file.stat().st_mode & 0o777 == 0o600
+
+
+def test_shells_that_write_and_shorten_the_file_at_once(file: Path) -> None:
+    """Only the oldest entries are lost. A very long one is not saved."""
+    file.write_text("old\n" * ENTRIES_MAXIMUM)
+    lines = [*map(str, range(40)), "x" * ENTRY_CHARACTERS_MAXIMUM]
+    with ThreadPoolExecutor(4) as pool:
+        entered = [*lines, f"{lines[-1]}x"]
+        list(pool.map(lambda line: (saved(), SharedHistory(pytest.fail).add(line)), entered))
+    assert set(saved()) == {"old", *lines}
+    assert file.read_text().count("\n") == ENTRIES_MAXIMUM
+
+
+def test_an_empty_variable_turns_it_off(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The session still has its history."""
+    monkeypatch.setenv(VARIABLE, "")
+    history = SharedHistory(pytest.fail)
+    history.add("get a")
+    assert history.get_strings() == ["get a"] and not [*tmp_path.iterdir()]
+
+
+@pytest.mark.parametrize(("name", "count"), [(VARIABLE, 1), ("HOME", 0)])
+def test_a_file_that_cannot_be_written(
+    file: Path, monkeypatch: pytest.MonkeyPatch, name: str, count: int
+) -> None:
+    """A chosen file gets one warning. A home that can't be written, as in a pod, gets none."""
+    file.touch()
+    monkeypatch.delenv(VARIABLE)
+    monkeypatch.setenv(name, str(file / "below"))
+    warnings: list[str] = []
+    history = SharedHistory(warnings.append)
+    history.add("get a")
+    history.add("get b")
+    assert len(warnings) == count and saved() == []
+
+
+@pytest.mark.parametrize(
+    ("name", "content", "mode"),
+    [
+        (".inputrc", "\ufeff Set editing-mode VI\r\n", "VI"),
+        (".inputrc", "# set editing-mode vi", "EMACS"),
+        (".inputrc", "$include ~/.inputrc\n$include ~/vi", "VI"),
+        (".inputrc", "$if Bash\nset editing-mode vi\n$endif", "EMACS"),
+        (".inputrc", "$if Bash\n$else\nset editing-mode vi\n$endif", "VI"),
+        (".inputrc", "$if Python\nset editing-mode vi\n$endif", "VI"),
+        (".editrc", "bind -v", "VI"),
+    ],
+)
+def test_the_editing_mode(tmp_path: Path, name: str, content: str, mode: str) -> None:
+    """It is the one that readline or libedit would have."""
+    (tmp_path / "vi").write_text("set editing-mode vi")
+    (tmp_path / name).write_bytes(content.encode())
+    assert editing_mode().name == mode
