@@ -5,7 +5,7 @@ know. See raftudp/consensus/README.md#feature-levels.
 
 To add a level, add its constant, raise `LEVEL_SUPPORTED`, and name the level in the `Declaration`
 of each new command. The log gets it when a client asks for it. `client.session.feature_gate` does
-so before the first of these commands. New clusters begin at the floor.
+so before the first of these commands. A new cluster gets the highest level of all its members.
 """
 
 from __future__ import annotations

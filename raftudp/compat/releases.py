@@ -13,6 +13,11 @@ def _release(version: str) -> tuple[int, ...]:
     return tuple(map(int, re.findall(r"[0-9]+", version)[:2]))
 
 
+def is_previous(version: str) -> bool:
+    """Whether this version, from a replica's status, is the previous release."""
+    return _release(version) == _release(PREVIOUS)
+
+
 def is_too_old(version: str) -> bool:
     """Whether this version, from a replica's status, is older than the previous release. Up to
     0.3.0, a replica that was not installed reports `0+unknown`.

@@ -7,6 +7,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from raftudp.congestion.runs import Run
+from raftudp.consensus.messages import AddressedMessage, LeftBehind
 from raftudp.store.commands import (
     ExpireKey,
     Operation,
@@ -94,6 +95,11 @@ def as_read(message: Any) -> Any:
         return message
     count = _FIELDS.get(type(message).__name__)
     return None if count is None else type(message)(*message[:count])
+
+
+def is_known_to_servers(addressed: AddressedMessage) -> bool:
+    """Whether 0.7.0 can decode this message between servers."""
+    return not isinstance(addressed.message, LeftBehind)
 
 
 def level_needed(operation: Operation) -> int:

@@ -37,7 +37,7 @@ class OpenRequested(NamedTuple):
     first_command: bytes = b""
     """A command that is applied before any client is served."""
     level: int = 0
-    """The feature level that it needs. Silent members don't count."""
+    """The feature level for a new cluster, if all members support it."""
 
 
 class CreateRequested(NamedTuple):

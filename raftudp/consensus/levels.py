@@ -5,12 +5,17 @@ See raftudp/consensus/README.md#feature-levels.
 
 from __future__ import annotations
 
+from typing import Final
+
 from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.quorum import quorum_size
 from raftudp.consensus.state import State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import ANY_INSTANCE, ServerId
 from raftudp.machines.numbers import can_replace
+
+FIRST_WAIT_US: Final = 2_000_000
+"""After its election, the leader of a new cluster waits so long for silent members."""
 
 
 def is_committed(state: State, level: int) -> bool:
@@ -31,6 +36,22 @@ def too_old_members(state: State) -> tuple[str, ...]:
     is_led_by_one = state.leader_seen is not None and state.leader_seen[0] in names
     knows_no_other = state.cluster is None and state.cluster_seen is None
     return tuple(sorted(names)) if is_led_by_one or knows_no_other else ()
+
+
+def is_left_behind(state: State, follower: ServerId) -> bool:
+    """Whether this follower has said that it does not support the committed level."""
+    supported = state.progress[follower].level
+    return supported is not None and is_committed(state, supported + 1)
+
+
+def first_level(state: State, wanted: int, now_us: int) -> int | None:
+    """The level of a new cluster: as much of the wanted one as all members support, and at least
+    the floor. None while this leader waits for a member to say its level.
+    """
+    told = [state.progress[other].level for other in state.others()]
+    if wanted > state.floor and None in told and now_us < state.leading_since_us + FIRST_WAIT_US:
+        return None
+    return max(state.floor, min(wanted, state.configuration.level, *(one or 0 for one in told)))
 
 
 def obstacle(state: State, level: int, now_us: int) -> tuple[Refusal, str] | None:

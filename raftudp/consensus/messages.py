@@ -258,6 +258,16 @@ class Evicted(NamedTuple):
     term: Term
 
 
+class LeftBehind(NamedTuple):
+    """The heartbeat for a member that has said that it does not support the committed level. It
+    answers with a sign of life, from which the leader learns of an upgrade.
+    """
+
+    term: Term
+    round: int
+    level: int
+
+
 class EpochNotice(NamedTuple):
     """The envelope's recovery epoch is open. A server in an older epoch must restart empty."""
 
@@ -318,6 +328,7 @@ Message: TypeAlias = (
     | ElectionMessage
     | FirstMembership
     | MembershipMessage
+    | LeftBehind
     | InstallSnapshot
     | PiecesReceived
 )
@@ -333,6 +344,7 @@ INDEPENDENT_OF_LOG = (
     Challenge,
     Stopping,
     MayStop,
+    LeftBehind,
 )
 """Messages that promise nothing about the sender's log. They wait only until its term and vote are
 durable.

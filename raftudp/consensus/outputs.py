@@ -180,6 +180,8 @@ class FollowerStatus(NamedTuple):
     """The share of the latest messages that were lost, or whose answers were; from 0 to 1."""
     lag_bytes: int = 0
     """The size of the committed entries that it lacks, as far as the log still has them."""
+    is_left_behind: bool = False
+    """See `levels.is_left_behind`."""
 
 
 class ServerStatus(NamedTuple):
@@ -227,3 +229,5 @@ class ServerStatus(NamedTuple):
     """See `levels.too_old_members`."""
     opened_at: Index = 0
     """See `State.opened_at`. The store may not have applied it yet, although `is_open`."""
+    is_left_behind: bool = False
+    """Whether the cluster has a feature level that this version does not support."""

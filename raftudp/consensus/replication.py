@@ -13,6 +13,7 @@ from collections.abc import Collection, Sequence
 from typing import TypeAlias
 
 from raftudp.congestion.runs import datagram_count, run_of
+from raftudp.consensus import levels
 from raftudp.consensus.entry_transfer import SentMessage
 from raftudp.consensus.messages import (
     AppendEntries,
@@ -20,6 +21,7 @@ from raftudp.consensus.messages import (
     EntryPiece,
     EntryPiecesReceived,
     InstallSnapshot,
+    LeftBehind,
     Message,
     acceptance,
     rejection,
@@ -36,7 +38,7 @@ from raftudp.limits import (
     ENTRY_RUNS_MAXIMUM,
 )
 
-ToFollower: TypeAlias = AppendEntries | EntryPiece
+ToFollower: TypeAlias = AppendEntries | EntryPiece | LeftBehind
 """In place of an EntryPiece there may be a `Run` of them."""
 _Built: TypeAlias = dict[tuple[Index, Index, int, range], ToFollower]
 """The messages of one step, by their entries and their pieces."""
@@ -339,9 +341,13 @@ def flush(
             )
         ):
             previous = progress.next_index - 1
-            messages.append(_build(state, previous, previous))
-            if heartbeat:
-                transfer.watch(round_, 1, now_us)
+            if (progress.level or 0) < level and _is_member_left_behind(state, follower):
+                committed = state.log.level_at(state.commit_index)
+                messages.append(LeftBehind(state.current_term, round_, committed))
+            else:
+                messages.append(_build(state, previous, previous))
+                if heartbeat:
+                    transfer.watch(round_, 1, now_us)
         elif progress.path.loss and _wants_copy(state, progress, messages):
             messages *= 2
             transfer.watch(round_, 2, now_us)
@@ -355,6 +361,11 @@ def flush(
     if heartbeat:
         state.heartbeat_deadline_us = now_us + state.configuration.heartbeat_us
     return sent
+
+
+def _is_member_left_behind(state: State, follower: ServerId) -> bool:
+    """With ordinary heartbeats it would be ready. A learner is not ready in any case."""
+    return levels.is_left_behind(state, follower) and state.membership.is_filled_by(follower)
 
 
 def _is_notice_due(state: State, progress: Progress, now_us: int) -> bool:

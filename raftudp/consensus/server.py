@@ -79,6 +79,7 @@ from raftudp.consensus.messages import (
     FirstMembership,
     InstallSnapshot,
     Leave,
+    LeftBehind,
     MayStop,
     MembershipMessage,
     Message,
@@ -90,6 +91,7 @@ from raftudp.consensus.messages import (
     RequestVoteResponse,
     Stopping,
     TimeoutNow,
+    rejection,
 )
 from raftudp.consensus.outputs import (
     FollowerStatus,
@@ -245,6 +247,7 @@ class Server:
                 progress.path.rtt_us,
                 progress.path.loss,
                 replication.lag_bytes(state, progress),
+                (progress.level or 0) < state.log.level and levels.is_left_behind(state, identity),
             )
             for identity, progress in state.progress.items()
         )
@@ -274,6 +277,7 @@ class Server:
             level=state.log.level,
             too_old_members=levels.too_old_members(state),
             opened_at=state.opened_at,
+            is_left_behind=state.cluster is not None and state.left_behind_in == state.cluster,
         )
 
     @property
@@ -420,7 +424,7 @@ class Server:
     def _on_rare_message(
         self,
         addressed: AddressedMessage,
-        message: ElectionMessage | FirstMembership | MembershipMessage,
+        message: ElectionMessage | LeftBehind | FirstMembership | MembershipMessage,
         now_us: int,
     ) -> None:
         state, sender = self._state, addressed.sender
@@ -452,6 +456,8 @@ class Server:
                     and self._may_campaign(now_us)
                 ):
                     self._campaign(now_us)
+            case LeftBehind():
+                self._on_left_behind(sender, message, now_us)
             case FirstMembership():
                 self._on_first_membership(addressed, message, now_us)
             case _:
@@ -543,6 +549,18 @@ class Server:
         # server may have gained or lost its vote.
         if known != (state.log.membership_index, state.log.membership_term):
             transitions.refresh_role(state)
+
+    def _on_left_behind(self, leader: ServerId, message: LeftBehind, now_us: int) -> None:
+        """The message may be meant for an earlier process, so this one compares the levels."""
+        state, supported = self._state, self._state.configuration.level
+        if message.level > supported and state.left_behind_in != state.cluster:
+            state.left_behind_in = state.cluster
+            state.note(Action.OUTDATED, state.identity)
+        if not self._check_term(message.term, now_us):
+            self._send(leader, rejection(state.current_term, 0, 0, (0, 0), 0))
+        elif state.role is not Role.LEADER:
+            transitions.recognise_leader(state, leader, now_us)
+            self._send(leader, rejection(state.current_term, message.round, 0, (0, 0), supported))
 
     def _answer_leader(
         self, leader: ServerId, answer: AppendEntriesResponse | EntryPiecesReceived
@@ -812,7 +830,7 @@ class Server:
 
     def _open(self, request: OpenRequested, now_us: int) -> None:
         state = self._state
-        token, first_command, level = request
+        token, first_command, wanted_level = request
         if state.role is not Role.LEADER:
             self._answer(token, Refusal.EMPTY if state.role is Role.EMPTY else Refusal.NOT_LEADER)
             return
@@ -822,11 +840,11 @@ class Server:
         assert state.cluster is not None
         index = state.log.opening(state.cluster)
         if index is None:
+            level = levels.first_level(state, wanted_level, now_us) if state.is_new_cluster else 0
+            if level is None:
+                self._answer(token, Refusal.NOT_READY)
+                return
             if state.log.level < level:
-                if obstacle := levels.obstacle_for_quorum(state, level, now_us):
-                    refusal, member = obstacle
-                    self._outputs.proposals.append(Proposal(token, refusal, member=member))
-                    return
                 replication.append(state, [Entry(state.current_term, EntryKind.LEVEL, level)])
             if first_command:
                 replication.append_commands(state, [first_command])

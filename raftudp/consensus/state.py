@@ -22,6 +22,7 @@ from raftudp.consensus.reorder_buffer import ReorderBuffer
 from raftudp.consensus.snapshot_transfer import IncomingSnapshot
 from raftudp.consensus.trace import Action, TraceEvent
 from raftudp.consensus.vocabulary import (
+    FIRST_EPOCH,
     Cluster,
     Index,
     Membership,
@@ -256,6 +257,8 @@ class State:
     """The latest `TooOldPeersChanged`."""
     too_old_reported: frozenset[str] = frozenset()
     """Those of them that this server has reported as a leader."""
+    left_behind_in: Cluster | None = None
+    """The recovery epoch whose committed level this version does not support, if any."""
 
     # Volatile, on followers
     reorder_buffer: ReorderBuffer = field(default_factory=ReorderBuffer)
@@ -415,6 +418,14 @@ class State:
             return ""
         before, told = self.reported_addresses.get(server, ("", ""))
         return told if before == member.address else member.address
+
+    @property
+    def is_new_cluster(self) -> bool:
+        """Whether the cluster was created, and its log has no OPEN entry yet."""
+        cluster = self.cluster
+        if cluster is None:
+            return False
+        return cluster.epoch == FIRST_EPOCH and self.log.opening(cluster) is None
 
     @property
     def floor(self) -> int:

@@ -263,6 +263,7 @@ def become_leader(state: State, now_us: int) -> None:
     (section 5.4.2).
 
     A log below the floor is raised at once, so all commands and reads of this leader come after it.
+    A new cluster gets its level when it is opened.
     """
     assert state.role is Role.CANDIDATE
     assert state.voted_for == state.identity
@@ -282,7 +283,7 @@ def become_leader(state: State, now_us: int) -> None:
     state.persisted_index = 0
     state.uncommitted_bytes = 0
     state.log.append([Entry(state.current_term, EntryKind.NOOP, b"")])
-    if state.log.level < state.floor:
+    if state.log.level < state.floor and not state.is_new_cluster:
         state.log.append([Entry(state.current_term, EntryKind.LEVEL, state.floor)])
     state.first_index_of_term = state.log.last_index
     state.note(Action.BECOME_LEADER)

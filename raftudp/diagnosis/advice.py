@@ -137,6 +137,14 @@ MEMBER_IGNORED = Case(
     "Start {servers} with the leader's version.",
     is_urgent=True,
 )
+LEFT_BEHIND = Case(
+    "member-outdated",
+    "{servers} {servers:gets|get} no data, and {servers:counts|count} as down: {servers:its|their}"
+    " version is too old for the feature level of the cluster.",
+    "Upgrade {servers} before you stop another replica. See"
+    " raftudp/docs/upgrading.md#a-member-is-left-behind.",
+    is_urgent=True,
+)
 CLUSTER_OUTDATED = Case(
     "",
     "This version of raftudp can't read or write keys, because {servers} {servers:runs|run} a"

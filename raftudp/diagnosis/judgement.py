@@ -136,6 +136,12 @@ def _with_versions(evidence: Evidence) -> Finding:
     if stopped := versions.stopped_rollout(answers):
         return stopped
     found = _cluster(evidence)
+    if not found.is_loss and (names := versions.left_behind(evidence)):
+        behind = advice.LEFT_BEHIND.found(servers=names)
+        is_symptom = found.cause in ("member-apart", "catching-up") and {*found.servers} <= {*names}
+        if is_symptom or not found.is_urgent or found.cause == "members-apart":
+            return behind
+        return found.then(behind._replace(cause=""))
     if not found.is_urgent and (unusable := versions.unusable_cluster(answers)):
         return found._replace(footnote=f"{found.footnote}\n{unusable}".strip())
     return found
@@ -814,6 +820,8 @@ def _replica(own: OwnState) -> Finding:
         found = advice.OWN_REMOVAL.found(own.site, [own.status.identity.name])
     elif own.state == "ready":
         found = Finding("none", "")
+    elif own.state == replica_states.OUTDATED:
+        found = advice.LEFT_BEHIND.found(servers=[own.status.identity.name])
     elif own.state == "total-loss":
         found = _total_loss(own.site, own.marker)
     elif own.state == "quorum-lost":

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from raftudp.common.sentences import listed
 from raftudp.consensus.vocabulary import ServerId
-from raftudp.diagnosis import advice
+from raftudp.diagnosis import advice, versions
 from raftudp.diagnosis.evidence import UNHEARD_US, Evidence, log_position
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.reports import Explanation, ServerExplanation, ServerReport
@@ -56,6 +56,8 @@ def _line(evidence: Evidence, report: ServerReport) -> str:
         return advice.HINT_NO_POD
     if report.answer is None:
         return _SILENCES[evidence.runs(name)].format(address)
+    if name in versions.left_behind(evidence):
+        return f"gets no data, because it runs version {report.answer.version}"
     parts = [_role(evidence, report.answer)]
     # A leader's line says already whom it hears, and its followers do not hear one another.
     if address in evidence.diagnoses and not report.answer.leader.name:

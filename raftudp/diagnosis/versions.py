@@ -1,4 +1,4 @@
-"""Finds replicas that are older than the previous release."""
+"""Finds replicas whose version is too old."""
 
 from __future__ import annotations
 
@@ -6,15 +6,29 @@ from collections.abc import Collection
 
 from raftudp.compat.releases import PREVIOUS, is_too_old
 from raftudp.diagnosis import advice
+from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
+from raftudp.diagnosis.level_figure import LOG_LEVEL, SUPPORTED_LEVEL
 from raftudp.wire.client_messages import StatusAnswer
-from raftudp.wire.replica_states import CATCHING_UP, NOT_INITIALISED, PEERS_TOO_OLD
+from raftudp.wire.replica_states import CATCHING_UP, NOT_INITIALISED, OUTDATED, PEERS_TOO_OLD
 
 
 def stopped_rollout(answers: Collection[StatusAnswer]) -> Finding | None:
     """A replica of this version does not join, because the others are too old."""
     waiting = sorted(answer.name for answer in answers if answer.state == PEERS_TOO_OLD)
     return advice.ROLLOUT_STOPPED.found(servers=waiting, previous=PREVIOUS) if waiting else None
+
+
+def left_behind(evidence: Evidence) -> list[str]:
+    """The servers that don't support the level of the most recent log."""
+    levels, supported = evidence.figure(LOG_LEVEL), evidence.figure(SUPPORTED_LEVEL)
+    level = max((levels.get(answer.name, 0) for answer in evidence.newest), default=0)
+    return [
+        name
+        for name, answer in evidence.answers.items()
+        if not answer.is_dismissed
+        and (answer.state == OUTDATED or supported.get(name, level) < level)
+    ]
 
 
 def _leads_without_old_ones(answer: StatusAnswer) -> bool:

@@ -668,7 +668,7 @@ class Replica:
         return self._server.status(now_us)
 
     def state(self, now_us: int) -> str:
-        """unformed, returning, ready, no-quorum, quorum-lost, total-loss or peers-too-old.
+        """unformed, returning, ready, no-quorum, quorum-lost, total-loss, peers-too-old, outdated.
 
         See raftudp/docs/shell.md#states-of-a-server.
 
@@ -682,6 +682,8 @@ class Replica:
         may_get_floor = state == replica_states.CATCHING_UP and status.leader is not None
         if status.too_old_members and not may_get_floor:
             return replica_states.PEERS_TOO_OLD
+        if status.is_left_behind and not status.is_quorum_lost:
+            return replica_states.OUTDATED
         return state
 
     def _state_by_raft(self, status: ServerStatus) -> str:

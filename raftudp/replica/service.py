@@ -323,6 +323,7 @@ class ClientService:
             if (
                 is_served
                 and self._was_readable
+                and not self._status.is_left_behind
                 and (type(part) is Read or type(part) is wire.RangePages)
             ):
                 self.reads.receive(origin, part, False, now_us)
@@ -371,7 +372,14 @@ class ClientService:
                 self.responses.add_refused(origin, self._loss, number)
             case Hello(number):
                 is_open = self._status.is_open
-                answer = HelloAnswer(number, self._process, self._leader, is_open, wire.PROTOCOL)
+                answer = HelloAnswer(
+                    number,
+                    self._process,
+                    self._leader,
+                    is_open,
+                    wire.PROTOCOL,
+                    self._state_machine.level,
+                )
                 self.responses.add(origin, answer)
             case Status() | HistoryRequest() | DigestRequest() | wire.RestoreRequest():
                 self.responses.add(origin, self._tell(origin, request, now_us))
@@ -442,6 +450,8 @@ class ClientService:
         is_watch = isinstance(request, wire.ChangesRequest)
         if self._status.cluster is None:
             return RefusalReason.EMPTY if is_watch else None
+        if self._status.is_left_behind and (is_watch or getattr(request, "stale", False)):
+            return RefusalReason.NOT_LEADER  # after NOT_READY, clients would ask here again
         # Other reads wait for a read index, which only an open cluster with the floor gives.
         is_readable = self._was_readable or self._is_readable()
         if not is_readable and (is_watch or getattr(request, "stale", False)):
@@ -481,9 +491,10 @@ class ClientService:
 
     def _refusal_of_quiet(self) -> RefusalReason | None:
         """A replica that knows no leader may be cut off from the others, and would never learn of
-        changes. Nor would one whose state machine has stopped. So these refuse quiet watches.
+        changes. Nor would one that is left behind, or whose state machine has stopped. So these
+        refuse quiet watches.
         """
-        is_cut_off = self._status.leader is None or self.is_stopped
+        is_cut_off = self._status.leader is None or self._status.is_left_behind or self.is_stopped
         return self._loss or (RefusalReason.NOT_READY if is_cut_off else None)
 
     def note_changes(self, now_us: int) -> None:

@@ -12,6 +12,7 @@ from time import sleep, thread_time_ns
 from typing import Final, NamedTuple
 
 from raftudp.consensus.outputs import ServerStatus
+from raftudp.diagnosis.level_figure import level_figure
 from raftudp.limits import DATAGRAMS_PER_WAKEUP
 from raftudp.network.addresses import AddressBook
 from raftudp.network.udp import UdpSocket, count_datagrams
@@ -238,6 +239,7 @@ class Loop:
         """
         latest_status = self._status = self._replica.latest_status
         self._transport.cluster = latest_status.cluster
+        self._transport.figures |= level_figure(latest_status.level)
         if latest_status.leader_seen is not None:
             self._addresses.learn([latest_status.leader_seen], now_us)
         if latest_status.membership is not self._membership:

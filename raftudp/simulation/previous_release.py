@@ -16,6 +16,7 @@ from raftudp.compat.simulated import (
     PREVIOUS_FLOOR,
     PREVIOUS_VERSION,
     as_read,
+    is_known_to_servers,
     level_needed,
 )
 from raftudp.disk.files import Files
@@ -32,6 +33,7 @@ __all__ = [
     "PREVIOUS_VERSION",
     "as_read",
     "entries",
+    "is_known_to_servers",
     "level_needed",
 ]
 

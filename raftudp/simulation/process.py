@@ -35,7 +35,13 @@ from raftudp.simulation.checks.announced_work import check_announced
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Crash, Violation
 from raftudp.simulation.path_sizes import PathSizes
-from raftudp.simulation.previous_release import PREVIOUS_FLOOR, PREVIOUS_VERSION, request_as_read
+from raftudp.simulation.previous_release import (
+    PREVIOUS_FLOOR,
+    PREVIOUS_VERSION,
+    as_read,
+    is_known_to_servers,
+    request_as_read,
+)
 from raftudp.simulation.settings import BODY_BYTES, DrawnFaults
 from raftudp.simulation.simulated_clock import SimulatedClock
 from raftudp.simulation.simulated_storage import (
@@ -460,6 +466,7 @@ class Process:
         )
         addressed_messages, requests = self.transport.open(packets)
         if self.runs_previous_release:
+            addressed_messages = [*filter(is_known_to_servers, addressed_messages)]
             requests = [
                 one._replace(request=request_as_read(one.request))
                 for one in requests
@@ -576,6 +583,8 @@ class _CheckedTransport:
                 if type(answer) in _WITH_DATA:
                     text = f"{self._process.name} sends {answer} at level {level}"
                     raise Violation("floor", text)
+        if self._process.runs_previous_release:
+            answers = [AnswerTo(origin, as_read(answer) or answer) for origin, answer in answers]
         self._process.transport.send_answers(answers)
 
     def take_identity(self, identity: ServerId) -> None:

@@ -122,6 +122,8 @@ class HelloAnswer(NamedTuple):
     is_open: bool
     protocol: int = 0
     """The replica's `PROTOCOL`. 0 if it does not say it."""
+    level: int = 0
+    """The feature level that it has applied. 0 if it does not say it."""
 
 
 class Write(NamedTuple):
@@ -553,8 +555,8 @@ class StatusAnswer(NamedTuple):
     role: str
     """leader, candidate, follower, learner or blank (not initialised)."""
     state: str
-    """unformed (not initialised), returning (catching up), ready, no-quorum, quorum-lost or
-    total-loss.
+    """unformed (not initialised), returning (catching up), ready, no-quorum, quorum-lost,
+    total-loss, peers-too-old or outdated.
     """
     durability: str
     """memory or disk."""

@@ -75,7 +75,11 @@ def encode_answer(answer: Answer) -> bytes:
     if encoded is not None:
         return encoded
     # Clients up to version 0.6.0 accept no further field. For them it is empty, and is left out.
-    fields = answer[:-1] if type(answer) in GROWN and not answer[-1] else answer
+    fields: tuple[object, ...] = answer
+    if type(answer) in GROWN:
+        required = len(answer) - len(answer._field_defaults)
+        while len(fields) > required and not fields[-1]:
+            fields = fields[:-1]
     return cbor.encode((_ANSWER_CODES[type(answer)], *fields))
 
 

@@ -136,5 +136,6 @@ MESSAGES: dict[int, Row[Message]] = {
         runs=array_of(in_range(0, ENTRY_PIECES_MAXIMUM), 2 * ENTRY_RUNS_MAXIMUM),
     ),
     120: (AppendEntriesResponse, complete(AppendEntriesResponse, success=boolean)),
+    121: row(messages.LeftBehind),
 }
 """By type code. Fields that a row does not name are integers. Codes 2 and 18 are reserved."""

@@ -15,7 +15,18 @@ from raftudp.feature_level import FLOOR
 from raftudp.store.commands import Put
 from raftudp.wire import client_messages as wire
 from raftudp.wire.replica_states import CATCHING_UP
-from tests.client.world import CLUSTER, MS, SECOND, World, expect, for_kind, ignores, once
+from tests.client.world import (
+    CLUSTER,
+    MS,
+    SECOND,
+    State,
+    World,
+    expect,
+    for_kind,
+    ignores,
+    once,
+    opened,
+)
 
 PUT = Put(b"k", b"v")
 
@@ -117,3 +128,25 @@ def test_an_empty_replica_does_not_know_the_level() -> None:
     status = next(iter(World().replicas.values())).status(0)._replace(cluster=None)
     told = {"a:1": wire.DiagnosisAnswer(0, (), "", (("level", 0),))}
     assert feature_level_of([ServerReport("a:1", "a", status, None)], told).level is None
+
+
+@pytest.mark.parametrize(
+    "operation", [Get(b"first", True), ListKeys(stale=True), ReadChanges(b"", CLUSTER, 0, 0)]
+)
+def test_a_member_that_is_left_behind_is_avoided(operation: Operation) -> None:
+    """By a new session that knows only this member, also if a question is lost."""
+    world = World(configured=("host-2:6000",))
+    world.state.level = FLOOR + 1
+    world.state.machine = opened().state.machine
+    world.change("ss-2", version="0.7.0", state=State(), script=once(ignores(wire.Status)))
+    world.report_members("ss-2")
+    assert "b'first'" in repr(world.ask(operation))
+
+
+def test_stale_reads_at_the_previous_release_need_no_other_member() -> None:
+    """Only the first one waits for them."""
+    world = below_the_floor()
+    world.state.leader = "ss-1"
+    world.change("ss-1", "ss-2", is_up=False)
+    expect(world.ask(Get(b"k", True), SECOND), Found)
+    expect(world.ask(Get(b"k", True), 3 * MS), Found)

@@ -11,7 +11,7 @@ from itertools import count
 from random import Random
 from typing import Any, TypeVar
 
-from raftudp import Rejected
+from raftudp import Rejected, __version__
 from raftudp.client.requests import Operation
 from raftudp.client.results import Value, Written
 from raftudp.client.session.client_session import Session
@@ -228,7 +228,7 @@ class Replica:
         self.state = state
         self.replicas = replicas
         self.is_up = True
-        self.version = "0.7.0"
+        self.version = __version__
         self.is_open = True
         self.cluster: Cluster | None = CLUSTER
         self.membership = Membership(())
@@ -321,8 +321,9 @@ class Replica:
     def _answer(self, request: Request) -> list[Answer]:
         match request:
             case Hello(number):
+                level = self.state.level if self.version == __version__ else 0
                 protocol = int(self.version > "0.6.0")
-                return [HelloAnswer(number, self.process, self.hint, self.is_open, protocol)]
+                return [HelloAnswer(number, self.process, self.hint, self.is_open, protocol, level)]
             case Write():
                 return [self._write(request)]
             case _ if isinstance(request, Read | RangePages) and not (request.stale or self.leads):

@@ -11,7 +11,7 @@ from raftudp.consensus.messages import (
     RequestVoteResponse,
     TimeoutNow,
 )
-from raftudp.consensus.outputs import ReadGrant
+from raftudp.consensus.outputs import ReadGrant, Refusal
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Entry, EntryKind, Role
 from raftudp.feature_level import FLOOR
@@ -27,28 +27,50 @@ def too_old(names: str) -> TooOldPeersChanged:
     return TooOldPeersChanged(frozenset(names))
 
 
-def test_a_new_cluster_has_the_floor_before_it_opens(one: OneServer) -> None:
+def open_earlier(one: OneServer) -> None:
+    """An earlier release has opened the cluster."""
+    one.receive("b", AppendEntries(2, 1, 1, 1, 2, (Entry(2, EntryKind.OPEN, one.state.cluster),)))
+
+
+def test_the_first_new_leader_raises_the_level_to_the_floor(one: OneServer) -> None:
     """A majority is enough, and the next leader adds no second entry."""
+    open_earlier(one)
     assert [entry.kind for entry in one.win().entries] == [EntryKind.NOOP, EntryKind.LEVEL]
     one.replicate("b", level=FLOOR)
     assert one.state.log.level_at(one.state.commit_index) == FLOOR
-    assert one.give(OpenRequested("open")).proposals[0].refusal is None
     one.follow(term=one.state.current_term + 1)
     assert [entry.kind for entry in one.win().entries] == [EntryKind.NOOP]
 
 
+@pytest.mark.parametrize("level_of_c", [None, FLOOR, FLOOR + 1])
+def test_a_new_cluster_opens_with_the_level_of_all_members(level_of_c: int | None) -> None:
+    """If one stays silent, that is the floor."""
+    one, request = OneServer(level=FLOOR + 1, floor=FLOOR), OpenRequested("open", level=FLOOR + 1)
+    one.win()
+    one.replicate("b", level=FLOOR + 1)
+    assert one.give(request).proposals[0].refusal is Refusal.NOT_READY
+    if level_of_c:
+        one.acknowledge("c", level=level_of_c)
+    else:
+        for _ in range(41):
+            one.wait(50)
+            one.acknowledge("b", level=FLOOR + 1)
+    assert [entry.kind for entry in one.give(request).entries] == [EntryKind.LEVEL, EntryKind.OPEN]
+    assert one.state.log.level == (level_of_c or FLOOR)
+
+
 def test_no_read_comes_before_the_floor(one: OneServer) -> None:
     """Also if a follower acknowledges the NOOP alone."""
-    one.state.is_open = True
+    open_earlier(one)
     one.win()
     one.persist()
     one.give(ReadRequested("read"))
     for _ in range(2):
-        one.acknowledge("b", level=FLOOR, match_index=2)
+        one.acknowledge("b", level=FLOOR, match_index=3)
         assert not one.last.reads
     for _ in range(2):
         one.acknowledge("b", level=FLOOR)
-    assert one.last.reads == [ReadGrant("read", None, 3)]
+    assert one.last.reads == [ReadGrant("read", None, 4)]
 
 
 def test_parts_of_an_earlier_leader_are_forwarded_as_they_are(one: OneServer) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.compat.levels import KEYSPACE, MACHINES
+from raftudp.compat.levels import MACHINES
 from raftudp.consensus.inputs import (
     Input,
     LevelRequested,
@@ -17,6 +17,7 @@ from raftudp.consensus.messages import (
     AppendEntries,
     AppendEntriesResponse,
     InstallSnapshot,
+    LeftBehind,
     MayStop,
     RequestVote,
     Stopping,
@@ -25,7 +26,6 @@ from raftudp.consensus.messages import (
 from raftudp.consensus.outputs import Outputs, Proposal, Refusal
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Entry, EntryKind
-from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.machines.numbers import machine_number
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, ScriptedCluster
 from tests.consensus.leading import Leading
@@ -101,7 +101,7 @@ def test_an_old_version_gets_no_data_and_is_reported() -> None:
     one.persist()
     one.time_out()
     assert [event.action for event in one.last.trace] == [Action.OUTDATED]
-    assert [message.entries for message in one.sent(AppendEntries, to="c")] == [()]
+    assert one.sent(LeftBehind, to="c") and not one.sent(AppendEntries, to="c")
     assert one.server.first_needed_index(one.now_us) > last_index
     one.give(LogCompacted(one.state.commit_index))
     one.time_out()
@@ -290,18 +290,30 @@ def test_answers_to_a_snapshot_name_the_state_machine() -> None:
     assert (answered.success, answered.machine) == (True, machine)
 
 
-@pytest.mark.parametrize(("level", "refusal"), [(None, None), (KEYSPACE, Refusal.NOT_SUPPORTED)])
-def test_a_recovery_does_not_wait_for_silent_members(
-    level: int | None, refusal: Refusal | None
-) -> None:
-    """It raises the level before the cluster is open. A member that is known to be old counts."""
-    one = OneServer(level=LEVEL_SUPPORTED)
-    one.win()
-    one.replicate(["b"], level=LEVEL_SUPPORTED)
-    assert_answer(one, LevelRequested("token", LEVEL_SUPPORTED), Refusal.NOT_OPEN)
+def test_a_recovery_of_the_previous_release_gets_its_level() -> None:
+    """It asks before the cluster is open."""
+    one = leader_at_level_1()
+    one.state.is_open = False
+    assert_answer(one, LevelRequested("token", 1), Refusal.NOT_OPEN)
     one.state.cluster = CLUSTER._replace(epoch=2)
-    if level is not None:
-        next(p for who, p in one.state.progress.items() if who.name == "c").level = level
-    one.give(LevelRequested("token", LEVEL_SUPPORTED))
-    assert one.last.proposals[0].refusal is (refusal or Refusal.NOT_READY)
-    assert one.state.log.level == (0 if refusal else LEVEL_SUPPORTED)
+    assert_answer(one, LevelRequested("token", 1), None)
+
+
+def test_a_member_that_is_left_behind_lets_no_other_one_stop() -> None:
+    """It may stop itself. After its upgrade it gets entries again."""
+    one = updated_leader()
+    before = one.state.log.last_index
+    one.give(LevelRequested("token", 1))
+    one.replicate("b", level=1)
+    for name in "bbcc":
+        one.wait(50)
+        one.acknowledge("b", level=1)
+        one.acknowledge("c", level=0, match_index=before)
+        one.receive(name, Stopping())
+        assert not one.sent(MayStop, to="b")
+    assert one.sent(MayStop, to="c")
+    one.wait(50)
+    assert one.sent(LeftBehind, to="c") and not one.sent(AppendEntries, to="c")
+    one.acknowledge("c", level=1, match_index=before)
+    one.wait(50)
+    assert one.sent(AppendEntries, to="c") and not one.sent(LeftBehind)

@@ -66,6 +66,7 @@ CASES: dict[str, tuple[str, dict[str, str], list[str]]] = {
     "interrupted restore": ("30m", {"restore_interrupted": "0x25 1x15"}, ["RestoreInterrupted"]),
     "nearly full": ("30m", {"data_memory_bytes": "810x40"}, ["StoreFilling"]),
     "fills quickly": ("30m", {"data_memory_bytes": "500+5x40"}, ["StoreFilling"]),
+    "left behind": ("30m", {'peer_outdated{peer="ss-1"}': "0x25 1x15"}, ["MemberOutdated"]),
     "lag": ("30m", {'peer_lag_entries{peer="ss-1"}': "5000x40"}, ["MemberLagging"]),
     "lag of large entries": (
         "30m",

@@ -140,6 +140,7 @@ class FalseMessages:
                 m.Leave(*position),
                 m.Stopping(),
                 m.MayStop(near(state.current_term)),
+                m.LeftBehind(near(state.current_term), near(state.round), near(state.log.level)),
             ]
         )
 

@@ -190,6 +190,35 @@ def use_leases_and_revisions(client: Client) -> None:
     assert client.raise_feature_level() and not client.feature_level(timeout=30).outdated
 
 
+def use_existing_keys(client: Client) -> None:
+    lease = client.grant_lease(600, lease_id=70).id
+    with raises(raftudp.LeaseExists):
+        client.grant_lease(600, lease_id=lease)
+    with raises(raftudp.KeyNotFound):
+        client.put("kept", "", must_exist=True)
+    with client.keep_lease_alive(lease):
+        client.put("kept", "1", lease=lease)
+        client.update("kept", lambda _: b"2", keep_lease=True)
+        assert client.get("kept").lease == lease and len(client.list_names("kept")) == 1
+    client.revoke_lease(lease)
+
+
+def begin_restore(client: Client) -> None:
+    """Send all but the switch. Repeat the block, so that a snapshot has the restore."""
+    from raftudp.client.restore_requests import RestoreRequests
+    from raftudp.store.keys.slices import RecordsSlice
+    from raftudp.store.restores.commands import BeginRestore, RestoreBlock, Source
+
+    requests = RestoreRequests(client)
+    client.put("earlier", "")
+    requests.execute(
+        BeginRestore(9, "file", Source.OTHER_CLUSTER, 1, len(LARGE), False), timeout=60
+    )
+    block = RestoreBlock(9, 0, (RecordsSlice((b"saved",), ((2).to_bytes(8) + LARGE,)),))
+    for _ in range(70):
+        requests.execute(block, timeout=60)
+
+
 def fill_the_store(client: Client) -> None:
     error = raftudp.StoreFull if VERSION >= (0, 3) else raftudp.NotDone
     for size in (300_000, 15_000, 500):
@@ -210,6 +239,7 @@ def use_all(client: Client) -> str:
         ((0, 4), use_recipes),
         ((0, 5), use_prefixes),
         ((0, 6), use_leases_and_revisions),
+        ((0, 7), use_existing_keys),
         ((0, 1), fill_the_store),
     ):
         if since <= VERSION:

@@ -25,9 +25,10 @@ from raftudp.store.slices import PartsSlice
 from tests.administration.test_backup import CLUSTER
 from tests.administration.test_restore import CREATED
 from tests.integration.commands import COMMAND_TIMEOUT_S, at_a_terminal, places, raftudp
-from tests.integration.released_version import python_of
+from tests.integration.released_version import NEW, cluster_of, python_of, start
 from tests.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
 from tests.integration.test_backups import INTERRUPTED
+from tests.released.sources import PREVIOUS
 
 pytestmark = pytest.mark.timeout(300)
 DATA = {b"key-%d" % number: b"%d" % number * 600_000 for number in range(6)}
@@ -103,8 +104,13 @@ def test_nobody_reads_half_a_restore(tmp_path: Path, file: Path) -> None:
 
 def test_the_first_restore_needs_only_a_majority(tmp_path: Path, file: Path) -> None:
     """The new leader has never heard the member that is down."""
-    with RealCluster(tmp_path, 3) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
-        cluster.kill(cluster.leader(client))
+    cluster = cluster_of(PREVIOUS, "disk", tmp_path)
+    with cluster, cluster.client(timeout=TIMEOUT_S) as client:
+        cluster.end()
+        start(cluster, NEW, "ss-0", "ss-1")
+        client.get("key-0")
+        assert "No restore" in raftudp(cluster, "restore", "--cancel").stdout
+        assert client.feature_level().level == FLOOR
         done = raftudp(cluster, "restore", str(file))
         assert done.returncode == 0, done.stderr
         assert data_of(client) == DATA
@@ -116,8 +122,6 @@ def test_a_restore_is_cancelled_or_finished(tmp_path: Path, file: Path) -> None:
     with RealCluster(tmp_path, 1) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
         yes = ("--yes", id_of(cluster))
         client.put("key-0", "earlier")
-        assert "No restore" in raftudp(cluster, "restore", "--cancel").stdout
-        assert client.feature_level().level == FLOOR
         ended = with_signal(cluster, file, signal.SIGTERM, *yes, "--save-current", "-")
         assert ended.returncode == 1 and b"--cancel" in ended.stderr and b"earlier" in ended.stdout
         with pytest.raises(RestoreInProgress):

@@ -7,9 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from raftudp import RestoreInProgress
+from raftudp.client.restore_requests import RestoreRequests
 from raftudp.feature_level import FLOOR
+from raftudp.store.restores.commands import SwitchRestore
 from tests.integration.cluster_status import wait_for_voters
-from tests.integration.released_program import HOUR_S, items
+from tests.integration.released_program import HOUR_S, LARGE, items
 from tests.integration.released_version import NEW, cluster_of, python_of, run_program, start
 from tests.integration.replicas import TIMEOUT_S, RealCluster, wait_until
 from tests.released.sources import RELEASES
@@ -62,3 +65,17 @@ def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Pa
     assert loaded(other, "restore", backup, "--marker", other.marker_file) == pairs
     if "0.4.0" in since:
         assert loaded(other, "import", export, "--yes") == pairs
+
+
+def test_a_snapshot_with_a_pending_restore_opens(tmp_path: Path) -> None:
+    """This version finishes the restore that 0.7.0 has begun."""
+    cluster = cluster_of("0.7.0", "disk", tmp_path, 1)
+    with cluster, cluster.client(timeout=TIMEOUT_S) as client:
+        run_program("0.7.0", cluster, "begin_restore")
+        wait_until(lambda: any((tmp_path / "data-ss-0").glob("snapshot-*[0-9]")))
+        cluster.end()
+        start(cluster, NEW, "ss-0")
+        with pytest.raises(RestoreInProgress):
+            client.put("earlier", "refused")
+        RestoreRequests(client).execute(SwitchRestore(9, 1, 0), timeout=TIMEOUT_S)
+        assert [item[:2] for item in client.list()] == [(b"saved", LARGE)]

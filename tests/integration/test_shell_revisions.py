@@ -16,7 +16,7 @@ import pytest
 
 from raftudp import Client, Compacted
 from raftudp.client.keys.watches import Position
-from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import LIST_ITEMS_MAXIMUM
 from raftudp_shell.commands import key_watch
 from raftudp_shell.shell_session import run_shell
@@ -231,9 +231,6 @@ def test_export_and_import_treat_leases_as_times_to_live(client: Client, shell: 
     assert [client.lifetime(key) for key in ("leased", "timed", "changed")] == [None] * 3
 
 
-def test_a_new_cluster_has_the_floor(shell: Shell) -> None:
-    """So it can go back. At the newest level, `level raise` asks nothing."""
-    wait_until(lambda: shell.json("level")["level"] == FLOOR)
-    shell("level raise --yes")
-    wait_until(lambda: shell.json("level")["level"] != FLOOR)
+def test_a_new_cluster_has_the_newest_level(shell: Shell) -> None:
+    """So `level raise` works in a script without `--yes`."""
     assert shell.json("level")["level"] == shell.json("level raise")["level"] == LEVEL_SUPPORTED

@@ -7,6 +7,7 @@ import pytest
 from raftudp.compat.clients import messages as old_wire
 from raftudp.compat.clients.changes import decode_changes
 from raftudp.compat.levels import KEYSPACE, MACHINES, ONE_REVISION
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import ADVANCES_KEPT
 from raftudp.store.commands import Delete, Outcome, Put, PutWithTtl, RenewTtl, Transaction
 from raftudp.store.keys import commands as k
@@ -89,7 +90,9 @@ def recover_without_advance(client: InMemoryClient, survivor: Node) -> None:
 
 def test_a_new_cluster_has_the_newest_level(cluster: InMemoryCluster) -> None:
     """No first use waits for a member that is missing."""
-    assert {node.replica._state_machine.level for node in cluster.nodes.values()} == {ONE_REVISION}
+    assert {node.replica._state_machine.level for node in cluster.nodes.values()} == {
+        LEVEL_SUPPORTED
+    }
 
 
 def test_all_answers_name_the_revision_of_etcd(client: InMemoryClient, leader: Node) -> None:

@@ -9,6 +9,7 @@ from raftudp.compat.clients.parts import PartReceiver
 from raftudp.compat.limits import VALUE_BYTES_OLD
 from raftudp.congestion.runs import cut_runs
 from raftudp.consensus.vocabulary import Cluster, Membership
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import CHALLENGES_MAXIMUM
 from raftudp.replica.admin.admin_requests import CHALLENGE_VALID_US
 from raftudp.replica.received import AnswerTo, Origin
@@ -80,7 +81,7 @@ def test_hello_returns_process_and_leader(cluster: InMemoryCluster, client: InMe
     member = cluster.membership.member(leader.name)
     assert member is not None
     hint = LeaderHint(member.name, member.address)
-    assert answer == HelloAnswer(3, follower.process, hint, True, PROTOCOL)
+    assert answer == HelloAnswer(3, follower.process, hint, True, PROTOCOL, LEVEL_SUPPORTED)
 
 
 def test_an_empty_replica_refuses_requests() -> None:

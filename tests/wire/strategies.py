@@ -179,6 +179,7 @@ messages = st.one_of(
     st.just(m.EpochNotice()),
     st.just(m.Stopping()),
     st.builds(m.MayStop, integers),
+    st.builds(m.LeftBehind, integers, integers, integers),
     entry_pieces(),
     st.builds(
         m.EntryPiecesReceived, integers, integers, integers, st.integers(1, 65_000), entry_runs
@@ -408,7 +409,7 @@ followers = st.builds(
     w.Follower, names, integers, integers, st.none() | integers, st.none() | integers
 )
 answers = st.one_of(
-    st.builds(w.HelloAnswer, integers, identifiers, hints, st.booleans(), integers),
+    st.builds(w.HelloAnswer, integers, identifiers, hints, st.booleans(), integers, integers),
     st.builds(w.SessionOpened, identifiers, integers, integers, st.none() | integers),
     st.builds(w.BackupNoted, integers),
     st.builds(

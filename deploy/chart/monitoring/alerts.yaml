@@ -61,6 +61,15 @@ groups:
           summary: "{{ $labels.peer }} of {{ $labels.job }} does not answer the leader."
           description: Start {{ $labels.peer }}, or repair its network. If its machine is lost, start it empty under the same name.
 
+      - alert: RaftudpMemberOutdated
+        expr: max by (namespace, job, peer) (raftudp_peer_outdated{job=~".+"}) == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.peer }} of {{ $labels.job }} gets no data, because its version is too old."
+          description: Upgrade {{ $labels.peer }} before you stop another replica.
+
       # A rolling update of seven members can change the leader seven times.
       - alert: RaftudpFrequentElections
         expr: max by (namespace, job) (increase(raftudp_leader_changes_total{job=~".+"}[15m])) > 8

@@ -50,6 +50,7 @@ from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
 from raftudp.client.session.timers import Deadlines, Timers
 from raftudp.client.session.writes import RECOVERED, RENEWALS, PendingWrite, Writes
 from raftudp.compat.releases import is_too_old
+from raftudp.compat.replicas.left_behind import LeftBehindCheck
 from raftudp.congestion.runs import Run
 from raftudp.diagnosis.commands import NOWHERE, Places
 from raftudp.errors import ClientError, NoAnswer, NotDone
@@ -138,6 +139,7 @@ class Session:
         )
         self.terms = self._requests.terms
         self.address_requests = AddressRequests(self._requests)
+        self._left_behind = LeftBehindCheck(self._requests, self.receive_answer)
         self._member_discovery = MemberDiscovery(self._requests, self._timers)
         self._random = random
         self._writes = Writes(client_id, self._requests, random)
@@ -239,6 +241,9 @@ class Session:
             self._note_epoch(source, now_us)
         if scope is Scope.STORE:
             self._served(source)
+            if server is not None and server.trusted_process != source.process:
+                if self._left_behind.takes(server, source, answer, now_us):
+                    return
         self._dispatch(server, source, answer, now_us)
 
     def _dispatch(  # one case for each answer
@@ -298,6 +303,8 @@ class Session:
             self._note_process(source, now_us)
             self._member_discovery.receive(answer)
             self.terms.receive(server, answer, now_us)
+        if isinstance(answer, HelloAnswer | StatusAnswer):
+            self._left_behind.learn(server, source, answer, now_us)
 
     def _server_of(self, source: AnswerSource, answer: Answer) -> KnownServer | None:
         """The server that answered. For a Hello, the one that was asked."""

@@ -30,7 +30,7 @@ from raftudp.consensus.inputs import (
 from raftudp.consensus.outputs import Proposal, ServerStatus
 from raftudp.consensus.vocabulary import Role, Term
 from raftudp.encoding.records import encode_command
-from raftudp.feature_level import RESTORES
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import CHALLENGES_MAXIMUM, IDENTIFIER_BYTES
 from raftudp.replica.admin.machine_comparison import NO_CLIENT
 from raftudp.replica.expiry.ttl_expiry import leader_command
@@ -169,9 +169,9 @@ class Administration:
                 elif status.is_open:
                     self._end(known, None)
                 elif isinstance(admin.action, OpenForRestore):
-                    return [OpenRequested(token, leader_command(PLACEHOLDER), RESTORES)]
+                    return [OpenRequested(token, leader_command(PLACEHOLDER), LEVEL_SUPPORTED)]
                 else:
-                    return [OpenRequested(token)]
+                    return [OpenRequested(token, level=LEVEL_SUPPORTED)]
                 return []
             case RecoverEpoch(cluster):
                 return [RecoverRequested(token, cluster, self._advance_for(cluster.epoch))]

@@ -77,7 +77,7 @@ class KeyspaceRequests:
         self.epoch = FIRST_EPOCH
         """The recovery epoch of this replica."""
         self._may_lead = False
-        self._is_leader = False
+        self._is_leader = self._is_open = False
         self.is_advance_wanted = False
         self._advance_us = 0
         """When an advance may be proposed again."""
@@ -88,6 +88,7 @@ class KeyspaceRequests:
         """The server's status has changed."""
         self.epoch = self.epoch if status.cluster is None else status.cluster.epoch
         self._is_leader = status.role is Role.LEADER
+        self._is_open = status.is_open
         self._may_lead = status.cluster is not None and not status.is_quorum_lost
         if status.is_open:
             self.refusal_of_all()  # the advance need not wait for the first write
@@ -102,7 +103,9 @@ class KeyspaceRequests:
         leader, the core refuses them and has the better reason.
         """
         if self.must_wait() or (self._state_machine.level < SERVING_LEVEL and self._may_lead):
-            return RefusalReason.NOT_READY if self._is_leader else RefusalReason.NOT_LEADER
+            if not self._is_leader:
+                return RefusalReason.NOT_LEADER
+            return RefusalReason.NOT_READY if self._is_open else RefusalReason.NOT_OPEN
         return None
 
     def must_wait(self) -> bool:

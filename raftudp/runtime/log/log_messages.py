@@ -65,6 +65,7 @@ STATES: Final[Mapping[str, str]] = {
     "quorum-lost": "Quorum lost: a majority of the members lost their data."
     " Reads and writes are refused.",
     "total-loss": "Total loss: all servers are empty, and the data of the cluster is lost.",
+    replica_states.OUTDATED: "This replica is too old for the data of its cluster.",
     replica_states.PEERS_TOO_OLD: "This replica can't run beside the version of other members.",
 }
 

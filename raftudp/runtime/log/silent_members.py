@@ -48,7 +48,8 @@ class SilentMembers:
             contact_us[follower.name] = leading_us if heard_us is None else heard_us
         members = {identity.name for identity in status.membership.identities()}
         silent = frozenset(name for name in members if contact_us.get(name, 0) >= self._silent_us)
-        failed = len(names) - len(members - silent)
+        left_behind = {follower.name for follower in status.followers if follower.is_left_behind}
+        failed = len(names) - len(members - silent - left_behind)
         self.last_contact_us = contact_us
         self.failures_tolerated = max(tolerated_failures(len(names)) - failed, 0)
         before, self._silent = self._silent, silent

@@ -98,7 +98,7 @@ DATA_EVENTS: Final = {
 """For each fullness: the log level, the event, what it means, and what to do."""
 COMMIT_INTERVAL_US: Final = 1_000_000
 NO_QUORUM: Final = "no-quorum"
-ERROR_STATES: Final = frozenset({"quorum-lost", "total-loss", "peers-too-old"})
+ERROR_STATES: Final = frozenset({"quorum-lost", "total-loss", "peers-too-old", "outdated"})
 
 
 class LogOutput:

@@ -18,6 +18,7 @@ STATES: Final = (
     "quorum-lost",
     "total-loss",
     "peers-too-old",
+    "outdated",
 )
 
 
@@ -78,6 +79,7 @@ DESCRIPTIONS: Final = {
     "members_vacant": "members without a running replica",
     "failures_tolerated": "how many more members can fail; only the leader reports it",
     "peer_last_contact_seconds": "time since the peer answered; only the leader reports it",
+    "peer_outdated": "1 if the peer gets no data, because it lacks the cluster's feature level",
     "peer_lag_bytes": "the size of the committed entries in the log that the peer lacks",
     "peer_lag_entries": "log entries that the peer lacks; only the leader reports it",
     "peer_round_trip_seconds": "smoothed time until the peer answers; only the leader reports it",

@@ -28,6 +28,7 @@ REASONS_OF_STATES: Final = {
     "quorum-lost": "QuorumLost",
     "total-loss": "TotalLoss",
     "peers-too-old": "PeersTooOld",
+    "outdated": "Outdated",
 }
 """States in which only an administrator can help, and the reasons of their Events."""
 MESSAGE_LENGTH_MAXIMUM: Final = 1_024

@@ -250,6 +250,7 @@ class StatusPublisher:
         contact_us = self._telemetry.silent_members.last_contact_us
         return {
             "peer_last_contact_seconds": {name: us / 1_000_000 for name, us in contact_us.items()},
+            "peer_outdated": {each.name: int(each.is_left_behind) for each in status.followers},
             "peer_lag_bytes": {each.name: each.lag_bytes for each in status.followers},
             "peer_lag_entries": {each.name: each.lag_entries for each in status.followers},
             "peer_round_trip_seconds": {

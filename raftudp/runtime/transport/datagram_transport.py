@@ -5,7 +5,7 @@ what is sent, and counts both.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -113,7 +113,7 @@ class DatagramTransport:
         """Sent messages by class, since the start."""
         self.refused: Counter[str] = Counter()
         """Refused datagrams, by reason."""
-        self.figures: Mapping[str, int] = {}
+        self.figures: dict[str, int] = {}
         """Measured values for clients that ask for a diagnosis. The event loop keeps them
         current.
         """

@@ -446,14 +446,14 @@ class Checks:
 
     def _check_level(self, state: State, outputs: Outputs) -> None:
         """A leader raises the feature level only if every member has supported it. A member that
-        does not support it gets no data. A recovery does not wait for members that are not heard.
-        Nor does a restore, if the others are a quorum.
+        does not support it gets no data. A restore does not wait for members that are not heard,
+        if the others are a quorum.
 
-        No leader's log is below its floor.
+        No leader's log is below its floor, unless the cluster was never opened.
         """
-        if state.log.level < min(state.configuration.floor, state.configuration.level):
+        floor = min(state.configuration.floor, state.configuration.level)
+        if state.log.level < floor and not state.is_new_cluster:
             raise Violation("floor", f"{state.identity} leads at level {state.log.level}")
-        is_recovering = not state.is_open and state.cluster is not None and state.cluster.epoch > 1
         for entry in outputs.entries:
             if entry.kind is not EntryKind.LEVEL:
                 continue
@@ -462,7 +462,7 @@ class Checks:
             for identity in state.membership.identities():
                 progress = state.progress.get(identity)
                 is_unheard = progress is not None and progress.level is None
-                if is_unheard and (is_recovering or self.is_level_forced):
+                if is_unheard and (entry.data <= floor or self.is_level_forced):
                     continue
                 supporters += 1
                 if self._instances[identity].level < entry.data:
@@ -470,11 +470,7 @@ class Checks:
                         "feature level", f"{identity} never supported level {entry.data} of the log"
                     )
             is_majority = 2 * supporters > len(state.membership.members)
-            if (
-                entry.data > state.configuration.floor
-                and self.is_level_forced
-                and not (is_majority or is_recovering)
-            ):
+            if entry.data > state.configuration.floor and self.is_level_forced and not is_majority:
                 raise Violation("feature level", f"no quorum supports level {entry.data}")
 
     def _check_quorum_holds(

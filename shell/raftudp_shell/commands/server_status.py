@@ -11,7 +11,7 @@ from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.inspection.status_fields import milliseconds, status_fields
 from raftudp.client.results import ServerReport
 from raftudp.common.durations import duration_text
-from raftudp.diagnosis import advice
+from raftudp.diagnosis import advice, versions
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.judgement import judge
@@ -21,6 +21,7 @@ from raftudp.diagnosis.server_lines import hint_of
 from raftudp.errors import NotDone
 from raftudp.version import parse_reported_version
 from raftudp.wire.client_messages import DiagnosisAnswer, StatusAnswer
+from raftudp.wire.replica_states import OUTDATED
 from raftudp_shell.arguments import WrongUsage
 from raftudp_shell.command_results import CommandResult, ExitStatus, FailedCommand, TextPart
 from raftudp_shell.commands.live import show_live
@@ -42,7 +43,7 @@ def run(context: CommandContext, letters: str | None = None, *, live: str = "") 
     name = None if letters is None else context.servers.resolve(letters)
     evidence = evidence_of(context)
     found = judge(evidence)
-    reports = [_with_known_loss(report, evidence, found) for report in evidence.reports]
+    reports = [_with_known_state(report, evidence, found) for report in evidence.reports]
     holding = [report.server for report in reports if report.answer and report.answer.cluster]
     diagnoses = {server: evidence.diagnoses.get(server) for server in holding}
     wanted = [report for report in reports if name in (None, report.name)]
@@ -78,8 +79,10 @@ def _data_use(use: DataUse) -> str:
     return f"{use.text}\n{advice.NEARLY_FULL.problem}" if use.is_nearly_full else use.text
 
 
-def _with_known_loss(report: ServerReport, evidence: Evidence, found: Finding) -> ServerReport:
-    """If the data of a majority ended with its processes, the report says so. A replica can't."""
+def _with_known_state(report: ServerReport, evidence: Evidence, found: Finding) -> ServerReport:
+    """A replica may not know that a majority has lost its data, or that it is left behind."""
+    if report.answer and not found.is_loss and report.name in versions.left_behind(evidence):
+        return report._replace(answer=report.answer._replace(state=OUTDATED))
     if found.is_loss and evidence.gone and report.answer is not None:
         return report._replace(answer=report.answer._replace(state=found.cause))
     if found.is_loss and report.name in evidence.gone:

@@ -1,0 +1,28 @@
+"""This version as a member that lacks the feature level of its cluster."""
+
+from __future__ import annotations
+
+from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
+from raftudp.store.commands import Put
+from raftudp.store.keys.changes import Place
+from raftudp.wire import client_messages as w
+from tests.replica.in_memory_cluster import ELECTION_US, InMemoryCluster
+
+
+def test_it_serves_nobody_and_is_not_ready() -> None:
+    """It has gone back while it was cut off. The leader goes on, and does not count on it."""
+    cluster = InMemoryCluster(3).run_version(FLOOR).create_cluster()
+    client, leader, old = cluster.connect(), cluster.leader(), cluster.follower()
+    client.result(Put(b"a", b"1"))
+    cluster.run_version(LEVEL_SUPPORTED).run(ELECTION_US)
+    state = old.replica._server._state
+    state.configuration = state.configuration._replace(level=FLOOR)
+    cluster.cut_off.add(old.name)
+    client.command(leader, w.RaiseLevel(LEVEL_SUPPORTED))
+    cluster.cut_off.clear()
+    cluster.run(ELECTION_US)
+    assert client.ask(old, w.Status(1), w.StatusAnswer).state == "outdated"
+    for asked in (w.Read(True, (w.GetRequest(2, b"a"),)), w.watch_of(3, b"", Place(1), 0)):
+        assert client.ask(old, asked, w.RequestRefused).reason is w.RefusalReason.NOT_LEADER
+    followers = leader.replica.status(cluster.now_us).followers
+    assert [one.name for one in followers if one.is_left_behind] == [old.name]
