@@ -130,6 +130,7 @@ class Patroni(Program):
             is_replaced = primary != before and primary.timeline <= before.timeline
             if is_replaced and primary not in self._rivals:
                 self._rivals.add(primary)
+                self.primary = primary
                 self.report.violation(f"Patroni: {primary} committed row {number} after {before}")
             if primary.timeline > self.primary.timeline:
                 self.primary = primary

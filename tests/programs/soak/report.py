@@ -56,7 +56,7 @@ class Report:
         """Print it at once, and save the end of each log."""
         with self._mutex:
             self.violations.append(text)
-            saved = self._directory / f"violation-{len(self.violations)}.txt"
+            saved = self._directory / f"violation-{len(self.violations)}"
             self.show(f"VIOLATION: {text}\n  logs: {saved}")
             logs = sorted([*self._directory.glob("*.log"), *self._directory.glob("*/*.log")])
             saved.write_text("".join(f"\n==> {log}\n{_end_of(log)}" for log in logs))
