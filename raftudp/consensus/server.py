@@ -305,6 +305,11 @@ class Server:
         return self._state.log.size_bytes
 
     @property
+    def commit_index(self) -> Index:
+        """The index of the last entry that is known to be committed."""
+        return self._state.commit_index
+
+    @property
     def last_log_index(self) -> Index:
         """The index of the last entry in the log."""
         return self._state.log.last_index

@@ -33,6 +33,7 @@ from raftudp.replica.requests.keyspace_requests import KeyspaceRequests
 from raftudp.replica.requests.large_messages import LargeMessages
 from raftudp.replica.requests.lock_queues import LockQueues
 from raftudp.replica.requests.read_requests import Reads
+from raftudp.replica.requests.switch_renewals import SwitchRenewals
 from raftudp.replica.requests.watch_requests import Watches
 from raftudp.replica.requests.write_requests import PROPOSAL, WriteRequests
 from raftudp.replica.response_batcher import ResponseBatcher
@@ -162,6 +163,14 @@ class ClientService:
             first_transfer=FIRST_TRANSFER,
         )
         self._make_handlers(backups, data_limit, time_of_day_us)
+        self.switch_renewals = SwitchRenewals(
+            state_machine,
+            latest_entries,
+            self._unapplied,
+            keyspace=self._keyspace,
+            reads=self.reads,
+            writes=self.writes,
+        )
         self.administration = Administration(
             random_bytes, state_machine, self.responses, self.reports, self._keyspace.advance_for
         )

@@ -109,15 +109,16 @@ def test_async_watches_end_and_mirrors_follow(administrator: Administrator) -> N
     asyncio.run(follow())
 
 
-def test_a_leader_and_the_leases_of_the_backup_go_on(administrator: Administrator) -> None:
-    """The owner of a later lease learns that it has ended."""
+def test_a_leader_and_all_leases_go_on(administrator: Administrator) -> None:
+    """Also a lease that is younger than the backup."""
     client, tokens = administrator.client, []
 
     def lead(held: Held) -> None:
         tokens.append(held.token)
-        with client.lease(2) as later:
+        with client.lease(60) as later:
+            revision = client.put("later", "here", lease=later).revision
             administrator.restore()
-            assert later.lost.wait(TIMEOUT_S)
+            assert client.get("later").revision == revision
         assert client.get("raftudp/lock/leader")
 
     with client.lease(60) as saved:

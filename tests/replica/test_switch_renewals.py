@@ -1,0 +1,135 @@
+"""The leader answers renewals while it applies the switch of a restore."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftudp.encoding.records import encode_command
+from raftudp.feature_level import KEPT_LEASES
+from raftudp.store import commands as c
+from raftudp.store import sessions
+from raftudp.store.commands import Operation, Outcome
+from raftudp.store.keys import commands as k
+from raftudp.store.restores.commands import Keeping, LeaseRule
+from raftudp.wire import client_messages as w
+from tests.replica.in_memory_cluster import InMemoryClient, only
+from tests.replica.test_budget import iterate_until, state_of
+from tests.replica.test_urgent_reads import GET_TOKEN, TOKEN, BusyLeader
+from tests.store.applying import opening
+from tests.store.test_restores import BEGIN, LOCK, SWITCH, block
+
+RENEW = c.RenewTtl(LOCK, b"1 holder", 5_000)
+GET_LOCK = w.Read(False, (w.GetRequest(1, LOCK),))
+
+
+class SwitchingLeader(BusyLeader):
+    """It has a lock too. The switch has begun, and takes about 80 iterations."""
+
+    def __init__(self, rule: LeaseRule = LeaseRule.LIVE) -> None:
+        super().__init__(KEPT_LEASES)
+        self.state = state_of(self.leader)
+        self.writer.execute(c.PutWithTtl(*RENEW, None, None), BEGIN._replace(keeping=Keeping(rule)))
+        for number in range(10):
+            self.writer.execute(block(number, *(b"%d-%04d" % (number, n) for n in range(4_000))))
+            self.finish()
+        self.writer.execute(SWITCH._replace(blocks=10))
+        iterate_until(self.cluster, lambda: self.state.restore.new_store is not None)
+
+    def ask(self, request: w.Request) -> list[w.Answer]:
+        return self.reader.send(self.leader, request) + self.later()
+
+    def execute(self, operation: Operation) -> list[w.Answer]:
+        return self.reader.execute(operation) + self.later()
+
+    def later(self) -> list[w.Answer]:
+        for _ in range(3):
+            self.leader.replica.handle([], [], self.cluster.now_us)
+        assert self.state.restore is not None, "the switch has not ended"
+        return self.reader.take(self.leader)
+
+
+def test_locks_and_leases_are_renewed() -> None:
+    """A failed attempt to take the lock does not prevent that. Nothing is answered twice."""
+    busy = SwitchingLeader()
+    busy.writer.execute(c.PutWithTtl(LOCK, b"other", 5_000, 0, 1))
+    assert only(busy.execute(RENEW), w.WriteAnswer).results[0].outcome is Outcome.DONE
+    assert only(busy.execute(k.KeepLease(7)), w.Called)
+    assert busy.renew(7, 8) == (10_000, None)
+    assert only(busy.ask(GET_TOKEN), w.ReadAnswer).results[0].value == b"old"
+    assert not busy.finish() and not busy.leader.replica.service.writes.early_results
+    assert busy.state.ttls.get(LOCK).renewed_at > busy.state.switched_at
+
+
+def test_a_lost_answer_is_repeated() -> None:
+    """The command does not enter the log again."""
+    busy = SwitchingLeader()
+    first, entries = busy.execute(RENEW), busy.leader.replica.log_entries
+    busy.reader.sequences = iter([1])
+    assert first and busy.execute(RENEW) == first and busy.leader.replica.log_entries == entries
+
+
+def test_the_gateway_can_renew_again_and_again() -> None:
+    """It reads the lock and its lifetime, and writes it with the revision that it has read."""
+    busy = SwitchingLeader()
+    for ttl_ms in (5_000, 6_000):
+        read = only(busy.ask(GET_LOCK), w.ReadAnswer).results[0]
+        assert only(busy.ask(w.LifetimeRequest(2, LOCK)), w.LifetimeAnswer)[1] == 1_200 * ttl_ms
+        again = c.PutWithTtl(LOCK, read.value, 6_000, read.revision, None)
+        written = only(busy.execute(again), w.WriteAnswer).results[0]
+    assert not busy.execute(again)
+    busy.finish()
+    assert busy.state.get(LOCK).revision == written.revision
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        *(c.Delete(LOCK), c.Transaction((), (), (LOCK,)), k.DeletePrefix(LOCK)),
+        *(c.Put(LOCK, b"1 holder"), c.PutWithTtl(LOCK, b"2 other", 5_000, None, None)),
+    ],
+)
+def test_a_lock_that_ends_behind_the_switch_is_not_renewed(change: Operation) -> None:
+    """Its holder waits for the true answer."""
+    busy = SwitchingLeader()
+    busy.writer.execute(change)
+    assert not busy.execute(RENEW) and not busy.ask(GET_LOCK)
+    (answer,) = (one for one in busy.finish() if isinstance(one, w.WriteAnswer))
+    assert answer.results[0].outcome is Outcome.DIFFERENT
+
+
+def test_what_expires_behind_the_switch_is_not_renewed() -> None:
+    """Neither a lock nor a lease."""
+    busy = SwitchingLeader()
+    busy.cluster.now_us += 12_000_000
+    busy.later()
+    assert not busy.execute(RENEW) and not busy.execute(k.KeepLease(7))
+    assert busy.renew(7) == (None,)
+    busy.finish()
+    assert not busy.state.get(LOCK) and not busy.state.store.leases.get(7)
+
+
+def test_a_lease_that_the_switch_replaces_is_not_renewed() -> None:
+    """With --leases backup."""
+    busy = SwitchingLeader(LeaseRule.BACKUP)
+    assert busy.renew(7) == (None,) and not busy.execute(k.KeepLease(7))
+
+
+def test_data_and_revoked_tokens_wait() -> None:
+    """Only what a renewal needs is read early."""
+    busy = SwitchingLeader()
+    busy.writer.execute(c.Delete(TOKEN))
+    assert not busy.ask(GET_TOKEN) and not busy.ask(w.Read(False, (w.GetRequest(2, b"leased"),)))
+
+
+def test_a_session_that_expires_behind_the_switch_renews_nothing(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """A new client has taken its place."""
+    busy = SwitchingLeader()
+    monkeypatch.setattr(sessions, "SESSIONS_MAXIMUM", 2)
+    new = InMemoryClient(busy.cluster)
+    new.send(
+        busy.leader, w.Write(busy.leader.process, 1, (encode_command(opening(new.client_id)),))
+    )
+    assert not busy.execute(RENEW) and only(new.take(busy.leader), w.SessionOpened)
+    assert only(busy.finish(), w.WriteAnswer).results[0].outcome is Outcome.SESSION_EXPIRED
