@@ -582,10 +582,8 @@ class Replica:
             self.budget.end_commands()
         renewals = self.service.switch_renewals
         if self._state_machine.restore is not None or renewals.followed:
-            allowance, leads = (
-                min(self.budget.answers, self.budget.share // 2),
-                self.latest_status.role is Role.LEADER,
-            )
+            allowance = min(self.budget.answers, self.budget.share // 2)
+            leads = self.latest_status.role is Role.LEADER
             self.budget.answers -= renewals.advance(
                 self._server.commit_index, allowance, self._now_us, leads=leads
             )
