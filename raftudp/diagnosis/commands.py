@@ -41,6 +41,8 @@ class Places(NamedTuple):
     prompt: Prompt = Prompt.TERMINAL
     programs: str | None = None
     """The directory of `raftudp`, if a new terminal does not find the program."""
+    servers_option: str = ""
+    """A shell's --servers. Empty under `raftudp up`, whose cluster is found without it."""
 
 
 class Site(NamedTuple):

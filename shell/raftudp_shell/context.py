@@ -8,7 +8,7 @@ from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftudp.client.calls import TIMEOUT_S
-from raftudp.diagnosis.commands import NOWHERE, Places
+from raftudp.diagnosis.commands import NOWHERE, Places, kubectl_command
 from raftudp.errors import NotDone
 from raftudp_shell.arguments import YES, Node, WrongUsage
 from raftudp_shell.command_results import CommandResult, LongResult
@@ -61,6 +61,17 @@ class CommandContext(NamedTuple):
     """`raftudp` and its options for the cluster, if the command was typed after them."""
     words: tuple[str, ...] = ()
     """The name of the running command as the user chose it: `get` or `submit read`."""
+
+    def in_terminal(self) -> str:
+        """`raftudp` and its options, as they reach this cluster from another terminal."""
+        places = self.places
+        if places.known_in_pod is not None:
+            return kubectl_command(places.namespace, "exec", "-i", places.pod, "--", "raftudp")
+        words = ["raftudp" if places.programs is None else f"{places.programs}/raftudp"]
+        if places.servers_option:
+            words += ["--servers", places.servers_option]
+            words += [] if places.key_file is None else ["--key-file", places.key_file]
+        return shlex.join(words)
 
     def to_copy(self, line: str) -> str:
         """A line of the shell, for the place where the user typed the running command."""

@@ -128,7 +128,8 @@ class Runner:
             text = line if isinstance(line, str) else " ".join(word.text for word in line.words)
             message = f"{error}{unusual_characters(text)}"
             if isinstance(line, str):  # the user's own shell has split all other lines
-                message = about_operator(self._context.command_tree, line) or message
+                program = self._context.in_terminal()
+                message = about_operator(self._context.command_tree, line, program) or message
             failed = FailedCommand(message, ExitStatus.WRONG_USAGE, error.words, error.values)
             return failed._replace(as_json=error.as_json)
         except (KeyboardInterrupt, Ended) as interruption:

@@ -12,7 +12,7 @@ _IN_A_WORD = re.compile(r">>?|\|\|?|&&|;")
 """As in `ls|grep a` and `get a; get b`."""
 
 
-def about_operator(root: Node, line: str) -> str | None:
+def about_operator(root: Node, line: str, program: str) -> str | None:
     """The error for a line that is not valid, if such an operator is the likely cause."""
     words, problem = split(line)
     operators = ((number, _operator_in(word)) for number, word in enumerate(words))
@@ -40,7 +40,7 @@ def about_operator(root: Node, line: str) -> str | None:
     else:
         rest = re.sub(rf"^(?:\s*[^\s|>]+){{{len(command.words)}}}", "", line)
         typed = f"{' '.join(command.words)}{rest.rstrip()}"
-        advice = f"It works in a terminal:\nraftudp {typed}"
+        advice = f"It works in a terminal:\n{program} {typed}"
     quoting = "If it belongs to the value, put the value in quotes" if takes_value(command) else ""
     problem = f"'{operator[0]}' does not work here: this shell has no pipes or redirections"
     return ". ".join(filter(None, (problem, quoting, advice)))

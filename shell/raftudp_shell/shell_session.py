@@ -61,7 +61,9 @@ def run_connected(
             commands=commands,
             as_json=as_json,
             encoding=encoding,
-            places=places_of(marker, key_file)._replace(namespace=namespace_of(marker)),
+            places=places_of(marker, key_file)._replace(
+                namespace=namespace_of(marker), servers_option=servers
+            ),
             timeout_s=timeout_s,
             program=program,
         )

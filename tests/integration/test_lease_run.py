@@ -134,7 +134,7 @@ def test_wrong_usage(cluster: RealCluster, words: str, status: int, text: str) -
 def test_the_prompt_names_the_command_for_a_terminal(shell: Shell) -> None:
     """It runs no programs."""
     shell("lease run --ttl 5 -- ./worker --all", status=2)
-    assert "\nraftudp lease run --ttl 5 -- ./worker --all" in shell.errors
+    assert " lease run --ttl 5 -- ./worker --all" in shell.errors
 
 
 @pytest.mark.parametrize(

@@ -61,11 +61,12 @@ def grant(context: CommandContext, duration: str, *, raw: str = "") -> CommandRe
     return _done("grant", lease, lease_text(lease.id) if raw else None)
 
 
-def run_program(_context: CommandContext, *command: str, ttl: str | None = None) -> CommandResult:
+def run_program(context: CommandContext, *command: str, ttl: str | None = None) -> CommandResult:
     """`lease run` inside the shell. The real one is in raftudp/cli/lease_run.py."""
     words = shlex.join([*(("--ttl", ttl) if ttl else ()), "--", *command])
     raise WrongUsage(
-        f"this shell can't run programs. In a terminal or a script, run:\nraftudp lease run {words}"
+        "this shell can't run programs. In a terminal or a script, run:\n"
+        f"{context.in_terminal()} lease run {words}"
     )
 
 
