@@ -116,7 +116,7 @@ def _receive_as_stale(
     _receive(self, origin, request._replace(stale=True), is_empty, now_us)
 
 
-@bug("stale-read-goes-back", ["monotonic reads"])
+@bug("stale-read-goes-back", ["monotonic reads"], settings=LEADERSHIP)
 @replaces(StaleRead, "accepts")
 def _accept_all(_self: StaleRead, _server: KnownServer | None, _revision: int) -> bool:
     """A client takes the answer of a replica that is behind what it has already seen."""
