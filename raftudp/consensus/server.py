@@ -845,7 +845,7 @@ class Server:
         assert state.cluster is not None
         index = state.log.opening(state.cluster)
         if index is None:
-            level = levels.first_level(state, wanted_level, now_us) if state.is_new_cluster else 0
+            level = levels.first_level(state, wanted_level if state.is_new_cluster else 0, now_us)
             if level is None:
                 self._answer(token, Refusal.NOT_READY)
                 return

@@ -14,6 +14,7 @@ from typing import Any, Final, Protocol
 
 from raftudp.client.session.request_table import SCOPES, Scope
 from raftudp.congestion.runs import cut_runs, message_of
+from raftudp.consensus.inputs import OpenRequested
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.outputs import Outputs
 from raftudp.consensus.server import ServerConfiguration
@@ -302,7 +303,8 @@ class Process:
             machine=0 if self._machine is None else self._machine.number,
         )
         checks = self.environment.checks
-        server = WatchedServer(checks, configuration, self._random, now_us, recovered)
+        kind = _PreviousServer if self.runs_previous_release else WatchedServer
+        server = kind(checks, configuration, self._random, now_us, recovered)
         self.state, self.state_machine = server.state, store
         if kept is None and self._disk_storage is not None:
             self._disk_storage.take_identity(self.identity)
@@ -557,6 +559,17 @@ class Process:
 
     def handle_request(self, report: RequestReport, now_us: int) -> None:
         """Ignored: the clients check requests that fail or take long."""
+
+
+class _PreviousServer(WatchedServer):
+    """The previous release opens a cluster at its floor. Only a restore needs its highest level."""
+
+    def _open(self, request: OpenRequested, now_us: int) -> None:
+        usual = self.state.configuration
+        if request.first_command:
+            self.state.configuration = usual._replace(floor=FLOOR)
+        super()._open(request._replace(level=0), now_us)
+        self.state.configuration = usual
 
 
 class _CheckedTransport:

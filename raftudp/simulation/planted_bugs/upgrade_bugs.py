@@ -55,6 +55,13 @@ def _no_obstacle(*_: object) -> None:
     """The log gets a feature level that some members do not support."""
 
 
+@bug("new-cluster-shuts-out-old-member", ["feature level"], settings=UPDATES)
+@replaces(levels, "first_level")
+def _that_of_the_leader(state: State, *_: object) -> int:
+    """A new cluster gets the level of its leader, whatever the other members support."""
+    return state.configuration.level
+
+
 @bug("transaction-below-its-level", ["store", "watch", "keyspace"], settings=LATE)
 @replaces(entries, "is_valid_at")
 def _at_any_level(*_: object) -> bool:
