@@ -17,7 +17,7 @@ with Client() as client:
     while request := sys.stdin.readline().strip():
         try:
             if request == "take":
-                with client.lock("job", ttl={TTL_S}, timeout=30) as held:
+                with client.lock("job", ttl={TTL_S}, timeout=15) as held:
                     print(held.token)
                     while input() == "until":
                         now, left_s = time.monotonic(), held.left_s
