@@ -353,8 +353,7 @@ class ReadOnce:
     def _copy_more(self, copy: TemporaryCopy) -> bool:
         """False at the end of the stream."""
         try:
-            first = b"" if copy.size_bytes else self._stream.read(1)
-            copy.write(data := first + self._read_in_time(BACKUP_BLOCK_BYTES - len(first)))
+            copy.write(data := self._read_in_time(self._timeout_s if copy.size_bytes else inf))
         except OSError as error:
             where = f"{copy.directory}: " if copy.directory else ""
             raise self._not_copied(f"{where}{error.strerror}") from None
@@ -365,10 +364,13 @@ class ReadOnce:
             )
         return bool(data)
 
-    def _read_in_time(self, size_bytes: int) -> bytes:
+    def _read_in_time(self, timeout_s: float) -> bytes:
         """A restore that its administrator has given up must not begin when its input continues."""
-        began_s, data = monotonic_s(), self._stream.read(size_bytes)
-        if (waited_s := monotonic_s() - began_s) > self._timeout_s:
+        stream = self._stream
+        # A buffered `read` would wait for a whole block.
+        read = stream.read1 if isinstance(stream, io.BufferedIOBase) else stream.read
+        began_s, data = monotonic_s(), read(BACKUP_BLOCK_BYTES)
+        if (waited_s := monotonic_s() - began_s) > timeout_s:
             raise BackupError(
                 f"Nothing was changed: {self} stood still for {waited_s:.0f} s. If it is that slow,"
                 " give a longer --timeout."

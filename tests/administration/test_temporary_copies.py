@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import os
 import shutil
 import tracemalloc
@@ -102,3 +103,19 @@ def test_an_incomplete_file_has_no_name(
     file.finish()
     assert [*tmp_path.iterdir()] == [path]
     assert (path.read_text(), path.stat().st_mode & 0o777) == ("later", 0o600)
+
+
+def test_a_slow_pipe_does_not_count_as_standing_still(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The timeout is for one pause, however long a whole block takes."""
+    data = io.BytesIO(DATA[:MIB])
+
+    class OneKibPerSecond(io.RawIOBase):
+        def readable(self) -> bool:
+            return True
+
+        def readinto(self, buffer: memoryview) -> int:
+            return data.readinto(buffer[:KIB])
+
+    monkeypatch.setattr(backup_places, "monotonic_s", lambda: data.tell() / KIB)
+    with ReadOnce("input", io.BufferedReader(OneKibPerSecond()), timeout_s=60).open() as read:
+        assert read.read() == DATA[:MIB]
