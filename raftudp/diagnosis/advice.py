@@ -451,7 +451,8 @@ TOTAL_LOSS = Case(
     "total-loss",
     "Total loss: all servers are empty, but a cluster existed.",
     "{check}" + _ALSO_LATER + " If no server has data, the data of {cluster} is lost."
-    " If Patroni used it, add `--leases none` to the restore.",
+    " If Patroni used it, follow raftudp/docs/patroni.md#restore-after-a-total-loss instead:"
+    " its old keys can promote a standby that lacks rows.",
     "To create a new cluster from a backup",
     commands.restore_after_loss,
     is_urgent=True,
