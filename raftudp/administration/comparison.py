@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from itertools import chain, filterfalse
 from typing import Final, NamedTuple
 
-from raftudp.administration.backup_file import BackupFacts, CheckedBackup
+from raftudp.administration.backup_file import BackupFacts, CheckedBackup, shown_key
 from raftudp.administration.change_counts import ChangeCount
 from raftudp.limits import ACCESS_PREFIX, KEY_MEMORY_BYTES, RESERVED_PREFIX
 from raftudp.store.keys.intervals import prefix_end
@@ -48,6 +48,10 @@ class _Section(NamedTuple):
         keys, records, leased = self
         at = bisect_right(keys, last)
         return _Section(keys[:at], records[:at], leased), _Section(keys[at:], records[at:], leased)
+
+    def has_prefix(self, prefix: bytes) -> bool:
+        at = bisect_left(self.keys, prefix)
+        return at < len(self.keys) and self.keys[at].startswith(prefix)
 
     def data_and_access(self, source: Source) -> tuple[dict[bytes, bytes], dict[bytes, bytes]]:
         """The records that a restore replaces, and the values that say which access has ended."""
@@ -88,6 +92,8 @@ class BackupComparison:
         self._with_lease = ChangeCount("bring back", "with a lease")
         self._with_ttl = ChangeCount("bring back", "with a time to live")
         self._taken = ChangeCount("take", "from a living lease")
+        self._hidden = ChangeCount("not restore", "with a lease now, and none in the backup")
+        self._unused_prefixes = [*keeping.prefixes]
         self.memory_bytes = (
             facts.memory_bytes + KEY_MEMORY_BYTES * now.leases * keeping.has_living_leases
         )
@@ -137,6 +143,15 @@ class BackupComparison:
         if self._taken.keys:
             lines.append(f"- {self._taken}")
             lines.append("A lock can get a second holder. To prevent that, use --leases live.")
+        if self._hidden.keys:
+            lines.append(f"- {self._hidden}")
+            lines.append(
+                "Such a key ends with its lease. To get its saved value, delete it, then restore."
+            )
+        lines += [
+            f"Warning: --keep {shown_key(prefix)} matches no key of the cluster or the backup."
+            for prefix in self._unused_prefixes
+        ]
         return lines
 
     @property
@@ -163,6 +178,9 @@ class BackupComparison:
         held = dict(leased_keys(old.keys, old.records) if self._present.facts.leases else ())
         leased = dict(leased_keys(new.keys, new.records) if self._backup.facts.leases else ())
         self._remove_kept(present, wanted, held, leased)
+        self._unused_prefixes = [
+            one for one in self._unused_prefixes if not (old.has_prefix(one) or new.has_prefix(one))
+        ]
         other_expiry = old.leased ^ new.leased
         needs_new_revisions = self._source is Source.OTHER_CLUSTER
         added, changed = [*filterfalse(present.__contains__, wanted)], []
@@ -214,6 +232,8 @@ class BackupComparison:
                 self._left_out.add(key)
             else:
                 (self._held if key in held else self._by_prefix).add(key)
+                if saved is not None and key not in leased and not has_kept_prefix(key, keeping):
+                    self._hidden.add(key)
 
     def _compare_numbers(self, old: KeyValue, new: KeyValue) -> None:
         if self._source is Source.ETCD:

@@ -205,9 +205,10 @@ def _require_able_servers(
             " and answers stale reads with the data from before."
         )
     elif old:
+        instead = ", or use `raftudp restore` of their version" if needed == RESTORES else ""
         raise BackupError(
             f"No key was restored: {old} {old:runs|run} an earlier version of raftudp. Upgrade all"
-            " replicas first, or use `raftudp restore` of their version."
+            f" replicas first{instead}."
         )
     # The keys of the system may be above the limit of a full store. etcd has none.
     needed_bytes = facts.memory_bytes - (0 if facts.etcd else SYSTEM_RESERVE_BYTES)

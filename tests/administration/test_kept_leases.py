@@ -13,7 +13,7 @@ from raftudp.administration.comparison import BackupComparison
 from raftudp.errors import BackupError, StoreFull
 from raftudp.feature_level import RESTORES
 from raftudp.marker.file_marker import FileMarker
-from raftudp.store.commands import Operation, Put, PutWithTtl
+from raftudp.store.commands import Delete, Operation, Put, PutWithTtl
 from raftudp.store.keys.commands import GrantLease
 from raftudp.store.restores.commands import BeginRestore, Keeping, LeaseRule
 from tests.administration.test_backup import CLUSTER, Source, backed_up
@@ -91,7 +91,7 @@ def test_older_replicas_restore_only_what_needs_no_keeping(place: Path) -> None:
     save(cluster_with(SAVED[:1]), place / "plain")
     target = cluster_with(PRESENT[:1])
     target.figures["level_supported"] = RESTORES
-    with pytest.raises(BackupError, match="Upgrade all replicas first"):
+    with pytest.raises(BackupError, match=r"Upgrade all replicas first\.$"):
         run_restore(place, target, Asked(), file="plain", keep=(b"a",))
     with pytest.raises(BackupError, match=r"(?s)Nothing was changed.*\n--leases backup"):
         run_restore(place, target, Asked())
@@ -135,3 +135,22 @@ def test_the_preview_agrees_with_the_switch(place: Path, rule: LeaseRule) -> Non
         assert found.deleted.keys == len(before.keys() - after)
         assert found.changed.keys == sum(before[key] != after[key] for key in before.keys() & after)
         assert found.memory_bytes == target.state.memory_bytes
+
+
+def test_the_preview_warns_if_a_lease_hides_permanent_data(place: Path) -> None:
+    """That happens when a restore is undone. The advice brings the value back."""
+    target = cluster_with([*PRESENT, Put(b"event", b"permanent")])
+    run_restore(place, target, Asked(), place / "before")
+    run_restore(place, target, confirm := Asked(), place / "second", file="before")
+    assert "- not restore 1 key with a lease now, and none in the backup: event" in confirm.lines
+    target.apply(Delete(b"event"))
+    run_restore(place, target, Asked(), place / "third", file="before")
+    assert target.held[b"event"].value == b"permanent"
+
+
+def test_the_preview_warns_of_a_prefix_without_keys(place: Path) -> None:
+    """A mistyped prefix protects nothing."""
+    run_restore(place, cluster_with(PRESENT), confirm := Asked(), keep=(b"/sync", b"lock", b"tim"))
+    assert [line for line in confirm.lines if line.startswith("Warning")] == [
+        "Warning: --keep /sync matches no key of the cluster or the backup."
+    ]
