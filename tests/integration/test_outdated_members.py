@@ -95,6 +95,7 @@ def test_it_is_named_and_not_ready_until_it_is_upgraded(cluster: RealCluster) ->
 
         wait_until(lambda: f"Upgrade {OLD} before" in shell("why"))
         wait_until(lambda: '"state": "outdated"' in shell("status", OLD, "--json"))
+        wait_until(lambda: f"Upgrade {OLD} before" in shell("level"))
         cluster.kill(OLD)
         start(cluster, NEW, OLD)
         wait_for_voters(client, *cluster.names)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import FeatureLevel
 from raftudp.common.sentences import listed
+from raftudp.diagnosis.advice import LEFT_BEHIND
 from raftudp.errors import NotDone
 from raftudp_shell.arguments import CommandCall
 from raftudp_shell.command_results import DONE, CommandResult, FailedCommand
@@ -19,6 +20,8 @@ def run(context: CommandContext) -> CommandResult:
         lines = ["The feature level is not known: no server has reported it."]
     elif found.level >= found.newest:
         lines = [f"The cluster has the feature level {found.level}, which is the newest."]
+        if found.outdated:
+            lines.append(str(LEFT_BEHIND.found(servers=found.outdated)))
     else:
         lines = [f"The cluster has the feature level {found.level}. The newest is {found.newest}."]
     if found.level is None or found.level < found.newest:
