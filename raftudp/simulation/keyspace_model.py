@@ -67,7 +67,7 @@ class KeyspaceModel:
         self._is_enabled = False
         self.offset = 0
         self.epoch = 1
-        self._leases: dict[int, int] = {}
+        self.leases: dict[int, int] = {}
         """The index of the latest renewal of each."""
         self._lease = 0
         """The lease of the key that is being written."""
@@ -122,12 +122,12 @@ class KeyspaceModel:
             case commands.DeletePrefix(prefix):
                 self._delete([key for key in self.keys if key.startswith(prefix)], index)
             case commands.GrantLease(lease):
-                self._leases.setdefault(lease, index)
-            case commands.KeepLease(lease) if lease in self._leases:
-                self._leases[lease] = index
+                self.leases.setdefault(lease, index)
+            case commands.KeepLease(lease) if lease in self.leases:
+                self.leases[lease] = index
             case commands.RevokeLease(lease):
                 self._end_lease(lease, index)
-            case commands.ExpireLease(lease, at) if self._leases.get(lease) == at:
+            case commands.ExpireLease(lease, at) if self.leases.get(lease) == at:
                 self.expiries.setdefault(lease, []).append(index)
                 self._end_lease(lease, index)
             case commands.AdvanceEpoch(minimum, epoch, confirmed) if epoch > self.epoch:
@@ -150,7 +150,7 @@ class KeyspaceModel:
 
     def switch(self, switched: Switched) -> dict[bytes, KeyValue | None]:
         """Replace the keys and leases by those of a restore. Returns the changed keys."""
-        index, leases = switched.index, switched.contents.leases
+        index = switched.index
         if (minimum := switched.revision_minimum(index + self.offset)) is not None:
             self._advance(index, minimum, 1)
         changes = switched.changes(index + self.offset)
@@ -158,8 +158,10 @@ class KeyspaceModel:
             self.events.append((index + self.offset, key, item, self.keys.pop(key, None)))
             if item is not None:
                 self.keys[key], self._written_at[key] = item, index
-        self.replaced_leases |= self._leases.keys() - leases
-        self._leases = dict.fromkeys(leases, index)
+        for lease in sorted(switched.living - switched.staying_leases):
+            del self.leases[lease]
+        self.leases.update(dict.fromkeys(sorted(switched.returning_leases), index))
+        self.replaced_leases |= switched.living - self.leases.keys()
         self.switches.append(switched)
         self.note_moment(index)
         return changes
@@ -168,9 +170,19 @@ class KeyspaceModel:
         """Whether a lease has expired up to a log index. An expiry does not count if a restore had
         undone it when the lease was renewed.
         """
-        restored = [one.index for one in self.switches if lease in one.contents.leases]
+        restored = [one.index for one in self.switches if lease in one.returning_leases]
         since = max((index for index in restored if index <= renewed_at), default=0)
         return any(since < index <= up_to for index in self.expiries.get(lease, ()))
+
+    def was_replaced(self, lease: int, first: int, last: int) -> bool:
+        """Whether a restore had ended a lease at all log indexes from `first` to `last`."""
+        is_ended = False
+        for one in self.switches:
+            if one.index <= last and lease in one.returning_leases:
+                is_ended = False
+            elif one.index <= first and lease in one.living - one.staying_leases:
+                is_ended = True
+        return is_ended
 
     def _is_permitted(self, operation: commands.Txn | commands.RevokeLease) -> bool:
         within, leases = operation.within, {*_leases_of(operation)} - {0}
@@ -182,7 +194,7 @@ class KeyspaceModel:
         before, now = self.keys.get(key), index + self.offset
         if (before and before.value) != expected:
             return
-        if lease and lease not in self._leases:
+        if lease and lease not in self.leases:
             self._delete([key] if before else [], index)
             return
         modified = min(kept or now, now)
@@ -209,7 +221,7 @@ class KeyspaceModel:
         return sorted(key for key in self.keys if self._written_at[key] > index)
 
     def _end_lease(self, lease: int, index: int) -> None:
-        if self._leases.pop(lease, None) is not None:
+        if self.leases.pop(lease, None) is not None:
             self._delete([key for key, item in self.keys.items() if item.lease == lease], index)
 
     def _delete(self, keys: list[bytes], index: int) -> None:
@@ -222,7 +234,7 @@ class KeyspaceModel:
         steps = list(_steps(branches, keys, succeeded))
         for step in steps:
             if isinstance(step, commands.PutKey) and (
-                (step.lease and step.lease not in self._leases)
+                (step.lease and step.lease not in self.leases)
                 or ((step.keeps_value or step.keeps_lease) and step.key not in keys)
             ):
                 return None

@@ -45,6 +45,8 @@ class Observations:
     highest: dict[bytes, int] = field(default_factory=dict)
     """The highest revision, by the ID of the cluster."""
     checks: list[tuple[Cluster, _Check]] = field(default_factory=list)
+    log_checks: list[tuple[Cluster, Callable[[Model], None]]] = field(default_factory=list)
+    """Those that need the whole model."""
     may_advance: bool = False
     """Whether a user may still advance the revisions, as the previous release's restore does."""
     told: list[Told] = field(default_factory=list)
@@ -58,6 +60,8 @@ class Observations:
         """Raise Violation unless the committed logs explain all answers."""
         for cluster, check in self.checks:
             check(models[cluster].keyspace)
+        for cluster, log_check in self.log_checks:
+            log_check(models[cluster])
         for cluster, before, after, result in self.reads:
             models[cluster].restores.check_open(before, after, result)
         if self.stale_renewals:
@@ -252,7 +256,7 @@ class KeyspaceUser(CoroutineCaller):
 
     async def _renew(self, ttl_s: int, *, in_log: bool = False) -> None:
         """A lease is renewed at the leader, or by a command of the log."""
-        renew = self._renew_in_log if in_log else self._space.keep_alive
+        renew = self._renew_in_log if in_log else self._renew_at_leader
         lease = self._lease
         try:
             await self._expect_life(renew(lease), ttl_s)
@@ -260,6 +264,9 @@ class KeyspaceUser(CoroutineCaller):
             self._lease, cluster = 0, self._answered_by[-1]
             if cluster is not None and self._granted == (lease, cluster):
                 self._seen.checks.append((cluster, _check_of_end(lease)))
+
+    async def _renew_at_leader(self, lease: int) -> api.LeaseInfo:
+        return await self._space.keep_alive(lease)
 
     async def _renew_in_log(self, lease: int) -> api.LeaseInfo:
         result = renewed_in_log(lease, await self._result_of(KeepLease(lease), self._timeout_s))
@@ -278,7 +285,9 @@ class KeyspaceUser(CoroutineCaller):
             if self._checks.clock_jumped_us < sent_us:
                 at_end.append(self._checks.moment())
 
-        def check(model: KeyspaceModel, _result: object, _before: int, after: int) -> None:
+        def check(model: KeyspaceModel, _result: object, before: int, after: int) -> None:
+            if model.was_replaced(lease, before, after):
+                raise Violation("lease", f"{self.name} has renewed a lease that a restore ended")
             for moment in at_end:
                 if moment.cluster == cluster and model.has_expired(lease, after, moment.committed):
                     text = f"ended within {ttl_s} s of its renewal at {sent_us} µs"

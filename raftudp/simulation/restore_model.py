@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from bisect import bisect_right
-from collections.abc import Callable, Container
+from collections.abc import Callable, Collection, Container
 from dataclasses import dataclass
 from operator import itemgetter
 from typing import Final
@@ -17,6 +17,7 @@ from raftudp.store.keys import commands as keyspace
 from raftudp.store.keys.records import KeyValue
 from raftudp.store.restores.commands import (
     BeginRestore,
+    LeaseRule,
     RestoreBlock,
     RestoreOperation,
     Source,
@@ -45,11 +46,47 @@ class Switched:
     was_closed: bool
     revoked: frozenset[bytes]
     """The tokens that were deleted during the restore."""
+    living: frozenset[int]
+    """The leases just before the switch."""
+
+    @property
+    def rule(self) -> LeaseRule:
+        """The value of `--leases`."""
+        return self.begin.keeping.leases
 
     def keeps(self, key: bytes) -> bool:
         """Whether an earlier key outlasts the restore."""
+        if key not in self.earlier:
+            return False
+        is_held = self.earlier[key].lease in self.living and self.rule is not LeaseRule.BACKUP
         keeps_reserved = self.begin.source is Source.ETCD or key in self.earlier_timed
-        return key in self.earlier and key.startswith(RESERVED if keeps_reserved else NO_DATA)
+        is_own = key.startswith(RESERVED if keeps_reserved else NO_DATA)
+        return is_held or is_own or self._is_left_alone(key)
+
+    def _is_left_alone(self, key: bytes) -> bool:
+        return key.startswith(self.begin.keeping.prefixes) and not key.startswith(RESERVED)
+
+    @property
+    def staying_leases(self) -> frozenset[int]:
+        """The leases that go on as if there was no restore."""
+        if self.rule is not LeaseRule.BACKUP:
+            return self.living
+        return self.living & {one.lease for one in self.earlier.values() if self.keeps(one.key)}
+
+    @property
+    def returning_leases(self) -> set[int]:
+        """The leases that come back from the backup."""
+        saved = () if self.rule is LeaseRule.NONE else self.contents.leases
+        return {*saved} - self.staying_leases
+
+    def _comes_back(self, saved: KeyValue) -> bool:
+        if saved.key in self.revoked or self._is_left_alone(saved.key):
+            return False
+        if not saved.lease or self.rule is LeaseRule.BACKUP:
+            return True
+        _, slash, last = saved.key.decode("latin-1").rpartition("/")
+        is_in_queue = slash and last in (f"{saved.lease:x}", str(saved.lease))
+        return saved.lease in self.returning_leases and not is_in_queue
 
     def revision_minimum(self, next_revision: int) -> int | None:
         """The least revision of the switch. None if revisions simply go on."""
@@ -63,7 +100,7 @@ class Switched:
         for key, saved in self.contents.keys.items():
             if key.startswith(RESERVED) and key in self.contents.timed:
                 continue  # its process belongs to the past
-            if key in self.revoked:
+            if not self._comes_back(saved):
                 continue
             if self.keeps(key):
                 if key.startswith(LOGINS):
@@ -102,10 +139,11 @@ class RestoreModel:
         self,
         keys: dict[bytes, KeyValue],
         timed: Container[bytes],
+        leases: Collection[int],
         switch: Callable[[Switched], None],
     ) -> None:
-        """`keys` and `timed` always have the present keys. `switch` replaces them."""
-        self._keys, self._timed, self._switch = keys, timed, switch
+        """`keys`, `timed` and `leases` are always the present ones. `switch` replaces them."""
+        self._keys, self._timed, self._leases, self._switch = keys, timed, leases, switch
         self._pending: BeginRestore | None = None
         self._blocks: dict[int, RestoreBlock] = {}
         self._revoked: frozenset[bytes] = frozenset()
@@ -169,11 +207,8 @@ class RestoreModel:
                 return Outcome.DIFFERENT
             contents = contents_of(one for number in numbers for one in self._blocks[number].slices)
             earlier = dict(self._keys), frozenset(key for key in self._keys if key in self._timed)
-            self.switches.append(
-                Switched(
-                    index, begin, operation, contents, *earlier, self._is_closed, self._revoked
-                )
-            )
+            state = *earlier, self._is_closed, self._revoked, frozenset(self._leases)
+            self.switches.append(Switched(index, begin, operation, contents, *state))
             self._switch(self.switches[-1])
         self._revoked = frozenset()
         self._continue_with(None, index, is_closed=False)

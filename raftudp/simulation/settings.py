@@ -182,6 +182,8 @@ class DrawnFaults(NamedTuple):
     """The fraction of the clients' values that need several datagrams."""
     burst: float = 0.0
     """The probability that a datagram takes as long as the one that left just before it."""
+    switch_us: int = 0
+    """The switch of a restore takes up to so much longer, for each process another time."""
 
 
 def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
@@ -234,6 +236,7 @@ def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
         processor=own["slow-processors"].choice(SLOW_PROCESSORS) if is_slow else Processor(),
         large_share=own["large-commands"].choice((0.3, 0.8)) if is_large else LARGE_SHARE,
         burst=own["bursts"].choice((0.6, 0.9)) if "bursts" in faults else 0.0,
+        switch_us=own["restores"].choice((0, 500_000, 3_000_000)) if "restores" in faults else 0,
     )
 
 

@@ -86,7 +86,9 @@ class Model:
         """For each key with a time to live, the index of its latest renewal."""
         self._latest_token = 0
         self.keyspace = KeyspaceModel(self._change)
-        self.restores = RestoreModel(self.keyspace.keys, self._renewals, self._switch)
+        self.restores = RestoreModel(
+            self.keyspace.keys, self._renewals, self.keyspace.leases, self._switch
+        )
         self.restored_revisions: dict[tuple[bytes, int], int] = {}
         """By key and index of the switch. The keys of etcd keep their revisions."""
         self.first_expiries: dict[int, int] = {}
@@ -295,6 +297,11 @@ class Model:
             for index, (operation, _) in self.applied.items()
             if isinstance(operation, Call)
         }
+
+    @property
+    def timed_keys(self) -> list[bytes]:
+        """The final keys with a time to live of their own, in order."""
+        return sorted(self._renewals)
 
     def contents(self) -> dict[bytes, tuple[int, bytes]]:
         """The final keys, with revisions and values."""

@@ -58,6 +58,7 @@ from raftudp.simulation.process import Environment, Process, ProcessTransport
 from raftudp.simulation.recording import recorded
 from raftudp.simulation.restores.checks import with_restores
 from raftudp.simulation.restores.fault import Restores
+from raftudp.simulation.restores.holders import HOLDERS, Holder
 from raftudp.simulation.settings import (
     BODY_BYTES,
     FAULTS,
@@ -81,6 +82,7 @@ from raftudp.simulation.transport import (
 )
 from raftudp.simulation.watchers import Watcher
 from raftudp.simulation.witness import Model, check_history, check_watch, revisions_told
+from raftudp.store.keys.leases import lease_id
 from raftudp.store.keys.records import key_value_of
 from raftudp.timeline.page import Timeline
 from raftudp.wire.envelope import KeyRing
@@ -324,6 +326,8 @@ class World:
             upgrade.start(safety_us // 3)
         if "restores" in self.drawn_faults.faults:
             self.restores.start()
+            if "full-stores" not in self.drawn_faults.faults:
+                self.start_holders()
         self.schedule.run_until(self.schedule.now_us + safety_us)
         upgrade.stop()
         nemesis.stop()
@@ -430,6 +434,17 @@ class World:
             crowd = Crowd(f"crowd-{i}", self._new_environment(names), self.checks)
             self._callers[crowd.name] = crowd
             self.crowds.append(crowd)
+
+    def start_holders(self) -> list[Holder]:
+        """Start a client for each way to renew a lock."""
+        names = NAMES if "scaling" in self.drawn_faults.faults else tuple(self.pods.wanted)
+        holders: list[Holder] = [
+            kind(f"holder-{i}", self._new_environment(names), self.checks, self._observations)
+            for i, kind in enumerate(HOLDERS)
+        ]
+        self._keyspace_users += holders
+        self._callers.update((one.name, one) for one in holders)
+        return holders
 
     def start_bystander(self, until_us: int) -> None:
         """Start a client whose requests must all be served in time."""
@@ -570,7 +585,10 @@ class World:
         for crowd in self.crowds:
             for cluster, check_answer in crowd.answer_checks:
                 check_answer(models[cluster])
-        model = models[newest.cluster]
+        self._check_stores(models[newest.cluster])
+        return self._outcome(done, self._search(done))
+
+    def _check_stores(self, model: Model) -> None:
         contents = model.contents()
         for process in self.pods.running():
             for key in sorted(model.changes):
@@ -581,7 +599,11 @@ class World:
             records = process.state_machine.store.records.items()
             if {key: key_value_of(key, record) for key, record in records} != model.keyspace.keys:
                 raise Violation("store", f"{process.name} holds other versions or leases")
-        return self._outcome(done, self._search(done))
+            store = process.state_machine.store
+            leases = {lease_id(name) for name, _ in store.leases.times.records.items()}
+            timed = [key for key, _ in store.ttls.records.items()]
+            if (leases, timed) != ({*model.keyspace.leases}, model.timed_keys):
+                raise Violation("store", f"{process.name} has timers for {sorted(leases)}, {timed}")
 
     def _check_machine(self, models: Mapping[Cluster, Model], done: Sequence[Done]) -> None:
         """Check what the user's own state machine answered in each epoch."""

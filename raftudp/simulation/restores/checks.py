@@ -14,7 +14,7 @@ from raftudp.simulation.restores.commands import RestoreCommand, SentCommand, Si
 from raftudp.simulation.restores.files import ETCD_NAME, SimulatedBackup
 from raftudp.simulation.witness import Model
 from raftudp.store.commands import Outcome
-from raftudp.store.restores.commands import SwitchRestore
+from raftudp.store.restores.commands import LeaseRule, SwitchRestore
 
 
 def check_commands(commands: Sequence[SimulatedCommand], models: Mapping[Cluster, Model]) -> None:
@@ -27,6 +27,7 @@ def check_commands(commands: Sequence[SimulatedCommand], models: Mapping[Cluster
     for model in models.values():
         for switched in model.restores.switches:
             _check_whole_file(by_id[switched.begin.restore_id], switched)
+            _check_options(by_id[switched.begin.restore_id], switched)
     for command in commands:
         for file in command.fetched:
             _check_backup(file, models[file.facts.cluster])
@@ -78,6 +79,18 @@ def _check_whole_file(command: RestoreCommand, switched: Switched) -> None:
         raise Violation("whole file", f"{command.name} has restored {switched}, and not {wanted}")
 
 
+def _check_options(command: RestoreCommand, switched: Switched) -> None:
+    """The switch has the options of its command, or the defaults that the manual names."""
+    options, rule = command.options, command.options.leases
+    if rule is None:
+        is_in_use = not switched.was_closed and command.file.facts.etcd is None
+        rule = LeaseRule.LIVE if is_in_use else LeaseRule.BACKUP
+    has_leases = switched.living or switched.contents.leases
+    keeping = switched.begin.keeping
+    if keeping.prefixes != options.kept_prefixes or (has_leases and keeping.leases is not rule):
+        raise Violation("restore options", f"{command.name} has used {keeping} for {options}")
+
+
 def _check_saved(command: RestoreCommand, switched: Switched, cluster: Cluster) -> None:
     """Each value that the switch replaces is in the saved data."""
     files = [command.file] if command.saved is None else [command.file, command.saved]
@@ -117,6 +130,8 @@ def _switch_of(command: RestoreCommand, process: int, keys: list[bytes]) -> Iter
                 KnownEffect.DONE if is_done else KnownEffect.UNKNOWN,
             )
             for key in keys:
+                if key.startswith(command.options.kept_prefixes):
+                    continue
                 if (item := command.file.contents.keys.get(key)) is None:
                     yield Recorded(process, OperationKind.DELETE, key, None, None, *end)
                 else:

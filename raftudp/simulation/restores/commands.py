@@ -19,7 +19,6 @@ from raftudp.client.requests import Administer, Operation, Question
 from raftudp.client.results import Fetched, RestoreResult, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import BackupError, ClientError, NotDone, RestoreInProgress
-from raftudp.feature_level import RESTORES
 from raftudp.limits import TTL_MS_MINIMUM
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.instance_state import Moment
@@ -27,7 +26,7 @@ from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment
 from raftudp.simulation.coroutine_caller import CoroutineCaller, suspend
 from raftudp.simulation.keyspace_users import SECOND_US_MINIMUM
 from raftudp.simulation.restores.files import SimulatedBackup
-from raftudp.store.commands import Outcome, RenewTtl
+from raftudp.store.commands import Outcome, RenewTtl, level_of
 from raftudp.store.keys.visibility import RESTORE_LOCK
 from raftudp.store.restores.commands import (
     CancelRestore,
@@ -168,13 +167,16 @@ class CancelCommand(SimulatedCommand):
         await self._execute(CancelRestore())
 
 
-class RestoreOptions(NamedTuple):
+class CommandOptions(NamedTuple):
     """How a restore is run."""
 
     is_new: bool = False
     is_pending: bool = False
     keys_only: bool = False
-    """These three are as in `RestoreSteps`."""
+    leases: LeaseRule | None = None
+    kept_prefixes: tuple[bytes, ...] = ()
+    can_keep: bool = True
+    """These are as in `RestoreSteps`."""
     window: int = 1
     """The number of blocks that are on their way at once."""
     omits_block: bool = False
@@ -190,7 +192,7 @@ class RestoreCommand(SimulatedCommand):
         environment: CallerEnvironment,
         checks: Checks,
         file: SimulatedBackup,
-        options: RestoreOptions,
+        options: CommandOptions,
     ) -> None:
         super().__init__(name, environment, checks)
         self.file, self.options = file, options
@@ -264,7 +266,10 @@ class RestoreCommand(SimulatedCommand):
             self.file,
             cluster_id,
             self.restore_id,
-            options=restore_steps.RestoreOptions(options.keys_only, LeaseRule.BACKUP),
+            options=restore_steps.RestoreOptions(
+                options.keys_only, options.leases, options.kept_prefixes
+            ),
+            can_keep=options.can_keep,
             block_bytes=BLOCK_BYTES,
         )
         steps = self._restore.run(is_new=options.is_new, is_pending=options.is_pending)
@@ -296,7 +301,7 @@ class RestoreCommand(SimulatedCommand):
                 return await self._execute(step)
             case _:
                 await self._hold_lock()
-                await self._call(Administer(None, ForceLevel(RESTORES)))
+                await self._call(Administer(None, ForceLevel(level_of(step))))
                 return await self._execute(step)
         return None
 

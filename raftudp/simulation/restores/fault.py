@@ -20,14 +20,14 @@ from raftudp.simulation.restores.checks import check_commands
 from raftudp.simulation.restores.commands import (
     BackupCommand,
     CancelCommand,
+    CommandOptions,
     RestoreCommand,
-    RestoreOptions,
     SimulatedCommand,
 )
 from raftudp.simulation.restores.users import AccessServer, Reader, RestoreUser
 from raftudp.simulation.witness import Model
 from raftudp.store.commands import Outcome
-from raftudp.store.restores.commands import CancelRestore, Source
+from raftudp.store.restores.commands import CancelRestore, LeaseRule, Source
 
 INTERVAL_US: Final = 1_500_000
 """The longest time between two decisions."""
@@ -35,6 +35,7 @@ PAUSE_US: Final = 3_000_000
 """The longest pause of a command. Its lock ends earlier."""
 STEPS: Final = 18
 """About as many as a restore has."""
+KEPT_PREFIXES: Final = (b"e", b"e1", b"g", b"k1", b"q/", b"r", b"t", b"x-")
 _COUNTED_AS: Final = {
     Source.SAME_CLUSTER: "restores_of_same_cluster",
     Source.OTHER_CLUSTER: "restores_of_other_cluster",
@@ -90,8 +91,8 @@ class Restores:
         return command
 
     def restore(self, file: files.SimulatedBackup, **options: Any) -> RestoreCommand:
-        """Start a restore, with these fields of `RestoreOptions`."""
-        chosen = RestoreOptions(is_pending=self.is_pending, **options)
+        """Start a restore, with these fields of `CommandOptions`."""
+        chosen = CommandOptions(is_pending=self.is_pending, **options)
         self._latest = self.run(partial(RestoreCommand, file=file, options=chosen))
         return self._latest
 
@@ -163,6 +164,9 @@ class Restores:
             file,
             is_new=not is_own and random.random() < 0.2,  # clients may have been faster
             keys_only=not is_own or random.random() < 0.2,
+            leases=random.choice((None, None, *LeaseRule)),
+            kept_prefixes=tuple(random.sample(KEPT_PREFIXES, random.choice((0, 0, 1, 3)))),
+            can_keep=not self._pods.outdated,
             window=random.choice((1, 1, 4)),
             omits_block=self._is_active and random.random() < 0.08,
         )

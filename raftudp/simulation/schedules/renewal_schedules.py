@@ -27,7 +27,7 @@ def renewals_behind_a_long_command(seed: int) -> None:
     """
     with CrowdedWorld(3, seed) as world:
         world.create_cluster()
-        caller = _Caller(world._new_environment([one.name for one in world.pods.running()]))
+        caller = ScriptedCaller(world._new_environment([one.name for one in world.pods.running()]))
         world._callers[caller.name] = caller
         caller.send(Put(TOKEN, b""), GrantLease(KEPT, TTL_MS), GrantLease(REVOKED, TTL_MS))
         world.run_until(lambda: len(caller.results) == 3)
@@ -46,12 +46,15 @@ def renewals_behind_a_long_command(seed: int) -> None:
             raise Violation("keyspace", f"the read of a removed token got {found}")
 
 
-class _Caller(SimulatedCaller):
+class ScriptedCaller(SimulatedCaller):
+    """Sends what a schedule tells it to, and keeps the results."""
+
     def __init__(self, environment: CallerEnvironment) -> None:
         super().__init__("renewer", environment)
         self.results: dict[int, Value | ClientError] = {}
 
     def send(self, *operations: Operation) -> list[int]:
+        """Send all at once. Returns their keys in `results`."""
         now_us = self._schedule.now_us
         handles = [self._session.submit(one, now_us, now_us + TIMEOUT_US) for one in operations]
         self._settle()

@@ -1,0 +1,195 @@
+"""Clients that keep renewing a lock. During a long switch, the leader answers them in advance."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Final
+
+from raftudp.client import keys as api
+from raftudp.client.requests import Get, Operation, Question
+from raftudp.client.results import Found, Renewed, Transacted, Value
+from raftudp.errors import ClientError
+from raftudp.limits import LOCK_PREFIX
+from raftudp.simulation.checks.instance_state import Moment
+from raftudp.simulation.checks.rising_revisions import Told
+from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.keyspace_model import KeysAt, KeyspaceModel, select
+from raftudp.simulation.keyspace_users import KeyspaceUser
+from raftudp.simulation.witness import Model
+from raftudp.store.commands import Outcome, PutWithTtl, RenewTtl
+from raftudp.store.restores.commands import LeaseRule
+from raftudp.wire.client_messages import LifetimeAnswer, LifetimeRequest
+
+TTL_S: Final = 2
+TTL_MS: Final = 1_000 * TTL_S
+RENEWAL_US: Final = 300_000
+"""The longest time between two renewals."""
+
+
+class Holder(KeyspaceUser):
+    """Takes a lock, and renews it."""
+
+    is_steady = False
+    """Otherwise it now and then gives the lock up."""
+    renewed_us = 0
+    """When it sent the latest renewal that was confirmed."""
+    paused_until_us = 0
+    losses = 0
+    """How often a renewal has failed."""
+
+    @abstractmethod
+    async def _act(self) -> None:
+        """Hold the lock once."""
+
+    async def _keep(self, renew: Callable[[], Awaitable[bool]]) -> None:
+        while not self._is_finishing and (self.is_steady or self._random.random() > 0.05):
+            sent_us = self._schedule.now_us
+            if sent_us >= self.paused_until_us:
+                if not await renew():
+                    self.losses += 1
+                    return
+                self.renewed_us = sent_us
+            await self._sleep(self._random.randrange(RENEWAL_US))
+
+
+class EtcdHolder(Holder):
+    """Uses one of etcd's locks: each caller writes NAME/LEASE-ID, and the oldest key wins."""
+
+    queue = b"q"
+
+    async def _act(self) -> None:
+        await self._grant(TTL_S)
+        key = b"%b/%x" % (self.queue, self._lease)
+        await self._space.put(api.PutKey(key, self._new_value(), self._lease))
+        waiting = api.Range(self.queue + b"/", self.queue + b"0")
+        while not self._is_finishing and await self._renew_lease():
+            began = self._checks.moment()
+            items = (await self._space.range(waiting)).items
+            if key not in [item.key for item in items]:
+                return
+            if min(items, key=lambda item: item.create_revision).key == key:
+                await self._keep(partial(self._renew_lock, key, waiting, began))
+                # The lease stays for a while, so a backup may have a key that it has lost.
+                await self._space.txn(api.Txn((), (api.DeleteRange(key, b""),), ()))
+                return
+            await self._sleep(RENEWAL_US)
+
+    async def _renew_lease(self) -> bool:
+        await self._renew(TTL_S)
+        return bool(self._lease)
+
+    async def _renew_at_leader(self, lease: int) -> api.LeaseInfo:
+        """Like the server for etcd's API, it asks again until the leader knows the answer."""
+        while (result := (await self._space.renew([lease])).get(lease)) is None:
+            await self._sleep(RENEWAL_US // 6)
+        if isinstance(result, ClientError):
+            raise result
+        if not result.ttl:
+            raise api.LeaseNotFound
+        return result
+
+    async def _renew_lock(self, key: bytes, waiting: api.Range, began: Moment) -> bool:
+        lease, now = self._lease, self._checks.moment()
+
+        def check(model: KeyspaceModel) -> None:
+            replaced = [s.index for s in model.switches if s.rule is LeaseRule.BACKUP]
+            ends = (*replaced, *model.expiries.get(lease, ()))
+            if any(began.committed < index <= now.committed for index in ends):
+                return  # `_expect_life` checks that no lease expires early
+            items = select(model.between(now.committed, now.committed)[0].keys, *waiting[:2])
+            if not items or min(items, key=lambda item: item.create_revision).key != key:
+                raise Violation("lock", f"{self.name} holds {key!r}, but the queue is {items}")
+
+        if not await self._renew_lease():
+            return False
+        if now.cluster is not None and began.cluster == now.cluster == self._answered_by[-1]:
+            self._seen.checks.append((now.cluster, check))
+        return True
+
+
+class LoggingEtcdHolder(EtcdHolder):
+    """The same with `KeepLease`."""
+
+    async def _renew_lease(self) -> bool:
+        await self._renew(TTL_S, in_log=True)
+        return bool(self._lease)
+
+
+class LockHolder(Holder):
+    """Has one of raftudp's locks for itself, and renews it as the Python client does."""
+
+    @property
+    def key(self) -> bytes:
+        """Of its lock."""
+        return LOCK_PREFIX + self.name.encode()
+
+    async def _act(self) -> None:
+        if await self._call(PutWithTtl(self.key, self._new_value(), TTL_MS, 0, 1)):
+            found = await self._call(Get(self.key))
+            if isinstance(found, Found) and found.item is not None:
+                await self._keep(partial(self._renew_lock, found.item.value))
+        await self._sleep(RENEWAL_US)
+
+    async def _renew_lock(self, value: bytes) -> bool:
+        return bool(await self._call(RenewTtl(self.key, value, TTL_MS)))
+
+    async def _call(self, operation: Operation) -> Value:
+        """Raises ClientError. Each answer is compared with the log later."""
+        began, invoked_us, seen = self._checks.moment(), self._schedule.now_us, self._seen
+        result = await self._result_of(operation)
+        if isinstance(result, ClientError):
+            raise result
+        record = self._checks.epoch_record(self._answered_by.pop())
+        if record is None or not isinstance(result, Found | Renewed | Transacted):
+            return result
+        cluster = record.cluster
+        indexes = began.committed if began.cluster == cluster else 0, len(record.committed)
+        if isinstance(result, Found):
+            revision, check = result.applied_index, partial(_check_get, self.key, result, *indexes)
+        else:
+            revision, check = result.revision, partial(_check_write, result, *indexes)
+        seen.log_checks.append((cluster, check))
+        seen.told.append(Told(revision, False, invoked_us, self._schedule.now_us, result))
+        seen.highest[cluster.cluster_id] = max(revision, seen.highest.get(cluster.cluster_id, 0))
+        return result
+
+
+class GatewayHolder(LockHolder):
+    """Renews as the gateway does: it reads the lock and its lifetime, and writes it again."""
+
+    async def _renew_lock(self, value: bytes) -> bool:
+        found = await self._call(Get(self.key))
+        if not isinstance(found, Found) or found.item is None or found.item.value != value:
+            return False
+        lifetime = await self._call(Question(LifetimeRequest(0, self.key)))
+        assert isinstance(lifetime, LifetimeAnswer)
+        again = PutWithTtl(self.key, value, TTL_MS, found.item.revision, None)
+        return bool(lifetime.left_us and await self._call(again))
+
+
+HOLDERS: Final = (EtcdHolder, LoggingEtcdHolder, LockHolder, GatewayHolder)
+
+
+def _check_get(key: bytes, found: Found, before: int, after: int, model: Model) -> None:
+    def has_item(moment: KeysAt) -> bool:
+        item, told = moment.keys.get(key), found.item
+        if item is None or told is None:
+            return item is None and told is None
+        return (item.value, item.mod_revision) == (told.value, told.revision)
+
+    named = model.keyspace.at_revision(found.applied_index)
+    if not (has_item(named) and any(map(has_item, model.keyspace.between(before, after)))):
+        raise Violation("renewal", f"{found} is not the lock between {before} and {after}")
+
+
+def _check_write(result: Renewed | Transacted, before: int, after: int, model: Model) -> None:
+    index = model.indexes.get(result.request_id, 0)
+    if not before < index <= after:
+        raise Violation("renewal", f"{result} was not executed between {before} and {after}")
+    if result.done != (model.applied[index][1] is Outcome.DONE):
+        raise Violation("renewal", f"{result}: the log has {model.applied[index]}")
+    revision, is_change = model.revision_of(index), result.done and isinstance(result, Transacted)
+    if result.revision > revision or (is_change and result.revision != revision):
+        raise Violation("revision", f"{result}: its entry has the revision {revision}")

@@ -1,0 +1,42 @@
+"""Lets the switch of a small store take as long as that of a large one."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.simulation.checks.violations import Violation
+from raftudp.store.commands import Outcome
+from raftudp.store.restores.commands import SwitchRestore
+from raftudp.store.restores.pending import PendingRestore
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.work import Steps
+
+_STEP_WORK: Final = 256
+
+
+class LongSwitchState(ReplicatedState):
+    """The real state machine, with additional work in each switch."""
+
+    switch_work = 0
+    """How much is added. A schedule may change it during a switch."""
+
+    @property
+    def is_switching(self) -> bool:
+        """Whether it is building the store of a restore."""
+        return self.restore is not None and self.restore.new_store is not None
+
+    def _switch(self, restore: PendingRestore, switch: SwitchRestore, index: int) -> Steps[Outcome]:
+        steps, added = super()._switch(restore, switch, index), 0
+        least = max(self.ttls.latest_token, switch.latest_token)
+        try:
+            while True:
+                yield next(steps)
+                while self.is_switching and added < self.switch_work:
+                    added += _STEP_WORK
+                    yield _STEP_WORK
+        except StopIteration as end:
+            outcome: Outcome = end.value
+        # Clients would rarely notice, because tokens also rise with the time of day.
+        if outcome is Outcome.DONE and (token := self.ttls.latest_token) < least:
+            raise Violation("token", f"the switch at {index} has a counter of {token}, not {least}")
+        return outcome

@@ -1,0 +1,185 @@
+"""Schedules in which locks and leases meet a restore. They end with all checks of a random run."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Any, Final
+
+from raftudp.client.requests import Operation
+from raftudp.errors import ClientError
+from raftudp.limits import LOCK_PREFIX
+from raftudp.simulation.checks.rising_revisions import Told
+from raftudp.simulation.checks.violations import Stuck, Violation
+from raftudp.simulation.process import Process
+from raftudp.simulation.restores.commands import BackupCommand
+from raftudp.simulation.restores.holders import TTL_S, EtcdHolder, Holder, LockHolder
+from raftudp.simulation.schedules.renewal_schedules import ScriptedCaller
+from raftudp.simulation.schedules.restore_schedules import RestoreWorld
+from raftudp.simulation.simulated_clock import MILLION
+from raftudp.store.commands import Delete, Put, PutWithTtl, Transaction
+from raftudp.store.keys.commands import GrantLease, PutKey, RevokeLease, Txn
+from raftudp.store.restores.commands import LeaseRule, Source
+
+HOUR_MS: Final = 3_600_000
+OLD, ENDED, NEW, WITHOUT_KEYS = 26, 27, 28, 29
+"""Leases. The backup has the first two. All but the second live at the switch."""
+OTHER_LOCK: Final = LOCK_PREFIX + b"other"
+ENDLESS: Final = 2**60
+
+
+class HolderWorld(RestoreWorld):
+    """Only the schedule and the holders write."""
+
+    def __init__(self, seed: int) -> None:
+        super().__init__(seed, is_in_use=False)
+        self.caller = ScriptedCaller(self._new_environment(self.names))
+        self._callers[self.caller.name] = self.caller
+        self.holders: Sequence[Holder] = ()
+
+    def execute(self, *operations: Operation) -> None:
+        """One after the other."""
+        results = self.caller.results
+        for operation in operations:
+            (handle,) = self.caller.send(operation)
+            self.run_until(partial(results.__contains__, handle), step_us=1_000)
+            assert not isinstance(results[handle], ClientError), results[handle]
+
+    def back_up(self) -> None:
+        """Make a backup. Its keys are compared with the model."""
+        self.restores.run(BackupCommand)
+        self.wait_for_commands()
+
+    def begin_switch(self, leases: LeaseRule | None = None) -> None:
+        """Each holder takes a lock after the backup. The switch lasts until `end_switch`."""
+        self.back_up()
+        self.holders = self.start_holders()
+        for holder in self.holders:
+            holder.is_steady = True
+            if isinstance(holder, EtcdHolder):
+                holder.queue = holder.name.encode()
+        self.execute(Put(b"data", b""), PutWithTtl(OTHER_LOCK, b"", HOUR_MS, 0, None))
+        self.run_until(lambda: all(one.renewed_us for one in self.holders), step_us=10_000)
+        replicas = [one.state_machine for one in self.pods.running()]
+        for replica in replicas:
+            replica.switch_work = ENDLESS
+        self.restores.restore(self.restores.file_from(Source.SAME_CLUSTER), leases=leases)
+        self.run_until(lambda: all(one.is_switching for one in replicas), step_us=1_000)
+
+    def end_switch(self, *processes: Process) -> None:
+        """At these replicas, or else at all."""
+        for process in processes or self.pods.running():
+            process.state_machine.switch_work = 0
+
+    def require_holding(self, seconds: int) -> None:
+        """Let time pass. No holder may lose its lock, or have to give it up by its own clock."""
+        for _ in range(20 * seconds):
+            self.schedule.run_until(self.schedule.now_us + MILLION // 20)
+            for one in self.holders:
+                if one.losses or self.schedule.now_us > one.renewed_us + TTL_S * MILLION:
+                    raise Violation("holder", f"the {type(one).__name__} has lost its lock")
+
+
+def _leased(lease: int, *keys: bytes) -> Txn:
+    return Txn((), tuple(PutKey(key, b"%d" % lease, lease) for key in keys))
+
+
+def leases_of_each_kind(seed: int, **options: Any) -> None:
+    """Keys change their leases in each way after the backup. `options` are those of the restore."""
+    with HolderWorld(seed) as world:
+        world.execute(
+            *(GrantLease(lease, HOUR_MS) for lease in (OLD, ENDED)),
+            _leased(OLD, b"same", b"released", b"detached", b"lock/%x" % OLD),
+            _leased(ENDED, b"event", b"leader", b"lock/%x" % ENDED, b"lock/%d" % ENDED),
+            _leased(0, b"data", b"attached", b"r/deleted", b"r/changed"),
+            PutWithTtl(b"timed", b"", HOUR_MS, None, None),
+        )
+        world.back_up()
+        world.execute(
+            RevokeLease(ENDED),
+            *(GrantLease(lease, HOUR_MS) for lease in (NEW, WITHOUT_KEYS)),
+            *map(Delete, (b"released", b"lock/%x" % OLD, b"r/deleted")),
+            *(Put(key, b"new") for key in (b"data", b"detached", b"r/changed", b"raftudp/new")),
+            _leased(NEW, b"leader", b"attached", b"timed", b"lock/%x" % NEW, b"r/leased"),
+            PutWithTtl(b"r/timed", b"", HOUR_MS, None, None),
+        )
+        command = world.restores.restore(world.restores.file_from(Source.SAME_CLUSTER), **options)
+        world.wait_for_commands()
+        if not command.has_succeeded:
+            raise Stuck(f"the restore has ended as {command.stage.name}")
+        world.finish()
+
+
+def no_lease_returns(seed: int) -> None:
+    """The same with `--leases none`."""
+    leases_of_each_kind(seed, leases=LeaseRule.NONE)
+
+
+def only_a_prefix_stays(seed: int) -> None:
+    """The same with `--leases backup --keep r`."""
+    leases_of_each_kind(seed, leases=LeaseRule.BACKUP, kept_prefixes=(b"r",))
+
+
+def long_switch(seed: int) -> None:
+    """The switch takes longer than the locks live. All holders keep them."""
+    with HolderWorld(seed) as world:
+        world.begin_switch()
+        world.require_holding(TTL_S + 1)
+        world.end_switch()
+        world.require_holding(TTL_S + 1)
+        world.finish()
+
+
+def new_leader_in_switch(seed: int) -> None:
+    """The same, but another lock is released and the leader fails during the switch."""
+    with HolderWorld(seed) as world:
+        world.begin_switch()
+        world.caller.send(Transaction(((OTHER_LOCK, b""),), (), (OTHER_LOCK,)))
+        world.require_holding(1)
+        world.leader.pause()
+        world.require_holding(TTL_S + 2)
+        world.end_switch()
+        world.require_holding(1)
+        world.finish()
+
+
+def new_leader_behind_the_old_one(seed: int) -> None:
+    """Only the leader finishes the switch, and it acknowledges a write. Its successor must not tell
+    an earlier revision.
+    """
+    with HolderWorld(seed) as world:
+        world.begin_switch()
+        for holder in world.holders:
+            holder.paused_until_us = world.schedule.now_us + 3 * MILLION // 2
+        world.end_switch(world.leader)
+        world.run_s(1)
+        world.execute(Put(b"data", b"after"))
+        told, now_us = world.leader.state_machine.revision, world.schedule.now_us
+        world._observations.told.append(Told(told, False, now_us, now_us, "the put"))
+        world.leader.pause()
+        world.run_s(2)
+        world.end_switch()
+        world.finish()
+
+
+def expiry_in_switch(seed: int) -> None:
+    """The holders stand still until their expiries are behind the switch. Then they renew."""
+    with HolderWorld(seed) as world:
+        world.begin_switch()
+        for holder in world.holders:
+            holder.paused_until_us = world.schedule.now_us + (TTL_S + 1) * MILLION
+        world.run_s(TTL_S + 2)
+        world.end_switch()
+        world.finish()
+
+
+def locks_end_in_switch(seed: int) -> None:
+    """The switch replaces the leases, and an administrator deletes the other locks behind it."""
+    with HolderWorld(seed) as world:
+        world.begin_switch(LeaseRule.BACKUP)
+        world.caller.send(
+            *(Delete(one.key) for one in world.holders if isinstance(one, LockHolder))
+        )
+        world.run_s(1)
+        world.end_switch()
+        world.finish()
