@@ -388,9 +388,9 @@ def test_backup(start: Start) -> None:
     assert set(map(type, each(cluster, w.BackupSaved(0, TOKEN)))) == {w.BackupNoted}
 
 
-def add_sessions(cluster: MeteredCluster) -> None:
+def add_sessions(cluster: MeteredCluster, full_count: int = 50) -> None:
     results = tuple(number for n in range(1, 1_025) for number in (n, 0, 1))
-    full = [FrozenSession(b"full %11d" % n, 1, 1, results) for n in range(50)]
+    full = [FrozenSession(b"full %11d" % n, 1, 1, results) for n in range(full_count)]
     empty = [FrozenSession(b"none %11d" % n, 1, 1, ()) for n in range(9_000)]
     for node in cluster.cluster.nodes.values():
         node.replica._state_machine._sessions.load(SessionsSlice((*full, *empty)))
@@ -724,6 +724,47 @@ def test_a_restore(start: Start) -> None:
         results = cluster.execute([begin]) + cluster.execute(blocks) + cluster.execute([end])
         assert outcomes(results) == {Outcome.DONE}
     assert len(cluster.store) == len(locks) + blocks[0].records + blocks[-1].records
+
+
+def begin_keeping_switch(cluster: MeteredCluster, *prefixes: bytes) -> Callable[[], list[Any]]:
+    cluster.administer(w.RaiseLevel(LEVEL_SUPPORTED))
+    keeping, sender = r.Keeping(r.LeaseRule.LIVE, prefixes), [cluster.administrator]
+    blocks, state = largest_blocks(), cluster.leader.replica._state_machine
+    for one in (r.BeginRestore(1, "", r.Source.SAME_CLUSTER, 0, 0, False, keeping=keeping), *blocks):
+        assert outcomes(cluster.execute([one], sender)) == {Outcome.DONE}
+    results = cluster.send([cluster.write(*sender, [r.SwitchRestore(1, len(blocks), 0)])], sender)
+    cluster.run_until(lambda: state.restore.new_store is not None)
+    return results
+
+
+@row(r.SwitchRestore)
+def test_a_switch_that_keeps_many_keys(start: Start) -> None:
+    """By a huge lease, among many other leases, and by the most prefixes."""
+    cluster, most = start(), limits.RESTORE_KEPT_PREFIXES_MAXIMUM
+    cluster.add_keys(held := names(b"n", MANY // 5), lease=1)
+    cluster.add_times([*map(lease_name, range(1, MANY // 5))], HOUR_MS, are_leases=True)
+    results = begin_keeping_switch(cluster, *(key(100 * number)[:-2] for number in range(most)))
+    assert outcomes(results()) == {Outcome.DONE}
+    assert len(cluster.store) == len(held) + 100 * most
+
+
+@row(c.RenewTtl, k.KeepLease, w.RenewLeases, w.Read, w.LifetimeRequest)
+def test_renewals_during_a_switch(start: Start) -> None:
+    """A crowd gets each kind of early answer, while the sessions have many results."""
+    cluster, lock = start(CROWD), limits.LOCK_PREFIX + b"large"
+    add_sessions(cluster, full_count=500)
+    taken, _ = cluster.execute(
+        [c.PutWithTtl(lock, bytes(32_000), HOUR_MS, None, None), k.GrantLease(1, HOUR_MS)]
+    )
+    results, before = begin_keeping_switch(cluster, key(0)[:-5]), cluster.store
+    renewals = cluster.ask(cluster.writes([c.RenewTtl(lock, taken.revision, HOUR_MS)] * FEW))
+    assert outcomes(renewals) == {Outcome.DONE}
+    assert not any(one.failure for one in receipts(cluster.execute([k.KeepLease(1)] * CROWD)))
+    assert {one.ttls_ms for one in each(cluster, w.renewal_of(lease_name(1)))} == {(HOUR_MS,)}
+    read = w.Read(False, (w.GetRequest(0, lock),))
+    assert {one.revision for one in each(cluster, read)} == {taken.revision}
+    assert all(one.left_us for one in each(cluster, w.LifetimeRequest(0, lock)))
+    assert cluster.store is before and outcomes(results()) == {Outcome.DONE}
 
 
 # ---- the replica's own work

@@ -10,6 +10,7 @@ from raftudp.store import commands as c
 from raftudp.store import sessions
 from raftudp.store.commands import Operation, Outcome
 from raftudp.store.keys import commands as k
+from raftudp.store.keys.leases import lease_name
 from raftudp.store.restores.commands import Keeping, LeaseRule
 from raftudp.wire import client_messages as w
 from tests.replica.in_memory_cluster import InMemoryClient, only
@@ -133,3 +134,24 @@ def test_a_session_that_expires_behind_the_switch_renews_nothing(
     )
     assert not busy.execute(RENEW) and only(new.take(busy.leader), w.SessionOpened)
     assert only(busy.finish(), w.WriteAnswer).results[0].outcome is Outcome.SESSION_EXPIRED
+
+
+def test_revisions_do_not_fall_between_the_switch_and_a_renewal_behind_it() -> None:
+    """Leases are renewed at once, also while the commands behind the switch are applied."""
+    busy = SwitchingLeader()
+    busy.writer.execute(*[k.KeepLease(7)] * 1_000)
+    for _ in range(6):
+        busy.later()
+    written = only(busy.execute(c.PutWithTtl(*RENEW, None, None)), w.WriteAnswer).results[0]
+    iterate_until(busy.cluster, lambda: busy.state.restore is None)
+    renewal = only(busy.reader.send(busy.leader, w.renewal_of(lease_name(7))), w.RenewalAnswer)
+    assert busy.state.revision < written.revision <= renewal.revision
+
+
+def test_a_repeated_switch_does_not_stop_renewals() -> None:
+    """The command sends it again to a new leader."""
+    busy = SwitchingLeader()
+    busy.leader.replica.service.log_work.clear()
+    busy.writer.execute(SWITCH._replace(blocks=10))
+    busy.later()
+    assert busy.renew(7) == (10_000,)
