@@ -85,15 +85,24 @@ class Sessions:
     def __iter__(self) -> Iterator[tuple[bytes, StoredSession]]:
         return iter(self.by_client.items())
 
-    def copy(self) -> Sessions:
-        """Return an independent copy that is not frozen."""
+    def copy(self, *, is_shallow: bool = False) -> Sessions:
+        """Return a copy that is not frozen. A shallow one shares each session until `unshare`."""
         copied = Sessions()
-        copied.by_client.update((client_id, session.copy()) for client_id, session in self)
+        copied.by_client = self.by_client.copy()
+        for client_id in () if is_shallow else self.by_client:
+            copied.unshare(client_id)
         copied.results_count = self.results_count
         copied.call_results = self.call_results.copy()
         copied._call_results_bytes = self._call_results_bytes
         copied._freezes = self._freezes
         return copied
+
+    def unshare(self, client_id: bytes) -> int:
+        """Replace a session by a copy of it. Returns the work."""
+        if (session := self.by_client.get(client_id)) is None:
+            return 0
+        self.by_client[client_id] = session.copy()
+        return 1 + len(session.results) // PASSED_PER_KEY
 
     def open(self, client_id: bytes, index: int) -> Result:
         """Open a session at `index`. A repeated request returns the session opened by the first

@@ -354,9 +354,9 @@ class ReplicatedState:
         """
         return self._sessions.result_of(client_id, opened_at, sequence)
 
-    def copy_sessions(self) -> Sessions:
-        """Sessions that the caller may change."""
-        return self._sessions.copy()
+    def copy_sessions(self, *, is_shallow: bool = False) -> Sessions:
+        """Sessions that the caller may change. See `Sessions.copy`."""
+        return self._sessions.copy(is_shallow=is_shallow)
 
     def digest(self) -> bytes:
         """SHA-256 of the replicated state. Replicas with the same `last_applied` have equal

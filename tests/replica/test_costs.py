@@ -730,7 +730,10 @@ def begin_keeping_switch(cluster: MeteredCluster, *prefixes: bytes) -> Callable[
     cluster.administer(w.RaiseLevel(LEVEL_SUPPORTED))
     keeping, sender = r.Keeping(r.LeaseRule.LIVE, prefixes), [cluster.administrator]
     blocks, state = largest_blocks(), cluster.leader.replica._state_machine
-    for one in (r.BeginRestore(1, "", r.Source.SAME_CLUSTER, 0, 0, False, keeping=keeping), *blocks):
+    for one in (
+        r.BeginRestore(1, "", r.Source.SAME_CLUSTER, 0, 0, False, keeping=keeping),
+        *blocks,
+    ):
         assert outcomes(cluster.execute([one], sender)) == {Outcome.DONE}
     results = cluster.send([cluster.write(*sender, [r.SwitchRestore(1, len(blocks), 0)])], sender)
     cluster.run_until(lambda: state.restore.new_store is not None)

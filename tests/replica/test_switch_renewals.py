@@ -139,9 +139,9 @@ def test_a_session_that_expires_behind_the_switch_renews_nothing(
 def test_revisions_do_not_fall_between_the_switch_and_a_renewal_behind_it() -> None:
     """Leases are renewed at once, also while the commands behind the switch are applied."""
     busy = SwitchingLeader()
-    busy.writer.execute(*[k.KeepLease(7)] * 1_000)
-    for _ in range(6):
-        busy.later()
+    busy.writer.execute(*[k.KeepLease(7)] * 20)
+    early_results = busy.leader.replica.service.writes.early_results
+    iterate_until(busy.cluster, lambda: len(early_results) == 20)
     written = only(busy.execute(c.PutWithTtl(*RENEW, None, None)), w.WriteAnswer).results[0]
     iterate_until(busy.cluster, lambda: busy.state.restore is None)
     renewal = only(busy.reader.send(busy.leader, w.renewal_of(lease_name(7))), w.RenewalAnswer)

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 from raftudp.consensus.vocabulary import Entry, EntryKind, Index
 from raftudp.encoding.records import decode_command
 from raftudp.errors import DecodeError
-from raftudp.limits import LOCK_PREFIX, RIGHTS_PREFIXES
+from raftudp.limits import LOCK_PREFIX, RESERVED_PREFIX, RIGHTS_PREFIXES
 from raftudp.store import commands, short_commands
 from raftudp.store.commands import Command, CommandKey, Operation, Outcome, Result
 from raftudp.store.keys import commands as keyspace
@@ -24,16 +24,16 @@ from raftudp.store.keys.leases import lease_name
 from raftudp.store.keys.records import head_bytes, lease_of
 from raftudp.store.restores.commands import CancelRestore, RestoreBlock, SwitchRestore
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, PASSED_PER_KEY, finish, work_of
+from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, finish, work_of
 
 _UNRELATED: Final = frozenset(
     {
         *(SwitchRestore, RestoreBlock, CancelRestore),
-        *(keyspace.Txn, keyspace.Compact, keyspace.GrantLease),
+        *(keyspace.Compact, keyspace.GrantLease),
         *(commands.CompareMachines, commands.UseMachine),
     }
 )
-"""Behind a switch, these change no lock, no living lease, and not the offset of revisions."""
+"""Behind a switch, these change no lock, no living lease, and no revision."""
 
 
 class EarlyResult(NamedTuple):
@@ -58,17 +58,29 @@ class SwitchLookahead:
         self.copies: Final = state_machine.store.successor(self.switch)
         """The locks and leases that were used so far, as they are at `index`."""
         self.copies.revisions = restore.new_store.revisions
+        self.copies.ttls.latest_token = restore.new_store.ttls.latest_token
         self._executor = KeyspaceExecutor(self.copies)
         self._present = state_machine.store
-        self._sessions = state_machine.copy_sessions()
+        self._sessions = state_machine.copy_sessions(is_shallow=True)
+        self._unshared: set[bytes] = set()
         self._keeps_leases = restore.begin.keeping.has_living_leases
-        self.is_inherited = True
-        """Whether an earlier leader has appended the switch. The caller keeps it current."""
+        self._kept_prefixes = (RESERVED_PREFIX, *restore.begin.keeping.prefixes)
+        self.inherited_index: Index = self.switch
+        """The end of the log when this replica became the leader. The caller keeps it current."""
+        self._unknown_at: Index = 0
+        """The first entry that may have a later revision than `copies`; 0 if there is none."""
         self._changed_keys: set[bytes] = set()
         self._ended_leases: set[int] = set()
         """Requests for these keys and leases must wait."""
-        self.work = (len(self._sessions.by_client) + self._sessions.results_count) // PASSED_PER_KEY
+        self.work = len(self._sessions) // 4 + len(self._sessions.call_results) // 32
         """The caller resets it."""
+
+    @property
+    def knows_revision(self) -> bool:
+        """Whether nobody was told a later revision than that of `copies`, for the entries so far.
+        An earlier leader may have finished the switch, and answered commands behind it.
+        """
+        return not 0 < self._unknown_at <= self.inherited_index
 
     def follow(self, entries: Sequence[Entry], allowance: int) -> dict[CommandKey, EarlyResult]:
         """Take committed entries after `index`, until `work` reaches `allowance`."""
@@ -81,7 +93,8 @@ class SwitchLookahead:
                 with suppress(DecodeError):  # such a command changes nothing
                     command = decode_command(data)
                     self.work += 2 * commands.decoding_work(command.operation)
-                    if (result := self._follow(command, self.index + 1)) is not None:
+                    result = self._follow(command, self.index + 1)
+                    if result is not None and (self.knows_revision or not command.sequence):
                         results[command[:3]] = result
             if self.is_stopped:
                 break
@@ -112,43 +125,85 @@ class SwitchLookahead:
         leader.
         """
         is_unchanged = key.startswith(RIGHTS_PREFIXES) and key not in self._changed_keys
-        return is_unchanged and not self.is_inherited
+        return is_unchanged and self.inherited_index < self.switch
 
     def _follow(self, command: Command, index: Index) -> EarlyResult | None:
         """The session decides whether a command is executed, as in the store."""
         if type(command.operation) is commands.OpenSession:
             return EarlyResult(self._sessions.open(command.client_id, index).revision)
         if command.sequence:
+            if command.client_id not in self._unshared:
+                self._unshared.add(command.client_id)
+                self.work += self._sessions.unshare(command.client_id)
             session = self._sessions.admit(command, index)
             if isinstance(session, Result):
                 return None
             self._sessions.record(session, command.sequence, Outcome.DONE, index)
-        return self._execute(command.operation, index)
+        result = self._execute(command.operation, index)
+        if self.copies.changed_at == index:
+            self._unknown_at = 0
+        return result
 
     def _execute(self, operation: Operation, index: Index) -> EarlyResult | None:
         match operation:
-            case commands.RenewTtl(key) | commands.PutWithTtl(key) | commands.ExpireKey(key) if (
-                self.has_lock(key)
+            case (
+                commands.RenewTtl(key)
+                | commands.PutWithTtl(key)
+                | commands.ExpireKey(key)
+                | commands.Delete(key)
+            ) if self.has_lock(key):
+                return self._execute_for_lock(key, operation, index)
+            case commands.Transaction([(key, _)], [], [ended]) if key == ended and self.has_lock(
+                key
             ):
-                outcome = finish(short_commands.execute(self._executor, operation, index))
-                before = self._present.records[key]
-                if not self.copies.has_value(key, before[head_bytes(before) :]):
-                    self._changed_keys.add(key)
-                elif outcome is Outcome.DONE:
-                    return EarlyResult(self.copies.revision)
+                return self._execute_for_lock(key, operation, index)
             case keyspace.KeepLease(lease) | keyspace.ExpireLease(lease) if self._has_lease(lease):
                 finish(self._executor.execute(operation, index))
-                if self.copies.leases.get(lease) is None:
-                    self._ended_leases.add(lease)
-                else:
+                if self.copies.leases.get(lease) is not None:
                     return EarlyResult(self.copies.revision, self._executor.receipt_at(index))
+                self._ended_leases.add(lease)
             case keyspace.KeepLease() | keyspace.ExpireLease() | keyspace.RevokeLease():
                 self._ended_leases.add(operation.lease)
             case _ if short_commands.is_short(operation):
                 self._changed_keys.update(key for key, _ in commands.changed_keys(operation))
+            case keyspace.Txn():
+                pass  # it can't reach locks
             case _:
                 self.is_stopped = type(operation) not in _UNRELATED
+                return None
+        self._note_revision(operation, index)
         return None
+
+    def _execute_for_lock(
+        self, key: bytes, operation: short_commands.ShortCommand, index: Index
+    ) -> EarlyResult | None:
+        copies, before = self.copies, self.copies.records[key]
+        outcome = finish(short_commands.execute(self._executor, operation, index))
+        if copies.records.get(key) is not before:
+            self.work += work_of(0, len(before))
+            if not copies.has_value(key, before[head_bytes(before) :]):
+                self._changed_keys.add(key)
+                return None
+        return EarlyResult(copies.revision) if outcome is Outcome.DONE else None
+
+    def _note_revision(self, operation: Operation, index: Index) -> None:
+        """For a command whose keys are not in `copies`."""
+        match operation:
+            case commands.RenewTtl() | keyspace.KeepLease():
+                pass
+            case commands.ExpireKey(key, renewed_at) if (
+                renewed_at < self.switch and not key.startswith(self._kept_prefixes)
+            ):
+                pass  # the switch has ended that time to live
+            case (
+                commands.Put()
+                | keyspace.PlainPut()
+                | commands.PutWithTtl(expected=None)
+                | commands.PutWithTtl(token_minimum=int())
+            ):
+                self.copies.changed_at = index  # also a failed attempt to take a lock
+            case _:
+                self._unknown_at = self._unknown_at or index
 
     def _has_lease(self, lease: int) -> bool:
         ttl = self._present.leases.get(lease)

@@ -255,7 +255,7 @@ class LeaseExpiry(TtlExpiry):
         if not self._is_leading or renewal.leadership != self._leadership:
             return None
         ttls_ms = [self._renew(name, now_us) for name in renewal.names]
-        if unapplied is not None and self._state_machine.last_applied < self.inherited_index:
+        if unapplied is not None and not unapplied.knows_revision(self.inherited_index):
             # The previous leader may have told a later revision. The ends have moved all the same.
             ttls_ms = [None] * len(ttls_ms)
         elif unapplied is not None:

@@ -49,6 +49,8 @@ class UnappliedCommands:
         """The last switch of a restore. It may make any change, unless `lookahead` knows more."""
         self.lookahead: SwitchLookahead | None = None
         """On the leader, while it applies a switch. The caller keeps it current."""
+        self.early_revision = 0
+        """The latest one that `lookahead` has had. The store reaches it after the switch."""
         self._changes: OrderedDict[tuple[int, bytes], Index] = OrderedDict()
         """The last command that may make each change, oldest first."""
 
@@ -60,7 +62,14 @@ class UnappliedCommands:
     @property
     def revision(self) -> int:
         """The latest one that this replica may have told."""
-        return (self.lookahead.copies if self.lookahead else self._state_machine.store).revision
+        return max(self.early_revision, self._state_machine.store.revision)
+
+    def knows_revision(self, index: Index) -> bool:
+        """Whether `revision` is at least that of the log up to an index of earlier leaders."""
+        lookahead = self.lookahead
+        if lookahead is not None and lookahead.index >= index:
+            return lookahead.knows_revision
+        return self._state_machine.last_applied >= index
 
     def search(self, committed: Index, allowance: int) -> int:
         """Search further entries, up to a committed index. Returns the work."""
@@ -97,7 +106,7 @@ class UnappliedCommands:
         (kind, name), switch, lookahead = change, self._switch, self.lookahead
         if (
             lookahead
-            and lookahead.switch == switch
+            and switch <= max(lookahead.switch, lookahead.index)  # a second one has no restore
             and kind != _TOKEN
             and lookahead.keeps_lease(name)
         ):

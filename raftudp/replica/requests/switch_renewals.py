@@ -40,17 +40,22 @@ class SwitchRenewals:
         machine, lookahead = self._state_machine, self._unapplied.lookahead
         if machine.last_applied >= self.followed:
             self.followed, self._writes.early_results = 0, {}
+            self._unapplied.early_revision = 0
         is_switching = machine.restore is not None and machine.restore.new_store is not None
         if not (is_switching and leads) or self._keyspace.refusal_of_all():
             self._unapplied.lookahead = None
             return 0
         if lookahead is None or lookahead.switch != machine.last_applied + 1:
             lookahead = self._unapplied.lookahead = SwitchLookahead(machine)
-        lookahead.is_inherited = not self._keyspace.is_current_leader
+        lookahead.inherited_index = self._keyspace.expiry.inherited_index
         count = min(committed - lookahead.index, allowance)
         if count > 0 and not lookahead.is_stopped:
             _, entries = self._latest_entries(lookahead.index + count, count)
             self._writes.answer_early(lookahead.follow(entries, allowance), now_us)
+        unapplied = self._unapplied
+        unapplied.early_revision = max(unapplied.early_revision, lookahead.copies.revision)
         self.followed = max(self.followed, lookahead.index, lookahead.switch)
         work, lookahead.work = lookahead.work, 0
-        return work + self._reads.answer_in_switch(lookahead, allowance, now_us)
+        if lookahead.knows_revision:
+            work += self._reads.answer_in_switch(lookahead, allowance, now_us)
+        return work
