@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from raftudp.simulation.planted_bugs import restore_bugs
+from raftudp.simulation.planted_bugs import holder_bugs, restore_bugs
 from raftudp.simulation.planted_bugs.all_bugs import find_planted_bug
 from raftudp.simulation.planted_bugs.planting import Caught, PlantedBug, run_planted_bug
 from raftudp.simulation.runner import Report
@@ -21,7 +21,7 @@ from raftudp.store.restores.commands import Source
 
 SCHEDULES = {
     bug.script: None
-    for bug in vars(restore_bugs).values()
+    for bug in (*vars(restore_bugs).values(), *vars(holder_bugs).values())
     if isinstance(bug, PlantedBug) and bug.script
 }
 KINDS = [name for name in Counts._fields if name.startswith("restores_")]
@@ -68,7 +68,15 @@ def test_schedules_pass_with_the_current_rules(schedule: Callable[[int], None]) 
     schedule(0)
 
 
-@pytest.mark.parametrize("name", ["closed-store-is-read", "switch-with-missing-block"])
+@pytest.mark.parametrize(
+    "name",
+    [
+        "closed-store-is-read",
+        "queue-place-comes-back",
+        "switch-loses-fencing-counter",
+        "switch-with-missing-block",
+    ],
+)
 def test_schedules_find_their_planted_bugs(name: str) -> None:
     """`raftudp simulate --plant all` runs the others."""
     assert isinstance(run_planted_bug(find_planted_bug(name), 0, 1), Caught)

@@ -190,7 +190,8 @@ class Restores:
 
     def repair(self) -> None:
         """Finish or cancel an interrupted restore."""
-        if self.is_pending and not self.is_running:
+        is_switching = any(one.state_machine.is_switching for one in self._pods.running())
+        if self.is_pending and not (self.is_running or is_switching):
             self._end_pending()
 
     @property

@@ -17,7 +17,7 @@ from raftudp.simulation.restores.holders import TTL_S, EtcdHolder, Holder, LockH
 from raftudp.simulation.schedules.renewal_schedules import ScriptedCaller
 from raftudp.simulation.schedules.restore_schedules import RestoreWorld
 from raftudp.simulation.simulated_clock import MILLION
-from raftudp.store.commands import Delete, Put, PutWithTtl, Transaction
+from raftudp.store.commands import CompareAndSet, Delete, Put, PutWithTtl, Transaction
 from raftudp.store.keys.commands import GrantLease, PutKey, RevokeLease, Txn
 from raftudp.store.restores.commands import LeaseRule, Source
 
@@ -50,8 +50,10 @@ class HolderWorld(RestoreWorld):
         self.restores.run(BackupCommand)
         self.wait_for_commands()
 
-    def begin_switch(self, leases: LeaseRule | None = None) -> None:
-        """Each holder takes a lock after the backup. The switch lasts until `end_switch`."""
+    def begin_switch(self, leases: LeaseRule | None = None, *, pause_us: int = 0) -> None:
+        """Each holder takes a lock after the backup, and pauses. The switch lasts until
+        `end_switch`.
+        """
         self.back_up()
         self.holders = self.start_holders()
         for holder in self.holders:
@@ -60,6 +62,8 @@ class HolderWorld(RestoreWorld):
                 holder.queue = holder.name.encode()
         self.execute(Put(b"data", b""), PutWithTtl(OTHER_LOCK, b"", HOUR_MS, 0, None))
         self.run_until(lambda: all(one.renewed_us for one in self.holders), step_us=10_000)
+        for holder in self.holders:
+            holder.paused_until_us = self.schedule.now_us + pause_us
         replicas = [one.state_machine for one in self.pods.running()]
         for replica in replicas:
             replica.switch_work = ENDLESS
@@ -148,12 +152,10 @@ def new_leader_behind_the_old_one(seed: int) -> None:
     an earlier revision.
     """
     with HolderWorld(seed) as world:
-        world.begin_switch()
-        for holder in world.holders:
-            holder.paused_until_us = world.schedule.now_us + 3 * MILLION // 2
+        world.begin_switch(pause_us=3 * MILLION // 2)
         world.end_switch(world.leader)
         world.run_s(1)
-        world.execute(Put(b"data", b"after"))
+        world.execute(CompareAndSet(b"data", None, b"after"))
         told, now_us = world.leader.state_machine.revision, world.schedule.now_us
         world._observations.told.append(Told(told, False, now_us, now_us, "the put"))
         world.leader.pause()
@@ -165,9 +167,7 @@ def new_leader_behind_the_old_one(seed: int) -> None:
 def expiry_in_switch(seed: int) -> None:
     """The holders stand still until their expiries are behind the switch. Then they renew."""
     with HolderWorld(seed) as world:
-        world.begin_switch()
-        for holder in world.holders:
-            holder.paused_until_us = world.schedule.now_us + (TTL_S + 1) * MILLION
+        world.begin_switch(pause_us=(TTL_S + 1) * MILLION)
         world.run_s(TTL_S + 2)
         world.end_switch()
         world.finish()

@@ -1,0 +1,223 @@
+"""Planted bugs in what a restore keeps, and in the early answers during its switch."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from raftudp.administration.restore_steps import RestoreOptions
+from raftudp.replica.expiry.switch_lookahead import SwitchLookahead
+from raftudp.replica.expiry.unapplied import UnappliedCommands
+from raftudp.replica.requests.read_requests import Reads
+from raftudp.replica.requests.write_requests import WriteRequests
+from raftudp.simulation.planted_bugs.planting import bug, replaces
+from raftudp.simulation.planted_bugs.restore_bugs import WRONG_DATA
+from raftudp.simulation.schedules import holder_schedules as schedules
+from raftudp.simulation.schedules.restore_schedules import falling_tokens
+from raftudp.store.commands import Delete, ExpireKey, Operation
+from raftudp.store.keys.commands import ExpireLease
+from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.leases import lease_id
+from raftudp.store.keys.records import lease_of, restamped
+from raftudp.store.restores import kept_keys, switch
+from raftudp.store.restores.commands import Keeping, LeaseRule
+from raftudp.store.restores.switch import Switch
+from raftudp.store.work import Steps
+
+EACH_KIND: Final = schedules.leases_of_each_kind
+_execute = SwitchLookahead._execute
+_keep = Switch._keep
+_keep_leases = Switch._keep_leases
+_keep_prefix = Switch._keep_prefix
+_keeping = RestoreOptions.keeping
+_new_lookahead = SwitchLookahead.__init__
+_new_switch = Switch.__init__
+
+# ---- leases
+
+
+@bug("restore-replaces-leases-by-default", ["restore options"], script=EACH_KIND)
+@replaces(RestoreOptions, "keeping")
+def _as_for_empty_cluster(self: RestoreOptions, *_: object) -> Keeping:
+    """A cluster in use gets `--leases backup`."""
+    return _keeping(self, LeaseRule.BACKUP)
+
+
+@bug("restore-ends-living-leases", ["holder"], script=schedules.long_switch)
+@replaces(Switch, "_keep_leases")
+def _keep_no_leases(_: Switch) -> Iterator[int]:
+    """A lock that was taken after the backup is free again."""
+    return iter(())
+
+
+@bug("restore-ends-lease-without-keys", ["store"], script=EACH_KIND)
+@replaces(Switch, "_keep_leases")
+def _only_with_keys(self: Switch) -> Steps[None]:
+    """Living leases are found through their keys."""
+    yield from _keep_leases(self)
+    for name in self._present.leases.times.all_records().keys:
+        if not self._present.leases.count_keys(lease_id(name)):
+            self._new.leases.times.end(name)
+
+
+@bug("held-key-gets-new-revision", WRONG_DATA, script=EACH_KIND)
+@replaces(Switch, "_keep")
+def _write_again(self: Switch, key: bytes, record: bytes) -> None:
+    """The conditions of its holder fail."""
+    _keep(self, key, restamped([record], self._index, self._new.revision)[0])
+
+
+@bug("restored-lease-takes-held-key", WRONG_DATA, script=EACH_KIND)
+@replaces(Switch, "_keep")
+def _unless_leased(self: Switch, key: bytes, record: bytes) -> None:
+    """The key of an earlier leader replaces that of the present one."""
+    if (saved := self._new.records.get(key)) is None or not lease_of(saved):
+        _keep(self, key, record)
+
+
+@bug("held-key-gets-saved-timer", ["store"], script=EACH_KIND)
+@replaces(Switch, "_keep")
+def _only_record(self: Switch, key: bytes, record: bytes) -> None:
+    """It expires with the time to live that it had in the backup."""
+    self._new.adopt(key, record)
+
+
+@bug("living-lease-gets-old-keys", WRONG_DATA, script=EACH_KIND)
+@replaces(switch, "returns_with_lease")
+def _also_if_alive(key: bytes, lease: int, keeping: Keeping, **_: bool) -> bool:
+    """A key that its holder has released comes back, and never expires."""
+    return kept_keys.returns_with_lease(key, lease, keeping, is_alive=False)
+
+
+@bug("restore-drops-leased-data", WRONG_DATA, script=EACH_KIND)
+@replaces(switch, "returns_with_lease")
+def _never(*_: object, **__: bool) -> bool:
+    """The backup's other leases come back without their keys."""
+    return False
+
+
+@bug("queue-place-comes-back", WRONG_DATA, script=EACH_KIND)
+@replaces(kept_keys, "_is_queue_place")
+def _like_data(*_: object) -> bool:
+    """An earlier holder overtakes the present one."""
+    return False
+
+
+@bug("leases-none-brings-leases-back", WRONG_DATA, script=schedules.no_lease_returns)
+@replaces(Switch, "__init__")
+def _always_live(self: Switch, *arguments: Any) -> None:
+    """`--leases none` is taken as `live`."""
+    _new_switch(self, *arguments)
+    self._keeping = self._keeping._replace(leases=LeaseRule.LIVE)
+
+
+@bug("leases-backup-keeps-leases", WRONG_DATA, script=schedules.only_a_prefix_stays)
+@replaces(Keeping, "has_living_leases")
+def _with_any_rule(_: Keeping) -> bool:
+    """This also changes what the logs of earlier releases mean."""
+    return True
+
+
+# ---- prefixes
+
+
+@bug("kept-prefix-is-emptied", WRONG_DATA, script=schedules.only_a_prefix_stays)
+@replaces(Switch, "_keep_prefix")
+def _keep_no_keys(*_: object) -> Iterator[int]:
+    """`--keep` only leaves out the keys of the backup."""
+    return iter(())
+
+
+@bug("backup-adds-to-kept-prefix", WRONG_DATA, script=schedules.only_a_prefix_stays)
+@replaces(switch, "has_kept_prefix")
+def _leave_nothing_out(*_: object) -> bool:
+    """A key that was deleted there comes back."""
+    return False
+
+
+@bug("kept-prefix-loses-its-leases", ["store"], script=schedules.only_a_prefix_stays)
+@replaces(Switch, "_keep_prefix")
+def _without_leases(self: Switch, prefix: bytes) -> Steps[None]:
+    """A kept key names a lease that does not exist, so it never expires."""
+    times = self._new.leases.times
+    saved = dict(times.records.items())
+    yield from _keep_prefix(self, prefix)
+    for name in [name for name, _ in times.records.items() if name not in saved]:
+        times.end(name)
+
+
+# ---- the fencing counter
+
+
+@bug("switch-loses-fencing-counter", ["token"], script=EACH_KIND)
+@replaces(Switch, "__init__")
+def _without_counter(self: Switch, *arguments: Any) -> None:
+    """Only the time of day keeps tokens rising."""
+    _new_switch(self, *arguments)
+    self._new.ttls.latest_token = 0
+
+
+@bug("switch-ignores-saved-fencing-counter", ["token"], script=falling_tokens)
+@replaces(Switch, "__init__")
+def _own_counter(self: Switch, present: KeyValueStore, *arguments: Any) -> None:
+    """Resources refuse new holders, because they have seen the tokens of the backup's cluster."""
+    _new_switch(self, present, *arguments)
+    self._new.ttls.latest_token = present.ttls.latest_token
+
+
+# ---- early answers
+
+
+@bug("renewals-wait-for-switch", ["holder"], script=schedules.long_switch)
+@replaces(WriteRequests, "answer_early")
+def _answer_no_commands(*_: object) -> None:
+    """Holders must give up by their own clocks."""
+
+
+@bug("reads-of-locks-wait-for-switch", ["holder"], script=schedules.long_switch)
+@replaces(Reads, "_answer_early")
+def _answer_no_reads(*_: object) -> None:
+    """The same for holders that use the gateway."""
+
+
+@bug("leases-wait-for-inherited-switch", ["holder"], script=schedules.new_leader_in_switch)
+@replaces(UnappliedCommands, "knows_revision")
+def _only_if_applied(self: UnappliedCommands, index: int) -> bool:
+    """The same for etcd's clients, if the leader changes."""
+    return self._state_machine.last_applied >= index
+
+
+@bug("early-revision-falls", ["revision"], script=schedules.new_leader_behind_the_old_one)
+@replaces(SwitchLookahead, "knows_revision")
+def _always_known(_: SwitchLookahead) -> bool:
+    """The earlier leader has finished the switch, and told later revisions."""
+    return True
+
+
+@bug("expired-lock-is-renewed-early", ["renewal"], script=schedules.expiry_in_switch)
+@replaces(SwitchLookahead, "_execute")
+def _ignore_expired_keys(self: SwitchLookahead, operation: Operation, index: int) -> object:
+    """Its holder relies on a lock that the next client gets."""
+    return None if isinstance(operation, ExpireKey) else _execute(self, operation, index)
+
+
+@bug("expired-lease-is-renewed-early", ["lease"], script=schedules.expiry_in_switch)
+@replaces(SwitchLookahead, "_execute")
+def _ignore_expired_leases(self: SwitchLookahead, operation: Operation, index: int) -> object:
+    """The same for a lease."""
+    return None if isinstance(operation, ExpireLease) else _execute(self, operation, index)
+
+
+@bug("deleted-lock-is-renewed-early", ["renewal"], script=schedules.locks_end_in_switch)
+@replaces(SwitchLookahead, "_execute")
+def _ignore_deletions(self: SwitchLookahead, operation: Operation, index: int) -> object:
+    """The same for a lock that an administrator has deleted."""
+    return None if isinstance(operation, Delete) else _execute(self, operation, index)
+
+
+@bug("replaced-lease-is-renewed-early", ["lease"], script=schedules.locks_end_in_switch)
+@replaces(SwitchLookahead, "__init__")
+def _ignore_rule(self: SwitchLookahead, *arguments: Any) -> None:
+    """The same for a lease that `--leases backup` ends."""
+    _new_lookahead(self, *arguments)
+    self._keeps_leases = True
