@@ -286,8 +286,8 @@ class KeyspaceUser(CoroutineCaller):
                 at_end.append(self._checks.moment())
 
         def check(model: KeyspaceModel, _result: object, before: int, after: int) -> None:
-            if model.was_replaced(lease, before, after):
-                raise Violation("lease", f"{self.name} has renewed a lease that a restore ended")
+            if model.was_replaced(lease, before, after) or model.has_expired(lease, after, before):
+                raise Violation("lease", f"{self.name} has renewed a lease that had ended")
             for moment in at_end:
                 if moment.cluster == cluster and model.has_expired(lease, after, moment.committed):
                     text = f"ended within {ttl_s} s of its renewal at {sent_us} µs"

@@ -43,6 +43,7 @@ from raftudp.simulation.previous_release import (
     is_known_to_servers,
     request_as_read,
 )
+from raftudp.simulation.restores.long_switch import LongSwitchState
 from raftudp.simulation.settings import BODY_BYTES, DrawnFaults
 from raftudp.simulation.simulated_clock import SimulatedClock
 from raftudp.simulation.simulated_storage import (
@@ -128,7 +129,7 @@ class Environment(DiskEnvironment):
     path_sizes: PathSizes | None
 
 
-class WatchedStateMachine(ReplicatedState):
+class WatchedStateMachine(LongSwitchState):
     """The real state machine. Its state is compared with that of the other replicas."""
 
     page_keys = PAGE_KEYS
@@ -278,7 +279,10 @@ class Process:
     def _empty_store(self) -> WatchedStateMachine:
         checks, limits = self.environment.checks, self._drawn.history_limits
         no_owner = ServerId(self.name, b"")
-        return WatchedStateMachine(no_owner, checks, self._decode, limits, self._new_machine())
+        store = WatchedStateMachine(no_owner, checks, self._decode, limits, self._new_machine())
+        if longest := self._drawn.switch_us // self._drawn.processor.key_us:
+            store.switch_work = self._random.randrange(longest)
+        return store
 
     def _new_machine(self) -> MachineRunner | None:
         return None if self._machine is None else self._machine.runner()

@@ -58,7 +58,7 @@ from raftudp.simulation.process import Environment, Process, ProcessTransport
 from raftudp.simulation.recording import recorded
 from raftudp.simulation.restores.checks import with_restores
 from raftudp.simulation.restores.fault import Restores
-from raftudp.simulation.restores.holders import HOLDERS, Holder
+from raftudp.simulation.restores.holders import HOLDERS, RenewingUser
 from raftudp.simulation.settings import (
     BODY_BYTES,
     FAULTS,
@@ -435,10 +435,10 @@ class World:
             self._callers[crowd.name] = crowd
             self.crowds.append(crowd)
 
-    def start_holders(self) -> list[Holder]:
+    def start_holders(self) -> list[RenewingUser]:
         """Start a client for each way to renew a lock."""
         names = NAMES if "scaling" in self.drawn_faults.faults else tuple(self.pods.wanted)
-        holders: list[Holder] = [
+        holders: list[RenewingUser] = [
             kind(f"holder-{i}", self._new_environment(names), self.checks, self._observations)
             for i, kind in enumerate(HOLDERS)
         ]

@@ -144,7 +144,10 @@ def test_revisions_do_not_fall_between_the_switch_and_a_renewal_behind_it() -> N
     iterate_until(busy.cluster, lambda: len(early_results) == 20)
     written = only(busy.execute(c.PutWithTtl(*RENEW, None, None)), w.WriteAnswer).results[0]
     iterate_until(busy.cluster, lambda: busy.state.restore is None)
-    renewal = only(busy.reader.send(busy.leader, w.renewal_of(lease_name(7))), w.RenewalAnswer)
+    busy.writer.take(busy.leader)
+    answers = busy.reader.send(busy.leader, w.renewal_of(lease_name(7)))
+    iterate_until(busy.cluster, lambda: answers or busy.leader.answers)
+    renewal = only(answers + busy.reader.take(busy.leader), w.RenewalAnswer)
     assert busy.state.revision < written.revision <= renewal.revision
 
 

@@ -28,7 +28,7 @@ RENEWAL_US: Final = 300_000
 """The longest time between two renewals."""
 
 
-class Holder(KeyspaceUser):
+class RenewingUser(KeyspaceUser):
     """Takes a lock, and renews it."""
 
     is_steady = False
@@ -54,7 +54,7 @@ class Holder(KeyspaceUser):
             await self._sleep(self._random.randrange(RENEWAL_US))
 
 
-class EtcdHolder(Holder):
+class EtcdHolder(RenewingUser):
     """Uses one of etcd's locks: each caller writes NAME/LEASE-ID, and the oldest key wins."""
 
     queue = b"q"
@@ -117,7 +117,7 @@ class LoggingEtcdHolder(EtcdHolder):
         return bool(self._lease)
 
 
-class LockHolder(Holder):
+class LockHolder(RenewingUser):
     """Has one of raftudp's locks for itself, and renews it as the Python client does."""
 
     @property
@@ -169,7 +169,12 @@ class GatewayHolder(LockHolder):
         return bool(lifetime.left_us and await self._call(again))
 
 
-HOLDERS: Final = (EtcdHolder, LoggingEtcdHolder, LockHolder, GatewayHolder)
+HOLDERS: Final[tuple[type[RenewingUser], ...]] = (
+    EtcdHolder,
+    LoggingEtcdHolder,
+    LockHolder,
+    GatewayHolder,
+)
 
 
 def _check_get(key: bytes, found: Found, before: int, after: int, model: Model) -> None:

@@ -13,7 +13,7 @@ from raftudp.simulation.checks.rising_revisions import Told
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.process import Process
 from raftudp.simulation.restores.commands import BackupCommand
-from raftudp.simulation.restores.holders import TTL_S, EtcdHolder, Holder, LockHolder
+from raftudp.simulation.restores.holders import TTL_S, EtcdHolder, LockHolder, RenewingUser
 from raftudp.simulation.schedules.renewal_schedules import ScriptedCaller
 from raftudp.simulation.schedules.restore_schedules import RestoreWorld
 from raftudp.simulation.simulated_clock import MILLION
@@ -35,7 +35,7 @@ class HolderWorld(RestoreWorld):
         super().__init__(seed, is_in_use=False)
         self.caller = ScriptedCaller(self._new_environment(self.names))
         self._callers[self.caller.name] = self.caller
-        self.holders: Sequence[Holder] = ()
+        self.holders: Sequence[RenewingUser] = ()
 
     def execute(self, *operations: Operation) -> None:
         """One after the other."""
