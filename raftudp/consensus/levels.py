@@ -38,12 +38,6 @@ def too_old_members(state: State) -> tuple[str, ...]:
     return tuple(sorted(names)) if is_led_by_one or knows_no_other else ()
 
 
-def is_left_behind(state: State, follower: ServerId) -> bool:
-    """Whether this follower has said that it does not support the committed level."""
-    supported = state.progress[follower].level
-    return supported is not None and is_committed(state, supported + 1)
-
-
 def first_level(state: State, wanted: int, now_us: int) -> int | None:
     """The level of a new cluster: as much of the wanted one as all members support, and at least
     the floor. None while this leader waits for a member to say its level.

@@ -181,7 +181,7 @@ class FollowerStatus(NamedTuple):
     lag_bytes: int = 0
     """The size of the committed entries that it lacks, as far as the log still has them."""
     is_left_behind: bool = False
-    """See `levels.is_left_behind`."""
+    """See `State.is_left_behind`."""
 
 
 class ServerStatus(NamedTuple):

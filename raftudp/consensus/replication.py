@@ -13,7 +13,6 @@ from collections.abc import Collection, Sequence
 from typing import TypeAlias
 
 from raftudp.congestion.runs import datagram_count, run_of
-from raftudp.consensus import levels
 from raftudp.consensus.entry_transfer import SentMessage
 from raftudp.consensus.messages import (
     AppendEntries,
@@ -365,7 +364,7 @@ def flush(
 
 def _is_member_left_behind(state: State, follower: ServerId) -> bool:
     """With ordinary heartbeats it would be ready. A learner is not ready in any case."""
-    return levels.is_left_behind(state, follower) and state.membership.is_filled_by(follower)
+    return state.is_left_behind(follower) and state.membership.is_filled_by(follower)
 
 
 def _is_notice_due(state: State, progress: Progress, now_us: int) -> bool:

@@ -247,7 +247,7 @@ class Server:
                 progress.path.rtt_us,
                 progress.path.loss,
                 replication.lag_bytes(state, progress),
-                (progress.level or 0) < state.log.level and levels.is_left_behind(state, identity),
+                (progress.level or 0) < state.log.level and state.is_left_behind(identity),
             )
             for identity, progress in state.progress.items()
         )

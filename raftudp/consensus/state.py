@@ -466,6 +466,11 @@ class State:
             and progress.caught_up_us >= max(asked_us, since_us - progress.delay_us)
         )
 
+    def is_left_behind(self, follower: ServerId) -> bool:
+        """Whether this follower has said that it does not support the committed feature level."""
+        supported = self.progress[follower].level
+        return supported is not None and supported < self.log.level_at(self.commit_index)
+
     def is_answering(self, progress: Progress, now_us: int) -> bool:
         """Whether a follower has answered within an election timeout and its usual delay."""
         timeout_us = self.configuration.election_timeout_us_maximum + progress.delay_us

@@ -15,6 +15,7 @@ from raftudp.common.clock import monotonic_us
 from raftudp.congestion.runs import Run
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError, OutcomeUnknown
+from raftudp.feature_level import FLOOR
 from raftudp.limits import DATAGRAM_BYTES_LOOPBACK, KIB
 from raftudp.replica.received import Origin, ReceivedRequest
 from raftudp.store.state_machine import ReplicatedState
@@ -32,12 +33,14 @@ class MemoryStore:
     """A cluster with one replica. Its clock stands still, so no key expires before `run`."""
 
     def __init__(self, *, is_upgraded: bool = False) -> None:
-        """An upgraded cluster has the feature level of version 0.5.0."""
+        """An upgraded cluster was created by version 0.5.0."""
         self._replicas = InMemoryCluster(1, body_bytes=DATAGRAM_BYTES_LOOPBACK - KIB)
         replicas = self._replicas
         create = replicas.create_upgraded_cluster if is_upgraded else replicas.create_cluster
         self._writer = create().connect()
         self._node = self._replicas.leader()
+        if is_upgraded:  # as the first leader of this version does
+            self._writer.command(self._node, RaiseLevel(FLOOR))
         self.cluster = CLUSTER
         self.links: dict[Origin, MemoryLink] = {}
         self.listed: list[bytes] = []

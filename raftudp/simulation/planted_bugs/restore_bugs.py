@@ -8,16 +8,18 @@ from typing import Any, Final
 from raftudp.administration import restore_steps
 from raftudp.administration.restore_blocks import blocks_of
 from raftudp.administration.restore_steps import RestoreSteps, SavePresent
-from raftudp.consensus import levels
+from raftudp.consensus import replication
 from raftudp.consensus.inputs import OpenRequested
 from raftudp.consensus.server import Server
-from raftudp.feature_level import SERVING_LEVEL
+from raftudp.consensus.vocabulary import Entry, EntryKind
+from raftudp.feature_level import FLOOR, SERVING_LEVEL
 from raftudp.limits import ACCESS_PREFIX, LOCK_PREFIX
+from raftudp.marker.content import MarkerState
 from raftudp.replica.expiry.ttl_expiry import TtlExpiry
 from raftudp.replica.requests import read_requests
 from raftudp.replica.service import ClientService
+from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.planted_bugs.planting import (
-    SHORT,
     STUCK,
     Patch,
     PlantedBug,
@@ -53,26 +55,6 @@ _restore_slices = ReplicatedState._restore_slices
 _successor = KeyValueStore.successor
 _wait_us = TtlExpiry._wait_us
 
-# ---- the feature level
-
-
-@bug("restore-waits-for-all-members", [STUCK], script=schedules.member_down)
-@replaces(levels, "obstacle_for_quorum")
-def _as_for_all(*arguments: Any) -> object:
-    """A cluster with a quorum can't be restored."""
-    return levels.obstacle(*arguments)
-
-
-@bug(
-    "restore-shuts-out-old-member",
-    ["feature level"],
-    settings=SHORT._replace(rate=10, faults=("restores", "updates")),
-)
-@replaces(levels, "obstacle_for_quorum")
-def _no_obstacle(*_: object) -> None:
-    """A restore raises the level although a member is known to run the previous release."""
-
-
 # ---- a pending restore
 
 
@@ -83,7 +65,21 @@ def _without_placeholder(self: Server, request: OpenRequested, now_us: int) -> N
     _open(self, request._replace(first_command=b""), now_us)
 
 
-@bug("new-cluster-is-read-early", ["closed store"], script=schedules.kill_at_every_step_of_opening)
+def level_long_before_opening(seed: int) -> None:
+    """After a total loss, a new cluster gets its feature level with its first leader."""
+    with schedules.NewClusterWorld(seed, is_in_use=False) as world:
+        operator = world.start_creation()
+        world.run_until(lambda: world.is_marked(MarkerState.CREATED))
+        operator.kill()
+        world.run_s(1)
+        state = world.leader.state
+        replication.append(state, [Entry(state.current_term, EntryKind.LEVEL, FLOOR)])
+        world.run_s(3)
+        if world.reader.has_read:
+            raise Violation("closed store", "a new cluster was read before it was opened")
+
+
+@bug("new-cluster-is-read-early", ["closed store"], script=level_long_before_opening)
 @replaces(ClientService, "_is_readable")
 def _before_opening(self: ClientService) -> bool:
     """It answers stale reads before it is open."""

@@ -7,10 +7,13 @@ from typing import Final
 from raftudp.consensus import levels
 from raftudp.consensus.inputs import LevelRequested
 from raftudp.consensus.state import State
-from raftudp.feature_level import FLOOR
+from raftudp.encoding.records import decode_command, encode_command
+from raftudp.feature_level import FLOOR, SERVING_LEVEL
 from raftudp.replica import service
+from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.planted_bugs.planting import (
     SHORT,
+    STUCK,
     UNGUARDED,
     Patch,
     PlantedBug,
@@ -20,7 +23,10 @@ from raftudp.simulation.planted_bugs.planting import (
 )
 from raftudp.simulation.previous_release import entries
 from raftudp.simulation.schedules.scripted_cluster import opened
+from raftudp.store.commands import Command, OpenSession, Operation, Put
+from raftudp.store.keys.commands import AdvanceRevision
 from raftudp.store.keys.revisions import Revisions
+from raftudp.store.state_machine import ReplicatedState
 
 UPDATES: Final = SHORT._replace(faults=("updates",))
 LATE: Final = SHORT._replace(faults=("late-upgrade",))
@@ -41,18 +47,46 @@ def _none_once_open(self: State) -> int:
     return 0 if self.is_open else self.configuration.floor
 
 
-def level_of_the_leader_alone(seed: int) -> None:
+def level_of_the_leader_alone(seed: int, *, is_forced: bool = False) -> None:
     """Only the leader supports the level that a client asks for."""
     cluster = opened(seed=seed, level=FLOOR)
     state = cluster.machines["a"].state
     state.configuration = state.configuration._replace(level=FLOOR + 1)
-    cluster.step("a", LevelRequested("raise", FLOOR + 1))
+    cluster.step("a", LevelRequested("raise", FLOOR + 1, is_forced))
 
 
 @bug("level-raised-early", ["feature level"], script=level_of_the_leader_alone)
 @replaces(levels, "obstacle")
 def _no_obstacle(*_: object) -> None:
     """The log gets a feature level that some members do not support."""
+
+
+def restore_beside_old_members(seed: int) -> None:
+    """Only the leader supports the level that a restore needs."""
+    level_of_the_leader_alone(seed, is_forced=True)
+
+
+@bug("restore-shuts-out-old-member", ["feature level"], script=restore_beside_old_members)
+@replaces(levels, "obstacle_for_quorum")
+def _no_obstacle_for_restores(*_: object) -> None:
+    """A restore raises the level although a member is known to run the previous release."""
+
+
+def restore_with_an_unheard_member(seed: int) -> None:
+    """The leader does not know the version of one of its two followers."""
+    cluster = opened(seed=seed, level=FLOOR + 1)
+    state = cluster.machines["a"].state
+    state.progress[cluster.machines["c"].state.identity].level = None
+    cluster.step("a", LevelRequested("raise", FLOOR + 1, is_forced=True))
+    if state.log.level <= FLOOR:
+        raise Stuck("a quorum supports the level of a restore, and the log has not got it")
+
+
+@bug("restore-waits-for-all-members", [STUCK], script=restore_with_an_unheard_member)
+@replaces(levels, "obstacle_for_quorum")
+def _as_for_all(state: State, level: int, now_us: int) -> object:
+    """A cluster with a quorum can't be restored."""
+    return levels.obstacle(state, level, now_us)
 
 
 @bug("new-cluster-shuts-out-old-member", ["feature level"], settings=UPDATES)
@@ -69,7 +103,21 @@ def _at_any_level(*_: object) -> bool:
     return True
 
 
-@bug("old-position-taken-for-a-revision", ["watch"], settings=CROWDED._replace(seconds=10))
+def position_from_an_old_log(_seed: int) -> None:
+    """Revisions advance, a watch gets a log index as its position, and then the level rises."""
+    state, client = ReplicatedState(decode_command), bytes(16)
+    state.apply_level(1, SERVING_LEVEL - 1)
+    state.apply_command(2, 1, encode_command(Command(client, 0, 0, 0, OpenSession())))
+    operations: tuple[Operation, ...] = (AdvanceRevision(0), Put(b"a", b""), Put(b"b", b""))
+    for number, operation in enumerate(operations, 1):
+        state.apply_command(2 + number, 1, encode_command(Command(client, 2, number, 1, operation)))
+    position = state.revision
+    state.apply_level(state.last_applied + 1, FLOOR)
+    if (index := state.store.revisions.index_of(position)) != position:
+        raise Violation("watch", f"a watch at index {position} continues after {index}")
+
+
+@bug("old-position-taken-for-a-revision", ["watch"], script=position_from_an_old_log)
 @replaces(Revisions, "index_of")
 def _without_old_positions(self: Revisions, revision: int) -> int:
     """A watch that began before the level was raised has a log index, and gets changes again."""
