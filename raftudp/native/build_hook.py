@@ -57,6 +57,8 @@ class NativeModule(BuildHookInterface[Any]):
             built = built.with_name(REASON_FILE)
             built.write_text(why, "utf-8")
         if version == "editable":  # Python imports from this folder
+            # Writing into a module that is loaded would crash the running processes.
+            (folder / built.name).unlink(missing_ok=True)
             shutil.copy(built, folder)
         build_data["force_include"][str(built)] = f"{FOLDER}/{built.name}"
         if built.name == REASON_FILE:
