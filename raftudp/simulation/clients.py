@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from hashlib import shake_128
 from random import Random
-from typing import Final, NamedTuple, TypeAlias, cast
+from typing import Any, Final, NamedTuple, TypeAlias, cast
 
 from raftudp.client.requests import AskMachine, Get, WriteOperation
 from raftudp.client.results import (
@@ -23,7 +23,6 @@ from raftudp.client.results import (
     Value,
     Written,
 )
-from raftudp.client.session.client_session import Session
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.client.session.request_transport import Outgoing
 from raftudp.client.session.roster import AnswerSource
@@ -46,7 +45,7 @@ from raftudp.simulation.tested_machine import TestedMachine
 from raftudp.simulation.transport import AnswerPacket, RequestPacket, Send, address_of, name_at
 from raftudp.store.commands import CompareAndSet, Delete, Put, PutWithTtl, RenewTtl, Transaction
 from raftudp.wire.batches import join_runs
-from raftudp.wire.client_messages import Request, Write
+from raftudp.wire.client_messages import Answer, Request, Write
 from raftudp.wire.codec import decode_answer, encode_request
 from raftudp.wire.envelope import CLIENT_NAME, DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
 
@@ -113,6 +112,22 @@ class CallerEnvironment:
     runs_previous_release: bool = False
 
 
+class _RecordingSession(FastPathSession):
+    """Notes which epoch has ended each operation. A session may hold an answer back, and process it
+    with another server's answer or at a timeout.
+    """
+
+    def __init__(self, *arguments: Any, **settings: Any) -> None:
+        super().__init__(*arguments, **settings)
+        self.answered_by: dict[int, Cluster | None] = {}
+
+    def receive_answer(self, source: AnswerSource, answer: Answer, now_us: int) -> None:
+        known = len(self._completions)
+        super().receive_answer(source, answer, now_us)
+        for handle, _ in self._completions[known:]:
+            self.answered_by.setdefault(handle, source.cluster)
+
+
 class SimulatedCaller(ABC):
     """A process on the simulated network that sends requests to replicas through the real client
     session.
@@ -143,9 +158,9 @@ class SimulatedCaller(ABC):
         self._decryptor = DatagramDecryptor(self._keys)
         self._session = self._new_session()
 
-    def _new_session(self) -> Session:
+    def _new_session(self) -> _RecordingSession:
         needs_bytes = self._encryptor is not None or self._path_sizes is not None
-        return FastPathSession(
+        return _RecordingSession(
             self._servers,
             client_id=self._random.randbytes(16),
             random=Random(self._random.getrandbits(64)),
@@ -205,8 +220,9 @@ class SimulatedCaller(ABC):
         self._set_timer(session.next_deadline())
 
     def _end(self, cluster: Cluster | None) -> None:
-        for handle, value in self._session.take_completions():
-            self._complete(handle, value, cluster)
+        session = self._session
+        for handle, value in session.take_completions():
+            self._complete(handle, value, session.answered_by.pop(handle, cluster))
 
     def _set_timer(self, when_us: int | None) -> None:
         if when_us is not None and not 0 <= self._timer_us <= when_us:
