@@ -35,6 +35,7 @@ from raftudp.simulation.checks import iteration_work
 from raftudp.simulation.checks.announced_work import check_announced
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Crash, Violation
+from raftudp.simulation.long_switch import LongSwitchState
 from raftudp.simulation.path_sizes import PathSizes
 from raftudp.simulation.previous_release import (
     PREVIOUS_FLOOR,
@@ -43,7 +44,6 @@ from raftudp.simulation.previous_release import (
     is_known_to_servers,
     request_as_read,
 )
-from raftudp.simulation.restores.long_switch import LongSwitchState
 from raftudp.simulation.settings import BODY_BYTES, DrawnFaults
 from raftudp.simulation.simulated_clock import SimulatedClock
 from raftudp.simulation.simulated_storage import (
