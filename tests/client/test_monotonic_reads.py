@@ -139,6 +139,30 @@ def test_reads_go_back_only_if_a_recovery_lost_writes(is_lost: bool) -> None:
     assert (expect(world.ask(GET), Found).item is None) == is_lost
 
 
+def test_a_health_check_after_a_recovery_does_not_let_reads_go_back() -> None:
+    """It is the first result of the new epoch, and comes from a replica that is catching up."""
+    world = opened()
+    revision = expect(world.ask(Put(b"first", b"2")), Written).revision
+    world.change(cluster=RECOVERED)
+    leave_behind(world)
+    world["ss-2"].state = opened().state
+    expect(world.ask(ReadRange(NO_KEYS, stale=True)), RangeKeys)
+    expect(world.ask(GET), Found, applied_index=revision)
+
+
+def test_after_a_command_no_query_searches_for_lost_log_indexes() -> None:
+    """The search would wait for the replicas that are gone."""
+    world = opened()
+    for _ in range(9):
+        world.ask(Call(b"5"))
+    world.change(cluster=RECOVERED)
+    world.change("ss-1", "ss-2", is_up=False)
+    world.state.machine = opened().state.machine
+    world.ask(Get(b"first"))
+    world.ask(Call(b"1"))
+    expect(world.ask(AskMachine(b"", stale=True), SECOND // 10), Replied, data=b"1")
+
+
 def test_the_term_is_known_before_the_result() -> None:
     """Also if the same leader was elected again while the client was idle."""
     world = World(delay_us=(200, 200))

@@ -466,8 +466,10 @@ class Session:
     def _complete(self, handle: int, value: Value | ClientError) -> None:
         self._deadlines.remove(handle)
         if field := REVISION_FIELDS.get(type(value)):
-            requests = self._requests
-            mark = requests.seen_machine if type(value) is Replied else requests.seen_keys
+            mark = self._requests.seen_keys
+            if type(value) is Replied:
+                mark = self._requests.seen_machine
+                mark.before_recovery = 0  # unlike revisions, log indexes can fall in a recovery
             mark.highest = max(mark.highest, getattr(value, field))
         if handle in self._endings:
             self._endings.take_answer(handle, value)

@@ -41,12 +41,12 @@ class HighWaterMark:
         self.highest = 0
         """In the current recovery epoch."""
         self.before_recovery = 0
-        """It counts until the current epoch has returned something."""
+        """It counts until it turns out that the recovery has lost it."""
 
     @property
     def minimum(self) -> int:
         """What a replica must have reached to answer a new read."""
-        return self.highest or self.before_recovery
+        return max(self.highest, self.before_recovery)
 
     def epoch_changed(self, *, is_same_cluster: bool) -> None:
         """The cluster was recovered or replaced."""
