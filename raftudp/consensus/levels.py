@@ -43,6 +43,7 @@ def first_level(state: State, wanted: int, now_us: int) -> int | None:
     the floor. None while this leader waits for a member to say its level.
     """
     told = [state.progress[other].level for other in state.others()]
+    told += [None for member in state.membership.members if member.instance_id is None]
     if wanted > state.floor and None in told and now_us < state.leading_since_us + FIRST_WAIT_US:
         return None
     return max(state.floor, min(wanted, state.configuration.level, *(one or 0 for one in told)))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftudp.consensus.inputs import OpenRequested, ReadRequested, TooOldPeersChanged
+from raftudp.consensus.membership import vacated
 from raftudp.consensus.messages import (
     AppendEntries,
     DiscoveryResponse,
@@ -57,6 +58,19 @@ def test_a_new_cluster_opens_with_the_level_of_all_members(level_of_c: int | Non
             one.acknowledge("b", level=FLOOR + 1)
     assert [entry.kind for entry in one.give(request).entries] == [EntryKind.LEVEL, EntryKind.OPEN]
     assert one.state.log.level == (level_of_c or FLOOR)
+
+
+def test_a_vacant_member_keeps_a_new_cluster_at_the_floor() -> None:
+    """It has restarted empty during the creation, and may run the previous release."""
+    one = OneServer(level=FLOOR + 1, floor=FLOOR)
+    entry = Entry(2, EntryKind.MEMBERSHIP, vacated(one.state.membership, identity("c")))
+    one.receive("b", AppendEntries(2, 1, 1, 1, 2, (entry,)))
+    one.win()
+    for _ in range(41):
+        one.wait(50)
+        one.replicate("b", level=FLOOR + 1)
+    one.give(OpenRequested("open", level=FLOOR + 1))
+    assert one.state.log.level == FLOOR
 
 
 def test_no_read_comes_before_the_floor(one: OneServer) -> None:
