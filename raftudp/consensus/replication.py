@@ -468,15 +468,14 @@ def lag_bytes(state: State, progress: Progress) -> int:
 def heard_from_quorum_us(state: State, now_us: int) -> int:
     """The time since which a quorum was heard from. The leader itself counts.
 
-    While the log's feature level is not committed, followers that don't support it don't count. If
-    they are a majority, this leader can't commit anything, and another server must lead.
+    Followers that don't support the log's feature level don't count. If the others are no quorum,
+    this leader can't commit anything, and another server must lead.
     """
     level = state.log.level
-    is_committed = state.log.level_at(state.commit_index) == level
     heard = {
         identity: state.leading_since_us if p.last_heard_us is None else p.last_heard_us
         for identity, p in state.progress.items()
-        if not p.has_lost_data and (is_committed or p.level is None or p.can_read(level))
+        if not p.has_lost_data and (p.level is None or p.can_read(level))
     }
     heard[state.identity] = now_us
     return quorum_value(state.membership, heard, absent=-NEVER)

@@ -190,6 +190,26 @@ def test_a_level_that_no_quorum_can_read_does_not_stop_the_cluster(seed: int) ->
     assert all(b"X" in cluster.commands(name) for name in "abc")
 
 
+def test_a_member_that_is_left_behind_does_not_count_for_check_quorum() -> None:
+    """A reaches only B and the outdated E, so it can't commit. B, C and D are a majority, but B
+    refuses their pre-votes while A leads.
+    """
+    cluster = MixedCluster("abcde", level=1, floor=0)
+    cluster.create_and_open()
+    cluster.cut_off("e")
+    cluster.step("a", LevelRequested("token", 1))
+    cluster.settle()
+    cluster.put_back("e")
+    cluster.heal()
+    cluster.advance(1_000)
+    assert cluster.status("e").is_left_behind
+    cluster.cut_links |= {("a", "c"), ("c", "a"), ("a", "d"), ("d", "a")}
+    cluster.advance(10_000)
+    cluster.propose(cluster.leader(), "X")
+    cluster.advance(200)
+    assert all(b"X" in cluster.commands(name) for name in "bcd")
+
+
 def test_a_member_that_is_silent_prevents_the_level() -> None:
     """It may be stopped at the moment, and come back with another version."""
     one = updated_leader()
