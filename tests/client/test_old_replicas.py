@@ -150,3 +150,11 @@ def test_stale_reads_at_the_previous_release_need_no_other_member() -> None:
     world.change("ss-1", "ss-2", is_up=False)
     expect(world.ask(Get(b"k", True), SECOND), Found)
     expect(world.ask(Get(b"k", True), 3 * MS), Found)
+
+
+def test_the_leader_is_found_through_a_member_that_is_left_behind() -> None:
+    """It knows no leader, but its status names the members."""
+    world = World(configured=("host-2:6000",))
+    world.change("ss-2", version="0.7.0", state=State(leader=None))
+    world.report_members("ss-2")
+    expect(world.ask(PUT), Written)

@@ -14,6 +14,7 @@ from raftudp.simulation.schedules.restore_schedules import (
     Victim,
     kill_at_every_step,
     kill_at_every_step_of_opening,
+    member_down,
 )
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.world import Counts, World
@@ -62,7 +63,7 @@ def test_a_kill_at_every_step_of_the_opening(victim: Victim) -> None:
     assert kill_at_every_step_of_opening(0, victim) >= 5
 
 
-@pytest.mark.parametrize("schedule", SCHEDULES)
+@pytest.mark.parametrize("schedule", [*SCHEDULES, member_down])
 def test_schedules_pass_with_the_current_rules(schedule: Callable[[int], None]) -> None:
     """Otherwise their planted bugs would count as caught for another reason."""
     schedule(0)

@@ -100,10 +100,21 @@ class LeftBehindCheck:
             check.supported = FLOOR if is_previous(answer.version) else FLOOR - 1
             if check.held:
                 self._ask(server, check, now_us)
+        elif isinstance(answer, wire.HelloAnswer) and source.cluster and not answer.leader.name:
+            self._add_members(server, check, now_us)
+
+    def _add_members(self, server: KnownServer, check: _Check, now_us: int) -> None:
+        """A replica that is left behind knows no leader. The session may know no other server."""
+        roster = self._requests.roster
+        if check.supported is None and server.trusted_process != check.process:
+            self._ask(server, check, now_us)
+        elif check.supported is not None and len(roster.servers) < len(roster.members):
+            for address in roster.members:
+                roster.server_at(address)
 
     def _learn_level(self, source: AnswerSource, answer: wire.HelloAnswer, now_us: int) -> None:
         self._levels[source.cluster] = max(self._levels.get(source.cluster, 0), answer.level)
-        leads = answer.leader.name == source.identity.name
+        leads = source.cluster is not None and answer.leader.name == source.identity.name
         for check in list(self._checks.values()):
             if answer.request in check.unanswered:
                 check.unanswered.remove(answer.request)

@@ -14,7 +14,6 @@ from raftudp.consensus.server import Server
 from raftudp.consensus.vocabulary import Entry, EntryKind
 from raftudp.feature_level import FLOOR, SERVING_LEVEL
 from raftudp.limits import ACCESS_PREFIX, LOCK_PREFIX
-from raftudp.marker.content import MarkerState
 from raftudp.replica.expiry.ttl_expiry import TtlExpiry
 from raftudp.replica.requests import read_requests
 from raftudp.replica.service import ClientService
@@ -69,12 +68,13 @@ def level_long_before_opening(seed: int) -> None:
     """After a total loss, a new cluster gets its feature level with its first leader."""
     with schedules.NewClusterWorld(seed, is_in_use=False) as world:
         operator = world.start_creation()
-        world.run_until(lambda: world.is_marked(MarkerState.CREATED))
+        world.run_until(lambda: any(one.state.cluster for one in world.pods.running()))
         operator.kill()
-        world.run_s(1)
+        world.run_s(2)
         state = world.leader.state
+        assert not state.is_open
         replication.append(state, [Entry(state.current_term, EntryKind.LEVEL, FLOOR)])
-        world.run_s(3)
+        world.run_s(10)
         if world.reader.has_read:
             raise Violation("closed store", "a new cluster was read before it was opened")
 
