@@ -17,6 +17,7 @@ from raftudp.store.keys import commands as keyspace
 from raftudp.store.keys.records import KeyValue
 from raftudp.store.restores.commands import (
     BeginRestore,
+    Keeping,
     LeaseRule,
     RestoreBlock,
     RestoreOperation,
@@ -162,18 +163,34 @@ class RestoreModel:
         """Whether a pending restore refuses the next command of the log. Notes revoked tokens."""
         if self._pending is None:
             return False
+        if not self._is_closed and self._only_releases(operation, self._pending.keeping):
+            return False
         match operation:
             case commands.RenewTtl() | keyspace.KeepLease() if not self._is_closed:
                 return False
             case commands.Delete(key) if key.startswith(TOKENS):
                 self._revoked |= {key}
                 return False
-            case keyspace.Txn():
-                return self._is_closed or _has_write(operation)
             case commands.Transaction(_, puts, deletes):
                 return not all(key.startswith(NO_DATA) for key in (*dict(puts), *deletes))
             case _:
                 return not getattr(operation, "key", b"").startswith(NO_DATA)
+
+    def _only_releases(self, step: object, keeping: Keeping) -> bool:
+        """Whether it changes nothing except to end leases and single keys that would stay."""
+        keeps_leases = keeping.leases is not LeaseRule.BACKUP
+        match step:
+            case keyspace.RevokeLease():
+                return keeps_leases
+            case commands.Delete(key) | keyspace.DeleteRange(key, b"") if key in self._keys:
+                is_left_alone = key.startswith(keeping.prefixes) and not key.startswith(RESERVED)
+                return is_left_alone or (keeps_leases and self._keys[key].lease in self._leases)
+            case commands.Transaction(_, (), deletes):
+                return all(self._only_releases(commands.Delete(key), keeping) for key in deletes)
+            case keyspace.Txn(_, success, failure):
+                return all(self._only_releases(one, keeping) for one in (*success, *failure))
+            case _:
+                return isinstance(step, keyspace.GetRange | keyspace.Refuse)
 
     def raised(
         self, advance: keyspace.AdvanceEpoch, next_revision: int, epoch: int
@@ -249,9 +266,3 @@ def _revision_minimum(begin: BeginRestore, next_revision: int, clock: int) -> in
         return None
     ahead = begin.revision + (2**32 if begin.source is Source.ETCD else 2**20)
     return max(ahead, clock) + 2**20 * (begin.epoch + 1)
-
-
-def _has_write(step: object) -> bool:
-    if isinstance(step, keyspace.Txn):
-        return any(map(_has_write, (*step.success, *step.failure)))
-    return isinstance(step, keyspace.PutKey | keyspace.DeleteRange)

@@ -7,8 +7,10 @@ from typing import Final
 from raftudp.limits import TOKEN_RECORD_PREFIX
 from raftudp.store import commands
 from raftudp.store.keys import commands as keyspace
-from raftudp.store.restores.commands import RESTORE_OPERATIONS
-from raftudp.store.restores.kept_keys import OPEN_PREFIXES
+from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.records import lease_of
+from raftudp.store.restores.commands import RESTORE_OPERATIONS, Keeping
+from raftudp.store.restores.kept_keys import OPEN_PREFIXES, has_kept_prefix
 
 _ALWAYS_EXECUTED: Final = frozenset(
     {*RESTORE_OPERATIONS, *commands.OF_LEADERS, commands.OpenSession}
@@ -26,6 +28,35 @@ def revoked_token(operation: commands.Operation) -> bytes | None:
             return key if key.startswith(TOKEN_RECORD_PREFIX) else None
         case _:
             return None
+
+
+def is_release(operation: commands.Operation, keeping: Keeping, store: KeyValueStore) -> bool:
+    """Whether a command only ends a lease, or deletes single keys, that the switch would keep.
+
+    Few programs repeat an unlock that has failed, so its lock would stay held after the restore.
+    """
+
+    def stays(key: bytes) -> bool:
+        if (record := store.records.get(key)) is None:
+            return False
+        is_held = keeping.has_living_leases and lease_of(record) != 0
+        return is_held or has_kept_prefix(key, keeping)
+
+    match operation:
+        case keyspace.RevokeLease():
+            return keeping.has_living_leases
+        case commands.Delete(key):
+            return stays(key)
+        case commands.Transaction(_, puts, deletes):
+            return not puts and all(map(stays, deletes))
+        case keyspace.Txn():
+            return all(
+                isinstance(part, keyspace.DeleteRange) and not part.end and stays(part.key)
+                for part in operation.parts()
+                if isinstance(part, keyspace.PutKey | keyspace.DeleteRange)
+            )
+        case _:
+            return False
 
 
 def is_executed(operation: commands.Operation, *, is_closed: bool) -> bool:

@@ -41,7 +41,7 @@ from raftudp.store.commands import (
     decoding_work,
     level_of,
 )
-from raftudp.store.during_restore import is_executed, revoked_token
+from raftudp.store.during_restore import is_executed, is_release, revoked_token
 from raftudp.store.keys.commands import AdvanceEpoch, PlainPut, is_keyspace_operation
 from raftudp.store.keys.executor import KeyspaceExecutor
 from raftudp.store.keys.history import ChangeHistory, HistoryLimits
@@ -230,7 +230,9 @@ class ReplicatedState:
             return False
         if key := revoked_token(operation):
             return not restore.can_revoke(key)
-        return not is_executed(operation, is_closed=restore.is_closed)
+        if is_executed(operation, is_closed=restore.is_closed):
+            return False
+        return restore.is_closed or not is_release(operation, restore.begin.keeping, self.store)
 
     def apply_other(self, index: int, term: int) -> None:  # noqa: ARG002  # like its siblings
         """Apply an entry that does not concern the store."""

@@ -140,3 +140,37 @@ def test_the_kept_prefixes_are_limited() -> None:
     for wrong in ((0,), (3,), (1, b""), (1, "a"), (1, *most, b"a"), (1, *longest, b"a")):
         with pytest.raises(DecodeError):
             begin_from((*head, *wrong))
+
+
+@pytest.mark.parametrize(
+    "release",
+    [
+        c.Delete(b"lock/7"),
+        c.Transaction(((b"lock/7", b"then"),), (), (b"lock/7",)),
+        k.Txn((), (k.GetRange(b"lock/7"), k.Txn((), (k.DeleteRange(b"lock/7"),)))),
+        k.RevokeLease(7),
+    ],
+)
+def test_a_lock_can_be_released_during_a_restore(release: Operation) -> None:
+    """It stays free. A restore of level 7 refuses that, as the previous release does."""
+    held = lease(7, b"lock/7")
+    assert run(state := pending(held, held), release) == [Outcome.DONE]
+    assert not switched(state)
+    assert run(pending(held, held, Keeping()), release) == [Outcome.RESTORING]
+
+
+def test_only_keys_that_stay_can_be_deleted_during_a_restore() -> None:
+    """The switch would undo any other change."""
+    keys = [*lease(7, b"a"), c.Put(b"data", b""), c.Put(b"owner", b"")]
+    state, unlock = pending(keys, keys, Keeping(LeaseRule.LIVE, (b"own",))), k.DeleteRange(b"a")
+    for refused in (
+        c.Delete(b"data"),
+        c.Transaction((), (), (b"a", b"data")),
+        c.Transaction((), ((b"b", b""),), (b"a",)),
+        k.Txn((), (k.DeleteRange(b"a", b"z"),)),
+        k.Txn((), (unlock,), (k.PutKey(b"a"),)),
+        k.Txn((), (unlock, k.Txn((), (k.DeleteRange(b"data"),)))),
+    ):
+        assert run(state, refused) == [Outcome.RESTORING]
+    assert run(state, c.Delete(b"owner")) == [Outcome.DONE]
+    assert [*switched(state)] == [b"a", b"data"]

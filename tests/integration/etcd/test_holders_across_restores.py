@@ -60,6 +60,20 @@ def test_a_released_lock_stays_free_and_a_waiter_keeps_its_place(
         assert waiter.result()["key"] not in (first, second)
 
 
+def test_a_lock_that_is_released_during_a_restore_is_free_afterwards(
+    cluster: LocalCluster, port: int, tmp_path: Path
+) -> None:
+    """Its lease lives on, and its holder does not try again."""
+    administrator, etcd = Administrator(cluster, tmp_path / "backup"), Http(port)
+    client = administrator.client
+    with client.lease(600) as lease:
+        key = etcd("POST /v3/lock/lock", {"name": "ZnJlZQ==", "lease": lease.id})["key"]
+        administrator.back_up()
+        assert client.list("free/")
+        administrator.restore(lambda: etcd("POST /v3/lock/unlock", {"key": key}))
+        assert not client.list("free/")
+
+
 def test_every_holder_can_renew_during_a_switch(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
