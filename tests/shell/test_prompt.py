@@ -82,6 +82,36 @@ def test_keys(file: Path) -> None:
             assert editor.read("> ") == line
 
 
+@pytest.mark.parametrize(
+    ("mode", "keys", "line"),
+    [
+        ("emacs", "\x12", ""),
+        ("emacs", "get x\x12", "get x"),
+        ("emacs", "\x12\x12", "del old"),
+        ("emacs", "\x12et ne", "get new"),
+        ("emacs", "\x12putzz", "put a b"),
+        ("emacs", "\x12o\x7fnew", "get new"),
+        ("emacs", "\x12get\x12", "get a"),
+        ("emacs", "typed\x12get\x12\x07!", "typed!"),
+        ("emacs", "\x12put\x1b[B", "get a"),
+        ("emacs", "\x12put\x06X", "pXut a b"),
+        ("emacs", "\x12put\x1bfX", "putX a b"),
+        ("emacs", "\x12\x1b[200~a b\x1b[201~", "put a b"),
+        ("vi", "\x1b/old\rAer", "del older"),
+        ("vi", "\x1b/get\rn", "get a"),
+        ("vi", "\x1b/get\rnN", "get new"),
+        ("vi", "\x12put\x1bAc", "put a bc"),
+    ],
+)
+def test_the_search(file: Path, mode: str, keys: str, line: str) -> None:
+    """Enter runs the line that is shown, and not the result of an earlier search."""
+    file.write_text("del old\nput a b\nget a\nget new\n")
+    file.with_name(".inputrc").write_text(f"set editing-mode {mode}")
+    with editing() as (editor, terminal):
+        os.write(terminal, f"\x12old\r{keys}\r".encode())
+        assert [editor.read("> "), editor.read("> ")] == ["del old", line]
+
+
 def test_a_key_that_fails_keeps_the_line(monkeypatch: pytest.MonkeyPatch) -> None:
     """A bug in the handler of a key does not end the session."""
     monkeypatch.setattr(LineEditor, "_tab", lambda *_: 1 / 0)

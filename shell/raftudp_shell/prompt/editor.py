@@ -14,35 +14,28 @@ import threading
 from collections.abc import Callable
 from typing import Final
 
-from prompt_toolkit import search
 from prompt_toolkit.application import Application
 from prompt_toolkit.application.current import set_app
 from prompt_toolkit.buffer import Buffer, CompletionState
 from prompt_toolkit.completion import Completion
-from prompt_toolkit.filters import (
-    Condition,
-    emacs_mode,
-    has_completions,
-    is_searching,
-    vi_navigation_mode,
-)
+from prompt_toolkit.filters import Condition, emacs_mode, has_completions, vi_navigation_mode
 from prompt_toolkit.history import DummyHistory, History
 from prompt_toolkit.input import DummyInput
 from prompt_toolkit.key_binding import KeyBindings, KeyPress, KeyPressEvent
 from prompt_toolkit.key_binding.bindings.named_commands import get_by_name
 from prompt_toolkit.key_binding.vi_state import InputMode
 from prompt_toolkit.keys import Keys
-from prompt_toolkit.layout import BufferControl, HSplit, Layout, SearchBufferControl, Window
+from prompt_toolkit.layout import BufferControl, Layout, Window
 from prompt_toolkit.output import DummyOutput
 
 from raftudp_shell.command_lines import CommandLines
 from raftudp_shell.prompt.display import PromptDisplay, PromptView
 from raftudp_shell.prompt.editing_mode import editing_mode
+from raftudp_shell.prompt.history_search import HistorySearch
 from raftudp_shell.prompt.keyboard import Keyboard
 from raftudp_shell.prompt.suggestions import Suggestions
 from raftudp_shell.prompt.terminal import PromptTerminal
 from raftudp_shell.signals import postponed
-from raftudp_shell.texts import visible
 
 _LOOKUP_DELAY_S: Final = 0.15
 """For this time after Tab, further keys wait for the completion. Later ones cancel it."""
@@ -73,13 +66,11 @@ class LineEditor:
         self._buffer = Buffer(
             history=history or DummyHistory(), multiline=False, accept_handler=self._accept
         )
-        self._search = SearchBufferControl(Buffer(multiline=False))
-        line = BufferControl(self._buffer, search_buffer_control=self._search)
+        self._search = HistorySearch(self._buffer)
         self._application: Application[None] = Application(
-            Layout(HSplit([Window(line), Window(self._search)])),
+            Layout(Window(BufferControl(self._buffer))),
             key_bindings=self._bindings(),
             editing_mode=editing_mode(),
-            reverse_vi_search_direction=True,
             input=DummyInput(),
             output=DummyOutput(),
         )
@@ -115,19 +106,26 @@ class LineEditor:
             self._terminal.set_mode(has_signals=True)
             self._display.finish(prompt, self._buffer.text, is_entered=self._is_accepted)
         if not self._is_accepted or self._keyboard.take_ctrl_c():
-            was_used = self._buffer.text or self._application.layout.is_searching
+            was_used = self._buffer.text or self._search.is_active
             raise LineCancelled(was_empty=not was_used)
         return self._buffer.text
 
     def _press(self, key: KeyPress) -> None:
-        self._application.key_processor.feed(key)
         try:
-            self._in_application(self._application.key_processor.process_keys)
+            self._in_application(lambda: self._handle(key))
         except EOFError:
             raise
         except Exception as error:  # the end of the shell would end the cluster of `raftudp up`
             self._display.finish(self._prompt, self._buffer.text)
             self._terminal.write(f"the key was ignored because of a bug ({error!r})\n")
+
+    def _handle(self, key: KeyPress) -> None:
+        # With the keys of Emacs, Escape would otherwise turn the next key into Alt and that key.
+        is_escape = key.key == Keys.Escape and self._keyboard.is_idle and emacs_mode()
+        if self._search.is_active and (self._search.press(key) or is_escape):
+            return
+        self._application.key_processor.feed(key)
+        self._application.key_processor.process_keys()
 
     def _in_application(self, function: Callable[[], None]) -> None:
         """Run a function that uses the library, and the tasks that it starts."""
@@ -141,20 +139,15 @@ class LineEditor:
             self._runner.run(run())
 
     def _reset(self) -> None:
-        if self._application.layout.is_searching:
-            search.stop_search()
+        self._search.is_active = False
         self._application.reset()
         self._buffer.reset()
         self._buffer.load_history_if_not_yet_loaded()
 
     def _view(self) -> PromptView:
         document = self._buffer.document
-        if self._application.layout.is_searching:
-            wanted = self._search.buffer.text
-            state = search.SearchState(wanted, self._search.searcher_search_state.direction)
-            document = self._buffer.document_for_search(state) if wanted else document
-            failed = "" if wanted in document.text else "failed "
-            return PromptView(f"({failed}reverse-i-search)`{visible(wanted)}': ", document)
+        if self._search.is_active:
+            return PromptView(self._search.prompt, document)
         hint = ""
         if self._suggestions and document.is_cursor_at_the_end:
             hint = self._suggestions.hint(document.text)
@@ -163,14 +156,13 @@ class LineEditor:
     def _bindings(self) -> KeyBindings:
         """The keys that differ from the library's. Most do what they do with readline."""
         keys, buffer = KeyBindings(), self._buffer
-        editing = ~is_searching
         is_line_empty = Condition(lambda: buffer.text[-1:] in ("", "\n"))
         is_at_end = Condition(lambda: buffer.document.is_cursor_at_the_end)
         is_recalled = Condition(lambda: buffer.text in buffer.history.get_strings())
-        keys.add("enter", filter=editing)(self._enter)
-        keys.add("tab", filter=editing)(self._tab)
-        keys.add(Keys.BracketedPaste, filter=editing)(self._paste)
-        keys.add("c-d", filter=editing & is_line_empty & is_at_end)(self._end_input)
+        keys.add("enter")(self._enter)
+        keys.add("tab")(self._tab)
+        keys.add(Keys.BracketedPaste)(self._paste)
+        keys.add("c-d", filter=is_line_empty & is_at_end)(self._end_input)
         keys.add("c-l")(lambda _: self._display.clear())
         keys.add("c-v", filter=emacs_mode)(get_by_name("quoted-insert"))
         keys.add("c-z")(lambda _: self._send(signal.SIGTSTP))
@@ -178,9 +170,13 @@ class LineEditor:
         for key in "wW":
             keys.add("c", key, filter=vi_navigation_mode)(self._change_word)
         for key in ("up", "down"):
-            keys.add(key, filter=editing & is_at_end & is_recalled & ~has_completions)(self._recall)
-        for key in ("enter", "left", "right", "home", "end", "c-a", "c-e", "c-k", "tab"):
-            keys.add(key, filter=is_searching)(self._end_search)
+            keys.add(key, filter=is_at_end & is_recalled & ~has_completions)(self._recall)
+        for key in ("c-r", "c-s"):
+            keys.add(key)(self._search.begin)
+        for key in "/?":
+            keys.add(key, filter=vi_navigation_mode)(self._search.begin)
+        for key in "nN":
+            keys.add(key, filter=vi_navigation_mode)(self._search.repeat)
         return keys
 
     def _accept(self, _buffer: Buffer) -> bool:
@@ -233,11 +229,6 @@ class LineEditor:
         if match := re.match(pattern, self._buffer.document.text_after_cursor):
             event.app.clipboard.set_text(self._buffer.delete(match.end()))
         event.app.vi_state.input_mode = InputMode.INSERT
-
-    def _end_search(self, event: KeyPressEvent) -> None:
-        """Take the line that was found. Then the key has its usual effect."""
-        search.accept_search()
-        event.key_processor.feed(event.key_sequence[0], first=True)
 
     def _send(self, number: signal.Signals) -> None:
         """Send the signal that the terminal would send for this key."""
