@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
 import re
 import shlex
@@ -246,6 +247,19 @@ def test_a_history_that_is_linked_to_a_device(shell: Open, tmp_path: Path, kind:
     assert window.run(f"get fruit/pear\r{UP}\r", 2).count("pear = 2") == 2
     assert window.end(CTRL_D) == 0
     assert link.is_symlink() and device.stat().st_mode == kind | 0o666
+
+
+def test_a_history_that_stays_locked(shell: Open, tmp_path: Path) -> None:
+    """Another shell may have been suspended while it had the lock."""
+    path = tmp_path / "lines"
+    path.write_text("get fruit/pear\n")
+    with path.open() as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        window = shell({"RAFTUDP_HISTORY_FILE": str(path)})
+        output = window.run(f"{UP} \r")
+    assert "fruit/pear = 2" in output and "the history is not saved" in output
+    window.run("get a\r")
+    assert path.read_text() == "get fruit/pear\nget a\n"
 
 
 def test_the_keys_of_vi(shell: Open, tmp_path: Path) -> None:

@@ -182,8 +182,11 @@ def test_files_of_readline_and_libedit(file: Path, content: bytes) -> None:
     assert file.stat().st_mode & 0o777 == 0o600
 
 
-def test_shells_that_write_and_shorten_the_file_at_once(file: Path) -> None:
+def test_shells_that_write_and_shorten_the_file_at_once(
+    file: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Only the oldest entries are lost. A very long one is not saved."""
+    monkeypatch.setattr("raftudp_shell.prompt.history.LOCK_WAIT_S", 600)
     file.write_text("old\n" * ENTRIES_MAXIMUM)
     lines = [*map(str, range(40)), "x" * ENTRY_CHARACTERS_MAXIMUM]
     with ThreadPoolExecutor(4) as pool:

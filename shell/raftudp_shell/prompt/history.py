@@ -7,9 +7,11 @@ begin with a tab. A file in the format of libedit is converted.
 from __future__ import annotations
 
 import codecs
+import errno
 import fcntl
 import os
 import re
+import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -23,6 +25,8 @@ VARIABLE: Final = "RAFTUDP_HISTORY_FILE"
 ENTRIES_MAXIMUM: Final = 1_000
 ENTRY_CHARACTERS_MAXIMUM: Final = 65_536
 """A longer command is kept only in its session. In the file, it would slow down each start."""
+LOCK_WAIT_S: Final = 0.5
+_LOCK_POLL_S: Final = 0.005
 _LIBEDIT_HEADER: Final = b"_HiStOrY_V2_\n"
 _LIBEDIT_ESCAPE = re.compile(rb"\\(?:([0-3][0-7]{2})|(M-|M\^|\^)(.)|\\)")
 
@@ -41,7 +45,8 @@ class SharedHistory(History):
         with suppress(OSError):
             if path := _history_file():
                 with path.open("rb") as file:
-                    fcntl.flock(file, fcntl.LOCK_SH)
+                    with suppress(OSError):
+                        _lock(file, fcntl.LOCK_SH)
                     entries = _decoded(file.read())
                 if len(entries) > ENTRIES_MAXIMUM:
                     with _locked(path) as writable:
@@ -89,8 +94,18 @@ def _locked(path: Path) -> Iterator[BinaryIO]:
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     with os.fdopen(os.open(path, os.O_RDWR | os.O_CREAT, 0o600), "r+b") as file:
         os.fchmod(file.fileno(), 0o600)
-        fcntl.flock(file, fcntl.LOCK_EX)
+        _lock(file, fcntl.LOCK_EX)
         yield file
+
+
+def _lock(file: BinaryIO, kind: int) -> None:
+    """Raises OSError after a short time, because a suspended shell may have the lock."""
+    for _ in range(round(LOCK_WAIT_S / _LOCK_POLL_S)):
+        with suppress(BlockingIOError):
+            fcntl.flock(file, kind | fcntl.LOCK_NB)
+            return
+        time.sleep(_LOCK_POLL_S)
+    raise OSError(errno.EAGAIN, "another program has locked it")
 
 
 def _append(file: BinaryIO, entry: str) -> None:
