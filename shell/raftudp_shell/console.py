@@ -32,8 +32,10 @@ class Console(cmd.Cmd):
         super().__init__()
         self._context = context
         self._output = output
-        self._runner = Runner(context._replace(ask=self._ask), output)
         self._terminal = PromptTerminal()
+        self._runner = Runner(
+            context._replace(ask=self._ask, release_terminal=self._terminal.released), output
+        )
         self._keyboard = Keyboard(self._terminal.descriptor)
         self._history = SharedHistory(output.note)
         suggestions = Suggestions(context.command_tree, context.lookups)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftudp.client.calls import TIMEOUT_S
@@ -15,7 +15,7 @@ from raftudp_shell.command_results import CommandResult, LongResult
 from raftudp_shell.lookups import Lookups
 from raftudp_shell.output import PIPE_WIDTH
 from raftudp_shell.servers import Servers
-from raftudp_shell.value_files import ReadInput
+from raftudp_shell.value_files import ReadInput, ReleaseTerminal
 from raftudp_shell.words import split
 
 if TYPE_CHECKING:
@@ -72,6 +72,8 @@ class CommandContext(NamedTuple):
             words += ["--servers", places.servers_option]
             words += [] if places.key_file is None else ["--key-file", places.key_file]
         return shlex.join(words)
+
+    release_terminal: ReleaseTerminal = nullcontext
 
     def to_copy(self, line: str) -> str:
         """A line of the shell, for the place where the user typed the running command."""

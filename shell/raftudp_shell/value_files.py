@@ -5,6 +5,7 @@ from __future__ import annotations
 import codecs
 import sys
 from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, nullcontext
 from typing import BinaryIO, TypeAlias
 
 from raftudp.common.user_files import chunks_of
@@ -20,6 +21,8 @@ _READ_BYTES = 2 * VALUE_BYTES_MAXIMUM + 4
 
 ReadInput: TypeAlias = Callable[[], BinaryIO]
 """Returns standard input."""
+ReleaseTerminal: TypeAlias = Callable[[], AbstractContextManager[None]]
+"""In its block, the terminal has the settings that it had before the prompt."""
 
 
 def input_once() -> ReadInput:
@@ -36,7 +39,9 @@ def input_once() -> ReadInput:
     return read
 
 
-def read_chunks(name: str, read_input: ReadInput | None, size: int) -> Iterator[bytes]:
+def read_chunks(
+    name: str, read_input: ReadInput | None, size: int, release_terminal: ReleaseTerminal
+) -> Iterator[bytes]:
     """Up to `size` bytes of a file or of standard input, in pieces. Raises `NotDone`.
 
     `read_input` is None if standard input has the commands.
@@ -52,7 +57,10 @@ def read_chunks(name: str, read_input: ReadInput | None, size: int) -> Iterator[
         if name == STANDARD_INPUT and read_input is not None:
             yield from chunks_of(read_input(), size)
         else:
-            with Path(name).expanduser().open("rb") as file:
+            with (
+                Path(name).expanduser().open("rb") as file,
+                release_terminal() if file.isatty() else nullcontext(),
+            ):
                 yield from chunks_of(file, size)
     except (OSError, RuntimeError, ValueError) as error:  # no home directory; a null character
         why = error.strerror if isinstance(error, OSError) else str(error)
@@ -60,10 +68,15 @@ def read_chunks(name: str, read_input: ReadInput | None, size: int) -> Iterator[
 
 
 def read_value(
-    name: str, read_input: ReadInput | None, say: Callable[[str], None], *, is_exact: bool = False
+    name: str,
+    read_input: ReadInput | None,
+    say: Callable[[str], None],
+    release_terminal: ReleaseTerminal,
+    *,
+    is_exact: bool = False,
 ) -> bytes:
     """The value in a file. `say` gets a message if it differs from the file's bytes."""
-    data = b"".join(read_chunks(name, read_input, _READ_BYTES))
+    data = b"".join(read_chunks(name, read_input, _READ_BYTES, release_terminal))
     value = data if is_exact else as_utf8(data)
     if len(value) > VALUE_BYTES_MAXIMUM:
         raise NotDone(f"{name} is larger than a value may be (1.5 MiB); nothing was written")

@@ -143,6 +143,18 @@ def test_scripts_get_plain_text(shell: Open, term: str, echo: bool) -> None:
     assert window.output.count(b"raftudp>") == 4
 
 
+@pytest.mark.parametrize(
+    ("line", "value"),
+    [("put typed --file /dev/stdin", "typed=b\n"), ("import /dev/tty --format env --yes", "b")],
+)
+def test_the_terminal_as_a_file(shell: Open, client: Client, line: str, value: str) -> None:
+    """Backspace, Enter and Ctrl-D work as for `cat`."""
+    window = shell()
+    window.type_until(f"{line}\r", lambda: b"\x1b[?2004l" in window.output)
+    window.run(f"typed=a{BACKSPACE}b\r{CTRL_D}")
+    assert stored(client, "typed") == value
+
+
 def test_a_dumb_terminal(shell: Open) -> None:
     """Editing, Tab and the history work without escape sequences."""
     window = shell({"TERM": "dumb"})

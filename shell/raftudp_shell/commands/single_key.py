@@ -124,7 +124,9 @@ def _expiry(ttl: str | None, lease: str | None, keep_lease: str) -> dict[str, An
 def given_value(context: CommandContext, typed: str, file: str | None, exact: str) -> bytes:
     """The typed value, or that of `--file`."""
     if file is not None:
-        return read_value(file, context.read_input, context.say, is_exact=bool(exact))
+        return read_value(
+            file, context.read_input, context.say, context.release_terminal, is_exact=bool(exact)
+        )
     if exact:
         raise WrongUsage("--exact needs --file: a typed value is always stored exactly")
     return bytes_of(typed)
