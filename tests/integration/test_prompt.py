@@ -193,6 +193,16 @@ def test_hints_and_the_menu(shell: Open) -> None:
     window.type_until("\t", lambda: window.rows[-1].startswith("  13-24 of"))
 
 
+def test_escape_closes_the_menu_and_the_search(shell: Open) -> None:
+    """The next letter is text, and not a key with Alt."""
+    window = shell()
+    window.type_until("w\t", lambda: window.rows[-1].startswith("  why"))
+    window.expect("\x1b", f"{PROMPT}w")
+    window.expect(f"d{CTRL_R}", "(reverse-i-search)`': wd")
+    window.expect("\x1b", f"{PROMPT}wd")
+    window.expect("b", f"{PROMPT}wdb")
+
+
 def test_typing_goes_on_without_a_cluster(shell: Open) -> None:
     """Tab gets no answer. The keys after it are shown, and commands are still completed."""
     with socket.socket(type=socket.SOCK_DGRAM) as silent:

@@ -68,6 +68,7 @@ def test_keys(file: Path) -> None:
         for keys, line in {
             "ge\tal\t--js\t": "get alpha --json ",
             "a b\x17\x01\x19": "ba ",
+            "get\x00 a": "get a",
             "one two\x1bb\x0b": "one ",
             "ab\x1bOD\x04": "a",
             "a\x16\tb": "a\tb",

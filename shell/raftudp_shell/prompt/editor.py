@@ -18,7 +18,13 @@ from prompt_toolkit.application import Application
 from prompt_toolkit.application.current import set_app
 from prompt_toolkit.buffer import Buffer, CompletionState
 from prompt_toolkit.completion import Completion
-from prompt_toolkit.filters import Condition, emacs_mode, has_completions, vi_navigation_mode
+from prompt_toolkit.filters import (
+    Condition,
+    emacs_mode,
+    has_completions,
+    shift_selection_mode,
+    vi_navigation_mode,
+)
 from prompt_toolkit.history import DummyHistory, History
 from prompt_toolkit.input import DummyInput
 from prompt_toolkit.key_binding import KeyBindings, KeyPress, KeyPressEvent
@@ -124,8 +130,18 @@ class LineEditor:
         is_escape = key.key == Keys.Escape and self._keyboard.is_idle and emacs_mode()
         if self._search.is_active and (self._search.press(key) or is_escape):
             return
+        if is_escape and self._buffer.complete_state:
+            self._buffer.cancel_completion()
+            return
+        if not isinstance(key.key, Keys) and not self._application.key_processor.key_buffer:
+            self._drop_mark()
         self._application.key_processor.feed(key)
         self._application.key_processor.process_keys()
+
+    def _drop_mark(self) -> None:
+        """After Ctrl-Space, the library would ignore all typed text."""
+        if emacs_mode() and not shift_selection_mode():
+            self._buffer.exit_selection()
 
     def _in_application(self, function: Callable[[], None]) -> None:
         """Run a function that uses the library, and the tasks that it starts."""
