@@ -229,6 +229,17 @@ def test_size_zero_then_a_narrow_window_without_colours(shell: Open) -> None:
     assert not re.search(rb"\x1b\[[349]\dm", window.output)
 
 
+def test_the_prompt_survives_a_wrong_cursor_position(shell: Open) -> None:
+    """Terminals differ in the width of emoji, and in what a resize does to the line."""
+    window = shell()
+    window.expect("revert ab", f"{PROMPT}revert ab REVISION")
+    window.screen.cursor_back(4)
+    window.expect(BACKSPACE, f"{PROMPT}revert a REVISION")
+    window.screen.erase_in_line(2)
+    window.process.setwinsize(24, 60)
+    window.expect("c", f"{PROMPT}revert ac REVISION")
+
+
 def test_search_and_entries_of_several_lines(shell: Open, client: Client) -> None:
     """Enter runs what Ctrl-R has found, also in the next session."""
     shell().run("history first\rput poem 'one\rtwo'\rhistory last\r", 3)

@@ -54,6 +54,8 @@ class PromptDisplay:
         """The prompt and the line, as they were printed."""
         self._cursor = 0
         """An index in `_shown`."""
+        self._columns = 0
+        """The width of the terminal when the prompt was printed."""
         self._is_decorated = False
         """Whether more than the line was printed, such as a hint or a menu."""
         self._menu: CompletionState | None = None
@@ -145,6 +147,7 @@ class PromptDisplay:
     def _change_to(self, prompt: str, line: str) -> str:
         """The output that shows `line` alone, with the cursor at its end."""
         shown, was_decorated, self._is_decorated = self._shown, self._is_decorated, False
+        self._columns = self._columns or self._terminal.size.columns
         if line.startswith(shown) and self._cursor == len(shown) and not was_decorated:
             return line[len(shown) :]
         if not self._fits(shown):
@@ -159,8 +162,12 @@ class PromptDisplay:
             width = get_cwidth(shown[len(kept) :])
             erase = "\b" * get_cwidth(shown[len(kept) : self._cursor]) + " " * width + "\b" * width
         else:
-            cursor = self._position(shown[: self._cursor])
-            erase = _move(cursor, self._position(kept)) + _ERASE_BELOW
+            if self._terminal.size.columns != self._columns:
+                kept = ""  # the resize may have moved the prompt off the screen
+            # Count from the margin, because terminals differ in the width of emoji.
+            row = self._position(shown[: self._cursor])[0]
+            erase = "\r" + _move((row, 0), self._position(kept)) + _ERASE_BELOW
+            self._columns = self._terminal.size.columns
         return erase + line[len(kept) :]
 
     def _fits(self, line: str) -> bool:
