@@ -92,7 +92,11 @@ class Console(cmd.Cmd):
 
     def _read(self) -> str:
         try:
-            line = self._editor.read(self.prompt).removesuffix("\n")
+            line = (
+                self._editor.read(self.prompt)
+                .removeprefix("\N{BYTE ORDER MARK}")
+                .removesuffix("\n")
+            )
         except EOFError:
             return _END_OF_INPUT
         self._history.add(line)

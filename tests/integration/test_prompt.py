@@ -119,6 +119,12 @@ def test_pasted_commands_run_in_order(shell: Open, client: Client, paste: Paste)
     assert window.end(CTRL_D) == 0
 
 
+def test_a_pasted_byte_order_mark(shell: Open, client: Client) -> None:
+    """Before a command it is ignored, as in a pipe. In a value it is kept."""
+    shell().run(marked("\ufeffput mark '\ufeff'\n"))
+    assert stored(client, "mark") == "\ufeff"
+
+
 def test_ctrl_c_drops_the_rest_of_a_paste(shell: Open, client: Client) -> None:
     """The commands after the interrupted one do not run. It works also directly after Enter."""
     window = shell()
