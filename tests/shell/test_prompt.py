@@ -121,6 +121,25 @@ def test_a_key_that_fails_keeps_the_line(monkeypatch: pytest.MonkeyPatch) -> Non
         assert editor.read("> ") == "get ab"
 
 
+def test_a_script_that_sends_single_keys_gets_no_hint(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It would take `[--revision N]` for the word of the result that it waits for."""
+    monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.setattr("raftudp_shell.prompt.editor.HINT_DELAY_S", 600)
+
+    def type_slowly() -> bytes:
+        output = b""
+        for key in b"get a\r":
+            output += os.read(terminal, 1000)
+            os.write(terminal, bytes([key]))
+        return output
+
+    with editing() as (editor, terminal), ThreadPoolExecutor() as pool:
+        os.read(terminal, 1000)  # the sequence that turns bracketed paste on
+        typed = pool.submit(type_slowly)
+        assert editor.read("> ") == "get a"
+        assert typed.result() == b"> get a"
+
+
 def test_typing_does_not_wait_for_a_completion(monkeypatch: pytest.MonkeyPatch) -> None:
     """The lookup does not end before the next key is shown."""
     is_shown = threading.Event()

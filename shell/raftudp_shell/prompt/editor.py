@@ -43,6 +43,8 @@ from raftudp_shell.prompt.suggestions import Suggestions
 from raftudp_shell.prompt.terminal import PromptTerminal
 from raftudp_shell.signals import postponed
 
+HINT_DELAY_S: Final = 0.25
+"""The first hint of a line needs such a pause, so scripts that send single keys get none."""
 _LOOKUP_DELAY_S: Final = 0.15
 """For this time after Tab, further keys wait for the completion. Later ones cancel it."""
 _LOOKUP_POLL_S: Final = 0.01
@@ -83,6 +85,7 @@ class LineEditor:
         self._runner = asyncio.Runner(loop_factory=asyncio.new_event_loop)
         self._prompt = ""
         self._page = 0
+        self._shows_hints = False
         self._is_accepted = False
 
     def close(self) -> None:
@@ -91,7 +94,7 @@ class LineEditor:
 
     def read(self, prompt: str) -> str:
         """Raises `LineCancelled` for Ctrl-C, `EOFError` for Ctrl-D, and `Ended`."""
-        self._prompt, self._is_accepted = prompt, False
+        self._prompt, self._is_accepted, self._shows_hints = prompt, False, False
         try:
             self._in_application(self._reset)
             self._keyboard.begin_command()
@@ -100,7 +103,7 @@ class LineEditor:
                     # The next paste may contain control characters. But while input waits, Ctrl-C
                     # must be a signal, or it would wait too.
                     self._terminal.set_mode(has_signals=False)
-                    self._display.draw(self._view())
+                    self._draw()
                 if (key := self._keyboard.next_key()) is not None:
                     if key.key == Keys.ControlC and not self._application.quoted_insert:
                         break
@@ -115,6 +118,15 @@ class LineEditor:
             was_used = self._buffer.text or self._search.is_active
             raise LineCancelled(was_empty=not was_used)
         return self._buffer.text
+
+    def _draw(self) -> None:
+        view = self._view()
+        if view.hint and not self._shows_hints and not view.menu:
+            self._display.draw(view._replace(hint=""))
+            if self._keyboard.is_readable(HINT_DELAY_S):
+                return
+            self._shows_hints = True
+        self._display.draw(view)
 
     def _press(self, key: KeyPress) -> None:
         try:

@@ -58,13 +58,13 @@ class Keyboard:
     @property
     def is_idle(self) -> bool:
         """Whether no input is waiting."""
-        return not self._keys and not self._is_readable(0)
+        return not self._keys and not self.is_readable(0)
 
     def next_key(self) -> KeyPress | None:
         """Wait for input. None if it is not a whole key. Raises `Ended` at a closed terminal."""
         if not self._keys:
             is_escape = self._unfinished and not self._unfinished.startswith(_PASTE_START)
-            if self._is_readable(_ESCAPE_PAUSE_S if is_escape else None):
+            if self.is_readable(_ESCAPE_PAUSE_S if is_escape else None):
                 self._parse(self._read())
             else:
                 self._parser.feed_and_flush(self._unfinished)
@@ -101,7 +101,8 @@ class Keyboard:
         self._keys.clear()
         self._unfinished = ""
 
-    def _is_readable(self, timeout_s: float | None) -> bool:
+    def is_readable(self, timeout_s: float | None) -> bool:
+        """Whether new input arrives in this time."""
         return bool(select.select([self._descriptor], [], [], timeout_s)[0])
 
     def _read(self) -> str:
@@ -109,7 +110,7 @@ class Keyboard:
         be meant for a pager, or for the user's own shell after `exit`.
         """
         data = bytearray()
-        while self._is_readable(_PASTE_PAUSE_S if len(data) >= _PASTE_LENGTH else 0):
+        while self.is_readable(_PASTE_PAUSE_S if len(data) >= _PASTE_LENGTH else 0):
             is_short = self._command_bytes < _PASTE_LENGTH
             try:
                 part = os.read(self._descriptor, 1 if is_short else _BLOCK_BYTES)
