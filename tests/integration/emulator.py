@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import select
+import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
@@ -13,6 +14,8 @@ import pyte
 from tests.integration.up_process import DEADLINE_S
 
 PROMPT = "raftudp> "
+_TOTAL_DEADLINE_S = 4 * DEADLINE_S
+"""A spinner or a repeated Tab causes output for ever, so silence is not the only failure."""
 
 
 class Emulator:
@@ -47,7 +50,9 @@ class Emulator:
         """Press keys, and read the output until a condition holds."""
         descriptor = self.process.child_fd
         self._unsent += keys.encode(errors="surrogateescape")
+        end_s = time.monotonic() + _TOTAL_DEADLINE_S
         while self._unsent or not is_done():
+            assert time.monotonic() < end_s, "\n".join(self.rows)
             writing = [descriptor] if self._unsent else []
             readable, writable, _ = select.select([descriptor], writing, [], DEADLINE_S)
             assert (readable or writable) and not self.has_ended, "\n".join(self.rows)
@@ -67,7 +72,9 @@ class Emulator:
 
     def complete(self, *rows: str) -> None:
         """Press Tab until the screen ends with these rows. A busy cluster may answer too late."""
+        end_s = time.monotonic() + _TOTAL_DEADLINE_S
         while self.rows[-len(rows) :] != [*rows]:
+            assert time.monotonic() < end_s, "\n".join(self.rows)
             self.type_until("\t", lambda: True)
             while select.select([self.process.child_fd], [], [], 0.2)[0]:
                 self.output += os.read(self.process.child_fd, 65_536)
