@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import fcntl
 import signal
 import subprocess
 import sys
+import termios
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -141,10 +143,11 @@ def test_input_that_stood_still_is_not_restored(
     """The cluster works meanwhile, and the administrator may have given up this command."""
     data = Path(file).read_bytes()
     with started(cluster, "-", "--save-current=-", "--timeout=0.5") as stuck:
-        stuck.stdin.write(data[:200_000])  # more than a pipe holds, so it is reading
+        stuck.stdin.write(data[:200_000])
         stuck.stdin.flush()
+        wait_until(lambda: not any(fcntl.ioctl(stuck.stdin, termios.FIONREAD, bytes(4))))
         client.put("a", "newest")
-        time.sleep(1)
+        time.sleep(2)
         assert b"--timeout" in stuck.communicate(data[200_000:])[1] and stuck.returncode == 1
     assert client.get("a").value == b"newest"
 
