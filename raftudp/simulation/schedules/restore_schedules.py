@@ -21,7 +21,7 @@ from raftudp.simulation.schedules.world_schedules import ScriptedWorld
 from raftudp.simulation.settings import DrawnFaults
 from raftudp.simulation.simulated_clock import MILLION
 from raftudp.simulation.world import Counts
-from raftudp.store.restores.commands import Source
+from raftudp.store.restores.commands import LeaseRule, Source
 from raftudp.wire.client_messages import OpenForRestore
 
 
@@ -62,9 +62,9 @@ class RestoreWorld(ScriptedWorld):
         token = self._resource.highest_granted
         self.run_until(lambda: self._resource.highest_granted > token, step_us=10_000)
 
-    def restore(self, file: SimulatedBackup) -> None:
+    def restore(self, file: SimulatedBackup, leases: LeaseRule | None = None) -> None:
         """Run a restore that nothing disturbs. It must succeed."""
-        command = self.restores.restore(file)
+        command = self.restores.restore(file, leases=leases)
         self.wait_for_commands()
         if not command.has_succeeded:
             raise Stuck(f"the restore of {file} has ended as {command.stage.name}")
@@ -145,7 +145,7 @@ def kill_at_every_step(seed: int, victim: Victim, source: Source, *, is_in_use: 
         file = restores.file_from(source)
         for step in count():
             # Otherwise the cluster may have the data of the file, and there is nothing to do.
-            world.restore(restores.file_from(Source.ETCD) if is_in_use else empty)
+            world.restore(restores.file_from(Source.ETCD) if is_in_use else empty, LeaseRule.BACKUP)
             command = restores.restore(file)
             command.at_step[step] = partial(world.kill, victim, command.end)
             world.wait_for_commands()
