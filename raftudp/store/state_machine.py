@@ -664,9 +664,9 @@ class FrozenState:
         """Return the next slice, or None after the last one. Each call does a limited amount of
         work.
         """
-        sessions = self._frozen_sessions.read(SNAPSHOT_SLICE_RESULTS)
-        if sessions is not None:
-            return sessions if self._with_sessions else SessionsSlice(())
+        if self._with_sessions:
+            if (sessions := self._frozen_sessions.read(SNAPSHOT_SLICE_RESULTS)) is not None:
+                return sessions
         if (extra := next(self._extra, None)) is not None:
             return extra
         records = self._frozen_keys.read(SNAPSHOT_SLICE_BYTES)
