@@ -30,7 +30,7 @@ KUBECTL = 'kubectl() {{ while [ "$1" != -- ]; do shift; done; shift; env {settin
 def command_in(message: str, words: str) -> str:
     """The first line that is a command with these words."""
     return next(
-        line for line in message.splitlines() if re.match(f"(raftudp|kubectl).*{words}", line)
+        line for line in message.splitlines() if re.match(f"(raftudp|kubectl) .*{words}", line)
     )
 
 
