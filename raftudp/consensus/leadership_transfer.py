@@ -66,7 +66,7 @@ def _most_complete_follower(state: State, name: str | None, now_us: int) -> Serv
         for other, progress in state.progress.items()
         if name in (None, other.name)
         and state.membership.is_filled_by(other)
-        and (name is not None or other not in state.stopping)
+        and (name is not None or not state.wants_to_stop(other))
         and state.is_answering(progress, now_us)
     ]
     return max(heard)[1] if heard else None

@@ -489,6 +489,11 @@ class State:
         timeout_us = RELEASE_ELECTION_TIMEOUTS * self.configuration.election_timeout_us_maximum
         return heard_us is None or heard_us <= released_us + timeout_us
 
+    def wants_to_stop(self, identity: ServerId) -> bool:
+        """Whether this member waits for permission to stop, or `is_released`."""
+        is_waiting = identity in self.stopping and identity not in self.released
+        return is_waiting or self.is_released(identity)
+
     def others(self) -> tuple[ServerId, ...]:
         """The instances that are the other members of the latest membership, in order."""
         return self.log.membership.others(self.identity)

@@ -40,6 +40,8 @@ def handle_request(state: State, sender: ServerId, now_us: int) -> MayStop | Non
     # The first answer may be lost. The permission was counted already, so it is only repeated.
     if state.is_released(sender):
         return MayStop(state.current_term)
+    if not state.wants_to_stop(sender):  # an earlier request must not count for this one
+        handle_restart(state, sender)
     if state.log.membership_index > state.commit_index:
         return None  # the change may be rolled back, and the previous membership needs a quorum too
     asked_us = state.stopping.setdefault(sender, now_us)
@@ -59,7 +61,7 @@ def handle_request(state: State, sender: ServerId, now_us: int) -> MayStop | Non
 
 
 def handle_restart(state: State, sender: ServerId) -> None:
-    """Record that a member sent a discovery message from a new process: it was restarted from disk.
+    """Record that a member was restarted from disk. Its discovery message usually shows that.
 
     Once it answers, the leader counts on it again and can transfer leadership to it.
     """

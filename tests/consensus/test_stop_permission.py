@@ -146,6 +146,19 @@ def test_leadership_can_go_to_a_member_that_restarted(nonce: int) -> None:
     assert (one.answers["t"] is None) == (nonce != 0)
 
 
+def test_a_restart_whose_discovery_message_is_lost_ends_the_request() -> None:
+    """Leadership can go to that member again, and its next stop needs a new round."""
+    one = permitting()
+    one.beats(RELEASE_ELECTION_TIMEOUTS * ELECTION_TIMEOUT_MS + 500)
+    assert not asks(one, "b")
+    one.beat()
+    assert asks(one, "b")
+    one.beats(RELEASE_ELECTION_TIMEOUTS * ELECTION_TIMEOUT_MS + 500)
+    asks(one, "c")
+    one.give(TransferRequested("t", None))
+    assert one.state.transfer and one.state.transfer.target == identity("b")
+
+
 # ---- the side of who stops
 
 
