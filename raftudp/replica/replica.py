@@ -452,7 +452,9 @@ class Replica:
         if outputs.installed is not None:
             self._applier.abandon()
             self.service.drop_reading()
-        self.budget.upkeep -= self._snapshots.handle_outputs(outputs, self._inputs)
+        self.budget.upkeep -= self._snapshots.handle_outputs(
+            outputs, self._inputs, self.budget.upkeep
+        )
         self._load_snapshot()
         if outputs.pieces:
             identity, cluster = self.latest_status.identity, self.latest_status.cluster

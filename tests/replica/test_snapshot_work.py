@@ -22,6 +22,7 @@ from raftudp.replica.snapshots.snapshot_work import DISK_WAIT_US, SnapshotWork
 from raftudp.store import state_machine
 from raftudp.store.commands import Put
 from raftudp.store.state_machine import FrozenState, ReplicatedState
+from raftudp.store.work import STEP_WORK
 from raftudp.wire.client_messages import Backup, DigestRequest
 from tests.store.applying import empty_machine, execute, machine_with_session
 
@@ -64,7 +65,7 @@ def step(work: SnapshotWork) -> list[Input]:
 def handle(work: SnapshotWork, outputs: Outputs) -> list[Input]:
     """The news for the core after these outputs."""
     news: list[Input] = []
-    work.handle_outputs(outputs, news)
+    work.handle_outputs(outputs, news, 0)
     work.load(news, 4_096)
     return news
 
@@ -106,6 +107,13 @@ def test_a_follower_that_lacks_the_state_comes_before_a_backup(work: SnapshotWor
     while is_pending(work):
         news = step(work)
     assert is_complete(news)
+
+
+def test_an_overdrawn_iteration_produces_no_further_slice(work: SnapshotWork) -> None:
+    """The core can ask for a new snapshot in each step. It gets it in the next iteration."""
+    news: list[Input] = []
+    assert not work.handle_outputs(Outputs(wants_snapshot=True), news, -STEP_WORK) and not news
+    assert is_pending(work) and isinstance(step(work)[0], SnapshotProduced)
 
 
 class SlowDisk:

@@ -28,7 +28,7 @@ from raftudp.replica.snapshots.snapshot_steps import (
     SnapshotSource,
 )
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import PASSED_PER_KEY
+from raftudp.store.work import PASSED_PER_KEY, STEP_WORK
 
 DISK_WAIT_US: Final = 2_000
 """Saving a snapshot pauses for so long when the disk is behind."""
@@ -128,7 +128,7 @@ class SnapshotWork:
         self._announce()
         return work
 
-    def handle_outputs(self, outputs: Outputs, inputs: list[Input]) -> int:
+    def handle_outputs(self, outputs: Outputs, inputs: list[Input], allowance: int) -> int:
         """Process the snapshot outputs of a step, before its commands are applied. Adds to `inputs`
         like `step`, and returns the work. While `is_transferring`, call it after each step.
         """
@@ -138,7 +138,9 @@ class SnapshotWork:
         was_wanted, self._is_wanted, work = self._is_wanted, False, 0
         if outputs.wants_snapshot or (was_wanted and outputs.serves_snapshot):
             self._begin()
-            if not self._is_wanted:
+            # A compaction can outdate the snapshot at once, and again in each further step. So an
+            # iteration that is far beyond its allowance leaves the first slice to `step`.
+            if not self._is_wanted and allowance > -STEP_WORK:
                 inputs += filter(None, [self._outgoing.produce()])
                 work = self._outgoing.work
         elif not outputs.serves_snapshot:
