@@ -16,23 +16,23 @@ from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
 from raftudp.errors import ClientError
-from raftudp.etcd import failures
-from raftudp.etcd.batches import Batches
-from raftudp.etcd.call_limits import CallLimits
-from raftudp.etcd.cluster_service import CLUSTER_VERSION, VERSION
-from raftudp.etcd.etcd_caller import CallOrigin, EtcdCaller
+from raftudp.etcd.calls.batches import Batches
+from raftudp.etcd.calls.call_limits import CallLimits
+from raftudp.etcd.calls.methods import BY_JSON_PATH, Method, grpc_method, unimplemented
+from raftudp.etcd.calls.stream_limits import StreamLimits
+from raftudp.etcd.calls.submissions import Submissions
+from raftudp.etcd.calls.unary_call import UnaryCall, UnaryCallInTask, only_request
+from raftudp.etcd.context.etcd_caller import CallOrigin, EtcdCaller
+from raftudp.etcd.context.shared_state import SharedState
 from raftudp.etcd.etcd_metrics import EtcdMetrics
 from raftudp.etcd.etcd_settings import EtcdSettings
-from raftudp.etcd.failures import Code, EtcdError, etcd_error
-from raftudp.etcd.grpc_call import GrpcCall
-from raftudp.etcd.http2_request import Http2Request
-from raftudp.etcd.json_call import JsonCall, error_response
-from raftudp.etcd.methods import BY_JSON_PATH, Method, grpc_method, unimplemented
-from raftudp.etcd.shared_state import SharedState
-from raftudp.etcd.stream_limits import StreamLimits
-from raftudp.etcd.streams import MessageStream
-from raftudp.etcd.submissions import Submissions
-from raftudp.etcd.unary_call import UnaryCall, UnaryCallInTask, only_request
+from raftudp.etcd.protocol import failures
+from raftudp.etcd.protocol.failures import Code, EtcdError, etcd_error
+from raftudp.etcd.protocol.streams import MessageStream
+from raftudp.etcd.services.cluster_service import CLUSTER_VERSION, VERSION
+from raftudp.etcd.transport.grpc_call import GrpcCall
+from raftudp.etcd.transport.http2_request import Http2Request
+from raftudp.etcd.transport.json_call import JsonCall, error_response
 from raftudp.serving.api_server import ApiServer
 from raftudp.serving.application import Application
 from raftudp.serving.connections import CONNECTION

@@ -12,13 +12,13 @@ from typing import Final
 from starlette.requests import Request
 
 from raftudp.etcd.api import EtcdApi
-from raftudp.etcd.etcd_caller import CallOrigin
+from raftudp.etcd.context.etcd_caller import CallOrigin
 from raftudp.etcd.etcd_settings import EtcdSettings
-from raftudp.etcd.grpc_call import GrpcCall, is_grpc
-from raftudp.etcd.http2.heads import Head
-from raftudp.etcd.http2.stream import Stream
-from raftudp.etcd.http2_request import Http2Request
-from raftudp.etcd.http2_socket import Http2Socket, StreamCall
+from raftudp.etcd.transport.grpc_call import GrpcCall, is_grpc
+from raftudp.etcd.transport.http2.heads import Head
+from raftudp.etcd.transport.http2.stream import Stream
+from raftudp.etcd.transport.http2_request import Http2Request
+from raftudp.etcd.transport.http2_socket import Http2Socket, StreamCall
 from raftudp.limits import HTTP_TRANSFER_TIMEOUT_S, KIB
 from raftudp.network.addresses import HostPort
 from raftudp.serving.api_server import ApiServer

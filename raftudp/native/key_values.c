@@ -1,4 +1,4 @@
-/* Encodes keys with their records as etcd's KeyValue messages. See etcd/answer_formats.py. */
+/* Encodes keys with their records as etcd's KeyValue messages. See etcd/protocol/answer_formats.py. */
 
 #include "native.h"
 

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, TypeVar
 
 import uvloop
 
-from raftudp.etcd.messages import pb
+from raftudp.etcd.protocol.messages import pb
 from raftudp.limits import ETCD_OPERATIONS_MAXIMUM
 from tests.benchmarks.etcd_members import etcd_generator
 from tests.benchmarks.measuring import AbsentError, children_s, processor_s

@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftudp.errors import ClientError
-from raftudp.etcd.messages import Proto, pb
+from raftudp.etcd.protocol.messages import Proto, pb
 from raftudp.limits import ETCD_OPERATIONS_MAXIMUM, MIB
 from raftudp_shell.signals import ending_by_signals
 from tests.benchmarks.etcd_members import etcd_program, find_leader

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.loading import etcd_api
-from raftudp.etcd.messages import pb
+from raftudp.etcd.protocol.messages import pb
 from raftudp.gateway.loading import gateway_api
 from tests.benchmarks.api_loads import WatchStream, kubernetes_update
 from tests.benchmarks.stress.grpc_client import Connection

@@ -18,7 +18,7 @@ from jh2.hpack import Decoder
 
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.loading import etcd_api
-from raftudp.etcd.messages import pb
+from raftudp.etcd.protocol.messages import pb
 from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"

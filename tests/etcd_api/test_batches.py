@@ -13,9 +13,11 @@ import pytest
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.requests import Get
 from raftudp.errors import ClientError, OutcomeUnknown
-from raftudp.etcd import call_limits, http2_socket, kv_service, pacing
-from raftudp.etcd.messages import pb
-from raftudp.etcd.unary_call import UnaryCall
+from raftudp.etcd.calls import call_limits, pacing
+from raftudp.etcd.calls.unary_call import UnaryCall
+from raftudp.etcd.protocol.messages import pb
+from raftudp.etcd.services import kv_service
+from raftudp.etcd.transport import http2_socket
 from raftudp.limits import ETCD_SERVER_CALLS_MAXIMUM
 from raftudp.serving import authentication, known_caller
 from raftudp.serving.access.tokens import record_key

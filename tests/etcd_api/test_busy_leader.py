@@ -11,10 +11,10 @@ import pytest
 
 from raftudp.client.requests import ReadRange
 from raftudp.errors import NoAnswer
-from raftudp.etcd import open_streams
+from raftudp.etcd.context import open_streams
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.loading import etcd_api
-from raftudp.etcd.messages import pb
+from raftudp.etcd.protocol.messages import pb
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.replica.replica import Replica
 from raftudp.store.commands import Operation, Put

@@ -5,7 +5,7 @@ from __future__ import annotations
 import gc
 import weakref
 
-from raftudp.etcd.grpc_call import GrpcCall
+from raftudp.etcd.transport.grpc_call import GrpcCall
 from tests.etcd_api.raw_http2 import READ, RawClient, reset
 
 

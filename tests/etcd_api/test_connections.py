@@ -19,10 +19,11 @@ from jh2.connection import H2Connection
 from jh2.settings import SettingCodes
 
 from raftudp.errors import NoAnswer
-from raftudp.etcd import api, grpc_call
+from raftudp.etcd import api
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.loading import etcd_api
-from raftudp.etcd.messages import pb
+from raftudp.etcd.protocol.messages import pb
+from raftudp.etcd.transport import grpc_call
 from raftudp.limits import HTTP_SMALL_BYTES, MIB
 from raftudp.serving import connections
 from raftudp.serving.access.tokens import new_token

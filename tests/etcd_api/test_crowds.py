@@ -14,11 +14,12 @@ from hypothesis import strategies as st
 
 from raftudp.client.keys import Keyspace, LeaseForbidden, Range
 from raftudp.errors import NoAnswer
-from raftudp.etcd import api, call_limits
-from raftudp.etcd.json_call import json_of
-from raftudp.etcd.key_ranges import prefix_end
-from raftudp.etcd.lease_rights import LeaseRights
-from raftudp.etcd.messages import pb
+from raftudp.etcd import api
+from raftudp.etcd.calls import call_limits
+from raftudp.etcd.context.lease_rights import LeaseRights
+from raftudp.etcd.protocol.key_ranges import prefix_end
+from raftudp.etcd.protocol.messages import pb
+from raftudp.etcd.transport.json_call import json_of
 from raftudp.limits import ETCD_WATCHES_MAXIMUM
 from raftudp.serving.key_ranges import KeyRange, RangeIndex, in_range
 from raftudp.serving.shared_reads import SharedReads

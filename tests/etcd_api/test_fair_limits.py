@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 
-from raftudp.etcd import call_limits, shared_state, stream_limits
-from raftudp.etcd.messages import pb
+from raftudp.etcd.calls import call_limits, stream_limits
+from raftudp.etcd.context import shared_state
+from raftudp.etcd.protocol.messages import pb
 from raftudp.limits import HTTP_TRANSFER_TIMEOUT_S, KIB, MIB
 from raftudp.serving.responses import HttpError
 from raftudp.store.commands import Put

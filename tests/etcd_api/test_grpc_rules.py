@@ -11,9 +11,9 @@ from urllib.parse import unquote
 import pytest
 
 from raftudp.etcd.etcd_settings import EtcdSettings
-from raftudp.etcd.http2_request import DISCARD_S
 from raftudp.etcd.loading import etcd_api
-from raftudp.etcd.messages import pb
+from raftudp.etcd.protocol.messages import pb
+from raftudp.etcd.transport.http2_request import DISCARD_S
 from raftudp.limits import ETCD_MESSAGE_BYTES_MAXIMUM, MIB
 from raftudp.store.commands import Put
 from tests.etcd_api.raw_http2 import (

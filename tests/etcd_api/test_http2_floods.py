@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
-from raftudp.etcd.http2 import floods
-from raftudp.etcd.messages import pb
+from raftudp.etcd.protocol.messages import pb
+from raftudp.etcd.transport.http2 import floods
 from raftudp.store.commands import Put
 from tests.etcd_api.raw_http2 import (
     ACK,

@@ -14,10 +14,10 @@ from jh2 import events
 from jh2.connection import H2Connection
 from jh2.settings import SettingCodes
 
-from raftudp.etcd.http2.compression import Decoder, encode
-from raftudp.etcd.http2.connection import WINDOW_BYTES, Http2Connection
-from raftudp.etcd.http2.frames import ProtocolViolation
-from raftudp.etcd.http2.stream import Stream
+from raftudp.etcd.transport.http2.compression import Decoder, encode
+from raftudp.etcd.transport.http2.connection import WINDOW_BYTES, Http2Connection
+from raftudp.etcd.transport.http2.frames import ProtocolViolation
+from raftudp.etcd.transport.http2.stream import Stream
 from tests.etcd_api import raw_http2 as raw
 from tests.etcd_api.test_http2_rules import CONNECTION_ERRORS, MALFORMED, STREAM_ERRORS, VALID
 

@@ -9,7 +9,7 @@ import asyncio
 
 import pytest
 
-from raftudp.etcd.messages import pb
+from raftudp.etcd.protocol.messages import pb
 from raftudp.limits import ETCD_CALLS_MAXIMUM, ETCD_HEAD_BYTES_MAXIMUM
 from tests.etcd_api.raw_http2 import (
     ACK,

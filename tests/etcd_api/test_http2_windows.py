@@ -6,9 +6,9 @@ import random
 
 import pytest
 
-from raftudp.etcd import http2_socket
-from raftudp.etcd.http2.connection import GO_PING
-from raftudp.etcd.messages import pb
+from raftudp.etcd.protocol.messages import pb
+from raftudp.etcd.transport import http2_socket
+from raftudp.etcd.transport.http2.connection import GO_PING
 from raftudp.limits import MIB
 from raftudp.store.commands import Put
 from tests.etcd_api.raw_http2 import (

@@ -16,9 +16,9 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from raftudp import AsyncClient
-from raftudp.etcd import key_hashes, member_urls
-from raftudp.etcd.member_urls import Announcement, certified_host, own_ip
-from raftudp.etcd.messages import pb
+from raftudp.etcd.context import key_hashes, member_urls
+from raftudp.etcd.context.member_urls import Announcement, certified_host, own_ip
+from raftudp.etcd.protocol.messages import pb
 from raftudp.store.commands import Put
 from raftudp.store.keys.commands import Page
 from tests.etcd_api.raw_http2 import RawClient, grpc_fields, message

@@ -11,8 +11,8 @@ from google.protobuf.json_format import MessageToDict
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.etcd.json_messages import DECODER, DEPTH_MAXIMUM, fields_of, message_from
-from raftudp.etcd.messages import Proto, pb
+from raftudp.etcd.protocol.json_messages import DECODER, DEPTH_MAXIMUM, fields_of, message_from
+from raftudp.etcd.protocol.messages import Proto, pb
 from tests.etcd_api.test_connections import serve
 from tests.gateway.conftest import world as world  # noqa: PLC0414  # the fixture
 from tests.gateway.world import ADMINISTRATOR_TOKEN, World

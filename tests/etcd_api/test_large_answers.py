@@ -15,10 +15,10 @@ from hypothesis import strategies as st
 from raftudp import native
 from raftudp.client.requests import ReadRange
 from raftudp.errors import Compacted, ConfigurationError
-from raftudp.etcd.answer_formats import JSON, PROTOBUF, encode_key_values, field_of
 from raftudp.etcd.etcd_settings import EtcdSettings, default_answer_bytes, parse_etcd_settings
 from raftudp.etcd.loading import etcd_api
-from raftudp.etcd.messages import Proto, pb
+from raftudp.etcd.protocol.answer_formats import JSON, PROTOBUF, encode_key_values, field_of
+from raftudp.etcd.protocol.messages import Proto, pb
 from raftudp.limits import HTTP_TRANSFER_TIMEOUT_S, INTEGER_MAXIMUM, KIB, MIB
 from raftudp.serving.quota import Memory, Reservation
 from raftudp.serving.shared_reads import SharedReads

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from raftudp.etcd.latest_revision import LatestRevision
+from raftudp.etcd.context.latest_revision import LatestRevision
 
 
 @pytest.mark.parametrize(("cluster_id", "expected"), [(b"old", (50, 0)), (b"new", (7, 1))])

@@ -8,9 +8,12 @@ import pytest
 
 from raftudp.client.requests import ReadChanges, ReadRange
 from raftudp.errors import Compacted, InvalidRequest, NoAnswer
-from raftudp.etcd import call_limits, http2_socket, lock_queues, lock_service, watch_sources
-from raftudp.etcd.messages import Proto, pb
-from raftudp.etcd.methods import METHODS
+from raftudp.etcd.calls import call_limits
+from raftudp.etcd.calls.methods import METHODS
+from raftudp.etcd.context import lock_queues, watch_sources
+from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.etcd.services import lock_service
+from raftudp.etcd.transport import http2_socket
 from raftudp.store.commands import Delete
 from raftudp.store.keys.commands import DeleteRange, GrantLease, PutKey, RevokeLease, Txn
 from tests.etcd_api.raw_http2 import (

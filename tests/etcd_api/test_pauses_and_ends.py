@@ -8,8 +8,8 @@ import gc
 import pytest
 
 from raftudp.errors import NoAnswer
-from raftudp.etcd.http2.floods import Credit
-from raftudp.etcd.http2.frames import ProtocolViolation
+from raftudp.etcd.transport.http2.floods import Credit
+from raftudp.etcd.transport.http2.frames import ProtocolViolation
 from raftudp.limits import HTTP_IDLE_TIMEOUT_S, MIB
 from raftudp.serving import connections
 from raftudp.store.commands import Put

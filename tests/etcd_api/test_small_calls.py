@@ -10,7 +10,7 @@ from google.protobuf.json_format import MessageToDict, Parse
 
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.loading import etcd_api
-from raftudp.etcd.messages import pb
+from raftudp.etcd.protocol.messages import pb
 from raftudp.serving.turns import Share
 from raftudp.store.keys.commands import PlainPut, Txn
 from tests.etcd_api.test_connections import Http2, framed

@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 from raftudp.client.keys import Range
 from raftudp.client.session.refusals import not_sent
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown, SessionExpired
-from raftudp.etcd.failures import etcd_error
-from raftudp.etcd.key_ranges import covers
-from raftudp.etcd.messages import pb
+from raftudp.etcd.protocol.failures import etcd_error
+from raftudp.etcd.protocol.key_ranges import covers
+from raftudp.etcd.protocol.messages import pb
 from raftudp.serving.access.rights import KeySet
 from raftudp.serving.key_ranges import in_range
 from raftudp.serving.shared_reads import SharedReads

@@ -13,7 +13,7 @@ import pytest
 from raftudp.client.connection import key_file
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.loading import etcd_api
-from raftudp.etcd.messages import pb
+from raftudp.etcd.protocol.messages import pb
 from raftudp.serving import password_checks
 from raftudp.serving.access import passwords
 from raftudp.serving.access.tokens import new_token

@@ -14,10 +14,11 @@ import pytest
 
 from raftudp.client.requests import ReadChanges, ReadRange
 from raftudp.errors import NoAnswer
-from raftudp.etcd import latest_revision, open_streams, watch_events, watch_service, watch_sources
+from raftudp.etcd.context import latest_revision, open_streams, watch_sources
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.loading import etcd_api
-from raftudp.etcd.messages import Proto, pb
+from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.etcd.services import watch_events, watch_service
 from raftudp.limits import MIB
 from raftudp.serving import authentication
 from raftudp.serving.change_feed import Batch

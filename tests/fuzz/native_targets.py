@@ -14,7 +14,7 @@ from raftudp import native
 from raftudp.congestion.runs import Segments, cut, split_segments
 from raftudp.encoding import cbor, keyspace
 from raftudp.encoding.records import decode_command
-from raftudp.etcd.answer_formats import encode_key_values
+from raftudp.etcd.protocol.answer_formats import encode_key_values
 from raftudp.network.udp import Datagrams, UdpSocket
 from raftudp.store.keys.commands import Txn
 from raftudp.store.keys.records import KeyValue, record_of

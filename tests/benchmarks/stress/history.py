@@ -7,7 +7,7 @@ from collections import deque
 
 from raftudp import AsyncClient
 from raftudp.errors import ChangesLost, ClientError, NoAnswer
-from raftudp.etcd.messages import pb
+from raftudp.etcd.protocol.messages import pb
 from tests.benchmarks.stress.grpc_client import Call, CallError, Connection, encoded
 from tests.benchmarks.stress.keys import current_revision, key, put_all
 from tests.benchmarks.stress.systems import RaftudpSystem

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from itertools import takewhile
 
-from raftudp.etcd.messages import pb
+from raftudp.etcd.protocol.messages import pb
 from tests.benchmarks.stress.grpc_client import Call, Connection, encoded
 from tests.benchmarks.stress.trial import Trial, for_each
 

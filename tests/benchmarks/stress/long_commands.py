@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 
-from raftudp.etcd.messages import Proto, pb
+from raftudp.etcd.protocol.messages import Proto, pb
 from tests.benchmarks.stress.grpc_client import CallError
 from tests.benchmarks.stress.keys import all_keys, key, put_all
 from tests.benchmarks.stress.leases import Keeper

@@ -17,7 +17,7 @@ from itertools import cycle
 
 from raftudp.benchmark.load import Level, LoadGenerator
 from raftudp.benchmark.workload import Workload
-from raftudp.etcd.messages import pb
+from raftudp.etcd.protocol.messages import pb
 from tests.benchmarks.stress.grpc_client import Call, Connection, encoded
 from tests.benchmarks.stress.keys import put_all
 from tests.benchmarks.stress.systems import RaftudpSystem

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from raftudp import AsyncClient
 from raftudp.errors import ClientError
-from raftudp.etcd.messages import pb
+from raftudp.etcd.protocol.messages import pb
 from tests.benchmarks.measuring import parser_for
 from tests.benchmarks.stress.grpc_client import CallError, connect
 

@@ -14,7 +14,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import TypeVar
 
 from raftudp.errors import ClientError
-from raftudp.etcd.messages import Proto, pb
+from raftudp.etcd.protocol.messages import Proto, pb
 from tests.benchmarks.figures import ROOT
 from tests.benchmarks.measuring import AbsentError, peak_bytes, processor_s, reset_peak
 from tests.benchmarks.stress.grpc_client import RETRY_S, CallError, Connection, connect

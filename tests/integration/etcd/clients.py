@@ -12,8 +12,8 @@ from typing import Any
 import grpc
 from google.protobuf.json_format import MessageToDict
 
-from raftudp.etcd.messages import Proto, pb
-from raftudp.etcd.methods import METHODS
+from raftudp.etcd.calls.methods import METHODS
+from raftudp.etcd.protocol.messages import Proto, pb
 from tests.integration.gateway.callers import TIMEOUT_S
 
 BY_NAME = {one.name.partition("/")[2]: one for one in METHODS if one.json_paths}

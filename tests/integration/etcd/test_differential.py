@@ -18,7 +18,7 @@ from typing import Any
 import grpc
 import pytest
 
-from raftudp.etcd.messages import pb
+from raftudp.etcd.protocol.messages import pb
 from raftudp.limits import KEY_BYTES_MAXIMUM
 from tests.etcd_api.test_json import ACCEPTED, REFUSED
 from tests.integration.etcd.clients import Grpc, Json, as_fields

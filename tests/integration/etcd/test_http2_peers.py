@@ -19,7 +19,7 @@ import grpc
 import pytest
 
 from raftudp import LocalCluster
-from raftudp.etcd.messages import pb
+from raftudp.etcd.protocol.messages import pb
 from raftudp.limits import MIB
 from tests.etcd_api import raw_http2 as raw
 from tests.etcd_api.raw_http2 import message, put

@@ -14,7 +14,7 @@ from patroni.dcs.etcd import DnsCachingResolver
 from patroni.dcs.etcd3 import Etcd3Client
 
 from raftudp import LocalCluster
-from raftudp.etcd.messages import pb
+from raftudp.etcd.protocol.messages import pb
 from tests.integration.etcd.clients import Grpc, Json, as_fields
 from tests.integration.etcd.servers import (
     OPEN,

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from raftudp import LocalCluster
-from raftudp.etcd.messages import pb
+from raftudp.etcd.protocol.messages import pb
 from tests.benchmarks.stress.grpc_client import Call, Connection, connect, encoded
 from tests.integration.etcd.servers import OPEN, server_process, tcp_ports
 

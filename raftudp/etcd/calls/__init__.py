@@ -1,0 +1,1 @@
+"""Leads a call to its service: the table of methods, limits and batches."""

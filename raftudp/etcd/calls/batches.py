@@ -1,0 +1,83 @@
+"""Collects the calls that arrive together, and checks each of their tokens once."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TypeAlias
+
+from raftudp.etcd.calls.pacing import Pace
+from raftudp.etcd.calls.submissions import Submissions
+from raftudp.etcd.calls.unary_call import UnaryCall
+from raftudp.serving.authentication import ValidToken
+
+_Key: TypeAlias = tuple[str, str | None, str | None]
+"""The method, the token, and the name in the certificate."""
+
+
+class Batches:
+    """The calls of a batch have the same credentials, so a slow check delays no other caller.
+
+    No call joins a batch whose check has begun, and no result is kept for the next batch. So each
+    call is checked after it has arrived.
+    """
+
+    def __init__(self, submissions: Submissions) -> None:
+        self._submissions = submissions
+        self._loop = asyncio.get_running_loop()
+        self._open: dict[_Key, _Batch] = {}
+
+    def add(self, call: UnaryCall) -> None:
+        """The call begins after this event-loop iteration, or as its `Pace` says."""
+        origin = call.caller.origin
+        key = call.method.name, origin.token, origin.certificate_name
+        if (batch := self._open.get(key)) is None:
+            batch = self._open[key] = _Batch(self._loop.create_task(self._run(key, call.pace)))
+        batch.calls[call] = None
+        call.leave_batch = batch.remove
+
+    async def _run(self, key: _Key, pace: Pace) -> None:
+        await pace.wait()
+        batch = self._open.pop(key)
+        first, token = next(iter(batch.calls), None), None
+        if first is not None and first.method.needs_token:
+            batch.is_checking = True
+            try:
+                token = await first.caller.identify()
+            except Exception as error:
+                for call in batch.take():
+                    call.end(error)
+        self._begin(batch.take(), token)
+
+    def _begin(self, calls: list[UnaryCall], token: ValidToken | None) -> None:
+        self._submissions.begin_batch()
+        accepted = None
+        for call in calls:
+            if token is not None:
+                call.stream.token_name = token.name
+                if accepted is not None and accepted.origin == call.caller.origin:
+                    call.caller.accept_like(accepted)
+                else:
+                    accepted = call.caller
+                    accepted.accept(token)
+            call.begin()
+        self._submissions.submit()
+
+
+class _Batch:
+    """Its calls, in the order of arrival."""
+
+    def __init__(self, task: asyncio.Task[None]) -> None:
+        self._task = task
+        self.calls: dict[UnaryCall, None] = {}
+        self.is_checking = False
+
+    def take(self) -> list[UnaryCall]:
+        """The calls that are left after the check."""
+        self.is_checking = False
+        return [*self.calls]
+
+    def remove(self, call: UnaryCall) -> None:
+        """A call has ended. Without a quorum, checks that nobody needs would pile up."""
+        del self.calls[call]
+        if self.is_checking and not self.calls:
+            self._task.cancel()

@@ -1,0 +1,171 @@
+"""The calls of the API: their paths in gRPC and JSON, and the functions that answer them."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from functools import cached_property
+from typing import Final
+
+from raftudp.etcd.context.etcd_caller import EtcdCaller
+from raftudp.etcd.protocol.failures import Code, EtcdError
+from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.etcd.protocol.streams import MessageStream
+from raftudp.etcd.services import (
+    auth_service,
+    cluster_service,
+    health_service,
+    kv_service,
+    lease_service,
+    lock_service,
+    watch_service,
+)
+from raftudp.etcd.services.plans import Later, Plan
+
+_PACKAGES: Final = {"Lock": "v3lockpb", "Election": "v3electionpb", "Health": "grpc.health.v1"}
+"""Of the services that are not in `etcdserverpb`."""
+
+
+@dataclass(frozen=True)
+class Method:
+    """One call. It has one of `answer`, `stream` and `plan`."""
+
+    name: str
+    """`SERVICE/METHOD`, as at the end of the path in gRPC."""
+    json_paths: str
+    """The paths after `/v3/`, with spaces between them."""
+    request: Proto
+    """The class of its requests."""
+    answer: Callable[[EtcdCaller, Proto], Awaitable[Proto]] | None = None
+    stream: Callable[[EtcdCaller, MessageStream], Awaitable[None]] | None = None
+    plan: Callable[[EtcdCaller, Proto], Plan | Later] | None = None
+    needs_token: bool = True
+    work_of: Callable[[Proto], int] | None = None
+    """The work of a plan, if that depends on the request."""
+    waits: bool = False
+    """Whether its one answer may take for ever. Then it counts as a stream."""
+
+    @cached_property
+    def is_lasting(self) -> bool:
+        """Whether it may stay open for ever."""
+        return self.waits or self.stream is not None
+
+    @cached_property
+    def path(self) -> str:
+        """The path in gRPC. It also names the call in metrics and log lines."""
+        return f"/{_PACKAGES.get(self.name.partition('/')[0], 'etcdserverpb')}.{self.name}"
+
+
+METHODS: Final = (
+    Method("KV/Range", "kv/range", pb.RangeRequest, plan=kv_service.read_range),
+    Method("KV/Put", "kv/put", pb.PutRequest, plan=kv_service.put),
+    Method("KV/DeleteRange", "kv/deleterange", pb.DeleteRangeRequest, plan=kv_service.delete_range),
+    Method("KV/Txn", "kv/txn", pb.TxnRequest, plan=kv_service.transact, work_of=kv_service.work_of),
+    Method("KV/Compact", "kv/compaction", pb.CompactionRequest, kv_service.compact),
+    Method("Watch/Watch", "watch", pb.WatchRequest, stream=watch_service.watch),
+    Method("Lease/LeaseGrant", "lease/grant", pb.LeaseGrantRequest, lease_service.grant),
+    Method(
+        "Lease/LeaseRevoke",
+        "lease/revoke kv/lease/revoke",
+        pb.LeaseRevokeRequest,
+        lease_service.revoke,
+    ),
+    Method(
+        "Lease/LeaseKeepAlive",
+        "lease/keepalive",
+        pb.LeaseKeepAliveRequest,
+        stream=lease_service.keep_alive,
+    ),
+    Method(
+        "Lease/LeaseTimeToLive",
+        "lease/timetolive kv/lease/timetolive",
+        pb.LeaseTimeToLiveRequest,
+        lease_service.time_to_live,
+    ),
+    Method(
+        "Lease/LeaseLeases",
+        "lease/leases kv/lease/leases",
+        pb.LeaseLeasesRequest,
+        lease_service.list_leases,
+    ),
+    Method(
+        "Cluster/MemberList",
+        "cluster/member/list",
+        pb.MemberListRequest,
+        cluster_service.list_members,
+        needs_token=False,
+    ),
+    Method("Maintenance/Status", "maintenance/status", pb.StatusRequest, cluster_service.status),
+    Method("Maintenance/Alarm", "maintenance/alarm", pb.AlarmRequest, cluster_service.alarm),
+    Method(
+        "Maintenance/Defragment",
+        "maintenance/defragment",
+        pb.DefragmentRequest,
+        cluster_service.defragment,
+    ),
+    Method("Maintenance/Hash", "maintenance/hash", pb.HashRequest, cluster_service.hash_all),
+    Method("Maintenance/HashKV", "maintenance/hashkv", pb.HashKVRequest, cluster_service.hash_keys),
+    Method("Lock/Lock", "lock/lock", pb.LockRequest, lock_service.lock, waits=True),
+    Method("Lock/Unlock", "lock/unlock", pb.UnlockRequest, lock_service.unlock),
+    Method(
+        "Election/Campaign",
+        "election/campaign",
+        pb.CampaignRequest,
+        lock_service.campaign,
+        waits=True,
+    ),
+    Method("Election/Proclaim", "election/proclaim", pb.ProclaimRequest, lock_service.proclaim),
+    Method("Election/Leader", "election/leader", pb.LeaderRequest, lock_service.read_leader),
+    Method("Election/Observe", "election/observe", pb.LeaderRequest, stream=lock_service.observe),
+    Method("Election/Resign", "election/resign", pb.ResignRequest, lock_service.resign),
+    Method("Health/Check", "", pb.HealthCheckRequest, health_service.check, needs_token=False),
+    Method("Health/List", "", pb.HealthListRequest, health_service.list_all, needs_token=False),
+    Method(
+        "Health/Watch", "", pb.HealthCheckRequest, stream=health_service.watch, needs_token=False
+    ),
+    Method(
+        "Auth/Authenticate",
+        "auth/authenticate",
+        pb.AuthenticateRequest,
+        auth_service.authenticate,
+        needs_token=False,
+    ),
+    Method(
+        "Auth/AuthStatus",
+        "auth/status",
+        pb.AuthStatusRequest,
+        auth_service.status,
+        needs_token=False,
+    ),
+)
+_BY_GRPC_PATH: Final = {one.path.encode(): one for one in METHODS}
+BY_JSON_PATH: Final = {
+    f"/{version}/{path}": one
+    for one in METHODS
+    for path in one.json_paths.split()
+    for version in ("v3", "v3beta", "v3alpha")
+}
+
+_ADVICE: Final = (
+    ("auth", "declare users in the server's --users-file, or create tokens with `raftudp access`"),
+    ("member", "use `raftudp member add` and `raftudp member remove`"),
+    ("snapshot", "use `raftudp backup`"),
+    ("leader", "use `raftudp leader transfer`"),
+    ("downgrade", "see the page on upgrades in raftudp's manual"),
+    ("/v2", "only etcd's v3 API is served. Set the client to version 3"),
+)
+"""By a word in the path, which is the same in gRPC and JSON."""
+
+
+def grpc_method(path: bytes) -> Method:
+    """The call with this path. Raises EtcdError."""
+    if (method := _BY_GRPC_PATH.get(path)) is None:
+        raise unimplemented(path.decode("latin-1"))
+    return method
+
+
+def unimplemented(path: str) -> EtcdError:
+    """The error for a path that is not served. It says what to use instead."""
+    found = (advice for word, advice in _ADVICE if word in path.lower())
+    advice = next(found, "the page on etcd in raftudp's manual lists all calls")
+    return EtcdError(Code.UNIMPLEMENTED, f"raftudp does not have this call of etcd: {advice}")

@@ -1,0 +1,47 @@
+"""Limits the calls that may stay open for ever."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from raftudp.etcd.calls.methods import Method
+from raftudp.etcd.protocol.messages import pb
+from raftudp.limits import ETCD_STREAMS_MAXIMUM, HTTP_CONNECTIONS_MAXIMUM
+from raftudp.serving.quota import Quota
+
+
+class StreamLimits:
+    """Each kind has its own limit, so that watches can't cost a program its leases or locks."""
+
+    def __init__(self) -> None:
+        self._watches = _quota(ETCD_STREAMS_MAXIMUM, "streams of watches and observers")
+        self._renewals = _quota(ETCD_STREAMS_MAXIMUM, "streams of renewals")
+        self._waits = _quota(ETCD_STREAMS_MAXIMUM, "calls that wait for a lock or an election")
+        self._open = Quota(
+            ETCD_STREAMS_MAXIMUM * 5 // 16,
+            "streams without a token",
+            token_maximum=ETCD_STREAMS_MAXIMUM // 4,
+            holder="address",
+        )
+        self._connections = Quota(
+            HTTP_CONNECTIONS_MAXIMUM * 31 // 32,
+            "watches and waits in HTTP/1.1",
+            token_maximum=HTTP_CONNECTIONS_MAXIMUM * 15 // 16,
+        )
+
+    @contextmanager
+    def use(self, method: Method, caller_name: str, *, takes_connection: bool) -> Iterator[None]:
+        """Count a call for its token, or else its address, during a block. Raises HttpError."""
+        if not method.needs_token:
+            quota = self._open
+        elif method.request is pb.LeaseKeepAliveRequest:
+            quota, takes_connection = self._renewals, False
+        else:
+            quota = self._waits if method.waits else self._watches
+        with quota.use(1, caller_name), self._connections.use(takes_connection, caller_name):
+            yield
+
+
+def _quota(maximum: int, what: str) -> Quota:
+    return Quota(maximum, what, token_maximum=maximum * 3 // 4)

@@ -1,0 +1,123 @@
+"""Gives the plans of many calls to the client together, and their results back to the calls."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Protocol
+
+from starlette.requests import ClientDisconnect
+
+from raftudp.client.requests import Operation
+from raftudp.client.results import Value
+from raftudp.etcd.services.plans import Plan
+from raftudp.serving.api_server import ApiServer
+from raftudp.serving.connections import Connection
+
+
+class Waiter(Protocol):
+    """A call that waits for the cluster."""
+
+    def complete(self, outcome: Value | Exception) -> None:
+        """Take the result of its plan. It raises nothing."""
+
+
+class SharedRequest:
+    """One request to the cluster. Equal reads share one."""
+
+    __slots__ = ("_owner", "cancel", "waiters")
+
+    def __init__(self, owner: Submissions) -> None:
+        self._owner = owner
+        self.waiters: dict[Waiter, None] = {}
+        self.cancel: Callable[[], None] | None = None
+
+    def receive(self, outcome: Value | Exception) -> None:
+        """The request has ended."""
+        self.cancel = None
+        self._owner.note_end(self, outcome)
+
+    def remove(self, waiter: Waiter) -> None:
+        """A call was cancelled. The request ends with its last call, and is not sent again."""
+        del self.waiters[waiter]
+        if not self.waiters and self.cancel is not None:
+            self.cancel()
+            self.cancel = None
+
+
+class Submissions:
+    """A read joins only a request that the client does not have yet. So it stays linearizable."""
+
+    def __init__(self, server: ApiServer) -> None:
+        self._space = server.keyspace
+        self._log = server.log
+        self._loop = asyncio.get_running_loop()
+        self._reads: dict[Operation, SharedRequest] = {}
+        self._writes: list[tuple[Operation, SharedRequest, Connection]] = []
+        self._ended: list[tuple[SharedRequest, Value | Exception]] = []
+        self._will_submit = False
+
+    def add(self, plan: Plan, waiter: Waiter, connection: Connection) -> SharedRequest:
+        """It is submitted with the present batch, or else after this event-loop iteration."""
+        if plan.change is not None:
+            submission = SharedRequest(self)
+            self._writes.append((plan.operation, submission, connection))
+        elif plan.operation in self._reads:
+            submission = self._reads[plan.operation]
+        else:
+            submission = self._reads[plan.operation] = SharedRequest(self)
+        submission.waiters[waiter] = None
+        if not self._will_submit:
+            self._will_submit = True
+            self._loop.call_soon(self.submit)
+        return submission
+
+    def begin_batch(self) -> None:
+        """The caller will call `submit` itself."""
+        self._will_submit = True
+
+    def submit(self) -> None:
+        """Give all new plans to the client.
+
+        A caller that has gone may have repeated its change elsewhere, and made later ones. So its
+        change does not begin.
+        """
+        reads, writes = self._reads, self._writes
+        self._reads, self._writes, self._will_submit = {}, [], False
+        for operation, submission in reads.items():
+            self._begin(operation, submission)
+        connected = None
+        for operation, submission, connection in writes:
+            if connection is connected or connection.is_connected():
+                connected = connection
+                self._begin(operation, submission)
+            else:
+                _complete(submission, ClientDisconnect())
+
+    def _begin(self, operation: Operation, submission: SharedRequest) -> None:
+        if submission.waiters:
+            try:
+                submission.cancel = self._space.begin(operation, submission.receive)
+            except Exception as error:
+                _complete(submission, error)
+
+    def note_end(self, submission: SharedRequest, outcome: Value | Exception) -> None:
+        """Its calls are answered after this event-loop iteration."""
+        if not self._ended:
+            self._loop.call_soon(self._answer)
+        self._ended.append((submission, outcome))
+
+    def _answer(self) -> None:
+        """Sockets are written after this, so each audit line is in the log before its answer."""
+        ended, self._ended = self._ended, []
+        self._log.hold_changes()
+        try:
+            for submission, outcome in ended:
+                _complete(submission, outcome)
+        finally:
+            self._log.write_changes()
+
+
+def _complete(submission: SharedRequest, outcome: Value | Exception) -> None:
+    for waiter in submission.waiters:
+        waiter.complete(outcome)

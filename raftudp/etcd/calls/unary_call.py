@@ -1,0 +1,275 @@
+"""The steps of a call with one request and one response. See README.md#batches."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import TypeAlias
+
+from starlette.requests import ClientDisconnect
+
+from raftudp.client.results import Value
+from raftudp.etcd.calls.call_limits import WORK_WITHOUT_TURNS, CallLimits
+from raftudp.etcd.calls.methods import Method
+from raftudp.etcd.calls.submissions import SharedRequest, Submissions
+from raftudp.etcd.context.etcd_caller import EtcdCaller
+from raftudp.etcd.protocol.failures import Code, EtcdError
+from raftudp.etcd.protocol.messages import Proto
+from raftudp.etcd.protocol.streams import UnaryStream
+from raftudp.etcd.services.plans import Change, Later
+from raftudp.serving.turns import CALL_WORK, SMALL_CALL_WORK
+
+_Wait: TypeAlias = Callable[[], Awaitable[None]]
+
+
+class UnaryCall:
+    """Each step calls the next one. A step that has to wait gives `_wait` a coroutine function,
+    which goes on afterwards. Every call reaches `end` once. Public methods raise nothing.
+    """
+
+    def __init__(
+        self,
+        method: Method,
+        caller: EtcdCaller,
+        stream: UnaryStream,
+        limits: CallLimits,
+        submissions: Submissions,
+        *,
+        earlier_calls: int,
+    ) -> None:
+        self.method = method
+        self.caller = caller
+        self.stream = stream
+        self.pace = limits.paces[method.name]
+        self.leave_batch: Callable[[UnaryCall], None] | None = None
+        """While it waits for the check of its token."""
+        self._earlier_calls = earlier_calls
+        self._limits = limits
+        self._submissions = submissions
+        self._is_open = False
+        self._has_ended = False
+        self._work = 0
+        """Its part of `CallLimits.work`."""
+        self._submitted: tuple[SharedRequest, Callable[[Value], Proto | Later]] | None = None
+        """While it waits for the cluster."""
+        self._change: Change | None = None
+        """Until its audit line is written."""
+        self._next_wait: _Wait | None = None
+        self._task: asyncio.Task[None] | None = None
+
+    # -- the request ------------------------------------------------------------------------------
+
+    def begin(self) -> None:
+        """Its token was checked just now."""
+        self.leave_batch = None
+        try:
+            self._limits.open(self._earlier_calls)
+            self._is_open = True
+            if (request := self.stream.receive_now()) is None:
+                self._wait(self._receive)
+            elif not self._limits.take_slot_now(self.caller, self._earlier_calls):
+                self._wait(partial(self._wait_for_slot, request))
+            elif (turn := self._take_turn(self._work_of(request))) is None:
+                self._run(request)
+            else:
+                self._wait(partial(self._run_later, request, turn))
+        except Exception as error:
+            self.end(error)
+
+    async def _receive(self) -> None:
+        await self._wait_for_slot(only_request(await self.stream.receive()))
+
+    async def _wait_for_slot(self, request: Proto) -> None:
+        if not self._limits.take_slot_now(self.caller, self._earlier_calls):
+            await self._limits.wait_for_slot(
+                self.caller, request.ByteSize(), self.stream.token_name
+            )
+        await self._run_later(request, self._take_turn(self._work_of(request)))
+
+    def _work_of(self, request: Proto) -> int:
+        method = self.method
+        if method.plan is None or not self.caller.origin.is_grpc:
+            return CALL_WORK
+        return SMALL_CALL_WORK if method.work_of is None else method.work_of(request)
+
+    def _take_turn(self, more_work: int) -> asyncio.Future[None] | None:
+        """Count work as running. Returns its turn, if it must wait for one. It queues now: until
+        its task starts, the calls of a busy connection would use up one more budget.
+        """
+        self._work += more_work
+        self._limits.work += more_work
+        if self._limits.work <= WORK_WITHOUT_TURNS or self.caller.share.turns.take_now(more_work):
+            return None
+        return self.caller.share.queue(more_work)
+
+    async def _run_later(self, request: Proto, turn: asyncio.Future[None] | None) -> None:
+        if turn is not None:
+            await turn
+        if self.method.needs_token:
+            await self.caller.known.confirm()  # it may have waited long since the check
+        self._run(request)
+
+    def _run(self, request: Proto) -> None:
+        method, caller = self.method, self.caller
+        if method.plan is None:
+            assert method.answer is not None, "only a lasting method has neither"
+            self._wait(partial(self._run_long, Later(method.answer, caller, request)))
+        elif isinstance(plan := method.plan(caller, request), Later):
+            self._wait(partial(self._run_long, plan))
+        else:
+            submission = self._submissions.add(plan, self, caller.origin.connection)
+            self._submitted, self._change = (submission, plan.respond), plan.change
+            self.pace.running += 1
+
+    async def _run_long(self, later: Later) -> None:
+        """A call without a plan is more work."""
+        if (more_work := CALL_WORK - self._work) and (turn := self._take_turn(more_work)):
+            await turn
+        if self.method.needs_token:
+            await self.caller.known.confirm()
+        self._answer(await later())
+
+    # -- the response -----------------------------------------------------------------------------
+
+    def complete(self, outcome: Value | Exception) -> None:
+        """Take the result of its plan."""
+        assert self._submitted is not None, "a cancelled call leaves its submission"
+        (_, respond), self._submitted = self._submitted, None
+        self.pace.note_end()
+        if isinstance(outcome, Exception):
+            self.end(outcome)
+            return
+        try:
+            if isinstance(response := respond(outcome), Later):
+                self._wait(partial(self._answer_later, response))
+            else:
+                self._answer(response)
+        except Exception as error:
+            self.end(error)
+
+    async def _answer_later(self, later: Later) -> None:
+        self._limits.work += CALL_WORK - self._work
+        self._work = CALL_WORK
+        self._answer(await later())
+
+    def _answer(self, response: Proto) -> None:
+        if self._change is not None:
+            self.caller.known.audit_change(*self._change, None)
+            self._change = None
+        limits = self._limits
+        if limits.work <= WORK_WITHOUT_TURNS or limits.answers.turns.take_now(self._work):
+            self._send(response)
+        else:
+            self._wait(partial(self._send_later, response))
+
+    async def _send_later(self, response: Proto) -> None:
+        await self._limits.answers.take(self._work)
+        self._send(response)
+
+    def _send(self, response: Proto) -> None:
+        if (rest := self.stream.send_now(response)) is None:
+            self.end(None)
+        else:
+            self._stop_running()  # a caller that reads nothing holds no slot
+            self._wait(partial(self._send_rest, rest))
+
+    async def _send_rest(self, rest: _Wait) -> None:
+        await rest()
+        self.end(None)
+
+    # -- the end ----------------------------------------------------------------------------------
+
+    def cancel(self) -> None:
+        """Nobody waits for the answer any more."""
+        if self._task is None:
+            self.end(asyncio.CancelledError())
+        else:
+            # Its memory is free only when the task has ended, which may be before its start.
+            self._task.add_done_callback(lambda _: self.end(asyncio.CancelledError()))
+            self._task.cancel()
+
+    def end(self, error: Exception | asyncio.CancelledError | None) -> None:
+        """Give back all that the call has, and tell its caller."""
+        if self._has_ended:
+            return
+        self._has_ended, self._next_wait, self._task = True, None, None
+        if self.leave_batch is not None:
+            self.leave_batch(self)
+        if self._submitted is not None:
+            self._submitted[0].remove(self)
+            self.pace.note_end()
+        if self._change is not None:
+            self.caller.known.audit_change(*self._change, error)
+        self._stop_running()
+        self._limits.open_calls -= self._is_open
+        self.caller.release_memory()
+        self.stream.end(ClientDisconnect() if isinstance(error, asyncio.CancelledError) else error)
+
+    def _stop_running(self) -> None:
+        self._limits.work -= self._work
+        self._work = 0
+        self.caller.release_slot()
+
+    # -- waiting ----------------------------------------------------------------------------------
+
+    def _wait(self, wait: _Wait) -> None:
+        self._next_wait = wait
+        if self._task is None:
+            self._task = asyncio.create_task(self._run_task())
+
+    async def _run_task(self) -> None:
+        try:
+            await self._run_waits()
+        except (Exception, asyncio.CancelledError) as error:
+            self.end(error)
+        self._task = None
+
+    async def _run_waits(self) -> None:
+        while (wait := self._next_wait) is not None:
+            self._next_wait = None
+            await wait()
+
+
+class UnaryCallInTask(UnaryCall):
+    """A call in JSON. Its HTTP request has a task already, so it waits in that one."""
+
+    _changed: asyncio.Future[None] | None = None
+    _error: BaseException | None = None
+
+    async def follow(self) -> None:
+        """Return when the call has ended, or raise its error."""
+        try:
+            while not self._has_ended:
+                self._changed = asyncio.get_running_loop().create_future()
+                await self._changed
+                await self._run_waits()
+        except (Exception, asyncio.CancelledError) as error:
+            self.end(error)
+            raise
+        else:
+            if self._error is not None:
+                raise self._error.with_traceback(None)  # many calls may have the same
+        finally:
+            self._error = None  # its traceback has this call
+
+    def end(self, error: Exception | asyncio.CancelledError | None) -> None:
+        """`follow` tells the caller."""
+        super().end(error)
+        self._error = error
+        self._wake()
+
+    def _wait(self, wait: _Wait) -> None:
+        self._next_wait = wait
+        self._wake()
+
+    def _wake(self) -> None:
+        if self._changed is not None and not self._changed.done():
+            self._changed.set_result(None)
+
+
+def only_request(requests: list[Proto]) -> Proto:
+    """Raises EtcdError unless there is exactly one."""
+    if len(requests) != 1:
+        raise EtcdError(Code.INVALID_ARGUMENT, "raftudp: this call takes one request")
+    return requests[0]

@@ -1,0 +1,35 @@
+"""Tells the log and `raftudp access` that unknown certificates have all rights."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from contextlib import suppress
+from typing import Final
+
+from raftudp.errors import ClientError
+from raftudp.etcd.context.member_urls import ANNOUNCED_S, INTERVAL_S, RENEWAL_S
+from raftudp.etcd.etcd_settings import EtcdSettings
+from raftudp.limits import ALL_RIGHTS_REPORT_PREFIX
+from raftudp.serving.access.management import ALL_RIGHTS_ADVICE
+from raftudp.serving.access.tokens import ADMINISTRATOR
+from raftudp.serving.api_server import ApiServer
+
+_MESSAGE: Final = f"A certificate with an unknown name has all rights. {ALL_RIGHTS_ADVICE}"
+
+
+async def warn_of_all_rights(server: ApiServer, settings: EtcdSettings) -> None:
+    """Ends at once if they don't. Otherwise it runs until it is cancelled."""
+    authenticator, clock = server.authenticator, asyncio.get_running_loop().time
+    default = settings.default_name(has_users_file=authenticator.has_users_file)
+    if default != ADMINISTRATOR or not authenticator.takes_certificates:
+        return
+    server.log.warning("certificates_have_all_rights", message=_MESSAGE)
+    key = ALL_RIGHTS_REPORT_PREFIX + socket.gethostname().encode(errors="replace")
+    reported_in, renewal_s = None, 0.0
+    while True:
+        if (cluster := server.cluster) != reported_in or clock() >= renewal_s:
+            with suppress(ClientError):
+                await server.client.put(key, b"", ttl=ANNOUNCED_S)
+                reported_in, renewal_s = cluster, clock() + RENEWAL_S
+        await asyncio.sleep(INTERVAL_S)

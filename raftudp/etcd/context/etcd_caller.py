@@ -1,0 +1,253 @@
+"""Who makes a call, and what its token allows."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
+from functools import lru_cache
+from time import monotonic
+from typing import Final, NamedTuple
+
+from raftudp.client.async_client import cluster_and_term
+from raftudp.client.slots import Slots
+from raftudp.etcd.context.open_streams import is_unchecked
+from raftudp.etcd.context.shared_state import SharedState
+from raftudp.etcd.context.watch_sources import RETRY_S
+from raftudp.etcd.protocol import failures
+from raftudp.etcd.protocol.failures import EtcdError
+from raftudp.etcd.protocol.key_ranges import covers
+from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.limits import ETCD_UNCOUNTED_BYTES, HTTP_SMALL_BYTES
+from raftudp.serving.api_server import ApiServer
+from raftudp.serving.authentication import CallerNames, ValidToken
+from raftudp.serving.connections import Connection
+from raftudp.serving.known_caller import KnownCaller
+from raftudp.serving.quota import Memory, Reservation
+from raftudp.serving.responses import HttpError
+from raftudp.serving.tls_refusals import WITHOUT_CERTIFICATE
+from raftudp.serving.turns import Share
+from raftudp.store.keys.commands import Prefixes
+
+MEMBER_ID: Final = 1
+"""Callers see the cluster as one member, which is always the leader."""
+_OWN_TOKEN: Final = re.compile(r"raftudp_|raftudp-login\.")
+"""Marks our tokens and logins, also damaged ones. An open server ignores other credentials, as etcd
+does: those of a proxy, or a token from before the move. It refuses ours if they are not valid, so
+that a program does not get more rights when its token is removed.
+"""
+
+
+class CallOrigin(NamedTuple):
+    """What the connection and the headers of a call say."""
+
+    address: str
+    url: str
+    """Where the caller has reached this server."""
+    token: str | None
+    certificate_name: str | None
+    """The common name of a verified client certificate, or '' if it has none. None without one."""
+    requires_leader: bool
+    """Whether a watch must end if the cluster has no leader."""
+    connection: Connection
+    is_grpc: bool
+    large_calls: asyncio.Semaphore | None = None
+    """Limits the connection's calls with many keys. HTTP/1.1 has only one call at a time."""
+    is_http2: bool = True
+
+
+class EtcdCaller:
+    """The cluster as one call sees it. Methods raise EtcdError, HttpError or ClientError."""
+
+    def __init__(self, server: ApiServer, shared: SharedState, origin: CallOrigin) -> None:
+        self.server = server
+        self.space = server.keyspace
+        self.shared = shared
+        self.origin = origin
+        self.slots: Slots | None = None
+        """The server's slots for running calls, while it has one."""
+        self._known: KnownCaller | None = None
+        self._reservation: Reservation | None = None
+
+    @property
+    def known(self) -> KnownCaller:
+        """The caller after `accept`, for the audit log and for waiting."""
+        assert self._known is not None, "only calls that need a token ask for it"
+        return self._known
+
+    @property
+    def token(self) -> ValidToken:
+        """The token that `identify` has found."""
+        return self.known.identity
+
+    @property
+    def share(self) -> Share:
+        """Its connection's part of the event loop."""
+        return self.origin.connection.share
+
+    @property
+    def reservation(self) -> Reservation:
+        """The memory of its answer, if that is large."""
+        return self._reservation_in(self.shared.answer_memory)
+
+    def _reservation_in(self, memory: Memory) -> Reservation:
+        if self._reservation is None or self._reservation.whole is not memory:
+            self.release_memory()
+            self._reservation = Reservation(memory.part_of(self.share))
+        return self._reservation
+
+    def _reservation_for(self, size_bytes: int) -> Reservation:
+        if size_bytes > HTTP_SMALL_BYTES:
+            return self.reservation
+        return self._reservation_in(self.shared.small_answer_memory)
+
+    @property
+    def reserved_bytes(self) -> int:
+        """The memory that it has for its answer."""
+        return 0 if self._reservation is None else self._reservation.size
+
+    def reserve(self, size_bytes: int) -> bool:
+        """Keep so much memory until the answer is sent, if that is possible without waiting."""
+        if self._reservation is not None and size_bytes <= self._reservation.size:
+            return self._reservation.resize(size_bytes)
+        return size_bytes <= ETCD_UNCOUNTED_BYTES or self._reservation_for(size_bytes).resize(
+            size_bytes
+        )
+
+    async def wait_for_memory(self, size_bytes: int) -> None:
+        """Drop the answer before this, and read it again afterwards."""
+        self.release_slot()
+        await self._reservation_for(size_bytes).wait_for(size_bytes)
+        await self.known.confirm()
+
+    def release_memory(self) -> None:
+        """The answer was sent or dropped."""
+        if self._reservation is not None:
+            self._reservation.release()
+
+    def release_slot(self) -> None:
+        """A call that waits for its own connection must not keep out the calls of others."""
+        if self.slots is not None:
+            self.slots.release()
+            self.slots = None
+
+    def large_call(self) -> AbstractAsyncContextManager[object]:
+        """Read or write many keys in this block."""
+        large_calls = self.origin.large_calls
+        if large_calls is not None and large_calls.locked():
+            self.release_slot()
+        return large_calls or nullcontext()
+
+    @property
+    def has_reservation(self) -> bool:
+        """Whether it has asked for memory. Then the call must release it when it ends."""
+        return self._reservation is not None
+
+    @property
+    def default_name(self) -> str | None:
+        """Whose rights a caller gets that has no others. None if each caller needs its own."""
+        has_users_file = self.server.authenticator.has_users_file
+        return self.shared.settings.default_name(has_users_file=has_users_file)
+
+    def require_certificate(self) -> None:
+        """Refuse the call if the server needs a certificate. TLS can't: probes have none."""
+        if self.origin.certificate_name is None and self.shared.settings.client_cert_auth:
+            self.server.tls_refusals.note(WITHOUT_CERTIFICATE, self.origin.address, monotonic())
+            raise EtcdError(*failures.NO_CERTIFICATE)
+
+    async def identify(self) -> ValidToken:
+        """Find the token: the one that was sent, the certificate's, or the one for all others."""
+        authenticator, token = self.server.authenticator, self.origin.token
+        common_name = self.origin.certificate_name or ""
+        default = self.shared.settings.default_name(has_users_file=authenticator.has_users_file)
+        if token:
+            try:
+                return await authenticator.identify(token)
+            except HttpError as error:
+                if error.status != 401 or not default or _OWN_TOKEN.search(token):
+                    raise
+        if common_name or default:
+            try:
+                return await authenticator.identify_by_name(CallerNames(common_name, default))
+            except HttpError as error:
+                if error.status != 401 or not common_name:
+                    raise
+                # After `invalid auth token`, Go's client would repeat the call a hundred times.
+                raise EtcdError(*failures.DENIED) from error
+        else:
+            raise EtcdError(*failures.NO_USER)
+
+    def accept(self, token: ValidToken) -> None:
+        """Make the call with this token, which was checked just now."""
+        origin = self.origin
+        self._known = KnownCaller(self.server, token, origin.address, origin.connection)
+        self._known.finishes_changes = origin.is_grpc  # such a connection cancels its calls itself
+
+    def accept_like(self, other: EtcdCaller) -> None:
+        """The same, if another call of the same origin was accepted just now."""
+        self._known = other._known
+
+    async def confirm(self) -> None:
+        """Refuse the call if its token has ended since it began. New rights apply from now on."""
+        self.known.identity = await self.server.authenticator.confirm(self.token)
+
+    async def take_new_rights(self) -> None:
+        """A user can get further rights while its stream is open. This needs no quorum."""
+        if self.token.name in self.server.authenticator.users.by_name:
+            await self.confirm()
+
+    async def confirm_with_patience(self) -> None:
+        """The same. Without a quorum, this waits until the token can be checked again."""
+        while True:
+            try:
+                return await self.confirm()
+            except HttpError as error:
+                if not is_unchecked(error):
+                    raise
+            await asyncio.sleep(RETRY_S)
+
+    def audited(
+        self, operation: str, *keys: bytes, size_bytes: int = 0
+    ) -> AbstractContextManager[None]:
+        """Make a change in this block. It gets a line in the audit log."""
+        return self.known.audited(operation, *keys, size_bytes=size_bytes)
+
+    def may_read(self, key: bytes, end: bytes) -> None:
+        """Refuse the call unless the token may read the whole range."""
+        if not covers(self.known.identity.rights.read, key, end):
+            raise EtcdError(*failures.DENIED)
+
+    def may_write(self, key: bytes, end: bytes) -> None:
+        """Refuse the call unless the token may write the whole range."""
+        if not covers(self.known.identity.rights.write, key, end):
+            raise EtcdError(*failures.DENIED)
+
+    def lease_prefixes(self) -> Prefixes | None:
+        """The prefixes that all keys of a lease must have, if this token is to use it. None if it
+        may write all keys. Refuses the call if it may write none.
+        """
+        prefixes = self.token.rights.write.prefixes
+        if not prefixes:
+            raise EtcdError(*failures.DENIED)
+        return None if b"" in prefixes else prefixes
+
+    def response(self, kind: Proto, revision: int) -> Proto:
+        """A new message of this class, with its header."""
+        self.shared.streams.latest.saw(revision)
+        cluster_id, term = cluster_and_term(self.server.client)
+        # Without a revision no replica was asked, so the term may be old. Patroni would then leave
+        # this server, but it ignores a term of 0.
+        response = kind.FromString(_with_header(cluster_id, term if revision else 0))
+        response.header.revision = revision
+        return response
+
+
+@lru_cache(maxsize=4)
+def _with_header(cluster_id: bytes, term: int) -> bytes:
+    """Any response that has only its header, without the revision."""
+    response = pb.PutResponse()
+    response.header.cluster_id = int.from_bytes(cluster_id[:8])
+    response.header.member_id = MEMBER_ID
+    response.header.raft_term = term
+    encoded: bytes = response.SerializeToString()
+    return encoded

@@ -1,0 +1,74 @@
+"""The checksum of all keys at one revision, for `HashKV`."""
+
+from __future__ import annotations
+
+import asyncio
+import struct
+import zlib
+from itertools import chain
+from typing import Final, NamedTuple
+
+from raftudp.client.async_client import AsyncClient
+from raftudp.client.client_base import keyspace_of
+from raftudp.client.requests import ReadRange
+from raftudp.etcd.protocol.key_ranges import NO_END
+from raftudp.store.keys.commands import GetRange, Page
+
+_ALL_KEYS: Final = GetRange(b"\0", NO_END)
+
+
+class KeyHash(NamedTuple):
+    """The checksum of the keys that etcd's API shows, with their values, revisions and leases."""
+
+    revision: int
+    value: int
+
+
+class _Checksum:
+    """A sink for pages. The result does not depend on where they end."""
+
+    def __init__(self) -> None:
+        self.begin()
+
+    def begin(self) -> None:
+        self._of_bytes = self._of_lengths = 0
+
+    def add(self, page: Page) -> bool:
+        parts = [*chain.from_iterable(zip(page.keys, page.records, strict=True))]
+        lengths = struct.pack(f">{len(parts)}I", *map(len, parts))
+        self._of_bytes = zlib.crc32(b"".join(parts), self._of_bytes)
+        self._of_lengths = zlib.crc32(lengths, self._of_lengths)
+        return True
+
+    @property
+    def value(self) -> int:
+        return zlib.crc32(self._of_lengths.to_bytes(4), self._of_bytes)
+
+
+class KeyHashes:
+    """A hash reads the whole store, and keeps none of it. A server computes one at a time, and
+    callers that wait meanwhile share the next one.
+    """
+
+    def __init__(self, client: AsyncClient) -> None:
+        self._client = client
+        self._lock = asyncio.Lock()
+        self._latest: tuple[bytes | None, KeyHash] | None = None
+        """With the ID of its cluster."""
+
+    async def at(self, revision: int) -> tuple[KeyHash, int]:
+        """The hash at a revision, where 0 is the present. Also returns the current revision.
+        Raises ClientError.
+        """
+        space, checksum = keyspace_of(self._client), _Checksum()
+        nothing = ReadRange(_ALL_KEYS._replace(end=b""), revision)
+        current = (await space.read_into(checksum, nothing)).current  # it checks the revision
+        async with self._lock:
+            cluster_id, found = self._latest or (None, KeyHash(-1, 0))
+            fits = found.revision == revision if revision else found.revision >= current
+            if not fits or cluster_id != self._client.cluster_id:
+                checksum.begin()
+                read = await space.read_into(checksum, ReadRange(_ALL_KEYS, revision))
+                found = KeyHash(read.revision, checksum.value)
+                self._latest = self._client.cluster_id, found
+        return found, max(current, found.revision)

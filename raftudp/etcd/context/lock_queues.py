@@ -1,0 +1,248 @@
+"""Who holds one of etcd's locks, or leads an election. See README.md#locks-and-elections."""
+
+from __future__ import annotations
+
+import asyncio
+import heapq
+from collections import deque
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final, NamedTuple
+
+from raftudp.client.keys import Compacted, Keyspace
+from raftudp.client.requests import ReadRange
+from raftudp.errors import ClientError
+from raftudp.etcd.context.watch_sources import JOIN_RETRY_S, RETRY_S, CatchUps, Missing
+from raftudp.etcd.protocol.key_ranges import prefix_end
+from raftudp.serving.api_server import ApiServer
+from raftudp.serving.change_feed import Batch, ChangeFeed, FeedReader
+from raftudp.store.keys.commands import GetRange, Page
+from raftudp.store.keys.records import key_value_of
+
+UNSENT_MAXIMUM: Final = 128
+"""An observer that is further behind skips the oldest changes."""
+
+
+class QueuePlace(NamedTuple):
+    """A key in a queue. The lowest place is the first."""
+
+    create_revision: int
+    key: bytes
+
+
+class QueuePlaces:
+    """The keys below one name, without their values. It is also the sink for reading them."""
+
+    def __init__(self) -> None:
+        self._created: dict[bytes, int] = {}
+        self._heap: list[QueuePlace] = []
+        """It may also have places that were left."""
+
+    def __contains__(self, place: QueuePlace) -> bool:
+        return self._created.get(place.key) == place.create_revision
+
+    async def read(self, space: Keyspace, prefix: bytes) -> int:
+        """Read the present keys. Returns their revision. Raises ClientError."""
+        wanted = GetRange(prefix, prefix_end(prefix), keys_only=True)
+        return (await space.read_into(self, ReadRange(wanted))).revision
+
+    def begin(self) -> None:
+        """Drop all keys."""
+        self._created.clear()
+        self._heap.clear()
+
+    def add(self, page: Page) -> bool:
+        """Take the next keys."""
+        for item in map(key_value_of, page.keys, page.records):
+            self.put(QueuePlace(item.create_revision, item.key))
+        return True
+
+    def put(self, place: QueuePlace) -> None:
+        """A key was written."""
+        if place not in self:
+            self._created[place.key] = place.create_revision
+            heapq.heappush(self._heap, place)
+
+    def delete(self, key: bytes) -> None:
+        """A key was deleted."""
+        self._created.pop(key, None)
+        if len(self._heap) > 2 * len(self._created):
+            self._heap = [*filter(self.__contains__, self._heap)]
+            heapq.heapify(self._heap)
+
+    @property
+    def first(self) -> QueuePlace | None:
+        """The holder of the lock."""
+        while self._heap and self._heap[0] not in self:
+            heapq.heappop(self._heap)
+        return self._heap[0] if self._heap else None
+
+
+class FirstKeyObserver:
+    """Collects the changes of the first key of a queue."""
+
+    def __init__(self) -> None:
+        self._unsent: deque[tuple[QueuePlace, int]] = deque(maxlen=UNSENT_MAXIMUM)
+        self._posted = asyncio.Event()
+
+    def post(self, first: QueuePlace, revision: int) -> None:
+        """At this revision, a key has become the first one, or the first one was written."""
+        self._unsent.append((first, revision))
+        self._posted.set()
+
+    async def next(self) -> tuple[QueuePlace, int]:
+        """Wait for the next change."""
+        while not self._unsent:
+            self._posted.clear()
+            await self._posted.wait()
+        return self._unsent.popleft()
+
+
+class LockQueue(FeedReader):
+    """Follows the keys below one name, for all callers of a server. It outlasts the failures of
+    the cluster.
+    """
+
+    may_change_numbers = False
+
+    def __init__(self, queues: KeyQueues, prefix: bytes) -> None:
+        super().__init__(queues.feed, (prefix, prefix_end(prefix)), 0)
+        self.user_count = 0
+        self._queues = queues
+        self._places = QueuePlaces()
+        self._waiters: dict[bytes, set[asyncio.Event]] = {}
+        self._observers: set[FirstKeyObserver] = set()
+        self._reader = queues.server.start_task(self._read(has_keys=False))
+
+    async def wait_for_turn(self, place: QueuePlace) -> None:
+        """Wait until this place is the first one, or its key was deleted."""
+        changed = asyncio.Event()
+        waiters = self._waiters.setdefault(place.key, set())
+        waiters.add(changed)
+        try:
+            while self.revision < place.create_revision or (
+                place in self._places and place != self._places.first
+            ):
+                await changed.wait()
+                changed.clear()
+        finally:
+            waiters.remove(changed)
+            if not waiters:
+                del self._waiters[place.key]
+
+    @contextmanager
+    def observe(self) -> Iterator[FirstKeyObserver]:
+        """Collect the first key, and its changes during a block."""
+        observer = FirstKeyObserver()
+        if (first := self._places.first) is not None:
+            observer.post(first, self.revision)
+        self._observers.add(observer)
+        try:
+            yield observer
+        finally:
+            self._observers.remove(observer)
+
+    def has_room_for(self, _batch: Batch) -> bool:
+        """It keeps no changes."""
+        return True
+
+    def post(self, batch: Batch, after: int) -> None:
+        """Wake only the callers whose keys have changed, and those of the first key."""
+        places = self._places
+        changes = [change for change in batch.changes if change.revision > after]
+        first, is_written = places.first, False
+        for at, change in enumerate(changes, 1):
+            if change.value is None:
+                places.delete(change.key)
+            else:
+                places.put(QueuePlace(change.create_revision, change.key))
+            self._wake(change.key)
+            is_written = is_written or (first is not None and first.key == change.key)
+            if at == len(changes) or changes[at].revision != change.revision:
+                if is_written or places.first != first:
+                    self._tell_of_first(change.revision)
+                first, is_written = places.first, False
+
+    def _tell_of_first(self, revision: int) -> None:
+        if (first := self._places.first) is not None:
+            self._wake(first.key)
+            for observer in self._observers:
+                observer.post(first, revision)
+
+    def _wake(self, key: bytes) -> None:
+        for changed in self._waiters.get(key, ()):
+            changed.set()
+
+    def catch_up(self) -> None:
+        """Read the changes without the feed."""
+        self._reader = self._queues.server.start_task(self._read(has_keys=True))
+
+    async def _read(self, *, has_keys: bool) -> None:
+        pause_s = 0.0
+        while not (self.is_in_feed or self.is_stopped):
+            await asyncio.sleep(pause_s)
+            try:
+                pause_s = await (self._read_changes() if has_keys else self._read_keys())
+                has_keys = True
+            except Compacted:
+                has_keys, pause_s = False, JOIN_RETRY_S
+            except ClientError:
+                pause_s = RETRY_S
+
+    async def _read_changes(self) -> float:
+        """Returns the pause before the next read."""
+        missing = Missing(self.key_range, self.revision, with_previous=False, is_new=False)
+        batch = await self._queues.catch_ups.read(missing)
+        self.take_own(batch)
+        return 0 if batch.reading.has_more else JOIN_RETRY_S
+
+    async def _read_keys(self) -> float:
+        places = QueuePlaces()
+        self.revision = await places.read(self._queues.server.keyspace, self.key_range[0])
+        self._places = places
+        for key in self._waiters:
+            self._wake(key)
+        self._tell_of_first(self.revision)
+        if not self.is_stopped:
+            self.join(self.revision)
+        return 0
+
+    def stop(self) -> None:
+        """Nobody uses it any more."""
+        super().stop()
+        self._reader.cancel()
+
+
+class KeyQueues:
+    """The queues that the callers of one server use."""
+
+    def __init__(self, server: ApiServer, feed: ChangeFeed, catch_ups: CatchUps) -> None:
+        self.server: Final = server
+        self.feed: Final = feed
+        self.catch_ups: Final = catch_ups
+        self.waiting_count = 0
+        """The number of calls that wait for their turn."""
+        self._queues: dict[tuple[bytes | None, bytes], LockQueue] = {}
+
+    @contextmanager
+    def use(self, prefix: bytes) -> Iterator[LockQueue]:
+        """The queue of the keys with this prefix, during a block."""
+        name = self.server.client.cluster_id, prefix
+        if (queue := self._queues.get(name)) is None:
+            queue = self._queues[name] = LockQueue(self, prefix)
+        queue.user_count += 1
+        try:
+            yield queue
+        finally:
+            queue.user_count -= 1
+            if not queue.user_count:
+                self._queues.pop(name).stop()
+
+    async def wait_for_turn(self, prefix: bytes, place: QueuePlace) -> None:
+        """See `LockQueue.wait_for_turn`."""
+        self.waiting_count += 1
+        try:
+            with self.use(prefix) as queue:
+                await queue.wait_for_turn(place)
+        finally:
+            self.waiting_count -= 1

@@ -1,0 +1,153 @@
+"""Ends watches, renewals and waits for locks when their token ends, the leader is lost, or the
+server stops. The checks are made once for all, so a quiet stream takes no processor time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine, Iterable
+from functools import partial
+from typing import Any, Final
+
+from raftudp.errors import ClientError
+from raftudp.etcd.context.latest_revision import LatestRevision
+from raftudp.etcd.protocol import failures
+from raftudp.etcd.protocol.failures import EtcdError
+from raftudp.limits import TOKEN_RECORD_PREFIX
+from raftudp.serving.api_server import ApiServer
+from raftudp.serving.authentication import CHECK_INTERVAL_S, ValidToken
+from raftudp.serving.responses import HttpError
+
+LEADER_INTERVAL_S: Final = 1.0
+BUSY_LEADER_TIMEOUT_S: Final = 0.5
+
+
+class OpenStream:
+    """The tasks of one stream. The first error of one ends them all."""
+
+    def __init__(self, token: ValidToken, *, requires_leader: bool) -> None:
+        self.token: Final = token
+        self.requires_leader: Final = requires_leader
+        self.on_new_cluster: Callable[[], None] | None = None
+        """Called when the server has gone on with another cluster."""
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._ended: asyncio.Future[BaseException | None] = asyncio.Future()
+
+    def start(self, work: Coroutine[Any, Any, None], *, is_last: bool = False) -> None:
+        """Run this until the stream ends at the latest. With `is_last`, the stream ends with it."""
+        if self._ended.done():
+            work.close()
+            return
+        task = asyncio.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._task_ended)
+        if is_last:
+            task.add_done_callback(lambda _: self.end())
+
+    def _task_ended(self, task: asyncio.Task[None]) -> None:
+        self._tasks.remove(task)
+        if not task.cancelled() and (error := task.exception()) is not None:
+            self.end(error)
+
+    def end(self, error: BaseException | None = None) -> None:
+        """Let `wait` return, or raise this error."""
+        if not self._ended.done():
+            self._ended.set_result(error)
+
+    async def wait(self) -> None:
+        """Wait for the end, and cancel the tasks."""
+        try:
+            if (error := await self._ended) is not None:
+                raise error
+        finally:
+            for task in self._tasks:
+                task.cancel()
+            await asyncio.gather(*self._tasks, return_exceptions=True)
+
+
+class OpenStreams:
+    """All streams of one server."""
+
+    def __init__(self, server: ApiServer) -> None:
+        self._server = server
+        self.latest: Final = LatestRevision(server, self._tell_of_new_cluster)
+        self._by_token: dict[ValidToken, set[OpenStream]] = {}
+        server.start_task(self._end_at_stop())
+
+    async def serve(self, stream: OpenStream) -> None:
+        """Wait until a stream ends. Raises the error with which it does."""
+        token = stream.token
+        if (streams := self._by_token.get(token)) is None:
+            streams = self._by_token[token] = set()
+            self._server.start_task(self._check_token(token, streams))
+        if self._server.stopping.is_set():
+            stream.end(EtcdError(*failures.STOPPED))
+        streams.add(stream)
+        try:
+            await stream.wait()
+        finally:
+            streams.remove(stream)
+
+    def _all(self) -> list[OpenStream]:
+        return [stream for streams in self._by_token.values() for stream in streams]
+
+    async def _check_token(self, token: ValidToken, streams: set[OpenStream]) -> None:
+        """A stream outlasts a time in which its token can't be checked. It must check the token
+        itself before it sends keys or renews leases.
+        """
+        try:
+            while streams:
+                await asyncio.sleep(CHECK_INTERVAL_S)
+                try:
+                    await self._server.authenticator.confirm(token)
+                except HttpError as error:
+                    if not is_unchecked(error):
+                        _end(streams, partial(HttpError, error.status, str(error)))
+        finally:
+            del self._by_token[token]
+
+    async def _end_at_stop(self) -> None:
+        await self._server.stopping.wait()
+        _end(self._all(), partial(EtcdError, *failures.STOPPED))
+
+    async def follow_leader(self) -> None:
+        """Read from the leader while streams are open. That also lets the client find a new one,
+        from which watches get their events sooner.
+        """
+        while True:
+            if not self._by_token:
+                self.latest.forget()
+            else:
+                try:
+                    await self.latest.refresh(requires_leader=True)
+                except ClientError:
+                    if await self._is_leader_busy():
+                        await asyncio.sleep(LEADER_INTERVAL_S)
+                        continue
+                    strict = [stream for stream in self._all() if stream.requires_leader]
+                    _end(strict, partial(EtcdError, *failures.NO_LEADER))
+                    continue
+            await asyncio.sleep(LEADER_INTERVAL_S)
+
+    async def _is_leader_busy(self) -> bool:
+        """A read also times out behind a long command, but the read of a token does not."""
+        try:
+            await self._server.client.get(TOKEN_RECORD_PREFIX, timeout=BUSY_LEADER_TIMEOUT_S)
+        except ClientError:
+            return False
+        return True
+
+    def _tell_of_new_cluster(self) -> None:
+        for stream in self._all():
+            if stream.on_new_cluster is not None:
+                stream.on_new_cluster()
+
+
+def is_unchecked(error: HttpError) -> bool:
+    """Whether the check of a token has failed only because the cluster does not answer."""
+    return error.status == 503
+
+
+def _end(streams: Iterable[OpenStream], new_error: Callable[[], Exception]) -> None:
+    for stream in streams:
+        stream.end(new_error())

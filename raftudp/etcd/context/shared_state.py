@@ -1,0 +1,68 @@
+"""What all calls of one server for etcd's API share."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from raftudp.client.async_client import follow_terms
+from raftudp.client.keys import Range, RangeResult
+from raftudp.client.keys.renewals import Renewals
+from raftudp.etcd.context.all_rights_warning import warn_of_all_rights
+from raftudp.etcd.context.key_hashes import KeyHashes
+from raftudp.etcd.context.lease_rights import LeaseRights
+from raftudp.etcd.context.lock_queues import KeyQueues
+from raftudp.etcd.context.member_urls import MemberUrls
+from raftudp.etcd.context.open_streams import OpenStreams
+from raftudp.etcd.context.unsent_events import UnsentEvents
+from raftudp.etcd.context.watch_sources import AllChanges, CatchUps
+from raftudp.etcd.etcd_settings import EtcdSettings
+from raftudp.limits import ETCD_CONNECTION_BYTES, ETCD_EVENT_BYTES_MINIMUM, ETCD_WATCHES_MAXIMUM
+from raftudp.serving.access_upkeep import start_upkeep
+from raftudp.serving.api_server import ApiServer
+from raftudp.serving.change_feed import ChangeFeed
+from raftudp.serving.quota import Memory, Quota
+from raftudp.serving.shared_reads import SharedReads
+from raftudp.serving.turns import Share, Turns
+
+JOIN_S: Final = 0.005
+"""A range waits for so long for an equal one to end, because a page costs far more than a key."""
+
+
+class SharedState:
+    """Services reach it through their `EtcdCaller`."""
+
+    def __init__(self, server: ApiServer, settings: EtcdSettings) -> None:
+        space = server.keyspace
+        self.settings = settings
+        follow_terms(server.client)
+        start_upkeep(server, is_etcd=True)
+        server.start_task(warn_of_all_rights(server, settings))
+        self.reads: SharedReads[tuple[Range, bool], RangeResult] = SharedReads(
+            lambda read: space.range(read[0], stale=read[1])
+        )
+        self.first_pages = SharedReads(space.first_page, JOIN_S)
+        self.answer_memory = Memory(settings.answer_bytes_maximum)
+        quarter = settings.answer_bytes_maximum // 4
+        self.small_answer_memory = Memory(quarter, ETCD_CONNECTION_BYTES)
+        """It is separate, so that a small answer never waits for a large one."""
+        self.unsent_events = UnsentEvents(max(quarter, ETCD_EVENT_BYTES_MINIMUM))
+        self.renewals = Renewals(space)
+        self.lease_rights = LeaseRights(space)
+        self.lease_turns = Turns()
+        """For renewals. One connection may need more than an equal part of the others."""
+        self.streams = OpenStreams(server)
+        self.feed = ChangeFeed(
+            partial(AllChanges, space, self.streams.latest), Share(server.urgent_turns)
+        )
+        """The changes of all keys, for all watches."""
+        self.catch_ups = CatchUps(server.client)
+        self.lock_queues = KeyQueues(server, self.feed, self.catch_ups)
+        self.key_hashes = KeyHashes(server.client)
+        self.member_urls = MemberUrls(server, settings)
+        self.watch_quota = Quota(
+            ETCD_WATCHES_MAXIMUM,
+            "watches",
+            server.settings.watches_per_token,
+            ETCD_WATCHES_MAXIMUM // 2,
+        )

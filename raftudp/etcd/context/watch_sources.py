@@ -1,0 +1,98 @@
+"""How watches get their changes from the replicas: by the feed, or while they are behind it."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple
+from weakref import WeakValueDictionary
+
+from raftudp.client.async_client import AsyncClient
+from raftudp.client.client_base import keyspace_of
+from raftudp.client.keys import Compacted, Keyspace
+from raftudp.client.results import Changes
+from raftudp.errors import ClientError, InvalidRequest
+from raftudp.etcd.context.latest_revision import LatestRevision
+from raftudp.serving.change_feed import Batch
+from raftudp.serving.key_ranges import KeyRange
+from raftudp.store.keys.intervals import NO_END
+
+RETRY_S: Final = 0.2
+JOIN_RETRY_S: Final = 0.005
+"""The pause of a watch that has all events of its replica, if the feed is further already."""
+CATCH_UPS_MAXIMUM: Final = 128
+"""So many reads for watches that are behind run at a time."""
+
+
+class AllChanges:
+    """The source of the feed. It outlasts the failures of the cluster, because otherwise each watch
+    would need a read of its own afterwards.
+    """
+
+    def __init__(self, space: Keyspace, latest: LatestRevision, after: int) -> None:
+        self._watch = space.watch(b"\0", NO_END, after=after, with_previous=True)
+        self._latest = latest
+
+    async def read(self, *, wait: bool = True) -> Changes:
+        """The next changes. Raises Compacted or InvalidRequest."""
+        while True:
+            try:
+                read = await self._watch.read(wait=wait)
+            except (Compacted, InvalidRequest):
+                raise
+            except ClientError:
+                await asyncio.sleep(RETRY_S)
+            else:
+                self._latest.saw(read.revision)
+                return read
+
+
+class Missing(NamedTuple):
+    """The changes that a watch lacks."""
+
+    key_range: KeyRange
+    after: int
+    with_previous: bool
+    is_new: bool
+    """Whether a compaction after this revision refuses the watch."""
+
+
+@dataclass
+class _Read:
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    batch: Batch | None = None
+
+
+class CatchUps:
+    """Watches of the same keys often fall behind together. They share their reads, and so also the
+    memory and the encoding of the events.
+    """
+
+    def __init__(self, client: AsyncClient) -> None:
+        self._client = client
+        self._slots = asyncio.Semaphore(CATCH_UPS_MAXIMUM)
+        self._running: WeakValueDictionary[object, _Read] = WeakValueDictionary()
+        self._unsent: WeakValueDictionary[object, Batch] = WeakValueDictionary()
+        """Batches that some stream still has."""
+
+    async def read(self, missing: Missing) -> Batch:
+        """The next changes, without waiting for new ones. Raises ClientError."""
+        name = self._client.cluster_id, missing
+        if (batch := self._unsent.get(name)) is not None:
+            return batch
+        read = self._running.setdefault(name, _Read())
+        async with read.lock:
+            if read.batch is None:
+                read.batch = await self._ask(missing)
+                del self._running[name]
+                if read.batch.changes and not missing.is_new:
+                    self._unsent[name] = read.batch
+            return read.batch
+
+    async def _ask(self, missing: Missing) -> Batch:
+        key_range, after, with_previous, is_new = missing
+        async with self._slots:
+            watch = keyspace_of(self._client).watch(
+                *key_range, after=after, with_previous=with_previous, is_new=is_new
+            )
+            return Batch.of(await watch.read(wait=False))

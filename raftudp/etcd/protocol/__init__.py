@@ -1,0 +1,1 @@
+"""etcd's messages and errors, and their forms in protobuf and JSON."""

@@ -1,0 +1,149 @@
+"""Writes a response in parts, as protobuf or as JSON, without a message that has all its keys.
+
+A field is built from *elements*, which are encoded one after the other and never joined.
+"""
+
+from __future__ import annotations
+
+import json
+from binascii import b2a_base64
+from typing import Final, NamedTuple, Protocol, TypeAlias
+
+from raftudp import native
+from raftudp.etcd.protocol.json_messages import fields_of
+from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.etcd.protocol.streams import Encoded, JsonParts, Response
+from raftudp.store.keys.records import KeyValue, key_value_of
+
+Parts: TypeAlias = list[bytes]
+_LENGTH_DELIMITED: Final = 2
+_SEPARATOR: Final = b", "
+
+
+class Field(NamedTuple):
+    """A field of a response."""
+
+    name: str
+    number: int
+    is_repeated: bool
+
+
+def field_of(kind: Proto, name: str, *, is_repeated: bool = True) -> Field:
+    """The field of a class of messages."""
+    return Field(name, kind.DESCRIPTOR.fields_by_name[name].number, is_repeated)
+
+
+def fill_item(message: Proto, item: KeyValue) -> None:
+    """Set the fields of a KeyValue."""
+    message.key = item.key
+    message.value = item.value
+    message.create_revision = item.create_revision
+    message.mod_revision = item.mod_revision
+    message.version = item.version
+    message.lease = item.lease
+
+
+class Format(Protocol):
+    """The functions that take parts may change that list."""
+
+    def items(self, field: Field, keys: tuple[bytes, ...], records: tuple[bytes, ...], /) -> bytes:
+        """Keys as elements of a field of KeyValue messages."""
+
+    def elements(self, field: Field, message: Proto, /) -> bytes:
+        """The elements of a message that has only this repeated field."""
+
+    def nested(self, field: Field, message: Parts, /) -> Parts:
+        """A whole message as an element of a field."""
+
+    def whole(self, message: Proto, field: Field, elements: Parts, /) -> Parts:
+        """A message, with these elements in a field that it has not set."""
+
+    def response(self, kind: Proto, message: Parts, /) -> Response:
+        """What a call sends for a whole message."""
+
+
+def encode_key_values(number: int, keys: tuple[bytes, ...], records: tuple[bytes, ...]) -> bytes:
+    """KeyValue messages in the field with this number. The native module has the same."""
+    parts: Parts = []
+    message = pb.KeyValue()
+    for item in map(key_value_of, keys, records):
+        fill_item(message, item)
+        encoded = message.SerializeToString()
+        parts += _head(number, len(encoded)), encoded
+    return b"".join(parts)
+
+
+def _head(number: int, size_bytes: int) -> bytes:
+    """What comes before a message in a field with a number up to 15."""
+    head = [number << 3 | _LENGTH_DELIMITED]
+    while size_bytes > 0x7F:
+        head.append(size_bytes & 0x7F | 0x80)
+        size_bytes >>= 7
+    return bytes((*head, size_bytes))
+
+
+class _Protobuf(Format):
+    """Fields may come in any order."""
+
+    def items(self, field: Field, keys: tuple[bytes, ...], records: tuple[bytes, ...]) -> bytes:
+        return (native.encode_key_values or encode_key_values)(field.number, keys, records)
+
+    def elements(self, _field: Field, message: Proto, /) -> bytes:
+        encoded: bytes = message.SerializeToString()
+        return encoded
+
+    def nested(self, field: Field, message: Parts) -> Parts:
+        return [_head(field.number, sum(map(len, message))), *message]
+
+    def whole(self, message: Proto, _field: Field, elements: Parts, /) -> Parts:
+        return [message.SerializeToString(), *elements]
+
+    def response(self, kind: Proto, message: Parts) -> Encoded:
+        return Encoded(kind, message)
+
+
+class _Json(Format):
+    """The text is that of protobuf's own encoder. Each element begins with a separator."""
+
+    def items(self, _field: Field, keys: tuple[bytes, ...], records: tuple[bytes, ...], /) -> bytes:
+        return b"".join(map(_item_in_json, map(key_value_of, keys, records)))
+
+    def elements(self, field: Field, message: Proto) -> bytes:
+        return _SEPARATOR + json.dumps(fields_of(message)[field.name])[1:-1].encode()
+
+    def nested(self, _field: Field, message: Parts, /) -> Parts:
+        return [_SEPARATOR, *message]
+
+    def whole(self, message: Proto, field: Field, elements: Parts) -> Parts:
+        fields = fields_of(message)
+        if not elements:
+            return [json.dumps(fields).encode()]
+        before, after = "", ""
+        for name, value in fields.items():
+            if message.DESCRIPTOR.fields_by_name[name].number < field.number:
+                before += f'"{name}": {json.dumps(value)}, '
+            else:
+                after += f', "{name}": {json.dumps(value)}'
+        opening, closing = ("[", "]") if field.is_repeated else ("", "")
+        elements[0] = elements[0].removeprefix(_SEPARATOR)
+        start, end = f'{{{before}"{field.name}": {opening}', f"{closing}{after}}}"
+        return [start.encode(), *elements, end.encode()]
+
+    def response(self, _kind: Proto, message: Parts, /) -> JsonParts:
+        return JsonParts(message)
+
+
+def _item_in_json(item: KeyValue) -> bytes:
+    key, value, created, modified, version, lease = item
+    return b', {"key": "%b"%b%b%b%b%b}' % (
+        b2a_base64(key, newline=False),
+        b', "create_revision": "%d"' % created if created else b"",
+        b', "mod_revision": "%d"' % modified if modified else b"",
+        b', "version": "%d"' % version if version else b"",
+        b', "value": "%b"' % b2a_base64(value, newline=False) if value else b"",
+        b', "lease": "%d"' % lease if lease else b"",
+    )
+
+
+PROTOBUF: Final[Format] = _Protobuf()
+JSON: Final[Format] = _Json()

@@ -1,0 +1,65 @@
+"""A call as the services see it, whether it came by gRPC or as JSON."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any, NamedTuple, Protocol, TypeAlias
+
+from raftudp.etcd.protocol.messages import Proto
+
+
+class Encoded(NamedTuple):
+    """A response that is encoded already. Many responses can share a part."""
+
+    kind: Proto
+    """The class of the message."""
+    parts: list[bytes]
+    """Together they are the message. Sending empties the list, to free each part early."""
+
+
+class JsonParts(NamedTuple):
+    """The same for a call in JSON. Together the parts are the text of one object."""
+
+    parts: list[bytes]
+
+
+Response: TypeAlias = Encoded | JsonParts
+
+
+class MessageStream(Protocol):
+    """The messages of one call, in both directions."""
+
+    token_name: str
+    """Large messages count for this token. It is empty if the call needs none."""
+
+    async def receive(self) -> list[Proto]:
+        """Wait for requests. The list is empty when the caller has sent its last one."""
+
+    async def send(self, *responses: Proto | Encoded | JsonParts) -> None:
+        """Send responses. This waits while the caller does not read. Only one task may send."""
+
+
+class UnaryStream(MessageStream, Protocol):
+    """A call with one request and one response. Often neither has to wait."""
+
+    def receive_now(self) -> Proto | None:
+        """The request, if it is small and has arrived. Otherwise use `receive`."""
+
+    def send_now(self, response: Proto | Response, /) -> Callable[[], Awaitable[None]] | None:
+        """Send the response. If that has to wait, returns what does the rest."""
+
+    def end(self, error: Exception | None) -> None:
+        """The call is over. The error is ClientDisconnect if it was cancelled."""
+
+
+async def until_first_ends(*works: Coroutine[Any, Any, None]) -> None:
+    """Run all until one returns or raises an error. Then cancel the others."""
+    tasks = [*map(asyncio.create_task, works)]
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+    next(task for task in tasks if task in done).result()

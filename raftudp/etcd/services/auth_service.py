@@ -1,0 +1,46 @@
+"""The service Auth: logging in, and whether callers have to."""
+
+from __future__ import annotations
+
+from raftudp.etcd.context.etcd_caller import EtcdCaller
+from raftudp.etcd.protocol import failures
+from raftudp.etcd.protocol.failures import EtcdError
+from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.serving.access.tokens import ADMINISTRATOR, name_in
+from raftudp.serving.responses import HttpError
+
+
+async def authenticate(caller: EtcdCaller, request: Proto) -> Proto:
+    """Auth.Authenticate. Every server accepts the answer: it is a signed login of a
+    user, or the token that was given as the password.
+    """
+    authenticator, origin = caller.server.authenticator, caller.origin
+    name, password = request.name, request.password
+    is_user = authenticator.users.has_password(name)
+    if caller.default_name and not (is_user or name == ADMINISTRATOR or name_in(password)):
+        # After NOT_ENABLED, a program goes on without its password, and may get more rights.
+        keeps_name = name == (origin.certificate_name or caller.default_name)
+        is_wrong = not keeps_name and await authenticator.has_lost_password(name)
+        raise EtcdError(*(failures.WRONG_PASSWORD if is_wrong else failures.NOT_ENABLED))
+    source = origin.connection.source(origin.address)
+    try:
+        identity = await authenticator.log_in(name, password, source)
+        if is_user:
+            identity = await authenticator.for_login(identity)
+    except HttpError as error:
+        if error.status != 401:
+            raise
+        raise EtcdError(*failures.WRONG_PASSWORD) from error
+    caller.accept(identity)
+    caller.known.audit("sign-in")
+    response = caller.response(pb.AuthenticateResponse, 0)
+    response.token = authenticator.login_of(identity) if is_user else password
+    return response
+
+
+async def status(caller: EtcdCaller, _request: Proto) -> Proto:
+    """Auth.AuthStatus. Clients ask before they log in, and a refused call tells them as much."""
+    response = caller.response(pb.AuthStatusResponse, 0)
+    response.enabled = caller.default_name is None
+    response.authRevision = 1
+    return response

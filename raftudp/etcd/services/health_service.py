@@ -1,0 +1,47 @@
+"""gRPC's health service. It says the same as `/readyz`, and needs no token either."""
+
+from __future__ import annotations
+
+from raftudp.etcd.context.etcd_caller import EtcdCaller
+from raftudp.etcd.protocol import failures
+from raftudp.etcd.protocol.failures import Code, EtcdError
+from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.etcd.protocol.streams import MessageStream, until_first_ends
+
+
+async def check(caller: EtcdCaller, request: Proto) -> Proto:
+    """Health.Check. As in etcd, only the whole server has a status. Its name is empty."""
+    if request.service:
+        raise EtcdError(Code.NOT_FOUND, "unknown service")
+    return pb.HealthCheckResponse(status=_status(caller))
+
+
+async def list_all(caller: EtcdCaller, _request: Proto) -> Proto:
+    """Health.List."""
+    return pb.HealthListResponse(statuses=[{"key": "", "value": {"status": _status(caller)}}])
+
+
+async def watch(caller: EtcdCaller, stream: MessageStream) -> None:
+    """Health.Watch."""
+    is_known = not any(request.service for request in await stream.receive())
+
+    async def send_changes() -> None:
+        sent = None
+        while True:
+            status = _status(caller) if is_known else pb.ServingStatus.SERVICE_UNKNOWN
+            if status == sent:
+                await caller.server.readiness_changed.wait()
+            else:
+                await stream.send(pb.HealthCheckResponse(status=(sent := status)))
+
+    async def end_at_stop() -> None:
+        await caller.server.stopping.wait()
+        raise EtcdError(*failures.STOPPED)
+
+    await until_first_ends(send_changes(), end_at_stop())
+
+
+def _status(caller: EtcdCaller) -> int:
+    statuses = pb.ServingStatus
+    status: int = statuses.SERVING if caller.server.is_ready else statuses.NOT_SERVING
+    return status

@@ -1,0 +1,362 @@
+"""The service KV: ranges, puts, deletes, transactions and compaction."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterable, Sequence
+from functools import partial
+from typing import Final, TypeAlias
+
+from raftudp.client.keys import (
+    Compacted,
+    FutureRevision,
+    Range,
+    RangeResult,
+    ranges,
+    transactions,
+)
+from raftudp.client.keys.failures import error_of
+from raftudp.client.requests import ReadRange, is_long
+from raftudp.client.results import Value, Written
+from raftudp.etcd.context.etcd_caller import EtcdCaller
+from raftudp.etcd.protocol import failures
+from raftudp.etcd.protocol.answer_formats import fill_item
+from raftudp.etcd.protocol.failures import Code, EtcdError
+from raftudp.etcd.protocol.key_ranges import NO_END
+from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.etcd.services import kubernetes_compactor
+from raftudp.etcd.services.plans import Change, Later, Plan
+from raftudp.etcd.services.range_service import (
+    PART_WORK,
+    SMALL_TRANSACTION_PARTS,
+    TARGETS,
+    execute,
+    key_of,
+    one_large_key,
+    range_of,
+    read_many,
+)
+from raftudp.etcd.services.small_answers import small_response
+from raftudp.limits import (
+    ETCD_OPERATIONS_MAXIMUM,
+    ETCD_UNCOUNTED_BYTES,
+    KEY_BYTES_MAXIMUM,
+    TRANSACTION_KEYS_MAXIMUM,
+)
+from raftudp.serving.turns import CALL_WORK, SMALL_CALL_WORK
+from raftudp.store.keys import commands
+from raftudp.store.keys.commands import (
+    Compare,
+    DeleteRange,
+    Failure,
+    PlainPut,
+    Prefixes,
+    PutKey,
+    Refuse,
+    Relation,
+    Step,
+    Txn,
+)
+from raftudp.store.keys.visibility import USER_KEYS
+
+_Earlier: TypeAlias = dict[Range, Failure | None]
+"""The reads of a transaction at earlier revisions, and how each fails. None until that is known."""
+_NO_KEYS: Final = commands.GetRange(b"", b"", 0)
+_OPERANDS: Final = ("version", "create_revision", "mod_revision", "value", "lease")
+"""The field of a comparison for each of etcd's targets."""
+_RELATIONS: Final = tuple(Relation)
+
+
+def read_range(caller: EtcdCaller, request: Proto) -> Plan | Later:
+    """KV.Range."""
+    wanted, stale = range_of(request), request.serializable
+    caller.may_read(wanted.key, wanted.end)
+    if wanted.end and (wanted.limit != 1 or ranges.needs_all(wanted)):
+        return Later(read_many, caller, wanted, stale=stale)
+    read = caller.space.range_request(wanted, stale=stale)
+    return Plan(read, partial(_key_found, caller, wanted, stale))
+
+
+def _key_found(caller: EtcdCaller, wanted: Range, stale: bool, outcome: Value) -> Proto | Later:
+    result = caller.space.range_result(wanted, outcome)
+    if isinstance(response := _key_response(caller, result), int):
+        return Later(_read_key, caller, wanted, stale, response)
+    return response
+
+
+async def _read_key(caller: EtcdCaller, wanted: Range, stale: bool, needed_bytes: int) -> Proto:
+    """For a read that waits for memory."""
+    while True:
+        await caller.wait_for_memory(needed_bytes)
+        response = _key_response(caller, await caller.shared.reads.read((wanted, stale)))
+        if not isinstance(response, int):
+            return response
+        needed_bytes = response
+
+
+def _key_response(caller: EtcdCaller, result: RangeResult) -> Proto | int:
+    """The response with one key at most, or else the memory for which it must wait."""
+    if result.items and len(result.items[0].value) > ETCD_UNCOUNTED_BYTES:
+        return one_large_key(caller, result)
+    response = caller.response(pb.RangeResponse, result.revision)
+    response.more, response.count = result.more, result.total
+    for item in result.items:
+        fill_item(response.kvs.add(), item)
+    return response
+
+
+def put(caller: EtcdCaller, request: Proto) -> Plan:
+    """KV.Put."""
+    key, value = key_of(request), request.value
+    change = "put", (key,), len(key) + len(value)
+    has_options = request.lease or request.prev_kv or request.ignore_value or request.ignore_lease
+    if has_options or not USER_KEYS.shows(key):
+        steps = _put(request)
+        return _plan(caller, Txn((), steps), request, _permit(caller, steps), change)
+    caller.may_write(key, b"")
+    return Plan(PlainPut(key, value), partial(_written, caller), change)
+
+
+def _written(caller: EtcdCaller, outcome: Value) -> Proto:
+    if not isinstance(outcome, Written):
+        raise error_of(Failure.FORGOTTEN)
+    return caller.response(pb.PutResponse, outcome.revision)
+
+
+def delete_range(caller: EtcdCaller, request: Proto) -> Plan:
+    """KV.DeleteRange."""
+    steps = _delete(request)
+    change = _change("delete-range" if request.range_end else "delete", steps)
+    return _plan(caller, Txn((), steps), request, _permit(caller, steps), change)
+
+
+def work_of(request: Proto) -> int:
+    """The work of `transact` and its plan."""
+    parts = len(request.compare) + len(request.success) + len(request.failure)
+    return min(SMALL_CALL_WORK + PART_WORK * parts, CALL_WORK)
+
+
+def transact(caller: EtcdCaller, request: Proto) -> Plan | Later:
+    """KV.Txn."""
+    count = _count_parts(request, ETCD_OPERATIONS_MAXIMUM)
+    if count > SMALL_TRANSACTION_PARTS:
+        return Later(_transact_large, caller, request, PART_WORK * count)
+    earlier: _Earlier = {}
+    txn, within, change = _checked(caller, request, earlier)
+    if earlier or (is_long(txn) if change is None else kubernetes_compactor.KEY in change[1]):
+        return Later(_transact_in_steps, caller, request, 0)
+    return _plan(caller, txn, request, within, change)
+
+
+def _checked(
+    caller: EtcdCaller, request: Proto, earlier: _Earlier
+) -> tuple[Txn, Prefixes | None, Change | None]:
+    """Translate a transaction, and refuse it if it is not valid or not allowed."""
+    txn = _transaction(request, earlier)
+    parts = [*txn.parts()]
+    change = _change("transaction", parts)
+    if change is not None and len(change[1]) > 1:
+        _refuse_duplicates([txn])
+    return txn, _permit(caller, parts), change
+
+
+def _plan(
+    caller: EtcdCaller, txn: Txn, request: Proto, within: Prefixes | None, change: Change | None
+) -> Plan:
+    operation = transactions.request_of(txn, within)
+    return Plan(operation, partial(_executed, caller, txn, request), change)
+
+
+def _executed(caller: EtcdCaller, txn: Txn, request: Proto, outcome: Value) -> Proto | Later:
+    response = small_response(caller, request, *transactions.receipt_of(outcome))
+    return (
+        Later(execute, caller, txn, request, executed=[outcome]) if response is None else response
+    )
+
+
+async def _transact_large(caller: EtcdCaller, request: Proto, step_work: int) -> Proto:
+    async with caller.large_call():
+        return await _transact_in_steps(caller, request, step_work)
+
+
+async def _transact_in_steps(caller: EtcdCaller, request: Proto, step_work: int) -> Proto:
+    """A large transaction waits for a turn before each of its steps."""
+    if step_work:
+        await caller.share.take(step_work)
+    earlier: _Earlier = {}
+    txn, within, change = _checked(caller, request, earlier)
+    if earlier:
+        earlier = {wanted: await _failure_of(caller, wanted) for wanted in earlier}
+        txn = _transaction(request, earlier)
+    if step_work:
+        await caller.share.take(step_work)
+    if change is None:
+        return await execute(caller, txn, request)
+    operation, keys, size_bytes = change
+    with caller.audited(operation, *keys, size_bytes=size_bytes):
+        if kubernetes_compactor.needs_key(txn):
+            await caller.space.txn(kubernetes_compactor.CREATE_IF_ABSENT)
+        return await execute(caller, txn, request, within)
+
+
+async def _failure_of(caller: EtcdCaller, wanted: Range) -> Failure:
+    """Try a read at an earlier revision. Its keys are read after the command, if it needs them."""
+    try:
+        await caller.space.first_page(ReadRange(ranges.fetch_of(wanted), wanted.revision))
+    except Compacted:
+        return Failure.COMPACTED
+    except FutureRevision:
+        return Failure.FUTURE_REVISION
+    return Failure.NONE
+
+
+async def compact(caller: EtcdCaller, request: Proto) -> Proto:
+    """KV.Compact. It ends the watches of others, so the token must be able to write all keys."""
+    caller.may_write(b"", NO_END)
+    with caller.audited("compact"):
+        revision = await caller.space.compact(max(request.revision, 0))
+    return caller.response(pb.CompactionResponse, revision)
+
+
+# -- requests -------------------------------------------------------------------------------------
+
+
+def _put(request: Proto) -> tuple[Step, ...]:
+    """The previous value is read by a step before the change."""
+    key = key_of(request)
+    step = PutKey(key, request.value, request.lease, request.ignore_value, request.ignore_lease)
+    if step.keeps_value and step.value:
+        raise EtcdError(*failures.VALUE_PROVIDED)
+    if step.keeps_lease and step.lease:
+        raise EtcdError(*failures.LEASE_PROVIDED)
+    return (commands.GetRange(key), step) if request.prev_kv else (step,)
+
+
+def _delete(request: Proto) -> tuple[Step, ...]:
+    step = DeleteRange(*ranges.bounds(key_of(request), request.range_end))
+    return (commands.GetRange(*step), step) if request.prev_kv else (step,)
+
+
+def _read(request: Proto, earlier: _Earlier) -> Step:
+    """A command can't read at an earlier revision. It only learns whether that read has failed."""
+    wanted = range_of(request)
+    outcome = earlier.setdefault(wanted, None) if wanted.revision else None
+    if outcome is None:
+        return ranges.fetch_of(wanted)
+    return Refuse(outcome) if outcome else _NO_KEYS
+
+
+def _comparison(request: Proto) -> Compare:
+    key, target, relation = key_of(request), request.target, request.result
+    if not (0 <= target < len(_OPERANDS) and 0 <= relation < len(_RELATIONS)):
+        raise EtcdError(Code.INVALID_ARGUMENT, "raftudp: a comparison has an unknown kind")
+    key, end = ranges.bounds(key, request.range_end)
+    operand = getattr(request, _OPERANDS[target])
+    return Compare(key, end, TARGETS[target + 1], _RELATIONS[relation], operand)
+
+
+def _count_parts(request: Proto, room: int) -> int:
+    """Refuse a transaction with too many parts, before it is translated. As in etcd, a nested one
+    has the room that its parent's longest list leaves.
+    """
+    success, failure = request.success, request.failure
+    lengths = len(request.compare), len(success), len(failure)
+    room, count = room - max(lengths), sum(lengths)
+    if room < 0:
+        raise EtcdError(*failures.TOO_MANY_OPERATIONS)
+    for each in success[:] + failure[:]:
+        if each.HasField("request_txn"):
+            count += _count_parts(each.request_txn, room)
+            if count > TRANSACTION_KEYS_MAXIMUM:
+                raise EtcdError(*failures.TOO_LARGE)
+    return count
+
+
+def _transaction(request: Proto, earlier: _Earlier) -> Txn:
+    """A slice of a repeated field is a list. Iterating over the field itself takes longer."""
+    return Txn(
+        tuple(map(_comparison, request.compare[:])),
+        tuple([step for each in request.success[:] for step in _steps(each, earlier)]),
+        tuple([step for each in request.failure[:] for step in _steps(each, earlier)]),
+    )
+
+
+def _steps(request: Proto, earlier: _Earlier) -> tuple[Step | Txn, ...]:
+    match request.WhichOneof("choice"):
+        case "request_range":
+            return (_read(request.request_range, earlier),)
+        case "request_put":
+            return _put(request.request_put)
+        case "request_delete_range":
+            return _delete(request.request_delete_range)
+        case "request_txn":
+            return (_transaction(request.request_txn, earlier),)
+        case _:
+            raise EtcdError(*failures.KEY_NOT_FOUND)
+
+
+def _refuse_duplicates(parts: Sequence[Step | Txn]) -> tuple[set[bytes], list[DeleteRange]]:
+    """Refuse a key that is put twice, or put and deleted. Returns the puts and the deletes.
+
+    This accepts what etcd accepts: it does not look at a delete without an end, or at one in a
+    later nested transaction.
+    """
+    puts: set[bytes] = set()
+    deletes = [part for part in parts if isinstance(part, DeleteRange)]
+
+    def add(keys: set[bytes]) -> None:
+        if keys & puts or (keys and deletes and _deletes_any(deletes, sorted(keys))):
+            raise EtcdError(*failures.DUPLICATE_KEY)
+        puts.update(keys)
+
+    for part in parts:
+        if isinstance(part, Txn):
+            one, other = _refuse_duplicates(part.success), _refuse_duplicates(part.failure)
+            add(one[0] | other[0])  # only one branch runs, so both may put the same key
+            deletes += one[1] + other[1]
+    own = [part.key for part in parts if isinstance(part, PutKey)]
+    if len({*own}) < len(own):
+        raise EtcdError(*failures.DUPLICATE_KEY)
+    add({*own})
+    return puts, deletes
+
+
+def _deletes_any(deletes: Sequence[DeleteRange], sorted_keys: Sequence[bytes]) -> bool:
+    for start, end in deletes:
+        at = bisect_left(sorted_keys, start)
+        if at < len(sorted_keys) and (sorted_keys[at] < end if end else sorted_keys[at] == start):
+            return True
+    return False
+
+
+# -- rights and audit -----------------------------------------------------------------------------
+
+
+def _permit(caller: EtcdCaller, parts: Iterable[Compare | Step]) -> Prefixes | None:
+    """Refuse what the token may not do. Returns the prefixes for the keys of the leases, if there
+    are any leases.
+    """
+    has_lease = False
+    for part in parts:
+        if isinstance(part, PutKey):
+            caller.may_write(part.key, b"")
+            has_lease = has_lease or bool(part.lease)
+        elif isinstance(part, DeleteRange):
+            caller.may_write(*part)
+        elif not isinstance(part, Refuse):
+            caller.may_read(part.key, part.end)
+    return caller.lease_prefixes() if has_lease else None
+
+
+def _change(operation: str, parts: Iterable[Compare | Step]) -> Change | None:
+    """None if the parts only read. A range is named by its start and its end."""
+    keys, size_bytes = [], 0
+    for part in parts:
+        if isinstance(part, PutKey):
+            keys.append(part.key)
+            size_bytes += len(part.key) + len(part.value)
+        elif isinstance(part, DeleteRange):
+            keys.append(part.key)
+            if part.end:
+                keys.append(part.end[:KEY_BYTES_MAXIMUM])
+    return (operation, tuple(keys), size_bytes) if keys else None

@@ -1,0 +1,206 @@
+"""Builds answers of any size within the server's memory. See README.md#large-answers."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Final
+
+from raftudp.client.keys import KeyValue, Range, ranges
+from raftudp.common.sizes import size_text
+from raftudp.etcd.context.etcd_caller import EtcdCaller
+from raftudp.etcd.protocol.answer_formats import JSON, PROTOBUF, Field, Parts
+from raftudp.etcd.protocol.failures import AnswerTooLarge
+from raftudp.limits import ETCD_ANSWER_BYTES_MAXIMUM, HTTP_SMALL_BYTES, LIST_BYTES_MAXIMUM
+from raftudp.serving.turns import CALL_WORK, PIECE_WORK, work_of
+from raftudp.store.keys.commands import Page
+from raftudp.store.keys.records import key_value_of, record_of
+
+ITEM_BYTES: Final = 300
+"""What a `KeyValue` takes besides its key and value, while it is sorted."""
+
+
+class _NoRoom(Exception):
+    """Ends an attempt to build an answer."""
+
+
+class Answer:
+    """The memory of one answer. The call keeps it until the answer is sent."""
+
+    def __init__(self, caller: EtcdCaller) -> None:
+        self.caller = caller
+        self.format = PROTOBUF if caller.origin.is_grpc else JSON
+        self.size_bytes = 0
+        """What the present attempt has built or measured."""
+        self.is_measuring = False
+        """It may never fit. So keys are dropped as they arrive, until the size is known."""
+        self._was_measured = False
+        self._needed_bytes = 0
+        """Not 0 if the present attempt must end."""
+
+    @property
+    def _maximum(self) -> int:
+        return min(self.caller.shared.answer_memory.maximum, ETCD_ANSWER_BYTES_MAXIMUM)
+
+    async def build(self, attempt: Callable[[], Awaitable[Parts]]) -> Parts:
+        """Repeat an attempt until it has had enough memory. Raises AnswerTooLarge."""
+        while True:
+            with suppress(_NoRoom):
+                parts = await attempt()
+                if not self.is_measuring:
+                    return self._finish(parts)
+                del parts
+                self._needed_bytes, self._was_measured = self.size_bytes, True
+            if self.size_bytes > self._maximum:
+                raise AnswerTooLarge(
+                    f"the answer needs more than {size_text(self._maximum)} of the server's memory."
+                    " Read the keys in pages with `limit`, or ask the administrator for a higher"
+                    " --answer-bytes-maximum"
+                )
+            # With a margin, a wrong estimate seldom causes one more attempt.
+            needed = max(self._needed_bytes * 9 // 8, 2 * self.caller.reserved_bytes)
+            maximum = self._maximum if self._needed_bytes > HTTP_SMALL_BYTES else HTTP_SMALL_BYTES
+            await self.caller.wait_for_memory(min(needed, maximum))
+            self.size_bytes, self._needed_bytes, self.is_measuring = 0, 0, False
+
+    def _finish(self, parts: Parts) -> Parts:
+        """The answer is complete. It keeps as much memory as it needs. This may end the attempt."""
+        size_bytes = sum(map(len, parts))
+        kept_bytes = min(size_bytes, max(self.caller.reserved_bytes, HTTP_SMALL_BYTES))
+        if not self.caller.reserve(kept_bytes):
+            parts.clear()
+            self._needed_bytes = kept_bytes
+            raise _NoRoom
+        return parts if size_bytes > HTTP_SMALL_BYTES else [b"".join(parts)]
+
+    def add(self, more_bytes: int, expected_bytes: int = 0) -> bool:
+        """Count what was built, and estimate what will follow. Returns whether to go on."""
+        self.size_bytes += more_bytes
+        wanted = self.size_bytes + expected_bytes
+        if self.size_bytes > self._maximum:
+            self._needed_bytes = wanted
+        elif wanted > self._maximum and not self._was_measured:
+            self.is_measuring = True
+        elif wanted > HTTP_SMALL_BYTES and not self.is_measuring:
+            reservation = self.caller.reservation
+            wanted = self.size_bytes if self._was_measured else wanted
+            if wanted > reservation.size and not reservation.resize(wanted):
+                if self.size_bytes > reservation.size:
+                    self._needed_bytes = wanted
+        return not self._needed_bytes
+
+    def append(self, elements: Parts, part: bytes) -> None:
+        """Add a part to a field of unknown size. This may end the attempt."""
+        self.add(len(part))
+        self.check()
+        elements.append(part)
+
+    def check(self) -> None:
+        """End the attempt if `add` has said so."""
+        if self._needed_bytes:
+            raise _NoRoom
+
+
+class Keys:
+    """The sink for the pages of one range. It encodes each page, and keeps nothing else."""
+
+    def __init__(self, answer: Answer, field: Field, wanted: Range) -> None:
+        self._answer, self._field, self._wanted = answer, field, wanted
+        self._size_bytes = 0
+        self._count = 0
+        self._parts: Parts = []
+
+    def begin(self) -> None:
+        """Drop all keys."""
+        self._answer.size_bytes -= self._size_bytes
+        self._size_bytes = self._count = 0
+        self._parts.clear()
+
+    def add(self, page: Page) -> bool:
+        """Take the next keys. Returns whether the read is to go on."""
+        total, keys, records = page
+        if not keys:
+            return True
+        part = self._answer.format.items(self._field, keys, records)
+        self._parts.append(part)
+        left = min(total, self._wanted.limit - self._count) if self._wanted.limit else total
+        self._count += len(keys)
+        return self._grow(len(part), (left - len(keys)) * len(part) // len(keys))
+
+    def _grow(self, more_bytes: int, expected_bytes: int) -> bool:
+        self._size_bytes += more_bytes
+        goes_on = self._answer.add(more_bytes, expected_bytes)
+        if self._answer.is_measuring:
+            self._parts.clear()
+        return goes_on
+
+    async def finish(self, total: int) -> tuple[Parts, bool]:
+        """The elements of the field, and whether the limit has cut keys off."""
+        self._answer.check()
+        if (work := work_of(self._size_bytes, self._count)) > CALL_WORK:
+            await self._answer.caller.share.take(min(work, PIECE_WORK))
+        return self._parts, not self._wanted.count_only and 0 < self._wanted.limit < total
+
+
+class SortedKeys(Keys):
+    """The same for a range that is filtered or sorted. With a limit, it keeps only the keys that
+    can still be among the first.
+    """
+
+    def __init__(self, answer: Answer, field: Field, wanted: Range) -> None:
+        super().__init__(answer, field, wanted)
+        self._items: list[KeyValue] = []
+
+    def begin(self) -> None:
+        """Drop all keys."""
+        super().begin()
+        self._items.clear()
+
+    def add(self, page: Page) -> bool:
+        """Take the next keys. Returns whether the read is to go on."""
+        wanted, (total, keys, records) = self._wanted, page
+        items = ranges.filtered(wanted, map(key_value_of, keys, records))
+        self._count += len(items)
+        self._items += items
+        more_bytes = _memory_of(items)
+        if wanted.limit and len(self._items) >= 2 * wanted.limit:
+            ranges.sort(wanted, self._items)
+            more_bytes -= _memory_of(self._items[wanted.limit :])
+            del self._items[wanted.limit :]
+        expected_bytes = 0
+        if keys and not wanted.limit:
+            expected_bytes = (total - len(keys)) * more_bytes // len(keys)
+        goes_on = self._grow(more_bytes, expected_bytes)
+        if self._answer.is_measuring and not wanted.limit:
+            self._items.clear()
+        return goes_on
+
+    async def finish(self, _total: int) -> tuple[Parts, bool]:
+        """The elements of the field, and whether the limit has cut keys off."""
+        self._answer.check()
+        wanted, items = self._wanted, self._items
+        ranges.sort(wanted, items)
+        del items[wanted.limit or len(items) :]
+        items.reverse()  # so that each is freed when it is encoded
+        while items:
+            keys, records, size_bytes = list[bytes](), list[bytes](), 0
+            while items and len(keys) < PIECE_WORK and size_bytes < LIST_BYTES_MAXIMUM:
+                item = items.pop()
+                keys.append(item.key)
+                records.append(record_of(0, item._replace(value=b"") if wanted.keys_only else item))
+                size_bytes += len(item.key) + len(records[-1])
+            self._parts.append(self._answer.format.items(self._field, (*keys,), (*records,)))
+            if (work := work_of(size_bytes, len(keys))) > CALL_WORK:
+                await self._answer.caller.share.take(work)
+        return self._parts, 0 < wanted.limit < self._count
+
+
+def _memory_of(items: list[KeyValue]) -> int:
+    """At least their size in either format. Base64 adds a third."""
+    size_bytes = sum([len(item.key) + len(item.value) for item in items])
+    return size_bytes * 4 // 3 + ITEM_BYTES * len(items)
+
+
+def keys_for(answer: Answer, field: Field, wanted: Range) -> Keys:
+    """The sink for a range."""
+    return (SortedKeys if ranges.needs_all(wanted) else Keys)(answer, field, wanted)

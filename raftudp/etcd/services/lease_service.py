@@ -1,0 +1,158 @@
+"""The service Lease."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from raftudp.client.keys import LeaseNotFound
+from raftudp.etcd.context.etcd_caller import EtcdCaller
+from raftudp.etcd.context.open_streams import OpenStream
+from raftudp.etcd.protocol import failures
+from raftudp.etcd.protocol.answer_formats import Parts, field_of
+from raftudp.etcd.protocol.failures import EtcdError
+from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.etcd.protocol.streams import MessageStream
+from raftudp.etcd.services.large_answers import Answer
+from raftudp.serving.turns import Share, pieces
+
+TTL_S_MINIMUM: Final = 2
+"""etcd with its default settings raises shorter times to this."""
+TTL_S_MAXIMUM: Final = 9_000_000_000
+UNDECIDED_PAUSE_S: Final = 0.05
+UNDECIDED_MAXIMUM: Final = 16_384
+"""With so many renewals that the leader can't decide yet, a stream takes no further ones."""
+_KEYS: Final = field_of(pb.LeaseTimeToLiveResponse, "keys")
+_LEASES: Final = field_of(pb.LeaseLeasesResponse, "leases")
+
+
+async def grant(caller: EtcdCaller, request: Proto) -> Proto:
+    """Lease.LeaseGrant."""
+    caller.lease_prefixes()  # it needs any right to write
+    if request.TTL > TTL_S_MAXIMUM:
+        raise EtcdError(*failures.LEASE_TOO_LONG)
+    with caller.audited("grant"):
+        lease = await caller.space.grant(max(request.TTL, TTL_S_MINIMUM), request.ID)
+    response = caller.response(pb.LeaseGrantResponse, lease.revision)
+    response.ID, response.TTL = lease.id, lease.ttl
+    return response
+
+
+async def revoke(caller: EtcdCaller, request: Proto) -> Proto:
+    """Lease.LeaseRevoke."""
+    within = caller.lease_prefixes()
+    with caller.audited("revoke", b"%x" % request.ID):
+        revision = await caller.space.revoke(request.ID, within=within)
+    return caller.response(pb.LeaseRevokeResponse, revision)
+
+
+async def keep_alive(caller: EtcdCaller, stream: MessageStream) -> None:
+    """Lease.LeaseKeepAlive. A client sends the requests for all its leases on one stream. Those
+    that have arrived are renewed together, each lease once, and flow control holds back the rest.
+    """
+    await _KeepAlive(caller, stream).run()
+
+
+class _KeepAlive:
+    """One stream. Answers come in order, except for leases that the leader can't decide yet."""
+
+    def __init__(self, caller: EtcdCaller, stream: MessageStream) -> None:
+        self._caller = caller
+        self._stream = stream
+        self._share = Share(caller.shared.lease_turns)
+        self._running = OpenStream(caller.token, requires_leader=caller.origin.requires_leader)
+        self._sending = asyncio.Lock()
+        self._undecided: list[int] = []
+
+    async def run(self) -> None:
+        self._running.start(self._answer_all(), is_last=True)
+        await self._caller.shared.streams.serve(self._running)
+
+    async def _answer_all(self) -> None:
+        while requests := await self._stream.receive():
+            undecided = await self._answer([request.ID for request in requests])
+            if undecided and not self._undecided:
+                self._running.start(self._ask_again())
+            self._undecided += undecided
+            while len(self._undecided) >= UNDECIDED_MAXIMUM:
+                await asyncio.sleep(UNDECIDED_PAUSE_S)
+        while self._undecided:
+            await asyncio.sleep(UNDECIDED_PAUSE_S)
+
+    async def _ask_again(self) -> None:
+        while self._undecided:
+            await asyncio.sleep(UNDECIDED_PAUSE_S)
+            asked = self._undecided.copy()
+            self._undecided[: len(asked)] = await self._answer(asked)
+
+    async def _answer(self, leases: list[int]) -> list[int]:
+        """Renew leases, and send the answers. Returns those that are undecided."""
+        caller, kind = self._caller, pb.LeaseKeepAliveResponse
+        await self._share.take(len(leases))
+        await caller.confirm()
+        if within := caller.lease_prefixes():
+            await caller.shared.lease_rights.check(dict.fromkeys(leases), within)
+        renewed = await caller.shared.renewals.renew(leases)
+        if not renewed:
+            return leases
+        # A new leader renews leases before it has applied all that this server has seen.
+        seen = caller.shared.streams.latest.revision
+        header = caller.response(
+            kind, max(seen, *[one.revision for one in renewed.values()])
+        ).header
+        async with self._sending:
+            for piece, work in pieces([one for one in leases if one in renewed], lambda _: 1):
+                await self._share.take(work)
+                await self._stream.send(
+                    *[kind(header=header, ID=one, TTL=renewed[one].ttl) for one in piece]
+                )
+        return [one for one in leases if one not in renewed]
+
+
+async def time_to_live(caller: EtcdCaller, request: Proto) -> Proto:
+    """Lease.LeaseTimeToLive."""
+    answer, kind = Answer(caller), pb.LeaseTimeToLiveResponse
+
+    async def attempt() -> Parts:
+        elements: Parts = []
+        lease, more = await caller.space.lease_page(request.ID, b"" if request.keys else None)
+        while keys := lease.keys:
+            await caller.share.take(len(keys))
+            for key in keys:  # some may be new since the check
+                caller.may_read(key, b"")
+            answer.append(elements, answer.format.elements(_KEYS, kind(keys=keys)))
+            if not more:
+                break
+            first = keys[-1] + b"\0"
+            lease, more = await caller.space.lease_page(request.ID, first, since=lease.revision)
+        response = caller.response(kind, lease.revision)
+        response.ID, response.TTL, response.grantedTTL = request.ID, int(lease.left_s), lease.ttl
+        return answer.format.whole(response, _KEYS, elements)
+
+    try:
+        if request.keys and b"" not in (readable := caller.token.rights.read.prefixes):
+            await caller.space.check_lease(request.ID, readable)  # before all keys are read
+        return answer.format.response(kind, await answer.build(attempt))
+    except LeaseNotFound:
+        response = caller.response(kind, await caller.space.revision())
+        response.ID, response.TTL = request.ID, -1
+        return response
+
+
+async def list_leases(caller: EtcdCaller, _request: Proto) -> Proto:
+    """Lease.LeaseLeases."""
+    answer, kind = Answer(caller), pb.LeaseLeasesResponse
+
+    async def attempt() -> Parts:
+        elements: Parts = []
+        after, since, more = None, 0, True
+        while more:
+            page, more = await caller.space.leases_page(after, since=since)
+            since = page.revision
+            for leases, work in pieces(page.leases, lambda _: 1):
+                await caller.share.take(work)
+                some, after = kind(leases=[{"ID": lease} for lease in leases]), leases[-1]
+                answer.append(elements, answer.format.elements(_LEASES, some))
+        return answer.format.whole(caller.response(kind, page.revision), _LEASES, elements)
+
+    return answer.format.response(kind, await answer.build(attempt))

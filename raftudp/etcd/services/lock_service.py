@@ -1,0 +1,310 @@
+"""The services Lock and Election. They use the same keys as `etcdctl lock` and `etcdctl elect`."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Coroutine
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from raftudp.client.keys import Compacted, KeyValue, LeaseNotFound, Range, TxnResult
+from raftudp.client.keys.keyspace import new_lease_id
+from raftudp.errors import ClientError, InvalidRequest
+from raftudp.etcd.context.etcd_caller import EtcdCaller
+from raftudp.etcd.context.lock_queues import QueuePlace, QueuePlaces
+from raftudp.etcd.context.open_streams import OpenStream
+from raftudp.etcd.context.watch_sources import RETRY_S
+from raftudp.etcd.protocol import failures
+from raftudp.etcd.protocol.answer_formats import fill_item
+from raftudp.etcd.protocol.failures import Code, EtcdError
+from raftudp.etcd.protocol.key_ranges import prefix_end
+from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.etcd.protocol.streams import MessageStream
+from raftudp.limits import KEY_BYTES_MAXIMUM
+from raftudp.serving.change_feed import Reading
+from raftudp.serving.responses import DONE
+from raftudp.serving.turns import CALL_WORK, work_of
+from raftudp.store.keys import commands
+from raftudp.store.keys.commands import Compare, DeleteRange, PutKey, Relation, Target, Txn
+
+DEFAULT_TTL_S: Final = 60
+"""A request without a lease gets a new one. As in etcd, nobody renews it."""
+LEAVE_S: Final = 3.0
+"""The error of a wait is delayed for so long at most, until its key is deleted."""
+
+
+class _Entry(NamedTuple):
+    """The key of a caller, just after it was written."""
+
+    item: KeyValue
+    is_alone: bool
+    """Whether the queue had no other key."""
+
+    @property
+    def place(self) -> QueuePlace:
+        return QueuePlace(self.item.create_revision, self.item.key)
+
+
+async def lock(caller: EtcdCaller, request: Proto) -> Proto:
+    """Lock.Lock."""
+    item, revision = await _acquire(caller, "lock", request.name, request.lease, b"")
+    response = caller.response(pb.LockResponse, revision)
+    response.key = item.key
+    return response
+
+
+async def unlock(caller: EtcdCaller, request: Proto) -> Proto:
+    """Lock.Unlock."""
+    _check_key(caller, request.key)
+    with caller.audited("release", request.key):
+        deleted = await caller.space.delete(DeleteRange(request.key))
+    return caller.response(pb.UnlockResponse, deleted.revision)
+
+
+async def campaign(caller: EtcdCaller, request: Proto) -> Proto:
+    """Election.Campaign."""
+    item, _ = await _acquire(caller, "campaign", request.name, request.lease, request.value)
+    response = caller.response(pb.CampaignResponse, item.mod_revision)
+    leader = response.leader
+    leader.name, leader.key = request.name, item.key
+    leader.rev, leader.lease = item.create_revision, item.lease
+    return response
+
+
+async def proclaim(caller: EtcdCaller, request: Proto) -> Proto:
+    """Election.Proclaim."""
+    is_leader, leader = _leader_test(caller, request), request.leader
+    put = PutKey(leader.key, request.value, leader.lease or await _grant(caller, new_lease_id()))
+    result = await _write(caller, "proclaim", put, Txn((is_leader,), (put,)))
+    if not result.outcomes[0]:
+        raise EtcdError(*failures.NOT_ELECTED)
+    return caller.response(pb.ProclaimResponse, result.revision)
+
+
+async def resign(caller: EtcdCaller, request: Proto) -> Proto:
+    """Election.Resign."""
+    is_leader = _leader_test(caller, request)
+    with caller.audited("resign", is_leader.key):
+        result = await caller.space.txn(Txn((is_leader,), (DeleteRange(is_leader.key),)))
+    return caller.response(pb.ResignResponse, result.revision)
+
+
+async def read_leader(caller: EtcdCaller, request: Proto) -> Proto:
+    """Election.Leader."""
+    prefix, places = _prefix_of(caller, request.name), QueuePlaces()
+    async with caller.large_call():
+        while True:
+            await places.read(caller.space, prefix)
+            if (first := places.first) is None:
+                raise EtcdError(*failures.NOBODY_ELECTED)
+            item, revision = await _read(caller, first)
+            if item is not None:
+                if caller.reserve(size_bytes := len(item.value)):
+                    return _leader_response(caller, item, revision)
+                del item
+                await caller.wait_for_memory(size_bytes)
+            places.begin()
+
+
+async def observe(caller: EtcdCaller, stream: MessageStream) -> None:
+    """Election.Observe."""
+    requests = await stream.receive()
+    prefix = _prefix_of(caller, requests[0].name if requests else b"")
+
+    async def send_all() -> None:
+        latest = caller.shared.streams.latest
+        await latest.refresh(requires_leader=caller.origin.requires_leader)
+        start, sent = latest.revision, (b"", 0)  # the queue may be behind this revision
+        with caller.shared.lock_queues.use(prefix) as queue, queue.observe() as observer:
+            while True:
+                first, revision = await observer.next()
+                await caller.share.take(CALL_WORK)
+                sent = await _send_leader(caller, stream, first, max(revision, start), sent)
+
+    await _as_stream(caller, send_all())
+
+
+async def _send_leader(
+    caller: EtcdCaller,
+    stream: MessageStream,
+    first: QueuePlace,
+    revision: int,
+    sent: tuple[bytes, int],
+) -> tuple[bytes, int]:
+    """Takes and returns the key and the revision of the latest response, which is not repeated."""
+    unsent = caller.shared.unsent_events.part_of(caller.share)
+    while True:
+        async with unsent.turn_to_read() as has_room:
+            item, revision = await _read_with_patience(caller, first, revision)
+        if item is None or (item.key == sent[0] and item.mod_revision <= sent[1]):
+            return sent
+        if has_room or unsent.has_room():
+            break
+        del item
+    reading = Reading(has_more=False, size_bytes=len(item.value))
+    unsent.add(reading, reading.size_bytes)
+    try:
+        await caller.share.take(work_of(len(item.value)))
+        await caller.confirm_with_patience()
+        caller.may_read(item.key, b"")
+        await stream.send(_leader_response(caller, item, revision))
+    finally:
+        unsent.remove(reading, reading.size_bytes)
+    return item.key, item.mod_revision
+
+
+# -- waiting --------------------------------------------------------------------------------------
+
+
+async def _acquire(
+    caller: EtcdCaller, operation: str, name: bytes, lease: int, value: bytes
+) -> tuple[KeyValue, int]:
+    """Write the caller's key, and wait until it is the first one. Returns the key as it was
+    written, and a revision at which it was the first.
+    """
+    prefix, chosen = _prefix_of(caller, name), lease or new_lease_id()
+    put = PutKey(b"%s%x" % (prefix, chosen), value, chosen)
+    _check_key(caller, put.key)
+    caller.known.finishes_changes = True  # only its result tells which key must be deleted
+    if not lease:
+        await _grant(caller, chosen)
+    entering = asyncio.create_task(_enter(caller, operation, prefix, put))
+    try:
+        await asyncio.wait([entering])  # it goes on if this call is cancelled
+        entry = entering.result()
+        if entry.is_alone:
+            return entry.item, entry.item.mod_revision
+        await _as_stream(caller, caller.shared.lock_queues.wait_for_turn(prefix, entry.place))
+        await caller.share.take(CALL_WORK)
+        await caller.confirm()
+        caller.may_write(put.key, b"")
+        item, revision = await _read(caller, entry.place)  # the queue may be behind
+    except BaseException:
+        leaving = caller.server.start_task(_leave(caller, prefix, entering))
+        leaving.add_done_callback(lambda _: entering.cancel())  # it still runs if the server stops
+        await asyncio.wait([leaving], timeout=LEAVE_S)
+        raise
+    if item is None:
+        raise EtcdError(*failures.SESSION_EXPIRED)
+    return entry.item, revision
+
+
+async def _enter(caller: EtcdCaller, operation: str, prefix: bytes, put: PutKey) -> _Entry:
+    """A key that exists keeps its place. It is written anyway: see `_leave`."""
+    own = commands.GetRange(put.key, keys_only=True)
+    count = commands.GetRange(prefix, prefix_end(prefix), 0)
+    result = await _write(caller, operation, put, Txn((), (put, own, count)))
+    return _Entry(result.steps[1].items[0], result.steps[2].total == 1)
+
+
+async def _leave(caller: EtcdCaller, prefix: bytes, entering: asyncio.Task[_Entry]) -> None:
+    """Delete the key of a wait that has ended without the lock, as soon as the cluster answers.
+
+    The caller may have repeated its call meanwhile, and may hold the lock with the same key. So the
+    key stays if it was written again. It also stays if it holds the lock for an earlier call. That
+    call may win at any moment, so the same command must check this and delete the key.
+    """
+    await asyncio.wait([entering])
+    if entering.cancelled() or entering.exception() is not None:
+        return
+    entry, server = entering.result(), caller.server
+    key, cluster_id = entry.item.key, server.client.cluster_id
+    is_unchanged = Compare(key, b"", Target.MOD, Relation.EQUAL, entry.item.mod_revision)
+    delete: DeleteRange | Txn = DeleteRange(key)
+    if entry.item.version > 1:
+        before = entry.item.create_revision - 1
+        is_first = Compare(prefix, prefix_end(prefix), Target.CREATE, Relation.GREATER, before)
+        delete = Txn((is_first,), (), (delete,))
+    while server.client.cluster_id == cluster_id:
+        try:
+            result = await caller.space.txn(Txn((is_unchanged,), (delete,)))
+        except InvalidRequest:  # the name has too many keys to compare, so the lease must end it
+            return
+        except ClientError:
+            await asyncio.sleep(RETRY_S)
+        else:
+            if result.steps:
+                change = (caller.token.name, caller.origin.address, "delete", DONE)
+                server.log.audit_change(change, [key], 0)
+            return
+
+
+async def _as_stream(caller: EtcdCaller, work: Coroutine[Any, Any, None]) -> None:
+    """Do the work, unless the token ends, the server stops, or the cluster is replaced."""
+    running = OpenStream(caller.token, requires_leader=caller.origin.requires_leader)
+    running.on_new_cluster = partial(running.end, EtcdError(*failures.STOPPED))
+    running.start(work, is_last=True)
+    try:
+        await caller.shared.streams.serve(running)
+    finally:
+        running.on_new_cluster = None
+
+
+# -- keys -----------------------------------------------------------------------------------------
+
+
+def _prefix_of(caller: EtcdCaller, name: bytes) -> bytes:
+    """The prefix of a name's keys. The caller must be able to read them all."""
+    if len(name) >= KEY_BYTES_MAXIMUM:
+        raise EtcdError(*failures.TOO_LARGE)
+    prefix = name + b"/"
+    caller.may_read(prefix, prefix_end(prefix))
+    return prefix
+
+
+def _check_key(caller: EtcdCaller, key: bytes) -> None:
+    if not key:
+        raise EtcdError(Code.UNKNOWN, failures.EMPTY_KEY[1])
+    if len(key) > KEY_BYTES_MAXIMUM:
+        raise EtcdError(*failures.TOO_LARGE)
+    caller.may_write(key, b"")
+
+
+def _leader_test(caller: EtcdCaller, request: Proto) -> Compare:
+    if not request.HasField("leader"):
+        raise EtcdError(*failures.NO_LEADER_FIELD)
+    _check_key(caller, key := request.leader.key)
+    caller.may_read(key, b"")
+    return Compare(key, b"", Target.CREATE, Relation.EQUAL, request.leader.rev)
+
+
+async def _grant(caller: EtcdCaller, lease: int) -> int:
+    with caller.audited("grant"):
+        return (await caller.space.grant(DEFAULT_TTL_S, lease)).id
+
+
+async def _write(caller: EtcdCaller, operation: str, put: PutKey, txn: Txn) -> TxnResult:
+    """Execute a transaction whose only change is this put."""
+    try:
+        with caller.audited(operation, put.key, size_bytes=len(put.key) + len(put.value)):
+            return await caller.space.txn(txn, within=caller.lease_prefixes())
+    except LeaseNotFound:
+        raise EtcdError(Code.UNKNOWN, failures.LEASE_NOT_FOUND[1]) from None
+
+
+async def _read(
+    caller: EtcdCaller, place: QueuePlace, revision: int = 0
+) -> tuple[KeyValue | None, int]:
+    """The key of a place, if it has not left. And the revision of that read."""
+    result = await caller.shared.reads.read((Range(place.key, revision=revision), False))
+    items = (item for item in result.items if item.create_revision == place.create_revision)
+    return next(items, None), revision or result.revision
+
+
+async def _read_with_patience(
+    caller: EtcdCaller, place: QueuePlace, revision: int
+) -> tuple[KeyValue | None, int]:
+    """The same, whenever the cluster answers. The present replaces a compacted revision."""
+    while True:
+        try:
+            return await _read(caller, place, revision)
+        except Compacted:
+            revision = 0
+        except ClientError:
+            await asyncio.sleep(RETRY_S)
+
+
+def _leader_response(caller: EtcdCaller, item: KeyValue, revision: int) -> Proto:
+    response = caller.response(pb.LeaderResponse, revision)
+    fill_item(response.kv, item)
+    return response

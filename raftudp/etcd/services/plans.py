@@ -1,0 +1,30 @@
+"""What a service makes of a small call, without waiting. See README.md#batches."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from functools import partial
+from typing import TypeAlias
+
+from raftudp.client.requests import Operation
+from raftudp.client.results import Value
+from raftudp.etcd.protocol.messages import Proto
+
+Change: TypeAlias = tuple[str, tuple[bytes, ...], int]
+"""For the audit log: the operation, its keys, and the size of what it writes."""
+
+
+class Later(partial[Awaitable[Proto]]):
+    """A coroutine function with its arguments. It makes a response that has to wait."""
+
+
+@dataclass(slots=True)
+class Plan:
+    """One request to the cluster answers the call."""
+
+    operation: Operation
+    respond: Callable[[Value], Proto | Later]
+    """Makes the response from the result. Raises ClientError."""
+    change: Change | None = None
+    """None if it only reads."""

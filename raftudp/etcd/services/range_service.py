@@ -1,0 +1,201 @@
+"""Ranges with many keys, and the other responses of the service KV that can have many."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from raftudp.client.keys import Range, RangeResult, TxnResult, ranges
+from raftudp.client.keys.transactions import Reads
+from raftudp.client.requests import ReadRange
+from raftudp.client.results import Value
+from raftudp.etcd.context.etcd_caller import EtcdCaller
+from raftudp.etcd.protocol import failures
+from raftudp.etcd.protocol.answer_formats import Field, Parts, field_of
+from raftudp.etcd.protocol.failures import EtcdError
+from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.etcd.protocol.streams import Response
+from raftudp.etcd.services.large_answers import Answer, Keys, keys_for
+from raftudp.limits import KEY_BYTES_MAXIMUM
+from raftudp.store.keys.commands import Page, Prefixes, Target, Txn
+from raftudp.store.keys.records import record_of
+
+SMALL_TRANSACTION_PARTS: Final = 16
+PART_WORK: Final = 4
+TARGETS: Final = tuple(Target)
+"""By their numbers."""
+
+_KVS: Final = field_of(pb.RangeResponse, "kvs")
+_PREV_KV: Final = field_of(pb.PutResponse, "prev_kv", is_repeated=False)
+_PREV_KVS: Final = field_of(pb.DeleteRangeResponse, "prev_kvs")
+_STEPS: Final = field_of(pb.TxnResponse, "responses")
+_OPERATIONS: Final = {
+    f"request_{name}": field_of(pb.ResponseOp, f"response_{name}", is_repeated=False)
+    for name in ("range", "put", "delete_range", "txn")
+}
+_DESCEND: Final = pb.SortOrder.DESCEND
+_NOTHING: Final = pb.ResponseOp()
+_ALL: Final = Range(b"")
+"""Without a limit or other options."""
+
+
+def key_of(request: Proto) -> bytes:
+    """The key of a request. Raises EtcdError."""
+    key: bytes = request.key
+    if not key:
+        raise EtcdError(*failures.EMPTY_KEY)
+    # The client checks it too, but the audit log would have it. The range after a key begins with
+    # that key and a zero byte.
+    excess = len(key) - KEY_BYTES_MAXIMUM
+    if excess > 0 and excess > bool(getattr(request, "range_end", b"")):
+        raise EtcdError(*failures.TOO_LARGE)
+    return key
+
+
+def range_of(request: Proto) -> Range:
+    """What a RangeRequest asks for. Raises EtcdError."""
+    key, end, limit = key_of(request), request.range_end, request.limit
+    if len(request.ListFields()) == 1 + bool(end) + bool(limit):  # reading the others takes longer
+        return Range(key, end, max(limit, 0))
+    if not (0 <= request.sort_order <= 2 and 0 <= request.sort_target <= 4):
+        raise EtcdError(*failures.INVALID_SORT)
+    return Range(
+        key,
+        end,
+        limit=max(limit, 0),
+        revision=max(request.revision, 0),
+        keys_only=request.keys_only,
+        count_only=request.count_only,
+        sort_by=TARGETS[request.sort_target],
+        descending=request.sort_order == _DESCEND,
+        min_mod_revision=request.min_mod_revision,
+        max_mod_revision=request.max_mod_revision,
+        min_create_revision=request.min_create_revision,
+        max_create_revision=request.max_create_revision,
+    )
+
+
+async def read_many(caller: EtcdCaller, wanted: Range, *, stale: bool) -> Response:
+    """The response to a range that can be large."""
+    answer = Answer(caller)
+    read = ReadRange(ranges.fetch_of(wanted), wanted.revision, stale=stale)
+
+    async def attempt() -> Parts:
+        keys = keys_for(answer, _KVS, wanted)
+        # The first page shows how much memory is needed. After a wait, that is known.
+        if caller.has_reservation:
+            found = await caller.space.read_into(keys, read)
+        else:
+            first = await caller.shared.first_pages.read(read)
+            found = await caller.space.finish_range(keys, read, first)
+        response = caller.response(pb.RangeResponse, found.current)
+        return await _range_parts(answer, response, keys, found.total)
+
+    async with caller.large_call():
+        return answer.format.response(pb.RangeResponse, await answer.build(attempt))
+
+
+def one_large_key(caller: EtcdCaller, result: RangeResult) -> Response | int:
+    """The response for a key that was read already, or else the memory for which it must wait."""
+    encoding, (item,) = Answer(caller).format, result.items
+    part = encoding.items(_KVS, (item.key,), (record_of(0, item),))
+    if not caller.reserve(len(part)):
+        return len(part)
+    response = caller.response(pb.RangeResponse, result.revision)
+    response.more, response.count = result.more, result.total
+    return encoding.response(pb.RangeResponse, encoding.whole(response, _KVS, [part]))
+
+
+async def _range_parts(answer: Answer, response: Proto, keys: Keys, total: int) -> Parts:
+    elements, response.more = await keys.finish(total)
+    response.count = total
+    return answer.format.whole(response, _KVS, elements)
+
+
+async def execute(
+    caller: EtcdCaller,
+    txn: Txn,
+    request: Proto,
+    within: Prefixes | None = None,
+    executed: list[Value] | None = None,
+) -> Response:
+    """Execute the transaction for a put, a delete or a TxnRequest, and build the response.
+    `executed` is as for `Keyspace.txn_then`.
+    """
+    kind, parts_of = _RESPONSES[type(request)]
+
+    async def respond(result: TxnResult, reads: Reads, pages: list[Page | None]) -> Proto:
+        answer = Answer(caller)
+
+        def attempt() -> Awaitable[Parts]:
+            steps = _Steps(answer, result, reads, pages[:])
+            pages.clear()  # nothing large may be kept during a wait
+            return parts_of(steps, caller.response(kind, result.revision), request)
+
+        return answer.format.response(kind, await answer.build(attempt))
+
+    return await caller.space.txn_then(txn, respond, within=within, executed=executed)
+
+
+class _Steps:
+    """Follows a request through the steps that were executed for it, once. Each method gets an
+    empty response, and returns it with all its fields.
+    """
+
+    def __init__(
+        self, answer: Answer, result: TxnResult, reads: Reads, pages: list[Page | None]
+    ) -> None:
+        self._answer, self._format = answer, answer.format
+        self._outcomes = iter(result.outcomes)
+        self._steps = iter(result.steps)
+        self._reads = iter(reads.values())
+        self._pages = iter(pages)
+
+    async def txn(self, response: Proto, request: Proto) -> Parts:
+        response.succeeded = next(self._outcomes)
+        branch = request.success if response.succeeded else request.failure
+        if len(branch) > SMALL_TRANSACTION_PARTS:
+            await self._answer.caller.share.take(PART_WORK * len(branch))
+        elements: Parts = []
+        for each in branch[:]:
+            choice = each.WhichOneof("choice")
+            inner_request, field = getattr(each, choice), _OPERATIONS[choice]
+            kind, parts_of = _RESPONSES[type(inner_request)]
+            inner = kind()
+            inner.header.revision = 0
+            parts = self._format.nested(field, await parts_of(self, inner, inner_request))
+            elements += self._format.nested(_STEPS, self._format.whole(_NOTHING, field, parts))
+        return self._format.whole(response, _STEPS, elements)
+
+    async def put(self, response: Proto, request: Proto) -> Parts:
+        previous = await self._previous(_PREV_KV) if request.prev_kv else []
+        response.header.revision = next(self._steps).revision
+        return self._format.whole(response, _PREV_KV, previous)
+
+    async def delete(self, response: Proto, request: Proto) -> Parts:
+        previous = await self._previous(_PREV_KVS) if request.prev_kv else []
+        response.header.revision, _, response.deleted = next(self._steps)
+        return self._format.whole(response, _PREV_KVS, previous)
+
+    async def range(self, response: Proto, request: Proto) -> Parts:
+        wanted, response.header.revision = range_of(request), next(self._steps).revision
+        read, first = next(self._reads), next(self._pages, None)
+        if wanted.revision:  # the command has read nothing for it
+            read, first = ReadRange(ranges.fetch_of(wanted), wanted.revision, 0), None
+        keys = keys_for(self._answer, _KVS, wanted)
+        total = await self._answer.caller.space.read_rest(keys, read, first)
+        return await _range_parts(self._answer, response, keys, total)
+
+    async def _previous(self, field: Field) -> Parts:
+        next(self._steps)
+        keys, space = Keys(self._answer, field, _ALL), self._answer.caller.space
+        total = await space.read_rest(keys, next(self._reads), next(self._pages, None))
+        return (await keys.finish(total))[0]
+
+
+_RESPONSES: Final[dict[Proto, tuple[Proto, Callable[[_Steps, Proto, Proto], Awaitable[Parts]]]]] = {
+    pb.RangeRequest: (pb.RangeResponse, _Steps.range),
+    pb.PutRequest: (pb.PutResponse, _Steps.put),
+    pb.DeleteRangeRequest: (pb.DeleteRangeResponse, _Steps.delete),
+    pb.TxnRequest: (pb.TxnResponse, _Steps.txn),
+}

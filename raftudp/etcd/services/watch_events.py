@@ -1,0 +1,114 @@
+"""Encodes the events of watches. Each is encoded once for each form in which watches want it."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from functools import cache
+from itertools import groupby
+from typing import Final, NamedTuple
+
+from raftudp.client.keys import KeyValue
+from raftudp.etcd.protocol.answer_formats import fill_item
+from raftudp.etcd.protocol.json_messages import fields_of
+from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.etcd.protocol.streams import Encoded, JsonParts
+from raftudp.limits import KIB, MIB
+from raftudp.serving.change_feed import Batch, bytes_of
+from raftudp.serving.turns import MESSAGE_WORK, Share, pieces, work_of
+from raftudp.store.keys.changes import KeyChange
+
+FRAGMENT_BYTES: Final = MIB
+LARGE_BYTES: Final = 4 * KIB
+"""Smaller events are joined. A larger one is never copied for the watches of another range."""
+
+
+class Form(NamedTuple):
+    """How a watch wants its events."""
+
+    is_json: bool
+    with_previous: bool
+    with_puts: bool
+    with_deletions: bool
+    in_fragments: bool
+
+
+_shared_form: Final = cache(Form)
+
+
+def form_of(request: Proto, *, is_json: bool) -> Form:
+    """The form that a WatchCreateRequest asks for."""
+    puts = deletions = True
+    if filters := request.filters:
+        puts, deletions = pb.FilterType.NOPUT not in filters, pb.FilterType.NODELETE not in filters
+    return _shared_form(is_json, request.prev_kv, puts, deletions, request.fragment)
+
+
+class Events(NamedTuple):
+    """The encoded events of one response."""
+
+    parts: tuple[bytes, ...]
+    size_bytes: int
+
+
+async def events_of(batch: Batch, after: int, form: Form, share: Share) -> list[Events]:
+    """The events after a revision, for one response or its fragments. Filters may leave none."""
+    if batch.changes[0].revision <= after:  # only a watch that has just joined the feed
+        return await _encode_all(batch, after, form, share)
+    return await batch.encoded(form, lambda: _encode_all(batch, after, form, share))
+
+
+def with_events(response: Proto, events: Events, form: Form) -> Encoded | JsonParts:
+    """Complete a WatchResponse."""
+    if form.is_json:
+        start = f'{json.dumps(fields_of(response))[:-1]}, "events": ['
+        return JsonParts([start.encode(), *events.parts, b"]}"])
+    return Encoded(pb.WatchResponse, [response.SerializeToString(), *events.parts])
+
+
+async def _encode_all(batch: Batch, after: int, form: Form, share: Share) -> list[Events]:
+    def work_of_change(numbered: tuple[int, KeyChange]) -> int:
+        return work_of(bytes_of(numbered[1]), 2) * (MESSAGE_WORK if form.is_json else 1)
+
+    fragments: list[list[bytes]] = []
+    size, encoding = 0, (form.is_json, form.with_previous)
+    # One transaction may have put a key and then deleted it. Both name the key before it.
+    before_revision: dict[tuple[bytes, int], KeyValue | None] = {}
+    for piece, work in pieces(enumerate(batch.changes), work_of_change):
+        if work > MESSAGE_WORK:
+            await share.take(work)
+        for number, change in piece:
+            before = None
+            if form.with_previous:
+                before = before_revision.setdefault((change.key, change.revision), change.previous)
+            is_wanted = form.with_deletions if change.value is None else form.with_puts
+            if change.revision <= after or not is_wanted:
+                continue
+            encodings = batch.encodings[number]
+            if (event := encodings.get(encoding)) is None:
+                event = encodings[encoding] = encode_event(change, before, is_json=form.is_json)
+            if not fragments or (form.in_fragments and size >= FRAGMENT_BYTES):
+                fragments.append([])
+                size = 0
+            elif form.is_json:
+                fragments[-1].append(b", ")
+            fragments[-1].append(event)
+            size += len(event)
+    return [Events((*_joined(parts),), sum(map(len, parts))) for parts in fragments]
+
+
+def _joined(parts: list[bytes]) -> Iterator[bytes]:
+    for is_large, run in groupby(parts, lambda part: len(part) >= LARGE_BYTES):
+        neighbours = [*run]
+        yield from neighbours if is_large else [b"".join(neighbours)]
+
+
+def encode_event(change: KeyChange, before: KeyValue | None, *, is_json: bool) -> bytes:
+    """An object of JSON, or a WatchResponse that has only this event."""
+    key, value, revision, created, version, lease, previous = change
+    response = pb.WatchResponse()
+    event = response.events.add(type=int(value is None))
+    fill_item(event.kv, KeyValue(key, value or b"", created, revision, version, lease))
+    if before is not None and previous is not None:
+        fill_item(event.prev_kv, before)
+    return json.dumps(fields_of(event)).encode() if is_json else response.SerializeToString()

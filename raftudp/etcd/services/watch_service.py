@@ -1,0 +1,435 @@
+"""The service Watch: many watches on one stream. Each is a reader of the server's feed."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import OrderedDict, deque
+from typing import Final, NamedTuple
+
+from raftudp.client.keys import Compacted
+from raftudp.errors import ClientError, InvalidRequest
+from raftudp.etcd.context.etcd_caller import EtcdCaller
+from raftudp.etcd.context.open_streams import OpenStream
+from raftudp.etcd.context.watch_sources import JOIN_RETRY_S, RETRY_S, Missing
+from raftudp.etcd.protocol import failures
+from raftudp.etcd.protocol.failures import EtcdError, etcd_error
+from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.etcd.protocol.streams import MessageStream
+from raftudp.etcd.services.watch_events import events_of, form_of, with_events
+from raftudp.limits import KEY_BYTES_MAXIMUM, KIB, MIB
+from raftudp.serving.change_feed import OVERHEAD_BYTES, Batch, FeedReader, Reading
+from raftudp.serving.key_ranges import KeyRange
+from raftudp.serving.responses import HttpError
+from raftudp.serving.turns import CALL_WORK, MESSAGE_WORK, pieces
+from raftudp.store.keys.intervals import NO_END
+
+NO_WATCH: Final = -1
+"""The ID in a response that is about no single watch."""
+BURST_S: Final = 0.02
+"""A watch that follows another one of its stream so soon does not ask the cluster for its revision.
+Go's client waits for each watch before it creates the next.
+"""
+UNSENT_BYTES_MAXIMUM: Final = 256 * KIB
+UNSENT_BYTES_PER_WATCH: Final = 2 * KIB
+"""A stream may have this much more for each watch, so that an event for all of them fits."""
+RESPONSES_MAXIMUM: Final = 128
+RESPONSES_BYTES: Final = MIB
+"""So many are sent together, or fewer that have this size."""
+READERS_MAXIMUM: Final = 64
+"""So many watches of one stream read by themselves at a time."""
+PROGRESS_INTERVAL_S: Final = 10.0
+"""How often a quiet watch gets its revision, if it has asked for that."""
+
+
+async def watch(caller: EtcdCaller, stream: MessageStream) -> None:
+    """Serve one stream of etcd's `Watch.Watch`, which can carry many watches."""
+    await _Watches(caller, stream).run()
+
+
+class _Watch(FeedReader):
+    """One watch of a stream. It is in the feed, or waits for its turn to read by itself."""
+
+    __slots__ = ("_watches", "form", "id", "is_new", "wants_progress", "was_quiet")
+
+    may_change_numbers = False  # so one that starts far in the future can wait in the feed
+
+    def __init__(
+        self, watches: _Watches, watch_id: int, key_range: KeyRange, request: Proto, current: int
+    ) -> None:
+        after = start - 1 if (start := request.start_revision) else current
+        super().__init__(watches.feed, key_range, after)
+        self._watches = watches
+        self.id = watch_id
+        self.form = form_of(request, is_json=not watches.caller.origin.is_grpc)
+        self.is_new: bool = after < current
+        """Only the store knows whether an earlier revision is compacted."""
+        self.wants_progress: bool = request.progress_notify
+        self.was_quiet = True
+
+    def has_room_for(self, batch: Batch) -> bool:
+        outbox = self._watches.outbox
+        return outbox.has_room_for(batch) and outbox.of_connection.has_room(batch.reading)
+
+    def post(self, batch: Batch, after: int) -> None:
+        self._watches.outbox.post_events(_Delivery(self, batch, after))
+
+    def catch_up(self) -> None:
+        self._watches.catch_up(self)
+
+
+class _Delivery(NamedTuple):
+    """Events for one watch. They are encoded when they are sent."""
+
+    watch: _Watch
+    batch: Batch
+    after: int
+    """The watch has the events up to this revision already."""
+
+
+def _response(caller: EtcdCaller, watch_id: int, revision: int) -> Proto:
+    response = caller.response(pb.WatchResponse, revision)
+    response.watch_id = watch_id
+    return response
+
+
+class _Outbox:
+    """The responses of one stream that are not sent yet, in their order."""
+
+    def __init__(self, caller: EtcdCaller, stream: MessageStream) -> None:
+        self._caller = caller
+        self._stream = stream
+        self.room_bytes = UNSENT_BYTES_MAXIMUM
+        """It goes below zero by one read from the replicas at most."""
+        self._unsent: deque[tuple[Proto | _Delivery, int]] = deque()
+        self.of_connection = caller.shared.unsent_events.part_of(caller.share)
+        self._counted: deque[tuple[Reading, int]] = deque()
+        """What it has added there, in the order of the responses."""
+        self._reading: Reading | None = None
+        """Where the latest events are from."""
+        self._uncounted_bytes = 0
+        """Of that reading. Its events take their memory once, however many watches get them."""
+        self._is_sending = False
+        self._posted = asyncio.Event()
+        self._sent = asyncio.Event()
+
+    def post(self, response: Proto) -> None:
+        """Send a response without events."""
+        self._add(response, OVERHEAD_BYTES)
+
+    async def send(self, response: Proto) -> None:
+        """The same, but if nothing waits, this task sends it. That saves a switch of tasks."""
+        if self._is_sending or self._unsent:
+            self.post(response)
+            return
+        self._is_sending = True
+        await self._stream.send(response)
+        self._is_sending = False
+        if self._unsent:
+            self._posted.set()
+
+    def post_events(self, delivery: _Delivery) -> None:
+        """Send events."""
+        batch = delivery.batch
+        if batch.reading is not self._reading:
+            self._reading, self._uncounted_bytes = batch.reading, batch.reading.size_bytes
+        size = min(batch.size_bytes, self._uncounted_bytes)
+        if size:
+            self._uncounted_bytes -= size
+            self._counted.append((batch.reading, size))
+            self.of_connection.add(batch.reading, size)
+        self._add(delivery, OVERHEAD_BYTES + size)
+
+    def _add(self, unsent: Proto | _Delivery, size: int) -> None:
+        self._unsent.append((unsent, size))
+        self.room_bytes -= size
+        self._posted.set()
+
+    def has_room_for(self, batch: Batch) -> bool:
+        """Whether the caller reads fast enough for these events too."""
+        return self.room_bytes > 0 or batch.reading is self._reading
+
+    async def wait_for_room(self) -> None:
+        """Wait until the caller has read enough for more responses."""
+        while self.room_bytes <= 0:
+            self._sent.clear()
+            await self._sent.wait()
+
+    async def wait_until_sent(self) -> None:
+        """Wait until no response is left."""
+        while self._unsent or self._is_sending:
+            self._sent.clear()
+            await self._sent.wait()
+
+    def close(self) -> None:
+        """The stream has ended."""
+        self._unsent.clear()
+        while self._counted:
+            self.of_connection.remove(*self._counted.pop())
+
+    async def send_all(self) -> None:
+        """Send what is posted, until this is cancelled."""
+        while await self._posted.wait():
+            self._posted.clear()
+            while self._unsent and not self._is_sending:
+                self._is_sending = True
+                await self._send_some()
+                self._is_sending = False
+
+    async def _send_some(self) -> None:
+        caller, count = self._caller, min(len(self._unsent), RESPONSES_MAXIMUM)
+        await caller.share.take(MESSAGE_WORK * count)
+        responses: list[Proto] = []
+        batches: list[Batch] = []  # watches that are behind can share them until they are sent
+        freed_bytes = event_bytes = counted = 0
+        while count and event_bytes < RESPONSES_BYTES:
+            unsent, size = self._unsent.popleft()
+            freed_bytes, count = freed_bytes + size, count - 1
+            if not isinstance(unsent, _Delivery):
+                responses.append(unsent)
+                continue
+            running, batch, after = unsent
+            batches.append(batch)
+            counted += size > OVERHEAD_BYTES
+            fragments = await events_of(batch, after, running.form, caller.share)
+            for events in fragments:
+                response = _response(caller, running.id, batch.revision)
+                response.fragment = events is not fragments[-1]
+                responses.append(with_events(response, events, running.form))
+                event_bytes += events.size_bytes
+                running.was_quiet = False
+        if event_bytes:
+            await caller.confirm_with_patience()
+        if responses:
+            await self._stream.send(*responses)
+        self.room_bytes += freed_bytes
+        for _ in range(counted):
+            self.of_connection.remove(*self._counted.popleft())
+        self._sent.set()
+
+
+class _Watches:
+    """All watches of one stream."""
+
+    def __init__(self, caller: EtcdCaller, stream: MessageStream) -> None:
+        self.caller = caller
+        self.feed = caller.shared.feed
+        self.outbox = _Outbox(caller, stream)
+        self._stream = stream
+        self._open = OpenStream(caller.token, requires_leader=caller.origin.requires_leader)
+        self._latest = caller.shared.streams.latest
+        self._burst_ends_s = 0.0
+        self._running: dict[int, _Watch] = {}
+        self._next_id = 0
+        self._behind: OrderedDict[_Watch, None] = OrderedDict()
+        self._reader_count = 0
+        self._progress_requests = 0
+        """How many are not answered."""
+        self._notifies = False
+        self._has_all_requests = False
+
+    async def run(self) -> None:
+        """Serve the stream until the caller ends it, or until nothing more can happen on it."""
+        self._open.on_new_cluster = self._cancel_all
+        self._open.start(self.outbox.send_all())
+        self._open.start(self._receive_all())
+        try:
+            await self.caller.shared.streams.serve(self._open)
+        finally:
+            self._open.on_new_cluster = None
+            for watch_id in [*self._running]:
+                self._stop(watch_id)
+            self.outbox.close()
+
+    # -- requests ---------------------------------------------------------------------------------
+
+    async def _receive_all(self) -> None:
+        while not self._has_all_requests:
+            self._has_all_requests = not await self._handle(await self._stream.receive())
+        self._end_if_unused()
+
+    def _end_if_unused(self) -> None:
+        """Watches go on after the caller's last request. Java's client cancels its watch, sends no
+        more, and never resets the stream.
+        """
+        if self._has_all_requests and not self._running:
+            self._open.start(self.outbox.wait_until_sent(), is_last=True)
+
+    async def _handle(self, requests: list[Proto]) -> bool:
+        """Returns whether there were any. They take no memory while the next ones are awaited."""
+        is_recent = time.monotonic() < self._burst_ends_s
+        for request in requests:
+            await self.caller.share.take(2 * MESSAGE_WORK)
+            if self.outbox.room_bytes <= 0:
+                await self.outbox.wait_for_room()
+            match request.WhichOneof("choice"):
+                case "create_request":
+                    if not is_recent:
+                        await self._latest.refresh(requires_leader=self._open.requires_leader)
+                    await self.caller.take_new_rights()
+                    is_recent, self._burst_ends_s = True, time.monotonic() + BURST_S
+                    response = self._create(request.create_request, self._latest.revision)
+                    if len(requests) == 1:  # the caller probably waits for it
+                        await self.outbox.send(response)
+                    else:
+                        self.outbox.post(response)
+                case "cancel_request":
+                    self._cancel(request.cancel_request.watch_id, self._latest.revision)
+                case "progress_request" if self._running:
+                    self._progress_requests += 1
+                    if self._progress_requests == 1:
+                        self._open.start(self._answer_progress_requests())
+                case _:
+                    pass  # etcd ignores it too
+        return bool(requests)
+
+    def _create(self, request: Proto, current: int) -> Proto:
+        """Returns the answer. Send it before any other task runs, so that it precedes events."""
+        response = self.caller.response(pb.WatchResponse, current)
+        response.created = True
+        key_range, watch_id = (request.key or b"\0", request.range_end), request.watch_id
+        if (reason := self._refusal(request, *key_range)) is not None:
+            response.watch_id, response.canceled, response.cancel_reason = NO_WATCH, True, reason
+            return response
+        if not watch_id:
+            while self._next_id in self._running:
+                self._next_id += 1
+            watch_id, self._next_id = self._next_id, self._next_id + 1
+        new = self._running[watch_id] = _Watch(self, watch_id, key_range, request, current)
+        self.outbox.room_bytes += UNSENT_BYTES_PER_WATCH
+        if new.is_new or not new.join(current):
+            self.catch_up(new)
+        if new.wants_progress and not self._notifies:
+            self._notifies = True
+            self._open.start(self._notify_of_progress())
+        response.watch_id = watch_id
+        return response
+
+    def _refusal(self, request: Proto, key: bytes, end: bytes) -> str | None:
+        """Why a watch is not created. Otherwise it takes its part of the server's limit."""
+        if request.start_revision < 0:
+            return failures.COMPACTED[1]
+        try:
+            self.caller.may_read(key, end)
+            # A range can begin or end just after the longest key.
+            if max(len(key), len(end)) > KEY_BYTES_MAXIMUM + bool(end):
+                return EtcdError(*failures.TOO_LARGE).cancel_reason
+            if end not in (b"", NO_END) and end <= key:
+                return "mvcc: watcher range is empty"
+            if request.watch_id and request.watch_id in self._running:
+                return "mvcc: duplicate watch ID provided on the WatchStream"
+            self.caller.shared.watch_quota.take(1, self.caller.token.name)
+        except EtcdError as error:
+            return error.cancel_reason
+        except HttpError as error:
+            return etcd_error(error).cancel_reason
+        return None
+
+    def _cancel(self, watch_id: int, revision: int, compact_revision: int = 0) -> None:
+        if watch_id in self._running:
+            self._stop(watch_id)
+            response = _response(self.caller, watch_id, revision)
+            response.canceled, response.compact_revision = True, compact_revision
+            self.outbox.post(response)
+            self._end_if_unused()
+
+    def _cancel_all(self) -> None:
+        current = self._latest.revision
+        for watch_id in [*self._running]:
+            self._cancel(watch_id, current, compact_revision=max(current, 1))
+
+    def _stop(self, watch_id: int) -> None:
+        stopped = self._running.pop(watch_id)
+        stopped.stop()
+        self._behind.pop(stopped, None)
+        self.outbox.room_bytes -= UNSENT_BYTES_PER_WATCH
+        self.caller.shared.watch_quota.give_back(1, self.caller.token.name)
+
+    # -- watches that are behind ------------------------------------------------------------------
+
+    def catch_up(self, behind: _Watch) -> None:
+        """Let a watch read by itself until it can join the feed. Such watches take turns."""
+        self._behind[behind] = None
+        self._add_reader()
+
+    def _add_reader(self) -> None:
+        """A caller that does not keep up needs only one."""
+        most = READERS_MAXIMUM if self.outbox.room_bytes > 0 else 1
+        if self._behind and self._reader_count < most:
+            self._reader_count += 1
+            self._open.start(self._read_for_all())
+
+    async def _read_for_all(self) -> None:
+        while self._behind:
+            await self.outbox.wait_for_room()
+            await self.caller.share.take(CALL_WORK)
+            if not self._behind:
+                break
+            behind, _ = self._behind.popitem(last=False)
+            if pause_s := await self._read_for(behind):
+                await asyncio.sleep(pause_s)
+            if not (behind.is_in_feed or behind.is_stopped):
+                self._behind[behind] = None
+            if pause_s is None:
+                break
+            self._add_reader()
+        self._reader_count -= 1
+
+    async def _read_for(self, behind: _Watch) -> float | None:
+        """Returns the pause before its next read. None if other readers have used up the room
+        meanwhile: then the events are dropped, and the stream needs fewer readers.
+        """
+        form = behind.form
+        missing = Missing(behind.key_range, behind.revision, form.with_previous, behind.is_new)
+        try:
+            async with self.outbox.of_connection.turn_to_read() as has_room:
+                batch = await self.caller.shared.catch_ups.read(missing)
+        except Compacted as error:
+            if not behind.is_stopped:
+                self._cancel(behind.id, 0, compact_revision=error.revision)
+            return 0
+        except InvalidRequest:
+            raise
+        except ClientError:
+            return RETRY_S  # a watch outlasts the failures of the cluster
+        behind.is_new = False
+        if batch.changes and self._reader_count > 1 and not self.outbox.has_room_for(batch):
+            return None
+        if batch.changes and not (has_room or self.outbox.of_connection.has_room(batch.reading)):
+            return 0  # its next read waits for room
+        behind.take_own(batch)
+        return 0 if behind.is_in_feed or batch.reading.has_more else JOIN_RETRY_S
+
+    # -- progress ---------------------------------------------------------------------------------
+
+    async def _answer_progress_requests(self) -> None:
+        """The answer is for all watches: each must have sent all events up to its revision, and no
+        later one. Otherwise a caller that connects again would miss or repeat events.
+        """
+        while count := self._progress_requests:  # one answer serves all that have arrived
+            await self._latest.refresh(requires_leader=self._open.requires_leader)
+            wanted = 0 if self._latest.is_late else self._latest.revision
+            await self.outbox.wait_for_room()
+            while self._running:
+                await self.caller.share.take(1 + len(self._running) // MESSAGE_WORK)
+                others = [each for each in self._running.values() if not each.is_current]
+                if self._running and not others and self.feed.revision >= wanted:
+                    self.outbox.post(_response(self.caller, NO_WATCH, self.feed.revision))
+                    break
+                await self.feed.advanced.wait()
+                for each in others:  # each that joins the feed wakes this, so check only one
+                    while not (each.is_current or each.is_stopped):
+                        await self.feed.advanced.wait()
+            self._progress_requests -= count
+
+    async def _notify_of_progress(self) -> None:
+        while True:
+            await asyncio.sleep(PROGRESS_INTERVAL_S)
+            wanting = [each for each in self._running.values() if each.wants_progress]
+            for piece, work in pieces(wanting, lambda _: MESSAGE_WORK):
+                await self.caller.share.take(work)
+                await self.outbox.wait_for_room()
+                for each in piece:
+                    if each.was_quiet and each.is_current:
+                        self.outbox.post(_response(self.caller, each.id, self.feed.revision))
+                    each.was_quiet = True

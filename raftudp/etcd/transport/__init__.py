@@ -1,0 +1,1 @@
+"""Turns the bytes of a connection into calls: HTTP/2, gRPC and JSON."""

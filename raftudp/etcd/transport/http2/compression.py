@@ -1,0 +1,129 @@
+"""The compression of headers (RFC 7541). The library `hpack` has its tables and Huffman's code."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final, TypeAlias
+
+from hpack.exceptions import HPACKDecodingError
+from hpack.huffman_table import decode_huffman
+from hpack.table import HeaderTable
+
+from raftudp.etcd.transport.http2.frames import ProtocolViolation, Reason
+
+Field: TypeAlias = tuple[bytes, bytes]
+"""The name and the value of a header."""
+
+TABLE_BYTES: Final = 4_096
+ENTRY_BYTES: Final = 32
+"""A field counts with so much more than its name and value."""
+EMPTY_TABLE: Final = b"\x20"
+"""At the start of a block, this says that the sender's table has the size 0."""
+_STATIC: Final[tuple[Field, ...]] = HeaderTable.STATIC_TABLE
+_STATIC_FIELDS: Final = {field: index for index, field in enumerate(_STATIC, 1)}
+_STATIC_NAMES: Final = {name: index for (name, _), index in _STATIC_FIELDS.items()}
+
+
+class Decoder:
+    """Decodes the blocks of one connection, which must come in their order."""
+
+    def __init__(self) -> None:
+        self._table = [*_STATIC]
+        """The client's own entries follow the static ones, the newest first."""
+        self._table_bytes = 0
+        self._table_bytes_maximum = TABLE_BYTES
+        self.changes = 0
+        """While this number stays the same, the same block has the same fields."""
+
+    def decode(self, block: bytes) -> list[Field]:
+        """Raises Violation."""
+        fields: list[Field] = []
+        at = 0
+        try:
+            while at < len(block):
+                first = block[at]
+                if 0x80 < first < 0xFF:  # nearly all fields: the next branch, without its calls
+                    fields.append(self._table[first - 0x81])
+                    at += 1
+                elif first & 0x80:
+                    index, at = _integer(block, at, 0x7F)
+                    fields.append(self._entry(index))
+                elif first & 0xE0 == 0x20:
+                    size_bytes, at = _integer(block, at, 0x1F)
+                    if fields or size_bytes > TABLE_BYTES:
+                        raise _invalid()
+                    self._table_bytes_maximum = size_bytes
+                    self._evict()
+                else:
+                    index, at = _integer(block, at, 0x3F if first & 0x40 else 0x0F)
+                    name, at = (self._entry(index)[0], at) if index else _string(block, at)
+                    value, at = _string(block, at)
+                    fields.append((name, value))
+                    if first & 0x40:
+                        self._table.insert(len(_STATIC), (name, value))
+                        self._table_bytes += len(name) + len(value) + ENTRY_BYTES
+                        self._evict()
+        except (IndexError, HPACKDecodingError):
+            raise _invalid() from None
+        return fields
+
+    def _entry(self, index: int) -> Field:
+        if not index:
+            raise _invalid()
+        return self._table[index - 1]
+
+    def _evict(self) -> None:
+        self.changes += 1
+        while self._table_bytes > self._table_bytes_maximum:
+            name, value = self._table.pop()
+            self._table_bytes -= len(name) + len(value) + ENTRY_BYTES
+
+
+def _integer(block: bytes, at: int, mask: int) -> tuple[int, int]:
+    """The number that begins in the bits of `mask`, and where it ends."""
+    number = block[at] & mask
+    if number < mask:
+        return number, at + 1
+    for count in range(5):
+        byte = block[at + 1 + count]
+        number += (byte & 0x7F) << 7 * count
+        if byte < 0x80:
+            return number, at + 2 + count
+    raise _invalid()
+
+
+def _string(block: bytes, at: int) -> tuple[bytes, int]:
+    length, start = _integer(block, at, 0x7F)
+    end = start + length
+    if end > len(block):
+        raise _invalid()
+    return decode_huffman(block[start:end]) if block[at] & 0x80 else block[start:end], end
+
+
+def _invalid() -> ProtocolViolation:
+    return ProtocolViolation(Reason.COMPRESSION_ERROR, "a block of headers can't be decoded")
+
+
+def encode(fields: Iterable[Field]) -> bytes:
+    """A block that uses only the static table. So it can be made once, for all connections."""
+    parts = []
+    for name, value in fields:
+        if index := _STATIC_FIELDS.get((name, value)):
+            parts.append(bytes([0x80 | index]))
+            continue
+        if index := _STATIC_NAMES.get(name):
+            parts.append(_encoded_integer(index, 0x0F))
+        else:
+            parts += b"\0", _encoded_integer(len(name), 0x7F), name
+        parts += _encoded_integer(len(value), 0x7F), value
+    return b"".join(parts)
+
+
+def _encoded_integer(number: int, mask: int) -> bytes:
+    if number < mask:
+        return bytes([number])
+    digits, rest = [mask], number - mask
+    while rest >= 0x80:
+        digits.append(0x80 | rest & 0x7F)
+        rest >>= 7
+    return bytes([*digits, rest])

@@ -1,0 +1,464 @@
+"""One connection: it turns the client's frames into streams, and checks each against RFC 9113.
+
+connection.receive(data)
+while connection.has_frames:
+    connection.parse(now_s)
+for stream in connection.take_changed():
+    ...  # it is new, has more bytes, has sent all, or was reset
+socket.send(connection.take_output())
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftudp.etcd.transport.http2 import floods, frames
+from raftudp.etcd.transport.http2.compression import encode
+from raftudp.etcd.transport.http2.frames import (
+    ACK,
+    DATA,
+    DEFAULT_WINDOW_BYTES,
+    END_HEADERS,
+    END_STREAM,
+    FRAME_BYTES_MAXIMUM,
+    HEAD,
+    HEAD_BYTES,
+    HEADERS,
+    NUMBER_MAXIMUM,
+    PADDED,
+    PREFACE,
+    SETTING,
+    ProtocolViolation,
+    Reason,
+    Setting,
+)
+from raftudp.etcd.transport.http2.heads import Head, Heads
+from raftudp.etcd.transport.http2.sender import Sender
+from raftudp.etcd.transport.http2.stream import Stream
+
+WINDOW_BYTES: Final = 4 * 1_024 * 1_024
+"""What a connection may send before the application has acknowledged it."""
+EARLY_STREAMS_FACTOR: Final = 4
+"""A client may have so many times more streams until it has read the server's settings."""
+BLOCK_FACTOR: Final = 4
+"""Headers beyond the limit end their stream. So many times more end the connection."""
+WORK_MAXIMUM: Final = 512
+"""For one call of `parse`. A small frame counts 1, and so does each KiB."""
+STREAM_WORK: Final = 4
+GO_PING: Final = bytes((2, 4, 16, 16, 9, 14, 7, 7))
+"""With this ping, Go's client measures the link. It sends one after each answer, unless the last
+one is still open. So a late acknowledgement saves a system call on both sides for each call.
+"""
+_TOO_LARGE: Final = encode([(b":status", b"431")])
+
+
+class Http2Connection:
+    """An error of the client ends its stream or the connection. No method raises one."""
+
+    def __init__(self, streams_maximum: int, head_bytes_maximum: int) -> None:
+        self.streams: dict[int, Stream] = {}
+        """Those that are open."""
+        self.is_closed = False
+        """Whether the last frame is in the output. Then the socket must be closed."""
+        self.closed_for = Reason.NO_ERROR, ""
+        """What that frame has told the client."""
+        self.is_ending = False
+        """Whether either side has said that the connection ends after its running streams."""
+        self.owes_ping = False
+        """Whether `answer_ping` must be called soon."""
+        self.streams_maximum = streams_maximum
+        self._block_bytes_maximum = BLOCK_FACTOR * head_bytes_maximum
+        self.changed: dict[Stream, None] = {}
+        """See `take_changed`."""
+        self._credit = floods.Credit()
+        self.sender = Sender(self.changed, self._credit)
+        self._heads = Heads(head_bytes_maximum)
+        self._input = b""
+        self._at = 0
+        self._needed_bytes = len(PREFACE)
+        """So much input completes the next frame, or its head."""
+        self._has_preface = False
+        self._has_settings = False
+        self._knows_our_settings = False
+        self._last_stream_id = 0
+        self._block: tuple[int, int, bytes] | None = None
+        """Stream, flags and bytes of headers that wait for their continuation."""
+        self._receive_window = WINDOW_BYTES
+        self._acknowledged = 0
+        """What the client may use of the connection's window again, but does not know yet."""
+        self._now_s = 0.0
+        self._work = 0
+        settings = SETTING.pack(Setting.MAX_CONCURRENT_STREAMS, streams_maximum)
+        settings += SETTING.pack(Setting.MAX_HEADER_LIST_SIZE, head_bytes_maximum)
+        # This is the default, but the library jh2 assumes another one.
+        settings += SETTING.pack(Setting.INITIAL_WINDOW_SIZE, DEFAULT_WINDOW_BYTES)
+        self.sender.add(frames.SETTINGS, 0, 0, settings)
+        self.sender.add(
+            frames.WINDOW_UPDATE, 0, 0, (WINDOW_BYTES - DEFAULT_WINDOW_BYTES).to_bytes(4)
+        )
+
+    # -- bytes ------------------------------------------------------------------------------------
+
+    def receive(self, data: bytes) -> None:
+        """Take bytes from the socket."""
+        if not self.is_closed:
+            self._input, self._at = self._input[self._at :] + data, 0
+
+    @property
+    def unparsed_bytes(self) -> int:
+        """What `receive` has taken, and `parse` has not read."""
+        return len(self._input) - self._at
+
+    @property
+    def has_frames(self) -> bool:
+        """Whether `parse` has something to do."""
+        return len(self._input) - self._at >= self._needed_bytes
+
+    def parse(self, now_s: float) -> int:
+        """Read some of the frames that have arrived. Returns how much work that was."""
+        self._now_s, self._work = now_s, 0
+        try:
+            if not self._has_preface:
+                self._read_preface()
+            self._read_frames()
+        except ProtocolViolation as violation:
+            self.close(violation.reason, str(violation))
+        if self._at == len(self._input):
+            self._input, self._at = b"", 0
+        return self._work
+
+    def take_changed(self) -> list[Stream]:
+        """The streams that are new, have more of their request, have sent all, or were reset."""
+        changed = [*self.changed]
+        self.changed.clear()
+        return changed
+
+    def take_output(self) -> bytes:
+        """The next bytes for the socket. More may follow if `sender.has_data`."""
+        return self.sender.take()
+
+    # -- the application --------------------------------------------------------------------------
+
+    def acknowledge(self, stream: Stream, buffer_bytes: int = DEFAULT_WINDOW_BYTES) -> None:
+        """Let the client send more, until `stream.received` has this size. A stream that is not
+        acknowledged holds back only itself, until many of them fill the connection's window.
+        """
+        self._give_back(stream.unacknowledged)
+        stream.unacknowledged = 0
+        more = buffer_bytes - len(stream.received) - stream.receive_window
+        if more > 0 and more >= stream.receive_window and not (stream.has_all or stream.is_closed):
+            stream.receive_window += more
+            self.sender.add(frames.WINDOW_UPDATE, 0, stream.id, more.to_bytes(4))
+
+    def send_headers(self, stream: Stream, block: bytes) -> None:
+        """Begin the answer with a block from `encode`."""
+        if not stream.is_closed:
+            self.sender.add_headers(stream.id, block, 0)
+
+    def send_data(self, stream: Stream, parts: list[bytes], size_bytes: int) -> None:
+        """Send parts of this size together. What must wait is counted in `stream.unsent_bytes`."""
+        if not stream.is_closed:
+            self.sender.add_data(stream, parts, size_bytes)
+
+    def end(self, stream: Stream, block: bytes | None = None) -> None:
+        """End the answer, perhaps with headers. Data that still waits is not sent."""
+        if stream.is_closed:
+            return
+        if block is None:
+            self.sender.add(DATA, END_STREAM, stream.id)
+        else:
+            self.sender.add_headers(stream.id, block, END_STREAM)
+        if stream.has_all:
+            self._forget(stream)
+        else:
+            self.reset(stream, Reason.NO_ERROR)  # the rest of the request is not needed
+
+    def reset(self, stream: Stream, reason: Reason) -> None:
+        """End a stream without a complete answer."""
+        if not stream.is_closed:
+            self.sender.add(frames.RST_STREAM, 0, stream.id, reason.to_bytes(4))
+            self._forget(stream)
+
+    def allow_streams(self, maximum: int) -> None:
+        """Raise the limit of open streams."""
+        self.streams_maximum = maximum
+        self._credit.maximum = max(floods.CREDIT_MAXIMUM, 2 * maximum * floods.RESET_COST)
+        setting = SETTING.pack(Setting.MAX_CONCURRENT_STREAMS, maximum)
+        self.sender.add(frames.SETTINGS, 0, 0, setting)
+
+    def answer_ping(self) -> None:
+        """Acknowledge `GO_PING`."""
+        if self.owes_ping and not self.is_closed:
+            self.sender.add(frames.PING, ACK, 0, GO_PING)
+        self.owes_ping = False
+
+    def announce_end(self) -> None:
+        """Tell the client to open no more streams. Those on their way are still accepted."""
+        if not self.is_closed:
+            self.is_ending = True
+            self.sender.add(frames.GOAWAY, 0, 0, NUMBER_MAXIMUM.to_bytes(4) + bytes(4))
+
+    def close(self, reason: Reason = Reason.NO_ERROR, text: str = "") -> None:
+        """End all streams. The client learns which ones were not begun, so it can repeat them."""
+        if self.is_closed:
+            return
+        for stream in [*self.streams.values()]:
+            self._forget(stream)
+            self.changed[stream] = None
+        payload = self._last_stream_id.to_bytes(4) + reason.to_bytes(4) + text.encode()
+        self.sender.add(frames.GOAWAY, 0, 0, payload)
+        self.closed_for = reason, text
+        self.is_closed, self._input, self._at = True, b"", 0
+
+    def _forget(self, stream: Stream) -> None:
+        stream.is_closed = True
+        del self.streams[stream.id]
+        if stream.unsent:
+            self.sender.drop(stream)
+        self._give_back(stream.unacknowledged)
+        stream.unacknowledged = 0
+
+    def _give_back(self, size_bytes: int) -> None:
+        self._acknowledged += size_bytes
+        if self._acknowledged >= self._receive_window and self._acknowledged:
+            self.sender.add(frames.WINDOW_UPDATE, 0, 0, self._acknowledged.to_bytes(4))
+            self._receive_window += self._acknowledged
+            self._acknowledged = 0
+
+    # -- the client's frames ----------------------------------------------------------------------
+
+    def _read_preface(self) -> None:
+        if not self._input.startswith(PREFACE):
+            raise ProtocolViolation(Reason.PROTOCOL_ERROR, "this is not the preface of HTTP/2")
+        self._has_preface, self._at = True, len(PREFACE)
+        self._credit.begin(self._now_s)
+
+    def _read_frames(self) -> None:
+        data, at, self._needed_bytes = self._input, self._at, HEAD_BYTES
+        while at + HEAD_BYTES <= len(data) and self._work < WORK_MAXIMUM:
+            length_and_kind, flags, stream_id = HEAD.unpack_from(data, at)
+            length, kind = length_and_kind >> 8, length_and_kind & 0xFF
+            if length > FRAME_BYTES_MAXIMUM:
+                raise ProtocolViolation(
+                    Reason.FRAME_SIZE_ERROR, "a frame is larger than 16,384 bytes"
+                )
+            end = at + HEAD_BYTES + length
+            if end > len(data):
+                self._needed_bytes = HEAD_BYTES + length
+                break
+            payload, at = data[at + HEAD_BYTES : end], end
+            stream_id &= NUMBER_MAXIMUM
+            self._work += 1 + (length >> 10)
+            if self._block is not None:
+                self._read_continuation(kind, flags, stream_id, payload)
+            elif not self._has_settings and (kind != frames.SETTINGS or flags & ACK):
+                raise ProtocolViolation(Reason.PROTOCOL_ERROR, "the first frame must be SETTINGS")
+            elif kind == DATA:
+                self._read_data(flags, stream_id, payload)
+            elif kind == HEADERS:
+                self._read_headers(flags, stream_id, payload)
+            else:
+                self._read_control(kind, flags, stream_id, payload)
+        self._at = at
+
+    def _stream(self, stream_id: int) -> Stream | None:
+        """None if it is closed. Frames may have been on their way then, so they are ignored."""
+        stream = self.streams.get(stream_id)
+        if stream is None and (stream_id > self._last_stream_id or not stream_id & 1):
+            raise ProtocolViolation(
+                Reason.PROTOCOL_ERROR, "a frame names a stream that was not opened"
+            )
+        return stream
+
+    def _refuse(self, stream: Stream, reason: Reason) -> None:
+        self.reset(stream, reason)
+        self.changed[stream] = None
+        self._credit.spend(floods.RESET_COST, self._now_s)
+
+    def _read_data(self, flags: int, stream_id: int, payload: bytes) -> None:
+        stream, size_bytes = self._stream(stream_id), len(payload)
+        self._receive_window -= size_bytes
+        if self._receive_window < 0:
+            raise ProtocolViolation(
+                Reason.FLOW_CONTROL_ERROR, "the connection's window was exceeded"
+            )
+        if flags & PADDED:
+            payload = frames.without_padding(payload)
+        if not payload and not flags & END_STREAM:
+            self._credit.spend(floods.FRAME_COST, self._now_s)
+        elif not payload and stream is None:
+            self._credit.spend(floods.RESET_COST, self._now_s)
+        if stream is None:
+            self._give_back(size_bytes)
+            return
+        if self._acknowledged >= self._receive_window:
+            self._give_back(0)  # streams that wait are using up the rest of the window
+        stream.unacknowledged += size_bytes
+        stream.receive_window -= size_bytes
+        if stream.has_all:
+            self._refuse(stream, Reason.STREAM_CLOSED)
+        elif stream.receive_window < 0:
+            self._refuse(stream, Reason.FLOW_CONTROL_ERROR)
+        else:
+            stream.received += payload
+            stream.body_bytes += len(payload)
+            self._note_arrival(stream, flags)
+
+    def _note_arrival(self, stream: Stream, flags: int) -> None:
+        self.changed[stream] = None
+        if flags & END_STREAM:
+            stream.has_all = True
+        if (announced := stream.head.body_bytes) is not None:
+            if stream.body_bytes > announced or (stream.has_all and stream.body_bytes < announced):
+                self._refuse(stream, Reason.PROTOCOL_ERROR)
+
+    def _read_headers(self, flags: int, stream_id: int, payload: bytes) -> None:
+        if not stream_id & 1:
+            raise ProtocolViolation(Reason.PROTOCOL_ERROR, "a client's streams have odd numbers")
+        if flags & PADDED:
+            payload = frames.without_padding(payload)
+        if flags & frames.HAS_PRIORITY:
+            if len(payload) < frames.PRIORITY_BYTES:
+                raise ProtocolViolation(
+                    Reason.FRAME_SIZE_ERROR, "a frame is too short for its priority"
+                )
+            payload = payload[frames.PRIORITY_BYTES :]
+        if flags & END_HEADERS:
+            self._read_block(flags, stream_id, payload)
+        else:
+            self._block = stream_id, flags, payload
+
+    def _read_continuation(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
+        assert self._block is not None, "the caller has checked it"
+        first_id, first_flags, block = self._block
+        if kind != frames.CONTINUATION or stream_id != first_id:
+            raise ProtocolViolation(Reason.PROTOCOL_ERROR, "a block of headers was interrupted")
+        self._credit.spend(floods.FRAME_COST, self._now_s)
+        if len(block) + len(payload) > self._block_bytes_maximum:
+            raise ProtocolViolation(Reason.ENHANCE_YOUR_CALM, "the headers are far too large")
+        self._block = first_id, first_flags, block + payload
+        if flags & END_HEADERS:
+            self._block = None
+            self._read_block(first_flags, stream_id, block + payload)
+
+    def _read_block(self, flags: int, stream_id: int, block: bytes) -> None:
+        """Also a block for a closed stream is decoded, because it can change the table."""
+        if (head := self._heads.known.get(block)) is None:
+            head = self._heads.read(block)
+            self._work += STREAM_WORK + len(block) // 2
+        if stream_id > self._last_stream_id:
+            self._open(flags, stream_id, head)
+        elif (stream := self.streams.get(stream_id)) is None:
+            if head.is_request:
+                raise ProtocolViolation(
+                    Reason.PROTOCOL_ERROR, "the numbers of new streams must rise"
+                )
+            self._credit.spend(floods.RESET_COST, self._now_s)
+        elif stream.has_all:
+            self._refuse(stream, Reason.STREAM_CLOSED)
+        elif head.is_trailer and flags & END_STREAM:
+            self._note_arrival(stream, flags)
+        else:
+            self._refuse(stream, Reason.PROTOCOL_ERROR)
+
+    def _open(self, flags: int, stream_id: int, head: Head) -> None:
+        self._last_stream_id = stream_id
+        self._work += STREAM_WORK
+        stream = Stream(stream_id, head, self.sender.initial_window, self._now_s)
+        self.streams[stream_id] = stream
+        factor = 1 if self._knows_our_settings else EARLY_STREAMS_FACTOR
+        if len(self.streams) > factor * self.streams_maximum:
+            self._refuse(stream, Reason.REFUSED_STREAM)
+        elif head.is_request:
+            self._note_arrival(stream, flags)
+        elif head.is_too_large:
+            stream.has_all = bool(flags & END_STREAM)
+            self.end(stream, _TOO_LARGE)
+            self._credit.spend(floods.SETTINGS_COST, self._now_s)
+        else:
+            self._refuse(stream, Reason.PROTOCOL_ERROR)
+
+    def _read_control(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
+        if kind in _LENGTHS and len(payload) != _LENGTHS[kind]:
+            raise ProtocolViolation(
+                Reason.FRAME_SIZE_ERROR, f"a frame of type {kind} has a wrong length"
+            )
+        if kind in (_OF_CONNECTION if stream_id else _OF_STREAM) or kind in _UNEXPECTED:
+            raise ProtocolViolation(
+                Reason.PROTOCOL_ERROR, f"a frame of type {kind} is not allowed here"
+            )
+        if kind == frames.WINDOW_UPDATE:
+            self._read_window_update(stream_id, int.from_bytes(payload) & NUMBER_MAXIMUM)
+        elif kind == frames.RST_STREAM:
+            self._read_reset(self._stream(stream_id))
+        elif kind == frames.SETTINGS:
+            self._read_settings(flags, payload)
+        else:
+            self._credit.spend(floods.FRAME_COST, self._now_s)
+        if kind == frames.PING and not flags & ACK:
+            if payload == GO_PING and not self.owes_ping:
+                self.owes_ping = True
+            else:
+                self.sender.add(frames.PING, ACK, 0, payload)
+        elif kind == frames.GOAWAY:
+            if len(payload) < 8:
+                raise ProtocolViolation(Reason.FRAME_SIZE_ERROR, "GOAWAY is too short")
+            # It is about streams of the server. The client still waits for its own ones.
+            self.is_ending = True
+
+    def _read_window_update(self, stream_id: int, size_bytes: int) -> None:
+        if not stream_id:
+            if not size_bytes:
+                raise ProtocolViolation(Reason.PROTOCOL_ERROR, "a window was widened by 0")
+            self.sender.widen(size_bytes)
+        elif (stream := self._stream(stream_id)) is not None:
+            if not size_bytes:
+                self._refuse(stream, Reason.PROTOCOL_ERROR)
+            elif not self.sender.widen_stream(stream, size_bytes):
+                self._refuse(stream, Reason.FLOW_CONTROL_ERROR)
+
+    def _read_reset(self, stream: Stream | None) -> None:
+        if stream is not None:
+            self._forget(stream)
+            self.changed[stream] = None
+        if stream is None or self._now_s - stream.opened_s < floods.EARLY_RESET_S:
+            self._credit.spend_on_cancel(self._now_s)
+
+    def _read_settings(self, flags: int, payload: bytes) -> None:
+        if len(payload) % SETTING.size or (flags & ACK and payload):
+            raise ProtocolViolation(Reason.FRAME_SIZE_ERROR, "SETTINGS has a wrong length")
+        self._credit.spend(floods.SETTINGS_COST + len(payload) // SETTING.size, self._now_s)
+        if flags & ACK:
+            self._knows_our_settings = True
+            return
+        window = self.sender.initial_window
+        for name, value in SETTING.iter_unpack(payload):
+            if name == Setting.INITIAL_WINDOW_SIZE:
+                if value > NUMBER_MAXIMUM:
+                    raise ProtocolViolation(
+                        Reason.FLOW_CONTROL_ERROR, "the initial window is too large"
+                    )
+                window = value
+            elif name == Setting.HEADER_TABLE_SIZE:
+                self.sender.limit_table(value)
+            elif value not in _VALID_SETTINGS.get(name, (value,)):
+                raise ProtocolViolation(Reason.PROTOCOL_ERROR, f"the setting {name} is not valid")
+        self._work += len(self.streams) // 8
+        self.sender.set_initial_window(window, self.streams.values())
+        self.sender.add(frames.SETTINGS, ACK, 0)
+        self._has_settings = True
+
+
+_LENGTHS: Final = {
+    frames.PRIORITY: frames.PRIORITY_BYTES,
+    frames.RST_STREAM: 4,
+    frames.PING: 8,
+    frames.WINDOW_UPDATE: 4,
+}
+_OF_CONNECTION: Final = (frames.SETTINGS, frames.PING, frames.GOAWAY)
+_OF_STREAM: Final = (frames.PRIORITY, frames.RST_STREAM)
+_UNEXPECTED: Final = (frames.PUSH_PROMISE, frames.CONTINUATION)
+_VALID_SETTINGS: Final[dict[int, range]] = {
+    Setting.ENABLE_PUSH: range(2),
+    Setting.MAX_FRAME_SIZE: range(FRAME_BYTES_MAXIMUM, frames.FRAME_BYTES_LARGEST + 1),
+}

@@ -1,0 +1,102 @@
+"""Checks the headers of a request (RFC 9113, section 8)."""
+
+from __future__ import annotations
+
+import re
+from typing import Final, NamedTuple
+
+from raftudp.etcd.transport.http2.compression import ENTRY_BYTES, Decoder, Field
+
+KNOWN_BLOCKS_MAXIMUM: Final = 16
+KNOWN_BLOCK_BYTES_MAXIMUM: Final = 512
+_PSEUDO_NAMES: Final = frozenset((b":method", b":scheme", b":authority", b":path"))
+_OF_HTTP_1: Final = frozenset(
+    (b"connection", b"keep-alive", b"proxy-connection", b"transfer-encoding", b"upgrade")
+)
+_NAME: Final = re.compile(rb"[!#$%&'*+.^_`|~0-9a-z-]+")
+_VALUE: Final = re.compile(rb"(?![ \t])[^\0\r\n]*(?<![ \t])")
+_PATH: Final = re.compile(rb"/[!-~]*|\*")
+_LENGTH: Final = re.compile(rb"[0-9]{1,18}")
+
+
+class Head(NamedTuple):
+    """A block of headers. Requests may share one, so nobody changes it."""
+
+    fields: list[Field]
+    by_name: dict[bytes, bytes]
+    """The last value of each name, also of `:path` and the like."""
+    is_request: bool = False
+    """Whether it is a valid start of a request."""
+    is_trailer: bool = False
+    """Whether it is a valid end of one."""
+    is_too_large: bool = False
+    body_bytes: int | None = None
+    """What `content-length` says."""
+
+
+_MALFORMED: Final = Head([], {})
+
+
+class Heads:
+    """Reads the blocks of one connection. A client sends the same few again and again."""
+
+    def __init__(self, bytes_maximum: int) -> None:
+        self._bytes_maximum = bytes_maximum
+        self._decoder = Decoder()
+        self.known: dict[bytes, Head] = {}
+        """The blocks that need not be read again."""
+        self._valid: set[Field] = set()
+        """The ordinary fields of the last block. Often only the deadline is new in the next one."""
+
+    def read(self, block: bytes) -> Head:
+        """Raises Violation. A malformed request is none, because it ends only its stream."""
+        changes = self._decoder.changes
+        head = _head_of(self._decoder.decode(block), self._bytes_maximum, self._valid)
+        self._valid = set(head.fields)
+        if self._decoder.changes != changes or len(self.known) >= KNOWN_BLOCKS_MAXIMUM:
+            self.known.clear()
+        elif len(block) <= KNOWN_BLOCK_BYTES_MAXIMUM:
+            self.known[block] = head
+        return head
+
+
+def _head_of(fields: list[Field], bytes_maximum: int, valid: set[Field]) -> Head:
+    # First the size: a small block can name a large field thousands of times.
+    if sum([len(name) + len(value) + ENTRY_BYTES for name, value in fields]) > bytes_maximum:
+        return Head([], {}, is_too_large=True)
+    by_name = dict(fields)
+    pseudo = len(_PSEUDO_NAMES.intersection(by_name))
+    for _, value in fields[:pseudo]:
+        if not _VALUE.fullmatch(value):
+            return _MALFORMED
+    # A name with a colon is left here if it is unknown, doubled, or behind an ordinary one.
+    for field in fields[pseudo:]:
+        name, value = field
+        if field not in valid and not _is_ordinary(name, value):
+            return _MALFORMED
+        if name in (b"content-length", b"host") and value != by_name[name]:
+            return _MALFORMED
+    length = by_name.get(b"content-length")
+    if length is not None and not _LENGTH.fullmatch(length):
+        return _MALFORMED
+    body_bytes = None if length is None else int(length)
+    return Head(fields[pseudo:], by_name, _is_request(by_name), not pseudo, False, body_bytes)
+
+
+def _is_ordinary(name: bytes, value: bytes) -> bool:
+    if name in _OF_HTTP_1 or (name == b"te" and value.lower() != b"trailers"):
+        return False
+    return bool(_NAME.fullmatch(name) and _VALUE.fullmatch(value))
+
+
+def _is_request(by_name: dict[bytes, bytes]) -> bool:
+    """The server is no proxy, so CONNECT is refused. The authority may be anything: etcd's client
+    for Go has named a list of endpoints there.
+    """
+    host = by_name.get(b"host")
+    return bool(
+        by_name.get(b":method") not in (None, b"", b"CONNECT")
+        and by_name.get(b":scheme")
+        and _PATH.fullmatch(by_name.get(b":path", b""))
+        and (host is None or host.lower() == by_name.get(b":authority", host).lower())
+    )

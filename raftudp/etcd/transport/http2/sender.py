@@ -1,0 +1,158 @@
+"""The frames that wait to be sent, and the client's windows (RFC 9113, sections 5.2 and 6.9)."""
+
+from __future__ import annotations
+
+from collections import OrderedDict, deque
+from collections.abc import Iterable
+from typing import Final
+
+from raftudp.etcd.transport.http2.compression import EMPTY_TABLE, TABLE_BYTES
+from raftudp.etcd.transport.http2.floods import FRAME_COST, Credit
+from raftudp.etcd.transport.http2.frames import (
+    CONTINUATION,
+    DATA,
+    DEFAULT_WINDOW_BYTES,
+    END_HEADERS,
+    FRAME_BYTES_MAXIMUM,
+    HEAD,
+    HEAD_BYTES,
+    HEADERS,
+    NUMBER_MAXIMUM,
+    ProtocolViolation,
+    Reason,
+    frame,
+)
+from raftudp.etcd.transport.http2.stream import Stream
+
+OUTPUT_BYTES: Final = 63 * 1_024
+"""So much data is made into frames at a time. The rest waits in its streams, without a copy."""
+
+
+class Sender:
+    """Streams with much data take turns, frame by frame, so a small answer waits for none."""
+
+    def __init__(self, changed: dict[Stream, None], credit: Credit) -> None:
+        """A stream is added to `changed` when its last waiting byte has become a frame."""
+        self._changed = changed
+        self._credit = credit
+        self._frames: list[bytes | memoryview] = []
+        self._data_bytes = 0
+        """Of the answers in `_frames`."""
+        self._ready: OrderedDict[Stream, None] = OrderedDict()
+        """The streams that have data, and may have room in their own window."""
+        self._window = DEFAULT_WINDOW_BYTES
+        self.initial_window = DEFAULT_WINDOW_BYTES
+        self.sent_bytes = 0
+        """Of all data that had to wait: large responses, and those for a full window."""
+        self._table_bytes = TABLE_BYTES
+        self._block_start = b""
+
+    def add(self, kind: int, flags: int, stream_id: int, payload: bytes = b"") -> None:
+        """Send a frame that needs no window."""
+        self._frames.append(frame(kind, flags, stream_id, payload))
+
+    def add_headers(self, stream_id: int, block: bytes, flags: int) -> None:
+        """Send a block of headers."""
+        if self._block_start:
+            block, self._block_start = self._block_start + block, b""
+        kind = HEADERS
+        while len(block) > FRAME_BYTES_MAXIMUM:
+            self.add(kind, flags, stream_id, block[:FRAME_BYTES_MAXIMUM])
+            kind, flags, block = CONTINUATION, 0, block[FRAME_BYTES_MAXIMUM:]
+        self._frames += HEAD.pack(len(block) << 8 | kind, flags | END_HEADERS, stream_id), block
+        self._credit.earned += FRAME_COST
+
+    def add_data(self, stream: Stream, parts: list[bytes], size_bytes: int) -> None:
+        """Send parts of this size together. What must wait is counted in `stream.unsent_bytes`."""
+        room = min(stream.send_window, self._window, OUTPUT_BYTES - self._data_bytes)
+        if size_bytes <= room and size_bytes <= FRAME_BYTES_MAXIMUM and not stream.unsent:
+            self._begin_data(stream, size_bytes)
+            self._frames += parts
+        elif size_bytes:
+            stream.unsent = stream.unsent or deque()
+            stream.unsent += parts
+            stream.unsent_bytes += size_bytes
+            self._ready[stream] = None
+
+    def _begin_data(self, stream: Stream, size_bytes: int) -> None:
+        self._frames.append(HEAD.pack(size_bytes << 8 | DATA, 0, stream.id))
+        self._data_bytes += HEAD_BYTES + size_bytes
+        self._window -= size_bytes
+        stream.send_window -= size_bytes
+        self._credit.earned += FRAME_COST
+
+    def drop(self, stream: Stream) -> None:
+        """Forget what waits in a stream."""
+        self._ready.pop(stream, None)
+        stream.unsent, stream.unsent_bytes = None, 0
+
+    @property
+    def has_data(self) -> bool:
+        """Whether data waits that the windows may allow."""
+        return bool(self._ready) and self._window > 0
+
+    @property
+    def has_output(self) -> bool:
+        """Whether `take` may have anything."""
+        return bool(self._frames or self._ready)
+
+    def take(self) -> bytes:
+        """The next bytes for the socket."""
+        while self._ready and (room := min(self._window, OUTPUT_BYTES - self._data_bytes)) > 0:
+            stream, _ = self._ready.popitem(last=False)
+            if stream.send_window > 0:
+                self._cut_frame(stream, min(room, stream.send_window, FRAME_BYTES_MAXIMUM))
+        data = b"".join(self._frames)
+        self._frames.clear()
+        self._data_bytes = 0
+        return data
+
+    def _cut_frame(self, stream: Stream, room: int) -> None:
+        assert stream.unsent, "only such streams are ready"
+        left = min(room, stream.unsent_bytes)
+        self._begin_data(stream, left)
+        self.sent_bytes += left
+        stream.unsent_bytes -= left
+        while left:
+            part = stream.unsent.popleft()
+            if len(part) > left:
+                view = memoryview(part)
+                stream.unsent.appendleft(view[left:])
+                part = view[:left]
+            self._frames.append(part)
+            left -= len(part)
+        if stream.unsent_bytes:
+            self._ready[stream] = None
+        else:
+            stream.unsent = None
+            self._changed[stream] = None
+
+    # -- what the client allows -------------------------------------------------------------------
+
+    def widen(self, size_bytes: int) -> None:
+        """Add to the window of the connection. Raises Violation."""
+        self._window += size_bytes
+        if self._window > NUMBER_MAXIMUM:
+            raise ProtocolViolation(
+                Reason.FLOW_CONTROL_ERROR, "the connection's window is too large"
+            )
+
+    def widen_stream(self, stream: Stream, size_bytes: int) -> bool:
+        """Add to the window of a stream. False if it is too large now."""
+        stream.send_window += size_bytes
+        if stream.unsent:
+            self._ready[stream] = None
+        return stream.send_window <= NUMBER_MAXIMUM
+
+    def set_initial_window(self, size_bytes: int, streams: Iterable[Stream]) -> None:
+        """The difference counts for the open streams too. Raises Violation."""
+        difference, self.initial_window = size_bytes - self.initial_window, size_bytes
+        if difference and not all(self.widen_stream(each, difference) for each in streams):
+            raise ProtocolViolation(
+                Reason.FLOW_CONTROL_ERROR, "the window of a stream is too large"
+            )
+
+    def limit_table(self, size_bytes: int) -> None:
+        """The server uses no table of headers, but must confirm a smaller one (RFC 7541, 4.2)."""
+        if size_bytes < self._table_bytes:
+            self._table_bytes, self._block_start = 0, EMPTY_TABLE

@@ -1,0 +1,46 @@
+"""The state of one stream."""
+
+from __future__ import annotations
+
+from collections import deque
+
+from raftudp.etcd.transport.http2.frames import DEFAULT_WINDOW_BYTES
+from raftudp.etcd.transport.http2.heads import Head
+
+
+class Stream:
+    """One request and its answer. The application only reads these fields, except `received`."""
+
+    __slots__ = (
+        "body_bytes",
+        "has_all",
+        "head",
+        "id",
+        "is_closed",
+        "opened_s",
+        "receive_window",
+        "received",
+        "send_window",
+        "unacknowledged",
+        "unsent",
+        "unsent_bytes",
+    )
+
+    def __init__(self, stream_id: int, head: Head, send_window: int, now_s: float) -> None:
+        self.id = stream_id
+        self.head = head
+        self.opened_s = now_s
+        self.is_closed = False
+        """Whether either side has ended it. Then nothing is sent or received."""
+        self.received = bytearray()
+        """The body. The application deletes what it has read."""
+        self.has_all = False
+        """Whether the request is complete."""
+        self.body_bytes = 0
+        self.receive_window = DEFAULT_WINDOW_BYTES
+        self.unacknowledged = 0
+        """What it has used of the connection's window, and has not given back."""
+        self.send_window = send_window
+        """It is negative if the client's settings have taken back what was used."""
+        self.unsent: deque[bytes | memoryview] | None = None
+        self.unsent_bytes = 0

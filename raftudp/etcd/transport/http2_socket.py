@@ -1,0 +1,355 @@
+"""Runs an HTTP/2 connection on a socket: when to read and write, and a call for each stream."""
+
+from __future__ import annotations
+
+import asyncio
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from typing import Final
+
+from raftudp.etcd.calls.call_limits import SOME_CALLS, CallLimits
+from raftudp.etcd.context.unsent_events import ConnectionEvents
+from raftudp.etcd.transport.http2.connection import Http2Connection
+from raftudp.etcd.transport.http2.frames import DEFAULT_WINDOW_BYTES, Reason
+from raftudp.etcd.transport.http2.sender import OUTPUT_BYTES
+from raftudp.etcd.transport.http2.stream import Stream
+from raftudp.limits import (
+    ETCD_CALLS_MAXIMUM,
+    ETCD_HEAD_BYTES_MAXIMUM,
+    HTTP_SMALL_BYTES,
+    HTTP_TRANSFER_TIMEOUT_S,
+)
+from raftudp.serving.connections import Connection
+from raftudp.serving.stall_timer import StallTimer
+from raftudp.serving.turns import CALL_WORK, work_of
+
+GO_PING_DELAY_S: Final = 0.5
+"""Go's client widens its windows only after this answer. So a large response ends the delay."""
+LINGER_S: Final = 1.0
+"""To close a socket with unread data resets it, and the caller could lose the last frames."""
+MANY_CALLS: Final = 128
+CROWD_CALLS: Final = 1_024
+"""While the server has so many open calls, `SOME_CALLS` are many for a connection."""
+UNPAID_S: Final = 2.0
+"""After this time, a connection no longer pays for its latest turn."""
+LARGE_CALLS_MAXIMUM: Final = 16
+"""So many ranges and large transactions of one connection are at the replicas at a time."""
+WRITE_WORK: Final = work_of(OUTPUT_BYTES, 16)
+
+
+class StreamCall(ABC):
+    """The bytes of one stream. Subclasses speak gRPC or plain HTTP on it."""
+
+    def __init__(self, socket: Http2Socket, stream: Stream) -> None:
+        self._socket = socket
+        self._http2 = socket.http2
+        self._stream = stream
+        self.task: asyncio.Task[None] | None = None
+        self.earlier_calls = len(socket.calls) - socket.lasting_calls
+        self.large_calls = socket.large_calls
+        self.is_lasting = False
+        """Whether it may stay open for ever, such as a watch."""
+        self._arrival: asyncio.Future[None] | None = None
+        self._departure: asyncio.Future[None] | None = None
+
+    @abstractmethod
+    async def answer(self) -> None:
+        """Read the request, and end the stream with an answer."""
+
+    def start(self) -> None:
+        """Its headers have arrived."""
+        self.task = self._socket.loop.create_task(self.run())
+
+    async def run(self) -> None:
+        """The task. An answer that is not complete at its end is reset."""
+        try:
+            await self.answer()
+        except asyncio.CancelledError:
+            pass  # the task would keep its traceback, and so a half-built answer, in a cycle
+        finally:
+            self._http2.reset(self._stream, Reason.CANCEL)
+            self._socket.remove(self._stream)
+
+    def keep(self) -> None:
+        """It may stay open for ever. See `Http2Socket.keep`."""
+        if not self.is_lasting and self._stream in self._socket.calls:
+            self._socket.keep(self)
+
+    def abandon(self) -> None:
+        """The caller has reset the stream, or has gone."""
+        assert self.task is not None, "it is created with the call"
+        self.task.cancel()
+
+    def wake(self) -> None:
+        """The stream has changed."""
+        if self._arrival is not None and not self._arrival.done():
+            self._arrival.set_result(None)
+        if not (self._departure is None or self._departure.done() or self._stream.unsent_bytes):
+            self._departure.set_result(None)
+
+    def _acknowledge(self, buffer_bytes: int = DEFAULT_WINDOW_BYTES) -> None:
+        self._http2.acknowledge(self._stream, buffer_bytes)
+        self._socket.flush_soon()
+
+    async def _wait_for_bytes(self, buffer_bytes: int = DEFAULT_WINDOW_BYTES) -> None:
+        self._acknowledge(buffer_bytes)
+        self._arrival = self._socket.loop.create_future()
+        await self._arrival
+
+    async def _wait_until_sent(self) -> None:
+        """A caller that takes nothing of an answer for a long time loses the stream, so that the
+        memory is free for others. A lasting call may wait while its connection has room for events.
+        """
+        stream, sender = self._stream, self._http2.sender
+        while stream.unsent_bytes:
+            unsent_bytes, sent_bytes = stream.unsent_bytes, sender.sent_bytes
+            self._departure = self._socket.loop.create_future()
+            try:
+                async with StallTimer(HTTP_TRANSFER_TIMEOUT_S):
+                    await self._departure
+            except TimeoutError:
+                # A full socket has its own limit, and other streams may have had their turns.
+                is_others_turn = self._socket.is_paused or sender.sent_bytes != sent_bytes
+                is_waiting = stream.send_window > 0 and is_others_turn
+                if stream.unsent_bytes == unsent_bytes and not is_waiting:
+                    self._socket.end_stalled(stream, with_others=not is_others_turn)
+
+
+class Http2Socket:
+    """`new_call` makes the call for each new stream. `on_stall` is told of `end_stalled`."""
+
+    def __init__(
+        self,
+        connection: Connection,
+        new_call: Callable[[Stream], StreamCall],
+        events: ConnectionEvents,
+        limits: CallLimits,
+        on_stall: Callable[[], None],
+    ) -> None:
+        self._on_stall = on_stall
+        self._events = events
+        self._limits = limits
+        self.large_calls = asyncio.Semaphore(LARGE_CALLS_MAXIMUM)
+        self._connection = connection
+        self._transport = connection.transport
+        self._new_call = new_call
+        self.loop = asyncio.get_running_loop()
+        self.http2 = Http2Connection(ETCD_CALLS_MAXIMUM, ETCD_HEAD_BYTES_MAXIMUM)
+        self.calls: dict[Stream, StreamCall] = {}
+        self.lasting_calls = 0
+        self.is_paused = False
+        """While the socket is full. Requests wait meanwhile, because each would add an answer."""
+        self._is_reading = True
+        self._parsing: asyncio.Task[None] | None = None
+        self._writing: asyncio.Task[None] | None = None
+        """These two run only while their work waits for turns."""
+        self._will_flush = False
+        self._is_stopping = False
+        self._has_ended = False
+        self._unpaid_work, self._unpaid_until_s = 0, 0.0
+        self._timer: asyncio.TimerHandle | None = None
+        self._sent_bytes = 0
+        """Of large responses, when Go's ping was last answered early."""
+        self.flush_soon()
+
+    # -- reading ----------------------------------------------------------------------------------
+
+    def receive(self, data: bytes) -> None:
+        """Take bytes from the socket."""
+        self.http2.receive(data)
+        self._parse_or_wait()
+
+    def _parse_or_wait(self) -> None:
+        turns = self._connection.urgent_share.turns
+        while self._parsing is None and self._can_parse():
+            if turns.take_now(0):
+                turns.take_now(self._parse())
+            else:
+                self._parsing = self.loop.create_task(self._parse_in_turns())
+        self._control_reading()
+
+    async def _parse_in_turns(self) -> None:
+        """The work of a turn is known only afterwards, so the next turn pays for it."""
+        if self.lasting_calls or self.loop.time() > self._unpaid_until_s:
+            self._unpaid_work = 0  # a renewal must not wait because of earlier calls
+        while self._can_parse():
+            await self._connection.urgent_share.take(max(self._unpaid_work, CALL_WORK))
+            self._unpaid_work = self._parse() if self._can_parse() else 0
+        self._unpaid_until_s = self.loop.time() + UNPAID_S
+        self._parsing = None
+        self._control_reading()
+
+    def _can_parse(self) -> bool:
+        return self.http2.has_frames and not (self.is_paused or self._transport.is_closing())
+
+    def _parse(self) -> int:
+        """Returns the work. A connection with many calls is parsed no faster than calls are
+        answered, so further ones wait in its socket. Renewals must not wait there.
+        """
+        http2, calls = self.http2, len(self.calls)
+        work = http2.parse(self.loop.time())
+        self._handle_changes()
+        is_crowd = len(self.calls) >= SOME_CALLS and self._limits.open_calls >= CROWD_CALLS
+        if (calls >= MANY_CALLS or is_crowd) and not self.lasting_calls:
+            work += CALL_WORK * max(len(self.calls) - calls, 0)
+        if http2.owes_ping and self._timer is None:
+            self._timer = self.loop.call_later(GO_PING_DELAY_S, self._answer_ping)
+        if http2.sender.has_output or http2.is_ending:
+            self.flush_soon()
+        return work
+
+    def _handle_changes(self) -> None:
+        for stream in self.http2.take_changed():
+            call = self.calls.get(stream)
+            if call is None:
+                if not stream.is_closed:
+                    call = self.calls[stream] = self._new_call(stream)
+                    call.start()
+            elif stream.is_closed:
+                self.remove(stream)  # a task that is cancelled before its start runs nothing
+                call.abandon()
+            else:
+                call.wake()
+
+    def _answer_ping(self) -> None:
+        self._timer = None
+        self.http2.answer_ping()
+        self.flush_soon()
+
+    def _control_reading(self) -> None:
+        """A little is read also while the socket is full. Otherwise a long answer, which fills it
+        again at once, would keep all further requests out.
+        """
+        is_wanted = self.http2.unparsed_bytes <= HTTP_SMALL_BYTES
+        if is_wanted != self._is_reading and not self._transport.is_closing():
+            self._is_reading = is_wanted
+            (self._transport.resume_reading if is_wanted else self._transport.pause_reading)()
+
+    # -- calls ------------------------------------------------------------------------------------
+
+    def keep(self, call: StreamCall) -> None:
+        """A lasting call does not count for the connection's limit. Java's client has one for each
+        watch. The server's limit of streams counts them instead.
+        """
+        call.is_lasting = True
+        self.lasting_calls += 1
+        if self.http2.streams_maximum - self.lasting_calls < ETCD_CALLS_MAXIMUM // 2:
+            self.http2.allow_streams(self.lasting_calls + ETCD_CALLS_MAXIMUM)
+            self.flush_soon()
+
+    def end_stalled(self, stream: Stream, *, with_others: bool) -> None:
+        """The caller has not read this stream for a long time. If it has read no other one either,
+        the calls that have waited as long end too. Otherwise each would take the memory in turn.
+        """
+        if (call := self.calls.get(stream)) is None or (
+            call.is_lasting and self._events.has_room()
+        ):
+            return
+        stalled, since_s = {stream: call}, self.loop.time() - HTTP_TRANSFER_TIMEOUT_S
+        if with_others and not call.is_lasting:
+            stalled |= {
+                other: each
+                for other, each in self.calls.items()
+                if other.has_all and other.opened_s <= since_s and not each.is_lasting
+            }
+        for other, each in stalled.items():
+            # Go's client resumes its watches after an internal error, but not after a cancel.
+            self.http2.reset(other, Reason.INTERNAL_ERROR if each.is_lasting else Reason.CANCEL)
+            self.remove(other)
+            each.abandon()
+        self._on_stall()
+
+    def remove(self, stream: Stream) -> None:
+        """Its call has ended."""
+        if (call := self.calls.pop(stream, None)) is not None:
+            self.lasting_calls -= call.is_lasting
+            self.flush_soon()
+
+    # -- writing ----------------------------------------------------------------------------------
+
+    def flush_soon(self) -> None:
+        """Write after this event-loop iteration, so that its answers share a system call."""
+        if not self._will_flush:
+            self._will_flush = True
+            self.loop.call_soon(self._flush)
+
+    def _flush(self) -> None:
+        self._will_flush = False
+        http2 = self.http2
+        if http2.is_ending and not (self.calls or http2.has_frames):
+            http2.close()
+        if self._has_ended or self._transport.is_closing():
+            return
+        if http2.is_closed or not self.is_paused:
+            self._write()
+        if http2.is_closed:
+            self._end()
+        elif self._writing is None and self._can_write():
+            self._writing = self.loop.create_task(self._write_in_turns())
+
+    def _write(self) -> None:
+        if self.http2.owes_ping and self.http2.sender.sent_bytes != self._sent_bytes:
+            self._sent_bytes = self.http2.sender.sent_bytes
+            self.http2.answer_ping()
+        if data := self.http2.take_output():
+            self._transport.write(data)
+        if self.http2.changed:
+            self._handle_changes()
+
+    async def _write_in_turns(self) -> None:
+        while self._can_write():
+            await self._connection.share.take(WRITE_WORK)
+            if self._can_write():
+                self._write()
+        self._writing = None
+
+    def _can_write(self) -> bool:
+        return self.http2.sender.has_data and not (self.is_paused or self._transport.is_closing())
+
+    def pause(self) -> None:
+        """The socket is full."""
+        self.is_paused = True
+
+    def resume(self) -> None:
+        """The socket has room again."""
+        self.is_paused = False
+        self._parse_or_wait()
+        self.flush_soon()
+
+    # -- the end ----------------------------------------------------------------------------------
+
+    def stop(self) -> None:
+        """Send the caller's next calls elsewhere. Close the connection when none is running."""
+        if not self._is_stopping:
+            self._is_stopping = True
+            self.http2.announce_end()
+            self.flush_soon()
+
+    def _end(self) -> None:
+        self._has_ended = True
+        reason, text = self.http2.closed_for
+        if reason is not Reason.NO_ERROR:
+            self._connection.report_end(
+                "flood" if reason is Reason.ENHANCE_YOUR_CALM else "protocol",
+                f"HTTP/2 {reason.name}: {text}",
+            )
+        self._control_reading()
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = self.loop.call_later(LINGER_S, self._transport.close)
+        if not self._transport.can_write_eof():
+            self._transport.close()  # TLS waits for the caller's last message itself
+        elif not self._transport.is_closing():
+            try:
+                self._transport.write_eof()
+            except OSError:  # the caller has gone
+                self._transport.abort()
+
+    def connection_lost(self) -> None:
+        """End all calls."""
+        self._has_ended = True
+        self.http2.close()
+        self._handle_changes()
+        for work in (self._parsing, self._writing, self._timer):
+            if work is not None:
+                work.cancel()

@@ -1,0 +1,249 @@
+"""A call in the form of etcd's JSON gateway. A stream is one JSON object after the other."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from functools import partial
+from http import HTTPStatus
+from typing import Any, Final
+
+from google.protobuf.message import Message
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import Response
+from starlette.types import Send
+
+from raftudp.etcd.protocol import failures
+from raftudp.etcd.protocol.failures import Code, EtcdError
+from raftudp.etcd.protocol.json_messages import DECODER, fields_of, message_from
+from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.etcd.protocol.streams import Encoded, JsonParts, until_first_ends
+from raftudp.etcd.transport.deadlines import INVALID_TIMEOUT, TOO_LATE, seconds_of
+from raftudp.limits import (
+    ETCD_HEAD_BYTES_MAXIMUM,
+    HTTP_JSON_BYTES_MAXIMUM,
+    HTTP_SMALL_BYTES,
+    KIB,
+    TRANSACTION_KEYS_MAXIMUM,
+)
+from raftudp.serving.connections import CONNECTION
+from raftudp.serving.requests import read_body
+from raftudp.serving.responses import JSON, BytesResponse, json_response
+from raftudp.serving.turns import MESSAGE_WORK, Share, pieces, work_of
+
+OBJECTS_MAXIMUM: Final = 3 * TRANSACTION_KEYS_MAXIMUM
+"""In one request. Each part of a transaction has two."""
+STREAM_OBJECTS_MAXIMUM: Final = 128
+"""So many requests of a stream are parsed in one turn."""
+WHOLE_BYTES_MAXIMUM: Final = 4 * KIB
+"""A larger response is encoded field by field."""
+_SPACE: Final = " \t\r\n"
+_NO_SPACE: Final = re.compile(f"[^{_SPACE}]")
+_HEADERS: Final = [(b"content-type", JSON)]
+
+
+class JsonCall:
+    """One HTTP request. Its methods raise EtcdError, HttpError or ClientDisconnect."""
+
+    def __init__(self, request: Request, send: Send, kind: Proto, *, is_stream: bool) -> None:
+        self.has_sent = False
+        self._request = request
+        self._send = send
+        self._kind = kind
+        connection = request.scope[CONNECTION]
+        is_renewal = kind is pb.LeaseKeepAliveRequest
+        self._share: Share = connection.urgent_share if is_renewal else connection.share
+        self._is_stream = is_stream
+        self._unparsed = ""
+        self._has_all = False
+
+    @property
+    def token_name(self) -> str:
+        """It is in the state of the request, for the log and the memory of the body."""
+        return self._request.scope["state"]["token_name"] or ""
+
+    @token_name.setter
+    def token_name(self, name: str) -> None:
+        self._request.scope["state"]["token_name"] = name
+
+    async def run(self, work: Coroutine[Any, Any, None], *, is_lasting: bool) -> None:
+        """Do the work. It ends at its deadline, and if it is lasting, when its caller has gone."""
+        timeout = self._request.scope["state"]["headers"].get(b"grpc-timeout")
+        if timeout is None:
+            await (self._run_lasting(work) if is_lasting else work)
+            return
+        if not (timeout_s := seconds_of(timeout)):
+            work.close()
+            invalid = Code.INVALID_ARGUMENT, INVALID_TIMEOUT
+            raise EtcdError(*(invalid if timeout_s is None else TOO_LATE))
+        try:
+            async with asyncio.timeout(timeout_s):
+                await (self._run_lasting(work) if is_lasting else work)
+        except TimeoutError:
+            if self.has_sent and not self._is_stream:  # an error can't follow half an answer
+                raise ClientDisconnect from None
+            raise EtcdError(*TOO_LATE) from None
+
+    async def _run_lasting(self, work: Coroutine[Any, Any, None]) -> None:
+        await until_first_ends(work, self._wait_for_disconnect())
+
+    async def _wait_for_disconnect(self) -> None:
+        await asyncio.shield(self._request.scope[CONNECTION].closed)
+        raise ClientDisconnect
+
+    def receive_now(self) -> None:
+        """A body is read and parsed in turns, so only `receive` has it."""
+
+    def send_now(self, response: Proto) -> Callable[[], Awaitable[None]]:
+        """A response is encoded in turns too."""
+        return partial(self.send, response)
+
+    def end(self, error: Exception | None) -> None:
+        """The task of the request raises the error, and the application answers it."""
+
+    async def receive(self) -> list[Proto]:
+        """Wait for requests. The list is empty when the caller has sent its last one."""
+        try:
+            if self._is_stream:
+                requests = await self._next_requests()
+                await self._share.take(2 * MESSAGE_WORK * len(requests))
+                return requests
+            maximum = HTTP_JSON_BYTES_MAXIMUM if self.token_name else ETCD_HEAD_BYTES_MAXIMUM
+            body = await read_body(self._request, maximum)
+            if (count := body.count(b"{")) > OBJECTS_MAXIMUM:
+                raise EtcdError(*failures.TOO_LARGE)
+            await self._share.take(MESSAGE_WORK * work_of(len(body), count))
+            decoded = DECODER.decode(body.decode().strip(_SPACE) or "{}")
+            return [message_from(decoded, self._kind)]
+        except (ValueError, RecursionError) as error:
+            text = f"raftudp: the body is not valid for this call: {str(error)[:200]}"
+            raise EtcdError(Code.INVALID_ARGUMENT, text) from None
+
+    async def _next_requests(self) -> list[Proto]:
+        while not ((found := self._parse_requests()) or self._has_all):
+            if len(self._unparsed) > HTTP_SMALL_BYTES:
+                raise EtcdError(*failures.TOO_LARGE)
+            part = await self._request.receive()
+            if part["type"] == "http.disconnect":
+                raise ClientDisconnect
+            self._has_all = not part["more_body"]
+            self._unparsed += part["body"].decode("latin-1")  # these requests have no text
+        return found
+
+    def _parse_requests(self) -> list[Proto]:
+        """An invalid request raises its error when those before it were returned."""
+        found: list[Proto] = []
+        text, at = self._unparsed, 0
+        while len(found) < STREAM_OBJECTS_MAXIMUM and (start := _NO_SPACE.search(text, at)):
+            is_whole = self._has_all or start[0] != "{"
+            try:
+                decoded, end = DECODER.raw_decode(text, start.start())
+                is_whole = True
+                found.append(message_from(decoded, self._kind))
+            except ValueError:
+                if is_whole and not found:
+                    raise
+                break  # the rest of it may follow
+            at = end
+        self._unparsed = text[at:].lstrip(_SPACE)
+        return found
+
+    async def send(self, *responses: Proto) -> None:
+        """Send responses. In a stream, this waits while the caller does not read."""
+        for response in responses:
+            if type(response) is JsonParts:
+                await (self._send_result if self._is_stream else self._send_whole)(response.parts)
+                continue
+            message = response
+            if type(response) is Encoded:
+                message = response.kind.FromString(b"".join(response.parts))
+                response.parts.clear()
+            text = await json_of(message, self._share)
+            if self._is_stream:
+                await self._send_part(f'{{"result": {text}}}')
+            else:
+                self.has_sent = True
+                answer = BytesResponse(f"{text}\n".encode(), JSON)
+                await answer(self._request.scope, self._request.receive, self._send)
+
+    async def _send_result(self, parts: list[bytes]) -> None:
+        """Send one response of a stream."""
+        await self._share.take(work_of(sum(map(len, parts))))
+        await self._send_chunk(b"".join([b'{"result": ', *parts, b"}\n"]))
+
+    async def _send_whole(self, parts: list[bytes]) -> None:
+        """Send the only response in small pieces, so that the socket's buffer stays small."""
+        left = sum(map(len, parts)) + 1
+        headers = [(b"content-length", b"%d" % left), *_HEADERS]
+        self.has_sent = True
+        await self._send({"type": "http.response.start", "status": 200, "headers": headers})
+        parts.append(b"\n")
+        for body in _pieces_of(parts, HTTP_SMALL_BYTES // 2):
+            left -= len(body)
+            await self._send({"type": "http.response.body", "body": body, "more_body": left > 0})
+            if left:
+                await self._share.take(work_of(len(body)))
+
+    async def finish(self, error: EtcdError | None) -> None:
+        """End a stream."""
+        if error is not None:
+            status = HTTPStatus(error.http_status)
+            fields = {"grpc_code": error.code, "http_code": status, "message": str(error)}
+            await self._send_part(json.dumps({"error": {**fields, "http_status": status.phrase}}))
+        if self._is_stream:
+            await self._send_part("")
+
+    async def _send_part(self, text: str) -> None:
+        await self._send_chunk(f"{text}\n".encode() if text else b"")
+
+    async def _send_chunk(self, body: bytes) -> None:
+        """Each object is one chunk, because some clients parse each chunk by itself."""
+        if not self.has_sent:
+            self.has_sent = True
+            await self._send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
+        await self._send({"type": "http.response.body", "body": body, "more_body": bool(body)})
+
+
+def _pieces_of(parts: list[bytes], size_bytes: int) -> Iterator[bytes]:
+    """The same bytes in pieces of this size. Each part leaves the list when it is used."""
+    parts.reverse()
+    rest = b""
+    while parts:
+        data = rest + parts.pop()
+        end = len(data) - (len(data) % size_bytes if parts else 0)
+        for at in range(0, end, size_bytes):
+            yield data[at : at + size_bytes]
+        rest = data[end:]
+
+
+async def json_of(message: Proto, share: Share) -> str:
+    """The same text as protobuf's own encoder gives, but a large message takes many turns."""
+    size_bytes = message.ByteSize()
+    if size_bytes <= WHOLE_BYTES_MAXIMUM:
+        await share.take(MESSAGE_WORK + size_bytes // MESSAGE_WORK)
+        return json.dumps(fields_of(message))
+    texts = []
+    for field, value in message.ListFields():
+        if isinstance(value, Message):
+            text = await json_of(value, share)
+        elif field.message_type is not None:
+            text = f"[{', '.join([await json_of(each, share) for each in value])}]"
+        elif isinstance(value, bytes | str | int):
+            await share.take(MESSAGE_WORK * work_of(len(value) if isinstance(value, bytes) else 0))
+            text = json.dumps(fields_of(type(message)(**{field.name: value}))[field.name])
+        else:
+            elements = []
+            for piece, work in pieces(value, lambda _: 2):
+                await share.take(work)
+                elements += fields_of(type(message)(**{field.name: piece}))[field.name]
+            text = json.dumps(elements)
+        texts.append(f'"{field.name}": {text}')
+    return f"{{{', '.join(texts)}}}"
+
+
+def error_response(error: EtcdError) -> Response:
+    """The answer to a call that has failed before its first response."""
+    fields = {"error": str(error), "code": error.code, "message": str(error)}
+    return json_response(fields, error.http_status)
