@@ -1,4 +1,4 @@
-"""Writes files like those of etcd. tests/integration/etcd/test_moves.py uses real ones."""
+"""Writes files like those of etcd. tests/suites/integration/etcd/test_moves.py uses real ones."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`raftudp skip` changes nothing without answers. tests/integration has the other cases."""
+"""`raftudp skip` changes nothing without answers. tests/suites/integration has the other cases."""
 
 from __future__ import annotations
 

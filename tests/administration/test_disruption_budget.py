@@ -11,7 +11,7 @@ from raftudp.cli.disruption_budget import disruption_budget
 from raftudp.errors import ConfigurationError, KubernetesError
 from raftudp.kubernetes.disruption_budget import create_disruption_budget
 from tests.command_runner import CommandRunner
-from tests.network.api_server import ApiServer, running_api_server
+from tests.kubernetes.api_server import ApiServer, running_api_server
 
 SELECTOR = {"matchLabels": {"app": "rep"}}
 

@@ -12,7 +12,7 @@ import pytest
 from raftudp.benchmark.load import OTHER_DESCRIPTORS, Level, LoadGenerator
 from raftudp.benchmark.workload import Workload
 from raftudp.errors import ConfigurationError
-from tests.integration.scripted_servers import KEY, ScriptedServers
+from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 
 @pytest.mark.parametrize(("clients", "outstanding"), [(1, 1), (3, 3), (2, 8)])

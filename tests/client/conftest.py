@@ -13,7 +13,7 @@ from raftudp.client.session.client_session import Session
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.network.udp import UdpSocket
 from tests.client.world import World
-from tests.integration.scripted_servers import ScriptedServers
+from tests.suites.integration.scripted_servers import ScriptedServers
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:

@@ -21,7 +21,7 @@ from raftudp import AsyncClient, Client, ClientError, Held, LockLost, NotDone
 from raftudp.client.connection import session_thread
 from raftudp.client.locks.held_lock import Lock
 from raftudp.client.locks.lock_progress import key_of
-from tests.integration.scripted_servers import KEY, ScriptedServers
+from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 pytestmark = pytest.mark.timeout(60)
 TTL_S = 600.0

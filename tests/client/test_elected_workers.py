@@ -15,7 +15,7 @@ from raftudp import AsyncClient, AsyncHeld, Client, LockLost, NotDone, OutcomeUn
 from raftudp.client.locks import leader_loop
 from raftudp.client.locks.presence import RETRY_S, Presence
 from raftudp.client.results import Renewed, Written
-from tests.integration.scripted_servers import KEY, ScriptedServers
+from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 pytestmark = pytest.mark.timeout(60)
 PROGRAM = """

@@ -12,7 +12,7 @@ import pytest
 from raftudp import AsyncClient, ClientError, NoAnswer, NotDone
 from raftudp.client.connection import link
 from raftudp.common.clock import monotonic_us
-from tests.integration.scripted_servers import KEY, ScriptedServers
+from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 NewLoop = Callable[[], asyncio.AbstractEventLoop]
 

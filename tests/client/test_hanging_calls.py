@@ -20,7 +20,7 @@ from raftudp import AsyncClient, Client, ClientError, NoAnswer, NotDone, Outcome
 from raftudp.client.connection.link import Link
 from raftudp.client.locks import held_lock
 from raftudp.errors import RaftudpError
-from tests.integration.scripted_servers import KEY, ScriptedServers
+from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 pytestmark = pytest.mark.timeout(60)
 LONG_S = 600.0

@@ -24,8 +24,8 @@ from raftudp.store.commands import RenewTtl
 from tests.client.test_hanging_calls import thread_paused
 from tests.client.test_kept_leases import TTL_S, Holder, with_holder
 from tests.gateway.memory_store import Pause
-from tests.integration.replicas import wait_until
-from tests.integration.scripted_servers import KEY, ScriptedServers
+from tests.suites.integration.replicas import wait_until
+from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 pytestmark = pytest.mark.timeout(120)
 BLOCKING = """

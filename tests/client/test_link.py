@@ -14,7 +14,7 @@ from raftudp.client.results import Found, Written
 from raftudp.client.session.client_session import Completion
 from raftudp.common.clock import monotonic_us
 from raftudp.diagnosis.environment import places_of
-from tests.integration.scripted_servers import KEY, ScriptedServers
+from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 
 def link_to(servers: str | list[str]) -> closing[Link]:

@@ -8,7 +8,7 @@ import pytest
 
 from raftudp import AsyncClient, Client, InvalidRequest, LockHeld, LockLost
 from raftudp.client.locks.lock_progress import key_of
-from tests.integration.scripted_servers import KEY, ScriptedServers
+from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 pytestmark = pytest.mark.timeout(60)
 LONG_S = 600.0

@@ -34,7 +34,7 @@ from raftudp.store.keys.changes import KeyChange
 from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import LockWait
 from tests.client.world import CLUSTER, RECOVERED, SECOND, World, expect
-from tests.integration import scripted_servers
+from tests.suites.integration import scripted_servers
 
 TTL_MS = 9_000
 TTL_US = TTL_MS * 1_000

@@ -19,7 +19,7 @@ from raftudp import AsyncClient, Client, InvalidRequest
 from raftudp.client.watches import mirror as mirror_module
 from raftudp.wire.client_messages import RefusalReason, Watch
 from tests.client.world import RECOVERED, once, refuses
-from tests.integration.scripted_servers import KEY, ScriptedServers
+from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 pytestmark = pytest.mark.timeout(60)
 Contents = dict[bytes, bytes]

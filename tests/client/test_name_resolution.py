@@ -12,7 +12,7 @@ from raftudp import Client, NoAnswer, NotDone
 from raftudp.client.connection import link
 from raftudp.network.addresses import LookUp, look_up_for
 from raftudp.network.udp import SocketAddress
-from tests.integration.scripted_servers import KEY, ScriptedServers
+from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 Resolve = Callable[[str], None]
 

@@ -14,7 +14,7 @@ import pytest
 
 from raftudp import AsyncClient, Client, ClientError, Item
 from raftudp.wire.client_messages import ForceSkip, SkipCommand
-from tests.integration.scripted_servers import KEY, ScriptedServers
+from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 pytestmark = pytest.mark.timeout(60)
 COPY: list[Callable[[object], object]] = [copy.copy, copy.deepcopy, pickle.dumps]

@@ -37,8 +37,8 @@ from tests.disk.written_instance import (
     started,
     write,
 )
-from tests.released.content import apply_entries
 from tests.store.applying import empty_machine
+from tests.suites.released.content import apply_entries
 
 CLIENT = b"c" * 16
 VALUES = {b"cut": b"1" * 2_000, b"whole": b"2" * 20_000}

@@ -1,1 +1,0 @@
-"""The deployment on a real Kubernetes, whichever `kubectl` points to, in a namespace of its own."""

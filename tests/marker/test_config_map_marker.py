@@ -15,8 +15,8 @@ from raftudp.marker.config_map_marker import ConfigMapMarker
 from raftudp.marker.content import Marker, content_to_json
 from raftudp.marker.file_marker import FileMarker
 from raftudp.marker.locations import marker_at
+from tests.kubernetes.api_server import ApiServer, running_api_server
 from tests.marker.test_marker import CREATED, CREATING
-from tests.network.api_server import ApiServer, running_api_server
 
 PATH = "/api/v1/namespaces/here/configmaps/marker"
 EMPTY = {"kind": "ConfigMap", "metadata": {"name": "marker"}}

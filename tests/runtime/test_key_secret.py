@@ -11,7 +11,7 @@ from raftudp.errors import ConfigurationError, KubernetesError
 from raftudp.runtime.key_files.key_secret import fill_secret
 from raftudp.wire.envelope import KeyRing
 from tests.command_runner import CommandRunner
-from tests.network.api_server import ApiServer
+from tests.kubernetes.api_server import ApiServer
 
 PATH = "/api/v1/namespaces/here/secrets/raftudp-key"
 PLACE = "secret:here/raftudp-key"

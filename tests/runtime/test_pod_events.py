@@ -11,7 +11,7 @@ from raftudp.runtime.status.pod_events import (
     pod_events,
 )
 from raftudp.runtime.stopping.stop_intent import at_once
-from tests.network.api_server import ApiServer
+from tests.kubernetes.api_server import ApiServer
 
 NOW = datetime.datetime(2026, 1, 2, 3, 4, 5, tzinfo=datetime.UTC)
 

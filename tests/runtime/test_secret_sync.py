@@ -14,7 +14,7 @@ from raftudp.kubernetes.secret_sync import SecretSync
 from raftudp.runtime.key_files.key_creation import new_key_text
 from raftudp.wire.keys import application_key_text
 from tests.command_runner import CommandRunner
-from tests.network.api_server import ApiServer
+from tests.kubernetes.api_server import ApiServer
 
 pytestmark = pytest.mark.thorough
 

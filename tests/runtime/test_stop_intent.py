@@ -27,7 +27,7 @@ from raftudp.runtime.stopping.stop_intent import (
     intent_by,
     stop_intent,
 )
-from tests.network.api_server import ApiServer
+from tests.kubernetes.api_server import ApiServer
 
 PATH = "/apis/apps/v1/namespaces/here/statefulsets/ss"
 NAMESPACE_PATH = "/api/v1/namespaces/here"

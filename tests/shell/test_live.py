@@ -14,8 +14,8 @@ from raftudp_shell.command_results import ExitStatus
 from raftudp_shell.commands.live import show_live
 from raftudp_shell.live_view import BOLD, RED, Line
 from raftudp_shell.screen import Screen, whole_screen
-from tests.integration.up_process import DEADLINE_S, environment
 from tests.shell.fakes import Captured, FakeCluster, context_for, run
+from tests.suites.integration.up_process import DEADLINE_S, environment
 
 PROGRAM = """
 import sys, termios

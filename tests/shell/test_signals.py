@@ -9,7 +9,7 @@ import pexpect
 import pytest
 
 from raftudp_shell.signals import Ended, ending_by_signals, postponed
-from tests.integration.up_process import DEADLINE_S
+from tests.suites.integration.up_process import DEADLINE_S
 
 PROGRAM = """
 import _thread, signal, sys, time

@@ -18,7 +18,7 @@ from raftudp.simulation.schedules import restore_schedules
 from raftudp.simulation.schedules.scenes import BUG_SCENES, SCENES
 from raftudp.simulation.schedules.script import SCRIPTS, SEPARATOR, Script, schedule
 
-SCENARIOS = Path(__file__).resolve().parent.parent / "scenarios"
+SCENARIOS = Path(__file__).with_name("scenarios")
 WITH_OUTPUT = sorted(
     [*SCENARIOS.iterdir(), *(p for p in SCRIPTS.iterdir() if SEPARATOR in p.read_text())]
 )

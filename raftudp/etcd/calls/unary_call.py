@@ -1,4 +1,7 @@
-"""The steps of a call with one request and one response. See README.md#batches."""
+"""The steps of a call with one request and one response.
+
+See raftudp/etcd/README.md#batches.
+"""
 
 from __future__ import annotations
 

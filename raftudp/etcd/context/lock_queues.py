@@ -1,4 +1,7 @@
-"""Who holds one of etcd's locks, or leads an election. See README.md#locks-and-elections."""
+"""Who holds one of etcd's locks, or leads an election.
+
+See raftudp/etcd/README.md#locks-and-elections.
+"""
 
 from __future__ import annotations
 

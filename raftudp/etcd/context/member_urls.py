@@ -1,4 +1,7 @@
-"""The addresses in the list of members. See README.md#the-list-of-members."""
+"""The addresses in the list of members.
+
+See raftudp/etcd/README.md#the-list-of-members.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Limits the memory of the events that callers have not read. See README.md#watches."""
+"""Limits the memory of the events that callers have not read.
+
+See raftudp/etcd/README.md#watches.
+"""
 
 from __future__ import annotations
 

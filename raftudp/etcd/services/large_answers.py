@@ -1,4 +1,7 @@
-"""Builds answers of any size within the server's memory. See README.md#large-answers."""
+"""Builds answers of any size within the server's memory.
+
+See raftudp/etcd/README.md#large-answers.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""What a service makes of a small call, without waiting. See README.md#batches."""
+"""What a service makes of a small call, without waiting.
+
+See raftudp/etcd/README.md#batches.
+"""
 
 from __future__ import annotations
 

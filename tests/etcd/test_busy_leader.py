@@ -1,0 +1,105 @@
+"""Renewals in both servers, while the leader does not get on with its committed commands."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+from unittest import mock
+
+import pytest
+
+from raftudp.client.requests import ReadRange
+from raftudp.errors import NoAnswer
+from raftudp.etcd.context import open_streams
+from raftudp.etcd.etcd_settings import EtcdSettings
+from raftudp.etcd.loading import etcd_api
+from raftudp.etcd.protocol.messages import pb
+from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.replica.replica import Replica
+from raftudp.store.commands import Operation, Put
+from raftudp.store.keys import commands as k
+from tests.etcd.test_connections import Http2, framed
+from tests.gateway.conftest import world as world  # noqa: PLC0414  # the fixture
+from tests.gateway.world import Served, World
+
+OWN, ENDING, FOREIGN, ABSENT = 1, 2, 3, 4
+
+
+@pytest.fixture
+def token(world: World) -> str:
+    """A stored token for the prefix of two leases."""
+    world.store.raise_level(LEVEL_SUPPORTED)
+    for lease, key in ((OWN, b"app/a"), (ENDING, b"app/b"), (FOREIGN, b"other")):
+        world.store.write(k.GrantLease(lease, 60_000))
+        world.store.write(k.Txn((), (k.PutKey(key, b"", lease),)))
+    return world.add_token("app", ["app/"], ["app/"])
+
+
+@contextmanager
+def unapplied(world: World, operation: Operation) -> Iterator[None]:
+    with mock.patch.object(Replica, "_apply"):
+        world.store.write(operation)
+        yield
+    world.store.write(Put(b"next", b""))
+
+
+class Renewing:
+    """One stream."""
+
+    def __init__(self, world: World, server: Served, **headers: str) -> None:
+        self.caller = Http2(world, server)
+        self.call = self.caller.begin("Lease/LeaseKeepAlive", b"", ends=False, headers=headers)
+
+    def send(self, *leases: int) -> None:
+        requests = b"".join(framed(pb.LeaseKeepAliveRequest(ID=one)) for one in leases)
+        self.caller.send(self.call, requests, ends=False)
+
+    def receive(self) -> tuple[int, int]:
+        bodies, call = self.caller.bodies, self.call
+        self.caller.until(lambda: bodies[call] or b"grpc-status" in self.caller.headers[call])
+        end = 5 + int.from_bytes(bodies[call][1:5])
+        answer = pb.LeaseKeepAliveResponse.FromString(bodies[call][5:end])
+        bodies[call] = bodies[call][end:]
+        return answer.ID, answer.TTL
+
+
+def test_only_the_lease_that_ends_waits(world: World, token: str) -> None:
+    """Its holder is not told the whole time to live. Rights are still checked."""
+    server = world.gateway(api=etcd_api(EtcdSettings()))
+    with unapplied(world, k.RevokeLease(ENDING)):
+        stream, denied = (Renewing(world, server, token=token) for _ in range(2))
+        stream.send(ENDING, ABSENT, OWN)
+        assert [stream.receive(), stream.receive()] == [(ABSENT, 0), (OWN, 60)]
+        stream.send(OWN)
+        assert stream.receive() == (OWN, 60)
+        denied.send(FOREIGN)
+        assert denied.caller.status(denied.call) == (7, "etcdserver: permission denied")
+    assert stream.receive() == (ENDING, 0)
+
+
+def test_a_renewal_over_http_does_not_wait(world: World, token: str) -> None:
+    """The gateway checks the rights on the lease each time."""
+    gateway = world.gateway()
+    with unapplied(world, Put(b"long", b"")):
+        assert gateway(f"PUT /v1/leases/{OWN:016x}", token=token).status == 200
+        assert gateway(f"PUT /v1/leases/{FOREIGN:016x}", token=token).status == 403
+
+
+def test_a_busy_leader_is_still_a_leader(
+    world: World, token: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Go's client requires one for its renewals. Reads that time out must not end its stream."""
+    monkeypatch.setattr(open_streams, "LEADER_INTERVAL_S", 0.01)
+    server, late = world.gateway(api=etcd_api(EtcdSettings())), []
+
+    async def time_out(operation: Any) -> None:
+        if isinstance(operation, ReadRange) and not operation.stale:
+            late.append(operation)
+            raise NoAnswer("no answer", "silent")
+
+    server.client.before = time_out
+    stream = Renewing(world, server, token=token, hasleader="true")
+    while len(late) < 2:
+        stream.send(OWN)
+        assert stream.receive() == (OWN, 60)

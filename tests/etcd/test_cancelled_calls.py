@@ -1,0 +1,30 @@
+"""What is left of a call that its caller has cancelled."""
+
+from __future__ import annotations
+
+import gc
+import weakref
+
+from raftudp.etcd.transport.grpc_call import GrpcCall
+from tests.etcd.raw_http2 import READ, RawClient, reset
+
+
+def test_a_cancelled_call_is_freed_without_the_collector(client: RawClient) -> None:
+    """Its half-built answer no longer counts for the limit of memory, so it must not stay."""
+    gc.collect()
+    gc.disable()
+    try:
+        earlier = [each for each in gc.get_objects() if type(each) is GrpcCall]
+        stream = client.begin(body=READ[:-1], ends=False)
+        assert client.works()
+        calls = [
+            weakref.ref(each)
+            for each in gc.get_objects()
+            if type(each) is GrpcCall and each not in earlier
+        ]
+        assert calls
+        client.send(reset(stream))
+        assert client.works() and client.works()
+        assert not any(call() for call in calls)
+    finally:
+        gc.enable()

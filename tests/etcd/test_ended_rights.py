@@ -1,0 +1,283 @@
+"""A name that has lost its rights gets no others, and a login that has ended stays ended."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from raftudp.errors import NoAnswer
+from raftudp.etcd.etcd_settings import EtcdSettings
+from raftudp.etcd.loading import etcd_api
+from raftudp.limits import SYSTEM_PREFIX
+from raftudp.serving import authentication
+from raftudp.serving.access.tokens import ADMINISTRATOR, record_key
+from raftudp.serving.authentication import CallerNames
+from raftudp.serving.responses import HttpError
+from raftudp.store.commands import Delete
+from raftudp.store.keys.commands import DeletePrefix
+from tests.etcd.raw_http2 import serve
+from tests.etcd.test_users import APP, INVALID, WRONG, basic, error_of_put, log_in, users
+from tests.gateway.memory_store import MemoryClient, failing, no_fault
+from tests.gateway.world import Served, World
+
+__all__ = ["users"]
+
+SILENT = failing(NoAnswer("no answer", "silent"), lambda _: True)
+ALL, REFUSED = (b"",), None
+RUNNING: list[None] = []
+"""One element for each request to the cluster that has no answer yet."""
+
+
+@pytest.fixture(autouse=True)
+def count_requests_and_cache_none(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(authentication, "RECORD_AGE_US_MAXIMUM", 0)
+    result_of = MemoryClient._result_of
+
+    async def counted(*arguments: Any) -> Any:
+        RUNNING.append(None)
+        try:
+            return await result_of(*arguments)
+        finally:
+            RUNNING.pop()
+
+    monkeypatch.setattr(MemoryClient, "_result_of", counted)
+
+
+def settle(world: World) -> None:
+    """Let the servers do their work in the background."""
+    for _ in range(3):
+        world.skip(1)
+        for _ in range(10):  # a task needs some iterations to begin its first request
+            world.skip(0)
+            world.until(lambda: not RUNNING)
+
+
+def with_certificates(world: World, anonymous: str | None = None, **settings: Any) -> Served:
+    api = etcd_api(EtcdSettings(anonymous, client_cert_auth=True))
+    server = world.gateway(api=api, tls_client_ca_file=Path("ca"), **settings)
+    settle(world)
+    return server
+
+
+def writable(world: World, server: Served, name: str) -> tuple[bytes, ...] | None:
+    """The prefixes of a certificate, at a server where unknown names get all rights."""
+    try:
+        found = world.run(
+            server.server.authenticator.identify_by_name(CallerNames(name, ADMINISTRATOR))
+        )
+    except HttpError as error:
+        if error.status != 401:
+            raise
+        return REFUSED
+    return tuple(found.rights.write.prefixes)
+
+
+def rewrite(path: Path, text: str, *servers: Served) -> None:
+    path.write_text(text)
+    for each in servers:
+        each.server.reload()
+
+
+def browser(http: Served, headers: dict[str, str] | None = None) -> dict[str, Any]:
+    cookie = http("POST /v1/session", {}, headers).headers["set-cookie"].partition(";")[0]
+    return {"Authorization": None, "Cookie": cookie}
+
+
+def test_a_certificate_whose_token_is_gone_is_refused(world: World) -> None:
+    """Only the record is written and deleted, as version 0.6.0 does it. A new token works."""
+    world.add_token("unused", write=["a"])
+    first = with_certificates(world)
+    world.add_token("app", write=["a"])
+    assert writable(world, first, "app") == (b"a",)
+    for name in ("unused", "app"):
+        world.store.write(Delete(record_key(name)))
+    for server in (first, with_certificates(world)):
+        found = [writable(world, server, name) for name in ("unused", "app", "other", "")]
+        assert found == [REFUSED, REFUSED, ALL, ALL]
+    world.add_token("app", write=["b"])
+    assert writable(world, first, "app") == (b"b",)
+
+
+def test_a_certificate_whose_user_is_gone_is_refused(world: World, users: Path) -> None:
+    """Also after a start without the file. A server that has not got the file yet goes on."""
+    earlier = with_certificates(world)
+    users.write_text('[users."some one"]\nwrite = ["a"]')
+    server = with_certificates(world, ADMINISTRATOR, users_file=users)
+    assert writable(world, earlier, "some one") == ALL
+    rewrite(users, "", server)
+    assert writable(world, server, "some one") == (b"a",)
+    rewrite(users, "[users]", server)
+    for each in (server, with_certificates(world)):
+        assert [writable(world, each, name) for name in ("some one", "other")] == [REFUSED, ALL]
+
+
+def test_the_users_of_a_gateway_limit_no_certificate(world: World, users: Path) -> None:
+    """It has a file of its own, and takes no certificates."""
+    browser(world.gateway(users_file=users), basic("app:hunter2"))
+    settle(world)
+    assert writable(world, with_certificates(world), "app") == ALL
+
+
+def test_a_certificate_does_not_get_the_token_that_its_user_hid(world: World, users: Path) -> None:
+    """That token may allow more. A new one applies."""
+    world.add_token("app", write=[""])
+    server = with_certificates(world, users_file=users)
+    rewrite(users, "[users]", server)
+    for each in (server, with_certificates(world, users_file=users)):
+        assert writable(world, each, "app") is REFUSED
+    world.add_token("app", write=["b"])
+    assert writable(world, server, "app") == (b"b",)
+
+
+def test_the_password_of_a_removed_user_is_wrong(world: World, users: Path) -> None:
+    """After `authentication is not enabled`, its program would go on with all rights."""
+    server = world.gateway(api=etcd_api(EtcdSettings(ADMINISTRATOR)), users_file=users)
+    rewrite(users, "[users]", server)
+    assert log_in(server) == WRONG
+
+
+def test_a_password_that_a_user_has_lost_is_wrong(world: World, users: Path) -> None:
+    """Its program may go on without it only if it never counted, or the rights stay the same."""
+
+    def start(anonymous: str) -> Served:
+        return world.gateway(api=etcd_api(EtcdSettings(anonymous)), users_file=users)
+
+    without = '[users.app]\nread = ["a"]'
+    users.write_text(without)
+    server = start(ADMINISTRATOR)
+    assert "not enabled" in log_in(server)
+    rewrite(users, APP, server)
+    rewrite(users, without, server)
+    assert log_in(server) == WRONG
+    settle(world)
+    assert log_in(start(ADMINISTRATOR)) == WRONG
+    assert "not enabled" in log_in(start("app"))
+
+
+def test_a_server_warns_if_certificates_get_all_rights(world: World, users: Path) -> None:
+    """With a users file, they don't."""
+    with_certificates(world, users_file=users)
+    assert not world.lines("certificates_have_all_rights")
+    with_certificates(world)
+    (line,) = world.lines("certificates_have_all_rights")
+    assert line["level"] == "warning" and "--users-file" in line["message"]
+
+
+@pytest.mark.parametrize("between", ["[users]", APP.replace("password_file", "password")])
+def test_a_login_does_not_return_with_its_password(world: World, users: Path, between: str) -> None:
+    """At no server, and neither does a cookie. A new login works at all."""
+    servers = [serve(world, users_file=users) for _ in range(2)]
+    http = world.gateway(users_file=users)
+    for _ in range(2):
+        login, cookie = log_in(servers[0]), browser(http, basic("app:hunter2"))
+        assert {error_of_put(each, login) for each in servers} == {None}
+        rewrite(users, between, *servers, http)
+        rewrite(users, APP, *servers, http)
+        settle(world)
+        servers.append(serve(world, users_file=users))
+        assert {error_of_put(each, login) for each in servers} == {INVALID}
+        assert http("GET /v1/session", b"", cookie).status == 401
+
+
+def test_a_user_that_was_removed_while_no_server_ran(world: World, users: Path) -> None:
+    """The next server ends its login. A gateway with another file does not."""
+    first = serve(world, users_file=users)
+    login = log_in(first)
+    for start, error in ((World.gateway, None), (serve, INVALID)):
+        settle(world)
+        world.run(first.stop())
+        users.write_text("[users]")
+        without = start(world, users_file=users)
+        settle(world)
+        world.run(without.stop())
+        users.write_text(APP)
+        first = serve(world, users_file=users)
+        assert error_of_put(first, login) == error
+
+
+def test_a_late_server_does_not_end_the_logins_of_a_new_password(world: World, users: Path) -> None:
+    """Servers get a changed file at different times."""
+    copy, changed = users.with_name("copy"), APP.replace("password_file", "password")
+    copy.write_text(APP)
+    early, late = serve(world, users_file=users), serve(world, users_file=copy)
+    log_in(late)
+    rewrite(users, changed, early)
+    login = log_in(early, password="password")
+    settle(world)
+    rewrite(copy, changed, late)
+    settle(world)
+    assert error_of_put(early, login) is error_of_put(late, login) is None
+
+
+def test_logins_begin_and_end_without_a_cluster(world: World, users: Path) -> None:
+    """The cluster learns of it later."""
+    server = serve(world, users_file=users)
+    server.client.before = SILENT
+    old = log_in(server)
+    rewrite(users, "[users]", server)
+    rewrite(users, APP, server)
+    new = log_in(server)
+    assert error_of_put(server, old) == INVALID
+    server.client.before = no_fault
+    settle(world)
+    later = serve(world, users_file=users)
+    assert (error_of_put(later, old), error_of_put(later, new)) == (INVALID, None)
+
+
+def test_running_servers_write_back_what_the_cluster_has_lost(world: World, users: Path) -> None:
+    """As after a recovery or a total loss."""
+    world.add_token("limited", write=["a"])
+    servers = with_certificates(world), serve(world, users_file=users)
+    login = log_in(servers[1])
+    rewrite(users, "[users]", *servers)
+    settle(world)
+    world.store.write(DeletePrefix(SYSTEM_PREFIX))
+    world.store.recover()
+    for each in servers:
+        each.server.cluster = world.store.cluster
+    settle(world)
+    rewrite(users, APP)
+    assert writable(world, with_certificates(world), "limited") is REFUSED
+    assert error_of_put(serve(world, users_file=users), login) == INVALID
+
+
+def test_a_sign_out_ends_the_copies_of_a_cookie(world: World) -> None:
+    """At all gateways, and with its watches. Other browsers stay signed in."""
+    first, second = world.gateway(), world.gateway()
+    cookie, other = browser(first), browser(first)
+    watch = second.begin("GET /v1/watch?prefix=a", b"", cookie)
+    watch.until(lambda: watch.answers)
+    assert first("DELETE /v1/session", b"", cookie).status == 200
+    assert first("GET /v1/session", b"", cookie).status == 401
+    again = browser(second)
+    watch.until(lambda: world.skip(0.01) or watch.answers[0].is_complete)
+    for http in (first, second, world.gateway()):
+        found = [http("GET /v1/session", b"", each).status for each in (cookie, other, again)]
+        assert found == [401, 200, 200]
+
+
+def test_a_sign_out_without_a_cluster(world: World) -> None:
+    """It holds at this gateway at once, and at the others later."""
+    http = world.gateway()
+    http.client.before = SILENT
+    cookie = browser(http)
+    assert http("DELETE /v1/session", b"", cookie).status == 200
+    assert http("GET /v1/session", b"", cookie).status == 401
+    http.client.before = no_fault
+    settle(world)
+    assert world.gateway()("GET /v1/session", b"", cookie).status == 401
+
+
+def test_a_sign_out_whose_token_cannot_be_checked(world: World) -> None:
+    """The browser loses its cookie. Only a gateway that has read the token can end the session."""
+    http, token = world.gateway(), world.add_token("app", read=[""])
+    cookie = browser(http, {"Authorization": f"Bearer {token}"})
+    for each, status in ((world.gateway(), 200), (http, 401)):
+        each.client.before = SILENT
+        answer = each("DELETE /v1/session", b"", cookie)
+        assert answer.status == 200 and "Max-Age=0" in answer.headers["set-cookie"]
+        assert (b"warning" in answer.body) == (each is not http)
+        each.client.before = no_fault
+        assert each("GET /v1/session", b"", cookie).status == status

@@ -1,0 +1,272 @@
+"""The state machine of HTTP/2 without sockets: against the library jh2, and with any bytes."""
+
+from __future__ import annotations
+
+import random
+from collections import defaultdict
+from contextlib import suppress
+from typing import Any
+
+import hpack
+from hypothesis import given
+from hypothesis import strategies as st
+from jh2 import events
+from jh2.connection import H2Connection
+from jh2.settings import SettingCodes
+
+from raftudp.etcd.transport.http2.compression import Decoder, encode
+from raftudp.etcd.transport.http2.connection import WINDOW_BYTES, Http2Connection
+from raftudp.etcd.transport.http2.frames import ProtocolViolation
+from raftudp.etcd.transport.http2.stream import Stream
+from tests.etcd import raw_http2 as raw
+from tests.etcd.test_http2_rules import CONNECTION_ERRORS, MALFORMED, STREAM_ERRORS, VALID
+
+OK = encode([(b":status", b"200")])
+BYTES = random.Random(0).randbytes(200_000)
+
+
+class Echo:
+    """A server that sends each body back. It reads on only when all is sent."""
+
+    def __init__(self, streams_maximum: int = 100, head_bytes_maximum: int = 16_384) -> None:
+        self.http2 = Http2Connection(streams_maximum, head_bytes_maximum)
+        self._known: set[Stream] = set()
+
+    def exchange(self, data: bytes, now_s: float = 0.0) -> bytes:
+        http2, output = self.http2, b""
+        http2.receive(data)
+        while http2.has_frames:
+            http2.parse(now_s)
+        http2.answer_ping()
+        while True:
+            for stream in (changed := http2.take_changed()):
+                self._serve(stream)
+            output += (part := http2.take_output())
+            if not (part or changed):
+                return output
+
+    def _serve(self, stream: Stream) -> None:
+        if stream not in self._known:
+            self._known.add(stream)
+            self.http2.send_headers(stream, OK)
+        if stream.received and not stream.unsent_bytes:
+            body = bytes(stream.received)
+            stream.received.clear()
+            self.http2.send_data(stream, [body[:3], b"", body[3:]], len(body))
+            self.http2.acknowledge(stream)
+        if stream.has_all and not (stream.received or stream.unsent_bytes):
+            self.http2.end(stream)
+
+
+class Pair:
+    """jh2 as the client of an `Echo`. It raises an error if the server exceeds a window."""
+
+    def __init__(self, sizes: list[int]) -> None:
+        self.server = Echo()
+        self.client: Any = H2Connection()
+        self.client.initiate_connection()
+        self.unsent: dict[int, bytes] = {}
+        self.received: dict[int, bytes] = defaultdict(bytes)
+        self.ended: set[int] = set()
+        self._now_s = 0.0
+        self.deliver()
+        self.set_window(raw.DEFAULT_WINDOW)
+        for number, size in enumerate(sizes):
+            self.client.send_headers(2 * number + 1, raw.PUT)
+            self.unsent[2 * number + 1] = BYTES[number : number + size]
+
+    def deliver(self, cut: int = 0) -> None:
+        data = self.client.data_to_send()
+        self._now_s += 1
+        for part in (data[:cut], data[cut:]):
+            for event in self.client.receive_data(self.server.exchange(part, self._now_s)):
+                assert not isinstance(event, events.ConnectionTerminated | events.StreamReset)
+                if isinstance(event, events.DataReceived):
+                    self.received[event.stream_id] += event.data
+                elif isinstance(event, events.StreamEnded):
+                    self.ended.add(event.stream_id)
+
+    def set_window(self, size: int) -> None:
+        self.client.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: size})
+        self.deliver()
+
+    def send(self, stream: int, size: int) -> None:
+        while (data := self.unsent.get(stream)) is not None:
+            room = min(size, self.client.local_flow_control_window(stream), raw.FRAME_BYTES)
+            if data and room <= 0:
+                return
+            self.client.send_data(stream, data[:room], end_stream=len(data) <= room)
+            self.unsent[stream], size = data[room:], size - room
+            if len(data) <= room:
+                del self.unsent[stream]
+
+
+SIZES = st.sampled_from([1, 9, 16_383, 16_384, 16_385, 65_535, 65_536]) | st.integers(1, 150_000)
+STEPS = st.tuples(
+    st.sampled_from(["send", "send", "deliver", "widen", "widen all", "settings", "reset"]),
+    st.integers(0, 3),
+    SIZES,
+)
+
+
+@given(st.lists(st.just(0) | SIZES, min_size=1, max_size=4), st.lists(STEPS, max_size=30))
+def test_all_bytes_arrive_within_the_windows(
+    sizes: list[int], steps: list[tuple[str, int, int]]
+) -> None:
+    """In both directions, however the client changes its windows and cancels other streams."""
+    pair = Pair(sizes)
+    wanted = dict(pair.unsent)
+    for kind, number, size in steps:
+        stream = 2 * (number % len(sizes)) + 1
+        if kind == "deliver":
+            pair.deliver(size % 50)
+        elif kind == "settings":
+            pair.set_window(size - 1)
+        elif kind == "widen all":
+            pair.client.increment_flow_control_window(size)
+        elif stream in pair.ended or stream not in wanted:
+            continue
+        elif kind == "send":
+            pair.send(stream, size)
+        elif kind == "widen":
+            pair.client.increment_flow_control_window(size, stream)
+        else:
+            pair.client.reset_stream(stream)
+            pair.unsent.pop(stream, None)
+            del wanted[stream]
+    pair.client.increment_flow_control_window(4 * len(BYTES))
+    pair.set_window(len(BYTES))
+    for _ in range(10):
+        for stream in wanted:
+            pair.send(stream, len(BYTES))
+        pair.deliver()
+    assert {stream: pair.received[stream] for stream in wanted} == wanted
+    assert pair.ended >= wanted.keys() and not pair.server.http2.streams
+
+
+def started(streams_maximum: int) -> Http2Connection:
+    http2 = Http2Connection(streams_maximum, 16_384)
+    feed(http2, raw.PREFACE, raw.settings(), raw.frame(raw.SETTINGS, raw.ACK, 0))
+    return http2
+
+
+def feed(http2: Http2Connection, *frames: bytes) -> bytes:
+    http2.receive(b"".join(frames))
+    while http2.has_frames:
+        http2.parse(0.0)
+    return http2.take_output()
+
+
+def test_what_was_read_is_given_back_while_other_streams_wait() -> None:
+    """They must not use up the window before the client learns of that part."""
+    http2, data = started(100), bytes(16_000)
+    for stream in range(1, 2 * (WINDOW_BYTES // (4 * len(data))), 2):
+        output = feed(http2, raw.headers(stream), 4 * raw.frame(raw.DATA, 0, stream, data))
+        if stream == 1:
+            http2.acknowledge(http2.streams[1], 0)
+    assert output == raw.window_update(0, 4 * len(data))
+
+
+def test_a_reset_for_each_of_thousands_of_lasting_streams_is_no_flood() -> None:
+    """Go's client sends them when the server has ended all its watches."""
+    http2, streams = started(1_024), range(1, 10_000, 2)
+    http2.allow_streams(len(streams))
+    feed(http2, *map(raw.headers, streams))
+    for stream in http2.take_changed():
+        http2.end(stream, OK)
+    feed(http2, *map(raw.reset, streams))
+    assert not http2.is_closed
+
+
+# -- any bytes. tests/suites/fuzz/targets.py runs the same checks with atheris ---------------------
+
+
+def check_frames(data: bytes) -> None:
+    """Nothing is raised, and the server's frames are whole, in order, and end with an error."""
+    server, cut = Echo(4, 1_024), sum(data[-1:])
+    output = server.exchange(raw.PREFACE + raw.settings() + data[:cut]) + server.exchange(
+        data[cut:]
+    )
+    begun, ended, was_reset, kind = set(), set(), set(), None
+    while output:
+        assert kind != raw.GOAWAY, "it is the last frame"
+        length, kind, flags = int.from_bytes(output[:3]), output[3], output[4]
+        stream = int.from_bytes(output[5:9])
+        assert length <= min(raw.FRAME_BYTES, len(output) - 9) and stream not in was_reset
+        if kind in (raw.HEADERS, raw.DATA):
+            assert stream % 2 and stream not in ended and (kind == raw.DATA) == (stream in begun)
+            begun.add(stream)
+            ended |= {stream} if flags & raw.END_STREAM else set()
+        elif kind == raw.RST_STREAM:
+            was_reset.add(stream)
+        output = output[9 + length :]
+    streams = server.http2.streams
+    assert (kind == raw.GOAWAY) == server.http2.is_closed and not (streams.keys() & ended)
+    assert not (streams and server.http2.is_closed) and len(streams) <= 16
+
+
+def check_blocks(data: bytes) -> None:
+    """The decoder agrees with that of `hpack`, also about the table after each block."""
+    own, other = Decoder(), hpack.Decoder(2**30)
+    for block in data.split(b"\xff\0\xff"):
+        wanted = None
+        with suppress(hpack.HPACKError):
+            wanted = [tuple(field) for field in other.decode(block, raw=True)]
+        try:
+            assert own.decode(block) == wanted
+        except ProtocolViolation:
+            assert wanted is None or has_a_padded_number(block)
+            return
+
+
+def has_a_padded_number(block: bytes) -> bool:
+    """A decoder may limit the length of a number (RFC 7541, 5.1), and ours takes fewer bytes."""
+    return b"\x80\x80\0" in block
+
+
+CASES = [*VALID.values(), *MALFORMED.values(), *(frames for frames, _ in STREAM_ERRORS.values())]
+CASES += [frames for cases in CONNECTION_ERRORS.values() for frames in cases.values()]
+STREAMS = st.sampled_from([1, 3, 5, 7])
+FRAMES = st.one_of(
+    st.builds(raw.request, STREAMS),
+    st.builds(raw.headers, STREAMS),
+    st.builds(raw.reset, STREAMS),
+    st.builds(raw.frame, st.just(raw.DATA), st.integers(0, 1), STREAMS, st.binary(max_size=20)),
+    st.builds(raw.window_update, st.just(0) | STREAMS, st.integers(0, 9)),
+    st.builds(raw.settings, st.tuples(st.integers(1, 6), st.integers(0, 9))),
+    st.builds(raw.frame, st.integers(0, 10), st.integers(0, 255), STREAMS, st.binary(max_size=9)),
+    st.sampled_from([case for case in CASES if len(case) < 1_000]),
+)
+CONNECTIONS = st.lists(FRAMES, max_size=8).map(b"".join)
+TEXTS = st.sampled_from([b"", b"a", b":path", b"te", b"x" * 130, b"e" * 1_400]) | st.binary()
+
+
+@st.composite
+def blocks(draw: st.DrawFn) -> bytes:
+    """Valid blocks of one connection, with the separator of `check_blocks`."""
+    encoder, found = hpack.Encoder(), []
+    for fields in draw(st.lists(st.lists(st.tuples(TEXTS, TEXTS, st.booleans()), max_size=5))):
+        if draw(st.booleans()):
+            encoder.header_table_size = draw(st.sampled_from([0, 40, 200, 4_096]))
+        found.append(encoder.encode(fields, huffman=draw(st.booleans())))
+    return b"\xff\0\xff".join(found)
+
+
+@given(CONNECTIONS)
+def test_any_frames_get_a_valid_reaction(data: bytes) -> None:
+    """An error of the client ends its stream or its connection."""
+    check_frames(data)
+
+
+@given(blocks(), st.binary(max_size=8))
+def test_the_decoder_of_headers_agrees_with_a_library(valid: bytes, rest: bytes) -> None:
+    """For valid blocks and for others."""
+    check_blocks(valid + rest)
+
+
+@given(st.lists(st.tuples(TEXTS, TEXTS)))
+def test_a_library_decodes_our_headers(fields: list[tuple[bytes, bytes]]) -> None:
+    """Also with a table of no bytes."""
+    decoder = hpack.Decoder(2**30)
+    decoder.header_table_size = 0
+    assert [tuple(field) for field in decoder.decode(encode(fields), raw=True)] == fields

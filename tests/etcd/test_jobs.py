@@ -1,0 +1,168 @@
+"""Hashes, health, and the list of members, with a replica in memory."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from datetime import UTC, datetime
+from functools import partial
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Any
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.serialization import Encoding
+
+from raftudp import AsyncClient
+from raftudp.etcd.context import key_hashes, member_urls
+from raftudp.etcd.context.member_urls import Announcement, certified_host, own_ip
+from raftudp.etcd.protocol.messages import pb
+from raftudp.store.commands import Put
+from raftudp.store.keys.commands import Page
+from tests.etcd.raw_http2 import RawClient, grpc_fields, message
+from tests.gateway.world import Served, World
+
+NAMES = {
+    "one.test": ["10.0.0.1"],
+    "two.test": ["10.0.0.2"],
+    "all.test": ["10.0.0.1", "10.0.0.2"],
+    "service.test": ["10.9.9.9"],
+    "localhost": ["127.0.0.1", "::1"],
+    "here.test": ["127.0.1.1"],
+}
+ONE, TWO, LOCAL = "http://10.0.0.1:2379", "http://10.0.0.2:2379", "http://127.0.0.1:2380"
+
+
+@pytest.fixture(autouse=True)
+def names(monkeypatch: pytest.MonkeyPatch) -> None:
+    def look_up(host: str) -> list[str]:
+        return [host] if host[0].isdigit() else NAMES.get(host, [])
+
+    monkeypatch.setattr(member_urls, "look_up", look_up)
+    monkeypatch.setattr(socket, "gethostname", lambda: "here")
+
+
+@pytest.mark.parametrize(
+    ("used", "others"),
+    [
+        (ONE, [TWO]),
+        (TWO, [ONE]),
+        ("http://one.test:2379", [TWO]),
+        ("http://here:2379", [TWO]),
+        ("http://localhost:2379", [TWO, LOCAL]),
+        (LOCAL, [ONE, TWO]),
+        ("http://only-the-caller-knows.test:2379", [ONE, TWO]),
+        ("http://service.test:2379", []),
+        ("http://10.0.0.1:80", []),
+        ("http://localhost:8000", []),
+        ("http://one.test:99999", []),
+    ],
+)
+def test_the_list_has_all_servers_unless_the_caller_uses_a_proxy(
+    world: World, server: Served, used: str, others: list[str]
+) -> None:
+    """It never has another scheme, or a loopback address of another machine."""
+    urls = server.connections.api.shared.member_urls
+    urls._announced = [
+        Announcement(ONE, "10.0.0.1", 2379, "here", ""),
+        Announcement(LOCAL, "127.0.0.1", 2380, "here", ""),
+        Announcement(TWO, "10.0.0.2", 2379, "two", ""),
+        Announcement("http://127.0.0.1:2381", "127.0.0.1", 2381, "two", ""),
+        Announcement("https://10.0.0.3:2379", "10.0.0.3", 2379, "three", ""),
+    ]
+    assert world.run(urls.for_caller(used)) == sorted([used, *others])
+
+
+@pytest.mark.parametrize(
+    ("certified", "host"),
+    [
+        (["one.test", "10.0.0.1"], "10.0.0.1"),
+        (["localhost", "service.test", "two.test", "one.test"], "one.test"),
+        (["*.test"], "here.test"),
+        (["all.test", "one.test"], "one.test"),
+        (["all.test", "*.test"], "here.test"),
+        (["all.test"], "all.test"),
+        (["localhost", "service.test", "10.0.0.2"], None),
+    ],
+)
+def test_a_server_announces_only_what_its_certificate_names(
+    tmp_path: Path, certified: list[str], host: str | None
+) -> None:
+    """Callers could use no other address. A name that the servers share is the last choice."""
+    key, now, nobody = Ed25519PrivateKey.generate(), datetime(2030, 1, 1, tzinfo=UTC), x509.Name([])
+    alternatives = x509.SubjectAlternativeName(
+        x509.IPAddress(ip_address(one)) if one[0].isdigit() else x509.DNSName(one)
+        for one in certified
+    )
+    builder = x509.CertificateBuilder(nobody, nobody, key.public_key(), 1, now, now)
+    certificate = builder.add_extension(alternatives, critical=True).sign(key, None)
+    (tmp_path / "certificate").write_bytes(certificate.public_bytes(Encoding.PEM))
+    assert certified_host(tmp_path / "certificate", "10.0.0.1") == host
+
+
+def test_a_server_on_all_addresses_announces_the_one_that_reaches_the_replicas() -> None:
+    """Otherwise it is the one on which it listens."""
+    assert own_ip("0.0.0.0", ["unknown.test:6000", "127.0.0.1:6000"]) == "127.0.0.1"
+    assert own_ip("0.0.0.0", []) is None
+    assert own_ip("two.test", ["127.0.0.1:6000"]) == "10.0.0.2"
+
+
+def test_a_hash_depends_on_the_keys_and_not_on_the_pages() -> None:
+    """A byte that moves from a value to the next key changes it too."""
+
+    def hash_of(*pages: dict[bytes, bytes]) -> int:
+        checksum = key_hashes._Checksum()
+        for page in pages:
+            checksum.add(Page(0, (*page,), (*page.values(),)))
+        return checksum.value
+
+    whole = hash_of({b"a": b"1b", b"c": b"2"})
+    assert whole == hash_of({b"a": b"1b"}, {}, {b"c": b"2"})
+    assert whole != hash_of({b"a": b"1", b"bc": b"2"})
+
+
+def test_callers_share_a_hash(world: World, server: Served) -> None:
+    """The store is read once for them all, and again after a change."""
+    hashes, reads = server.connections.api.shared.key_hashes, []
+
+    async def record(operation: Any) -> None:
+        if operation.fetch.end:
+            reads.append(operation)
+
+    async def many() -> set[int]:
+        return {one.value for one, _ in await asyncio.gather(*(hashes.at(0) for _ in range(20)))}
+
+    server.client.before = lambda one: record(one) if hasattr(one, "fetch") else asyncio.sleep(0)
+    world.run(server.client.keys.enable())
+    (before,) = world.run(many())
+    world.store.write(Put(b"a", b"1"))
+    (after,) = world.run(many())
+    assert before != after and len(reads) == 2
+
+
+def test_health_follows_readiness_without_a_token(server: Served, client: RawClient) -> None:
+    """A stream gets each change, and ends when the server stops."""
+
+    def begin(name: str, service: str = "") -> int:
+        fields = grpc_fields("", {":path": f"/grpc.health.v1.Health/{name}", "token": None})
+        return client.begin(fields, message(pb.HealthCheckRequest(service=service)))
+
+    def statuses(stream: int, count: int) -> list[int]:
+        response = client.responses[stream]
+        client.until(lambda: len(response.messages(pb.HealthCheckResponse)) >= count)
+        return [one.status for one in response.messages(pb.HealthCheckResponse)]
+
+    known, watch = pb.ServingStatus, begin("Watch")
+    assert statuses(begin("Check"), 1) == statuses(watch, 1) == [known.NOT_SERVING]
+    assert client.response(begin("Check", "other")).status == 5
+    assert statuses(begin("Watch", "other"), 1) == [known.SERVICE_UNKNOWN]
+    server.client.status = partial(AsyncClient.status, server.client)
+    client.world.skip(1)
+    assert statuses(watch, 2) == [known.NOT_SERVING, known.SERVING]
+    assert statuses(begin("Check"), 1) == [known.SERVING]
+    (listed,) = client.response(begin("List")).messages(pb.HealthListResponse)
+    assert [(one.key, one.value.status) for one in listed.statuses] == [("", known.SERVING)]
+    server.server.stopping.set()
+    assert client.response(watch).status == 14

@@ -1,0 +1,250 @@
+"""Large answers: their bytes, and how they share a server's memory. The store is a real replica."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from base64 import b64encode
+from typing import Any
+
+import pytest
+from google.protobuf.json_format import MessageToDict, ParseDict
+from hypothesis import given
+from hypothesis import strategies as st
+
+from raftudp import native
+from raftudp.client.requests import ReadRange
+from raftudp.errors import Compacted, ConfigurationError
+from raftudp.etcd.etcd_settings import EtcdSettings, default_answer_bytes, parse_etcd_settings
+from raftudp.etcd.loading import etcd_api
+from raftudp.etcd.protocol.answer_formats import JSON, PROTOBUF, encode_key_values, field_of
+from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.limits import HTTP_TRANSFER_TIMEOUT_S, INTEGER_MAXIMUM, KIB, MIB
+from raftudp.serving.quota import Memory, Reservation
+from raftudp.serving.shared_reads import SharedReads
+from raftudp.store.commands import Put
+from raftudp.store.keys.records import KeyValue, record_of
+from tests.client.test_renewals import settle
+from tests.etcd.raw_http2 import PUT, RawClient, grpc_fields, message, put
+from tests.etcd.test_connections import Http2, framed
+from tests.gateway.conftest import world as world  # noqa: PLC0414  # the fixture
+from tests.gateway.world import ADMINISTRATOR_TOKEN, World
+
+NUMBERS = st.integers(0, 2) | st.integers(0, INTEGER_MAXIMUM)
+ITEMS = st.builds(
+    KeyValue,
+    st.binary(min_size=1),
+    st.binary() | st.integers(100, 20_000).map(bytes),
+    NUMBERS,
+    NUMBERS,
+    NUMBERS,
+    st.integers(-INTEGER_MAXIMUM - 1, INTEGER_MAXIMUM),
+)
+ALL = {"key": b"k", "range_end": b"l"}
+
+
+@given(st.lists(ITEMS | st.just(KeyValue(b"short", b"record", 1, 1, 1, 0)), max_size=4))
+def test_keys_are_encoded_as_protobuf_does_it(items: list[KeyValue]) -> None:
+    """In Python, in the native module, and in JSON."""
+    keys, records = (*[one.key for one in items],), (*[record_of(1, one) for one in items],)
+    kvs, field = [item._asdict() for item in items], field_of(pb.RangeResponse, "kvs")
+    encoded = pb.RangeResponse(kvs=kvs).SerializeToString()
+    assert encode_key_values(2, keys, records) == PROTOBUF.items(field, keys, records) == encoded
+    others = {"header": {"revision": 3}, "more": True, "count": 9}
+    elements = [JSON.items(field, keys, records)] if items else []
+    text = b"".join(JSON.whole(pb.RangeResponse(**others), field, elements)).decode()
+    whole = pb.RangeResponse(kvs=kvs, **others)
+    assert text == json.dumps(MessageToDict(whole, preserving_proto_field_name=True))
+
+
+@pytest.mark.skipif(not native.IS_ACTIVE, reason="the native module is not active")
+@pytest.mark.parametrize("records", [(), (b"",), (bytes(7),), (b"\x40" + bytes(38),), ("text",)])
+def test_the_native_module_refuses_what_is_no_record(records: Any) -> None:
+    """It never reads beyond one."""
+    with pytest.raises((ValueError, TypeError)):
+        native.encode_key_values(2, (b"key",), records)
+
+
+def test_the_maximum_is_an_option() -> None:
+    """Its default follows the memory of the machine."""
+    assert parse_etcd_settings(None, "", "200MiB").answer_bytes_maximum == 200 * MIB
+    sizes = [default_answer_bytes(size * MIB) // MIB for size in (128, 512, 1_024, 65_536)]
+    assert sizes == [8, 176, 432, 2_047]
+    for text in ("much", "200"):
+        with pytest.raises(ConfigurationError, match="--answer-bytes-maximum"):
+            parse_etcd_settings(None, "", text)
+
+
+def test_ranges_that_arrive_while_an_equal_one_runs_share_the_next_request() -> None:
+    """They never get the answer of the running one."""
+    sent: list[str] = []
+    answers = asyncio.Event()
+
+    async def ask(request: str) -> int:
+        sent.append(request)
+        number = len(sent)
+        await answers.wait()
+        return number
+
+    async def main() -> list[int]:
+        reads, tasks = SharedReads(ask, wait_s=3_600), []
+        for request in "aaab":
+            tasks.append(asyncio.create_task(reads.read(request)))
+            await settle()
+        answers.set()
+        return await asyncio.gather(*tasks)
+
+    assert asyncio.run(main()) == [1, 3, 3, 2]
+
+
+class Server:
+    """A server with little memory for answers. Its store has values of these sizes."""
+
+    def __init__(self, world: World, maximum: int, sizes: list[int]) -> None:
+        self._world = world
+        self.keys = [b"k%03d" % number for number in range(len(sizes))]
+        for key, size_bytes in zip(self.keys, sizes, strict=True):
+            world.store.write(Put(key, bytes(size_bytes)))
+        self.served = world.gateway(api=etcd_api(EtcdSettings(answer_bytes_maximum=maximum)))
+        self.memory: Memory = self.served.connections.api.shared.answer_memory
+
+    def begin(self, name: str, request: Proto) -> Any:
+        """A call on a new connection. It reads nothing until its result is called."""
+        caller = Http2(self._world, self.served)
+        call = caller.begin(name, framed(request), headers={"token": ADMINISTRATOR_TOKEN})
+        kind = getattr(pb, type(request).__name__.replace("Request", "Response"))
+
+        def result() -> Any:
+            status = caller.status(call)
+            return status if status[0] else kind.FromString(caller.bodies[call][5:])
+
+        return result
+
+    def range(self, **fields: Any) -> Any:
+        return self.begin("KV/Range", pb.RangeRequest(**(ALL | fields)))
+
+    def in_json(self, **fields: Any) -> Any:
+        body = MessageToDict(pb.RangeRequest(**(ALL | fields)))
+        headers = {"Authorization": ADMINISTRATOR_TOKEN}
+        return self.served("POST /v3/kv/range", body, headers)
+
+
+def keys_of(items: Any) -> list[bytes]:
+    return [item.key for item in items]
+
+
+def test_a_crowd_of_slow_readers_waits_in_order(world: World) -> None:
+    """All of them get their keys. Small answers never wait."""
+    server, results = Server(world, 2 * MIB, [100 * KIB] * 8), []
+    for count in range(1, 7):
+        results.append(server.range())
+        world.until(lambda n=count: server.memory.used // (800 * KIB) == min(n, 2))
+        world.until(lambda n=count: server.memory.waiting_count == max(n - 2, 0))
+    assert keys_of(server.range(keys_only=True)().kvs) == server.keys
+    for result in results:
+        assert keys_of(result().kvs) == server.keys
+    world.until(lambda: not server.memory.used)
+
+
+def test_a_caller_that_never_reads_blocks_nobody_for_ever(world: World) -> None:
+    """It loses its call."""
+    server = Server(world, MIB, [100 * KIB] * 8)
+    server.range()
+    world.until(server.served.has_full_socket)
+    waiting = server.range()
+    world.until(lambda: server.memory.waiting_count)
+    for _ in range(4):
+        if server.memory.waiting_count:
+            world.skip(HTTP_TRANSFER_TIMEOUT_S)
+            server.served.read_what_has_arrived()
+    assert keys_of(waiting().kvs) == server.keys
+
+
+@pytest.mark.parametrize("options", [{}, {"sort_target": "MOD"}, {"serializable": True}])
+def test_an_answer_that_can_never_fit_is_refused(world: World, options: Any) -> None:
+    """It waits for no memory and takes none. Pages of it can be read."""
+    server = Server(world, 2 * MIB, [300 * KIB] * 9)
+    other = Reservation(server.memory)
+    assert other.resize(2 * MIB)
+    code, text = server.range(**options)()
+    assert code == 8 and "more than 2.00 MiB" in text and "`limit`" in text
+    assert server.in_json(**options).status == 429
+    other.release()
+    page = server.range(limit=2, **options)()
+    assert (keys_of(page.kvs), page.more, page.count) == (server.keys[:2], True, 9)
+
+
+@pytest.mark.parametrize("sizes", [[MIB, *[0] * 20], [*[0] * 20, MIB, MIB]], ids=["high", "low"])
+def test_a_wrong_estimate_only_costs_time(world: World, sizes: list[int]) -> None:
+    """The first page is not like the others."""
+    server = Server(world, 3 * MIB, sizes)
+    other = Reservation(server.memory)
+    assert other.resize(2 * MIB)
+    result = server.range()
+    world.until(lambda: server.memory.waiting_count)
+    assert server.memory.used == other.size
+    other.release()
+    assert [len(item.value) for item in result().kvs] == sizes
+    found = ParseDict(json.loads(server.in_json().body), pb.RangeResponse())
+    assert [len(item.value) for item in found.kvs] == sizes
+
+
+@pytest.mark.parametrize(
+    ("name", "request_"),
+    [
+        ("KV/Range", pb.RangeRequest(key=b"k001")),
+        ("KV/Range", pb.RangeRequest(**ALL, sort_order="DESCEND", limit=2)),
+        ("KV/Put", pb.PutRequest(key=b"k001", prev_kv=True)),
+        ("KV/DeleteRange", pb.DeleteRangeRequest(**ALL, prev_kv=True)),
+        ("KV/Txn", pb.TxnRequest(success=[{"request_txn": {"success": [{"request_range": ALL}]}}])),
+    ],
+)
+def test_each_kind_of_large_answer_waits(world: World, name: str, request_: Proto) -> None:
+    """A write is executed once, and its answer has the values from before."""
+    server = Server(world, 2 * MIB, [100 * KIB] * 3)
+    other = Reservation(server.memory)
+    assert other.resize(2 * MIB)
+    result = server.begin(name, request_)
+    world.until(lambda: server.memory.waiting_count)
+    other.release()
+    assert b64encode(bytes(100 * KIB)).decode() in str(MessageToDict(result()))
+    world.until(lambda: not server.memory.used)
+
+
+def test_a_write_whose_answer_can_never_fit_is_not_reported_as_refused(world: World) -> None:
+    """The log has the reason."""
+    server = Server(world, MIB, [300 * KIB] * 5)
+    result = server.begin("KV/DeleteRange", pb.DeleteRangeRequest(**ALL, prev_kv=True))
+    assert result() == (14, "etcdserver: request timed out")
+    assert world.store.value(server.keys[0]) is None
+    assert "--answer-bytes-maximum" in world.lines("http_refused")[-1]["error"]
+
+
+def test_a_range_that_loses_its_revision_begins_again(world: World) -> None:
+    """It has each key once."""
+    server, lost = Server(world, 8 * MIB, [600 * KIB] * 3), []
+
+    async def lose_revision(operation: object) -> None:
+        if isinstance(operation, ReadRange) and operation.revision:
+            lost.append(operation)
+            raise Compacted("not done: compacted")
+
+    server.served.client.after = lose_revision
+    assert keys_of(server.range()().kvs) == server.keys and len(lost) == 1
+
+
+def test_a_connection_that_stalls_leaves_half_of_the_memory(world: World) -> None:
+    """However many calls it has. Others don't wait for their 30 s, and the metrics show it."""
+    server = Server(world, 4 * MIB, [100 * KIB] * 8)
+    stalled = RawClient(world, server.served)
+    for _ in range(8):
+        stalled.begin(grpc_fields("KV/Range"), message(pb.RangeRequest(**ALL)))
+    world.until(lambda: server.memory.waiting_count >= 3)
+    assert server.memory.used <= 2 * MIB
+    assert keys_of(server.range()().kvs) == server.keys
+    assert b"raftudp_http_waiting_for_memory 6.0" in server.served("GET /metrics").body
+
+    for _ in range(100):
+        stalled.begin(grpc_fields("KV/Put"), put(b"a", bytes(MIB))[:100], ends=False)
+    assert stalled.call(grpc_fields("KV/Missing")).status == 12
+    assert RawClient(world, server.served).call(PUT, put(b"a", bytes(MIB))).status == 0

@@ -1,0 +1,212 @@
+"""Declared users at both servers, and passwords at a server that needs none."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from base64 import b64encode
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from raftudp.client.connection import key_file
+from raftudp.etcd.etcd_settings import EtcdSettings
+from raftudp.etcd.loading import etcd_api
+from raftudp.etcd.protocol.messages import pb
+from raftudp.serving import password_checks
+from raftudp.serving.access import passwords
+from raftudp.serving.access.tokens import new_token
+from raftudp.serving.settings import TokenLimits
+from raftudp.serving.users import LoginKeys
+from raftudp.serving.watched_files import CHECK_INTERVAL_S
+from tests.etcd.raw_http2 import RawClient, grpc_fields, json_fields, message, serve
+from tests.etcd.test_watches import Watches
+from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
+
+INVALID = "etcdserver: invalid auth token"
+WRONG = "etcdserver: authentication failed, invalid user ID or password"
+APP = '[users.app]\npassword_file = "password"\nread = ["a"]\nwrite = ["a"]\n'
+
+
+@pytest.fixture
+def users(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The file. The slow hash is a quick one here."""
+    for module in (passwords, password_checks):
+        monkeypatch.setattr(module, "slow_hash", lambda a, b: hashlib.sha256(a + b).digest())
+    (tmp_path / "password").write_text("hunter2\n")
+    (tmp_path / "users").write_text(APP)
+    return tmp_path / "users"
+
+
+def call(server: Served, path: str, body: dict[str, str], token: str | None = None) -> Any:
+    return server(f"POST /v3/{path}", body, {"Authorization": token})
+
+
+def log_in(server: Served, name: str = "app", password: str = "hunter2") -> str:
+    """The login, or the error."""
+    answer = call(server, "auth/authenticate", {"name": name, "password": password})
+    return str(answer["token" if answer.status == 200 else "error"])
+
+
+def error_of_put(server: Served, token: str | None, key: str = "YQ==") -> str | None:
+    answer = call(server, "kv/put", {"key": key}, token)
+    return None if answer.status == 200 else answer["error"]
+
+
+def change(world: World, path: Path, text: str, event: str = "users_file_changed") -> None:
+    count = len(world.lines(event))
+    path.write_text(text)
+    world.until(lambda: world.skip(CHECK_INTERVAL_S) or len(world.lines(event)) > count)
+
+
+def basic(pair: str) -> dict[str, str]:
+    return {"Authorization": f"Basic {b64encode(pair.encode()).decode()}"}
+
+
+def test_a_user_logs_in_and_has_its_rights(world: World, users: Path) -> None:
+    """The log names the user, and has no password, also not one in the place of a name."""
+    users.write_text(f'{APP}[users.peer]\nread = [""]')
+    server = serve(world, users_file=users)
+    login = log_in(server)
+    assert error_of_put(server, login) is None
+    assert error_of_put(server, login, "Yg==") == "etcdserver: permission denied"
+    for forged in (login.replace("app", "peer"), login[:-64] + "0" * 64, "hunter2"):
+        assert error_of_put(server, forged) == INVALID
+    for name, password in (("app", "hunter3"), ("hunter2", "app"), ("peer", ""), ("app", login)):
+        assert log_in(server, name, password) == WRONG
+    assert [line["token_name"] for line in world.lines("audit")] == ["app", "app"]
+    assert "app" in [line.get("user") for line in world.lines("http_refused")]
+    assert "hunter" not in world.log_file.read_text() and login not in world.log_file.read_text()
+    assert call(server, "auth/status", {})["enabled"]
+    assert "--users-file" in call(server, "auth/user/add", {})["error"]
+    assert log_in(server, "administrator", ADMINISTRATOR_TOKEN) == ADMINISTRATOR_TOKEN
+
+
+def test_a_login_in_json_over_http2(world: World, users: Path) -> None:
+    """curl and Go's client for HTTP choose that version with TLS."""
+    server = serve(world, users_file=users)
+    client, fields = RawClient(world, server), json_fields("POST /v3/auth/authenticate")
+    for name, password in (("app", "hunter2"), ("administrator", ADMINISTRATOR_TOKEN)):
+        answer = client.call(fields, json.dumps({"name": name, "password": password}).encode())
+        assert error_of_put(server, json.loads(answer.body)["token"]) is None
+    assert json.loads(client.call(fields, b'{"name": "app"}').body)["error"] == WRONG
+
+
+def test_a_login_holds_at_other_servers_until_the_password_changes(
+    world: World, users: Path
+) -> None:
+    """A broken file changes nothing. Another signing key gives another login."""
+    first, second = serve(world, users_file=users), serve(world, users_file=users)
+    login = log_in(first)
+    assert log_in(serve(world, token="b" * 16, users_file=users)) != login
+    stream = Watches(world, second, token=login)
+    stream.create(b"a")
+    change(world, users, "[users.app", "users_file_invalid")
+    assert error_of_put(second, login) is None and stream.receive().events
+    change(world, users, APP)
+    change(world, users.with_name("password"), "new")
+    world.until(lambda: world.skip(CHECK_INTERVAL_S) or error_of_put(second, login) == INVALID)
+    assert stream.caller.status(stream.call) == (16, INVALID)
+    assert log_in(second) == WRONG
+    assert error_of_put(first, log_in(second, password="new")) is None
+
+
+def test_logins_follow_a_change_of_the_cluster_key(
+    users: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """While the file has both keys, logins of both hold."""
+    monkeypatch.setattr(key_file, "CHECK_US", 0)
+    keys, old, new = users.with_name("key"), "1" * 64, "2" * 64
+    keys.write_text(old)
+    running = LoginKeys(keys, bytes)
+    (before,) = running.logins("app", b"")
+    keys.write_text(f"{new}\n{old}")
+    after, still = running.logins("app", b"")
+    keys.write_text(new)
+    assert still == before != after and running.logins("app", b"") == [after]
+
+
+@pytest.mark.parametrize("last", [APP, "[users]"], ids=["fewer rights", "no user"])
+def test_open_streams_follow_the_file(world: World, users: Path, last: str) -> None:
+    """They stay open when the user gets more rights, and can use them. Limits apply to users."""
+    server = serve(world, users_file=users, watches_per_token=TokenLimits(None, {"app": 2}))
+    stream = Watches(world, server, token=log_in(server))
+    stream.create(b"a")
+    assert stream.ask(create_request={"key": b"b"}).canceled
+    change(world, users, APP.replace('read = ["a"]', 'read = ["a", "b"]'))
+    stream.create(b"b")
+    assert "too many" in stream.ask(create_request={"key": b"b"}).cancel_reason
+    change(world, users, last)
+    assert error_of_put(server, ADMINISTRATOR_TOKEN, "Yg==") is None
+    assert stream.caller.status(stream.call) == (16, INVALID)
+    assert not stream.caller.bodies[stream.call]
+
+
+def test_a_user_hides_a_token_with_its_name(world: World, users: Path) -> None:
+    """Other tokens keep working."""
+    hidden, other = world.add_token("app", write=[""]), world.add_token("other", write=[""])
+    server = serve(world, users_file=users)
+    world.until(lambda: world.lines("user_hides_token"))
+    assert (error_of_put(server, hidden), log_in(server, "app", hidden)) == (INVALID, WRONG)
+    assert "raftudp access remove app" in world.lines("http_refused")[0]["error"]
+    assert error_of_put(server, log_in(server, "other", other)) is None
+
+
+def test_a_leftover_password_at_an_open_server(world: World, users: Path) -> None:
+    """A token that etcd gave out is ignored too. Real users and tokens are still checked."""
+    token = world.add_token("other", write=["b"])
+    server = world.gateway(api=etcd_api(EtcdSettings(anonymous_token="app")), users_file=users)
+    assert log_in(server, "root", "leftover") == "etcdserver: authentication is not enabled"
+    assert error_of_put(server, None) is error_of_put(server, "AbCdEfGhIjKlMnOp.12") is None
+    assert b"enabled" not in call(server, "auth/status", {}).body
+    assert log_in(server, "app", "wrong") == log_in(server, "other", new_token("other")) == WRONG
+    assert error_of_put(server, log_in(server, "other", token), "Yg==") is None
+    assert error_of_put(serve(world), "AbCdEfGhIjKlMnOp.12") == INVALID
+
+
+@pytest.mark.parametrize("foreign", ["Bearer eyJa.b.c", "Basic YTpi", "x"])
+def test_an_open_server_ignores_foreign_credentials(
+    world: World, users: Path, foreign: str
+) -> None:
+    """As etcd does. They give no further rights, and do not hide a token in the other header."""
+    server = world.gateway(api=etcd_api(EtcdSettings(anonymous_token="app")), users_file=users)
+    assert error_of_put(server, foreign) is None
+    assert error_of_put(server, foreign, "Yg==") == "etcdserver: permission denied"
+    fields = grpc_fields("KV/Put", {"token": None, "authorization": foreign})
+    assert RawClient(world, server).call(fields, message(pb.PutRequest(key=b"a"))).status == 0
+    both = {"Authorization": foreign, "Grpc-Metadata-Token": ADMINISTRATOR_TOKEN}
+    assert server("POST /v3/kv/put", {"key": "Yg=="}, both).status == 200
+    assert error_of_put(serve(world), foreign) == INVALID
+
+
+def test_an_open_server_refuses_our_own_invalid_tokens(world: World, users: Path) -> None:
+    """Otherwise a program could get more rights when its token is removed or damaged."""
+    token = world.add_token("other", write=["b"])
+    server = world.gateway(api=etcd_api(EtcdSettings("administrator")), users_file=users)
+    for invalid in (new_token("other"), token[:-1], f"Bearer {token}", log_in(server)[:-1]):
+        assert error_of_put(server, invalid) == INVALID
+
+
+def test_the_gateway_does_not_advise_a_token_to_a_user(world: World, users: Path) -> None:
+    """A token with its name would be refused."""
+    http = world.gateway(users_file=users)
+    error = http("PUT /v1/keys/b", b"", basic("app:hunter2"))["error"]
+    assert error.startswith("the user 'app'") and "users file" in error and "token" not in error
+    assert "password" in http("GET /v1/keys/a", b"", {"Authorization": None})["error"]
+
+
+def test_the_gateway_takes_users(world: World, users: Path) -> None:
+    """A cookie ends with the password, and can't be exchanged for a newer one."""
+    text = '[users."é é"]\npassword_hash = "{}"\nwrite = ["a"]'
+    users.write_text(text.format(passwords.new_hash("a:b")), "utf-8")
+    http, right = world.gateway(users_file=users), basic("é é:a:b")
+    assert [http(f"PUT /v1/keys/{key}", b"", right).status for key in "ab"] == [200, 403]
+    for wrong in (basic("é é:a"), basic("other:a:b"), {"Authorization": "Basic ?"}):
+        assert http("PUT /v1/keys/a", b"", wrong).status == 401
+    cookie = http("POST /v1/session", {}, right).headers["set-cookie"].partition(";")[0]
+    browser = {"Authorization": None, "Cookie": cookie}
+    assert http("GET /v1/session", b"", browser)["name"] == "é é"
+    assert http("POST /v1/session", {}, {**browser, **basic("a:b")}).status == 401
+    change(world, users, APP)
+    assert http("GET /v1/session", b"", browser).status == 401

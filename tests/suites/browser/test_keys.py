@@ -1,0 +1,302 @@
+"""Keys, locks and rights on the live page."""
+
+from __future__ import annotations
+
+import json
+import re
+import socket
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from urllib.parse import parse_qs, urlsplit
+
+import pytest
+from playwright.sync_api import Page, Route, expect
+
+from raftudp import Client, LocalCluster
+from raftudp.gateway.local_gateway import LocalGateway
+from raftudp.serving.access.token_file import create_token_file
+from tests.suites.browser.live_page import (
+    RAFTUDP,
+    confirm,
+    gateway_with_buttons,
+    press,
+    running,
+    sign_in,
+)
+from tests.suites.browser.screens import MARKUP, check_screens
+from tests.suites.integration.gateway.callers import cluster_options
+from tests.suites.integration.replicas import free_ports
+
+pytestmark = pytest.mark.timeout(300)
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    with LocalCluster() as started:
+        yield started
+
+
+@pytest.fixture(scope="module")
+def client(cluster: LocalCluster) -> Client:
+    return cluster.client(timeout=60)
+
+
+@pytest.fixture(scope="module")
+def gateway(cluster: LocalCluster) -> Iterator[LocalGateway]:
+    with gateway_with_buttons(cluster) as started:
+        yield started
+
+
+def open_folder(page: Page, gateway: LocalGateway, folder: str) -> None:
+    page.goto(gateway.sign_in_url())
+    page.get_by_role("link", name="Keys and locks").click()
+    press(page, folder)
+    expect(page.locator("#path")).to_contain_text(folder)
+    expect(page.locator("#keys:not(.outdated)")).to_be_visible()
+
+
+def access(cluster: LocalCluster, *words: str) -> str:
+    options = ("--servers", ",".join(cluster.addresses.values()), "--key-file", cluster.key_file)
+    return subprocess.check_output([*RAFTUDP, "access", *words, *options], text=True).strip()
+
+
+def test_browse_search_and_watch(page: Page, gateway: LocalGateway, client: Client) -> None:
+    """Folders and searches reach beyond one page, and changes appear by themselves."""
+    for start in range(0, 450, 50):
+        client.transact(put={f"shop/orders/{n:03}": f"order {n}" for n in range(start, start + 50)})
+    client.transact(put={"shop/title": "Café", "shop/sale/ends": "Friday", "shop/logo": b"\xff\0"})
+    open_folder(page, gateway, "shop/")
+    names = page.locator("#keys button")
+    expect(names).to_have_text(["logo", "orders/", "sale/", "title"])
+    client.put("shop/currency", "EUR")
+    client.delete("shop/sale/ends")
+    expect(names).to_have_text(["currency", "logo", "orders/", "title"])
+    expect(page.locator("#changes li")).to_contain_text(["sale/ends deleted", "currency = EUR"])
+    with client.lock("nightly-report", owner="worker-2", ttl=120) as held:
+        expect(page.locator("#locks td")).to_have_text(
+            ["nightly-report", "worker-2", str(held.token)]
+        )
+        check_screens(page, "keys")
+    expect(page.locator("#locks-state")).to_have_text("No lock is held.")
+    page.fill("#search", "ORDER 449")
+    expect(names).to_have_text(["orders/449"])
+    page.fill("#search", "")
+    press(page, "orders/")
+    expect(names).to_have_count(200)
+    press(page, "More")
+    expect(names).to_have_count(400)
+
+
+def test_a_change_is_deliberate(page: Page, gateway: LocalGateway, client: Client) -> None:
+    """It needs the switch, overwrites no other change, and keeps bytes and line ends."""
+    key, value = b"edit/\xff?", page.locator("#editor-value")
+    client.put(key, "old")
+    open_folder(page, gateway, "edit/")
+    press(page, r"\xff?")
+    expect(value).not_to_be_editable()
+    expect(page.locator("#editor button:visible")).to_have_text(["Close"])
+    press(page, "Close")
+    press(page, "Allow changes")
+    press(page, r"\xff?")
+    value.fill("mine")
+    client.put(key, "\ufeffa\r\nb")
+    press(page, "Save")
+    expect(page.locator("#editor-error")).to_contain_text("Someone else has changed this key")
+    for _ in range(
+        3
+    ):  # a browser closes a dialog at the second Escape, unless the page prevents it
+        page.keyboard.press("Escape")
+        expect(page.locator("#question-title")).to_have_text("Discard the changes?")
+        press(page, "Cancel")
+        expect(value).to_have_value("mine")
+    press(page, "Close")
+    confirm(page)
+    press(page, r"\xff?")
+    expect(value).to_have_value("\ufeffa\nb")
+    value.fill("\ufeffa\né")
+    press(page, "Save")
+    expect(value).to_be_hidden()
+    assert client.get(key).value.decode() == "\ufeffa\r\né"
+    press(page, r"\xff?")
+    press(page, "Delete")
+    confirm(page)
+    press(page, "New key")
+    page.fill("#editor-key", "edit/..")
+    value.fill("new")
+    press(page, "Save")
+    expect(page.locator("#keys button")).to_have_text([".."])
+    assert [item[:2] for item in client.list("edit/")] == [(b"edit/..", b"new")]
+
+
+def test_a_time_to_live_is_kept(page: Page, gateway: LocalGateway, client: Client) -> None:
+    """Enter does not save an unchanged key. A changed one ends when it would have ended."""
+    revision = client.put("lease/a", "old", ttl=36_000).revision
+    open_folder(page, gateway, "lease/")
+    press(page, "Allow changes")
+    press(page, "a")
+    expect(page.locator("#editor-hint")).to_contain_text("Time to live: 10 hours left")
+    page.keyboard.press("Enter")
+    expect(page.locator("#editor-save")).to_be_disabled()
+    assert client.get("lease/a").revision == revision
+    before_s = client.lifetime("lease/a")
+    page.fill("#editor-value", "new")
+    press(page, "Save")
+    expect(page.locator("#editor")).to_be_hidden()
+    assert client.get("lease/a").value == b"new"
+    assert client.lifetime("lease/a") == pytest.approx(before_s, rel=0.02)
+
+
+def test_a_lease_is_shown_and_kept(page: Page, gateway: LocalGateway, client: Client) -> None:
+    """The saved key ends with its lease. A new key, made next, does not inherit it."""
+    lease = client.grant_lease(7_300)
+    client.put("workers/a", "old", lease=lease)
+    open_folder(page, gateway, "workers/")
+    press(page, "Allow changes")
+    press(page, "a")
+    hint = f"Lease {lease.id:016x}: 2 hours left. Saving keeps it."
+    expect(page.locator("#editor-hint")).to_contain_text(hint)
+    page.fill("#editor-value", "new")
+    press(page, "Save")
+    expect(page.locator("#editor")).to_be_hidden()
+    saved = client.get("workers/a")
+    assert (saved.value, saved.lease) == (b"new", lease.id)
+    press(page, "New key")
+    page.fill("#editor-key", "workers/b")
+    press(page, "Save")
+    expect(page.locator("#editor")).to_be_hidden()
+    client.revoke_lease(lease)
+    assert [item.key for item in client.list("workers/")] == [b"workers/b"]
+
+
+def test_keys_of_the_system_are_read_only(
+    page: Page, gateway: LocalGateway, client: Client
+) -> None:
+    """A lock can't be saved, deleted or created, even by the administrator."""
+    with client.lock("nightly", ttl=120):
+        open_folder(page, gateway, "raftudp/")
+        press(page, "Allow changes")
+        press(page, "lock/")
+        press(page, "nightly")
+        expect(page.locator("#editor-hint")).to_contain_text("read-only")
+        expect(page.locator("#editor button:visible")).to_have_text(["Close"])
+        press(page, "Close")
+        press(page, "New key")
+        page.fill("#editor-key", "raftudp/lock/other")
+        press(page, "Save")
+        expect(page.locator("#editor-error")).to_contain_text("belong to raftudp")
+        assert client.get("raftudp/lock/other") is None
+
+
+def test_a_search_reads_all_keys(page: Page, gateway: LocalGateway) -> None:
+    """It finds the last of 60 pages. They are made up, because so many real keys take long."""
+
+    def answer(route: Route) -> None:
+        after = parse_qs(urlsplit(route.request.url).query).get("after", ["k00"])[0]
+        item = {"key": f"k{int(after[1:]) + 1:02}", "value": "", "revision": 1}
+        route.fulfill(json={"items": [item], "more": item["key"] != "k60"})
+
+    page.route(re.compile(r"/v1/keys\?prefix="), answer)
+    page.goto(gateway.sign_in_url())
+    page.click("#keys-link")
+    page.fill("#search", "k60")
+    expect(page.locator("#keys-state")).to_have_text("1 key found.")
+    page.unroute_all(behavior="wait")
+
+
+def test_many_windows(page: Page, gateway: LocalGateway, client: Client) -> None:
+    """A browser has six connections. Seven windows all read the keys, and see each change once."""
+    client.put("windows/a", "1")
+    open_folder(page, gateway, "windows/")
+    windows = [page]
+    for _ in range(6):
+        windows.append(page.context.new_page())
+        windows[-1].goto(page.url)
+        expect(windows[-1].locator("#keys button")).to_have_text(["a"])
+    for name in "bc":
+        client.put(f"windows/{name}", "1")
+        for window in windows:
+            expect(window.locator("#changes li").first).to_contain_text(f"windows/{name}")
+    for window in windows:
+        expect(window.locator("#changes li")).to_have_count(2)
+
+
+def test_markup_stays_text(page: Page, gateway: LocalGateway, client: Client) -> None:
+    """In keys, values and locks. No real server can have such a name, so the answer is changed."""
+
+    def rename(route: Route) -> None:
+        route.fulfill(body=route.fetch().text().replace("ss-", json.dumps(MARKUP)[1:-1]))
+
+    page.route("**/page/cluster", rename)
+    client.put("markup/<img src=x>", MARKUP)
+    open_folder(page, gateway, "markup/")
+    client.put(f"markup/{MARKUP}", MARKUP)
+    with client.lock(MARKUP, owner=MARKUP, ttl=120):
+        for part in ("#keys", "#changes", "#locks", "#leader", "#problem", "#servers", "#story"):
+            expect(page.locator(part)).to_contain_text(MARKUP)
+        press(page, "<img src=x>")
+        expect(page.locator("#editor-value")).to_have_value(MARKUP)
+        expect(page.locator("img")).to_have_count(0)
+    page.unroute_all(behavior="wait")
+
+
+def test_rights(page: Page, cluster: LocalCluster, gateway: LocalGateway, client: Client) -> None:
+    """A token sees only what it may read, has no buttons, and loses the page when it is removed."""
+    view, actions = f"{gateway.url}/page/cluster", f"{gateway.url}/page/actions"
+    client.transact(put={"public/a": "1", "secret/a": "1"})
+    assert page.request.get(view).status == page.request.post(actions).status == 401
+    sign_in(page, gateway.url, "wrong")
+    expect(page.locator("#sign-in-error")).to_contain_text("token")
+    sign_in(page, gateway.url, access(cluster, "add", "reader", "--read", "public/"))
+    expect(page.locator("#keys button")).to_have_text(["public/"])
+    expect(page.locator(":is(#summary, #allow, #new-key):visible")).to_have_count(0)
+    assert page.request.get(view).status == 403
+    for key, status in (("public/a", 200), ("secret/a", 403), ("", 400)):
+        assert page.request.get(f"{gateway.url}/page/time-to-live?key={key}").status == status
+    press(page, "Sign out")
+    expect(page.locator("#sign-in")).to_be_visible()
+    sign_in(page, gateway.url, access(cluster, "add", "viewer", "--allow", "status"))
+    expect(page.locator("#leader")).to_contain_text("ss-")
+    expect(page.locator("#servers button:visible")).to_have_count(0)
+    assert page.request.get(view).json()["why"] is None
+    assert page.request.post(actions, data={"action": "kill", "servers": ["ss-0"]}).status == 403
+    access(cluster, "remove", "viewer")
+    expect(page.locator("#sign-in-error")).to_contain_text("Your session has ended")
+
+
+def test_a_user_signs_in_with_a_password(page: Page, cluster: LocalCluster, tmp_path: Path) -> None:
+    """The password may have any characters, also spaces at its ends."""
+    users, token = tmp_path / "users", tmp_path / "token"
+    users.write_text('[users."é"]\npassword = "a:€ "\nallow = ["status"]', "utf-8")
+    create_token_file(token)
+    (port,) = free_ports(1, socket.SOCK_STREAM)
+    options = ("--listen", f"127.0.0.1:{port}", "--token-file", token, "--users-file", users)
+    with running("http", *cluster_options(cluster), *options, address=r"http://[\d.]+:\d+") as url:
+        page.goto(url)
+        page.get_by_text("Use a password").click()
+        page.get_by_label("User", exact=True).fill("é")
+        page.get_by_label("Password", exact=True).fill("a:€")
+        press(page, "Sign in")
+        expect(page.locator("#sign-in-error")).to_contain_text("password is wrong")
+        page.get_by_label("Password", exact=True).fill("a:€ ")
+        press(page, "Sign in")
+        expect(page.locator("#identity")).to_contain_text("é")
+
+
+def test_wrong_actions(page: Page, cluster: LocalCluster, gateway: LocalGateway) -> None:
+    """They are refused with a reason. A cluster that works is not recovered."""
+    for action, servers, status in (
+        ("kill", "ss-0", 400),
+        ("kill", ["ss-0", "ss-9"], 400),
+        ("explode", ["ss-0"], 400),
+        ("recover", [], 400),
+        ("start", ["ss-0"], 409),
+        ("recover", ["ss-0"], 409),
+    ):
+        answer = page.request.post(
+            f"{gateway.url}/page/actions",
+            data={"action": action, "servers": servers},
+            headers={"Authorization": f"Bearer {gateway.token}"},
+        )
+        assert answer.status == status and answer.json()["error"]
+    assert cluster.processes.running() == cluster.names

@@ -1,0 +1,41 @@
+"""Print the table of calls, rewrite COUNTS.md, or print the calls of one row by function."""
+
+from __future__ import annotations
+
+import argparse
+
+from raftudp import native
+from tests.suites.calls.table import PROGRAMS, ROWS, counted_lines, measure, rewrite
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser("python -m tests.suites.calls", description=__doc__)
+    parser.add_argument("row", nargs="*", help="its first three cells, such as: Client put 1")
+    parser.add_argument("--rewrite", action="store_true", help="write the counts to COUNTS.md")
+    parser.add_argument("--memory", action="store_true", help="use replicas without disks")
+    parser.add_argument("--libraries", action="store_true", help="for a row: count other code too")
+    options = parser.parse_args()
+    is_native, has_disks = native.DatagramSocket is not None, not options.memory
+    if options.rewrite:
+        if not is_native:
+            parser.error(
+                "--rewrite needs the native module: run `pip install -e .` with a compiler"
+            )
+        rewrite()
+    elif not options.row:
+        print(*counted_lines(is_native=is_native, has_disks=has_disks), sep="\n")
+    elif rows := [row for row in ROWS if [*map(str, row)] == options.row]:
+        (calls,) = measure(
+            rows, is_native=is_native, has_disks=has_disks, libraries=options.libraries
+        )
+        for program, title in PROGRAMS.items():
+            counts = calls.get(program, {})
+            print(f"## {title}: {sum(counts.values()):.1f}")
+            for name, count in sorted(counts.items()):
+                print(f"{count:8.2f}  {name.removeprefix('raftudp.')}")
+    else:
+        parser.error("COUNTS.md has no such row: give three cells, such as: Client put 1")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,97 @@
+"""The rows of COUNTS.md: which there are, how they are counted, and their text."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import NamedTuple
+
+PAGE = Path(__file__).with_name("COUNTS.md")
+WAYS = {
+    "Client": (1,),
+    "AsyncClient": (1, 64),
+    "AsyncClients": (64,),
+    "etcd": (1, 64),
+    "gateway": (1, 64),
+}
+"""With the numbers of callers."""
+OPERATIONS = ("put", "get", "list", "transaction", "watch")
+PROGRAMS = {
+    "front": "client or server",
+    "leader": "leader",
+    "follower-1": "follower 1",
+    "follower-2": "follower 2",
+}
+HEADINGS = {True: "## With the native module", False: "## Without the native module"}
+Calls = dict[str, dict[str, float]]
+"""For one operation, by program and function."""
+
+
+class Row(NamedTuple):
+    way: str
+    operation: str
+    callers: int
+
+
+ROWS = [
+    Row(way, operation, callers)
+    for way, numbers in WAYS.items()
+    for callers in numbers
+    for operation in OPERATIONS
+]
+
+
+def measure(
+    rows: Sequence[Row], *, is_native: bool, has_disks: bool = True, libraries: bool = False
+) -> list[Calls]:
+    """Count in a new process, which inherits no settings."""
+    task = json.dumps({"rows": rows, "has_disks": has_disks, "libraries": libraries})
+    environment = {name: os.environ[name] for name in ("LD_LIBRARY_PATH",) if name in os.environ}
+    environment |= {"PYTHONPATH": str(PAGE.parents[2]), "PYTHONHASHSEED": "0"}
+    if not is_native:
+        environment["RAFTUDP_NATIVE"] = "0"
+    command = [sys.executable, "-m", "tests.suites.calls.measurement", task]
+    with TemporaryDirectory() as directory, Path(directory, "log").open("w") as log:
+        ended = subprocess.run(
+            command, cwd=directory, env=environment, stdout=log, stderr=log, check=False
+        )
+        assert ended.returncode == 0, Path(log.name).read_text()[-3_000:]
+        return json.loads(Path(directory, "counts.json").read_text())
+
+
+def _line(cells: Sequence[object]) -> str:
+    way, operation, callers, front, *replicas = cells
+    padded = [f"{way:12}", f"{operation:11}", f"{callers:>7}", f"{front:>16}"]
+    return f"| {' | '.join([*padded, *(f'{cell:>10}' for cell in replicas)])} |"
+
+
+def counted_lines(*, is_native: bool, has_disks: bool = True) -> list[str]:
+    """The table for the present code."""
+    lines = [
+        _line(["through", "operation", "callers", *PROGRAMS.values(), "replicas"]),
+        _line(["---"] * 2 + ["--:"] * 6),
+    ]
+    counted = measure(ROWS, is_native=is_native, has_disks=has_disks)
+    for row, calls in zip(ROWS, counted, strict=True):
+        totals = [sum(calls.get(program, {}).values()) for program in PROGRAMS]
+        lines.append(_line([*row, *(f"{total:.1f}" for total in (*totals, sum(totals[1:])))]))
+    return lines
+
+
+def recorded_lines(*, is_native: bool) -> list[str]:
+    """The table on the page."""
+    return PAGE.read_text().split(HEADINGS[is_native])[1].split("##")[0].strip().splitlines()
+
+
+def rewrite() -> None:
+    """Replace both tables, and keep the text above them."""
+    tables = [
+        "\n".join([heading, "", *counted_lines(is_native=is_native), ""])
+        for is_native, heading in HEADINGS.items()
+    ]
+    PAGE.write_text(PAGE.read_text().split(HEADINGS[True])[0] + "\n".join(tables))

@@ -1,0 +1,237 @@
+"""The alerts fire when they should, by `promtool`. Alerts and dashboard use metrics that exist."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from tests.suites.deployment.manifests import DEPLOY, ROOT, find, run
+from tests.suites.deployment.test_chart import templated
+
+MONITORING = DEPLOY / "chart" / "monitoring"
+(GROUP,) = yaml.safe_load((MONITORING / "alerts.yaml").read_text())["groups"]
+PANELS = json.loads((MONITORING / "dashboard.json").read_text())["panels"]
+QUERIES = [target["expr"] for panel in PANELS for target in panel["targets"]]
+needs_promtool = pytest.mark.skipif(not shutil.which("promtool"), reason="needs promtool")
+
+SYNCS = "disk_sync_duration_seconds_bucket"
+HEALTHY = {
+    "term": "2x2000",
+    'role{role="leader"}': "1x2000",
+    "failures_tolerated": "1x2000",
+    'peer_last_contact_seconds{peer="ss-1"}': "0.05x2000",
+    'peer_lag_entries{peer="ss-1"}': "3x2000",
+    "leader_changes_total": "1x2000",
+    SYNCS + '{le="0.1"}': "0+1000x2000",
+    SYNCS + '{le="1.0"}': "0+1001x2000",
+    SYNCS + '{le="+Inf"}': "0+1001x2000",
+    "request_wait_longest_seconds": "0.01x2000",
+    "requests_dropped_total": "7x2000",
+    "data_memory_bytes": "600x2000",
+    "data_bytes_maximum": "1000x2000",
+    "last_backup_timestamp_seconds": "_x600 36000x1400",
+}
+"""One sample a minute of a cluster that works, in the notation of `promtool`."""
+DEAD = {
+    'peer_last_contact_seconds{peer="ss-1"}': "0+60x40",
+    'peer_lag_entries{peer="ss-1"}': "0+900x40",
+}
+CASES: dict[str, tuple[str, dict[str, str], list[str]]] = {
+    "healthy": ("27h", {}, []),
+    "no leader": ("30m", {'role{role="leader"}': "1x10 0x30"}, ["NoLeader"]),
+    "all replicas gone": ("3h", dict.fromkeys(HEALTHY, "") | {"term": "2x10"}, ["NoLeader"]),
+    "one of three dead": (
+        "30m",
+        DEAD | {"failures_tolerated": "0x40"},
+        ["MemberDown", "NoFailureTolerated"],
+    ),
+    "rolling update": (
+        "12m",
+        {"failures_tolerated": "1x8 0 0 0 0 1", "leader_changes_total": "1x8 2 3 4 4"},
+        [],
+    ),
+    "elections": ("30m", {"leader_changes_total": "0+1x40"}, ["FrequentElections"]),
+    "slow disk": ("30m", {SYNCS + '{le="0.1"}': "0+900x40"}, ["SlowDisk"]),
+    "long waits": ("30m", {"request_wait_longest_seconds": "0.8x40"}, ["Overloaded"]),
+    "drops": ("30m", {"requests_dropped_total": "0+50x40"}, ["Overloaded"]),
+    "one burst": ("30m", {"requests_dropped_total": "0x26 50x14"}, []),
+    "short restore": ("30m", {"restore_running": "0x25 1x15"}, []),
+    "long restore": ("30m", {"restore_running": "1x40"}, ["RestoreStuck"]),
+    "interrupted restore": ("30m", {"restore_interrupted": "0x25 1x15"}, ["RestoreInterrupted"]),
+    "nearly full": ("30m", {"data_memory_bytes": "810x40"}, ["StoreFilling"]),
+    "fills quickly": ("30m", {"data_memory_bytes": "500+5x40"}, ["StoreFilling"]),
+    "left behind": ("30m", {'peer_outdated{peer="ss-1"}': "0x25 1x15"}, ["MemberOutdated"]),
+    "lag": ("30m", {'peer_lag_entries{peer="ss-1"}': "5000x40"}, ["MemberLagging"]),
+    "lag of large entries": (
+        "30m",
+        {'peer_lag_bytes{peer="ss-1"}': "20000000x40"},
+        ["MemberLagging"],
+    ),
+    "damaged keys": ("30m", {'file_refused{file="key_file"}': "0x20 1x20"}, ["FileRefused"]),
+    "old backup": ("27h", {"last_backup_timestamp_seconds": "60x2000"}, ["BackupTooOld"]),
+    "no backup": ("27h", {"last_backup_timestamp_seconds": ""}, ["BackupTooOld"]),
+    "no backup on the first day": ("20h", {"last_backup_timestamp_seconds": ""}, []),
+    "restart after a backup": ("27h", {"last_backup_timestamp_seconds": "_x600 36000x5"}, []),
+}
+"""The time, the samples that differ from `HEALTHY`, and all alerts that fire then."""
+
+EXPIRY = "raftudp_http_certificate_expiry_timestamp_seconds"
+DAY_S = 86400
+SERVERS = {
+    'up{instance="a"}': "1x40",
+    'up{instance="b"}': "1x40",
+    'raftudp_http_ready{instance="a"}': "1x40",
+    'raftudp_http_ready{instance="b"}': "1x40",
+    'raftudp_http_requests_total{instance="a",route="/put",status="200"}': "0+100x40",
+    'raftudp_http_requests_total{instance="a",route="/put",status="503"}': "0+1x40",
+    'raftudp_http_requests_total{instance="a",route="/other",status="501"}': "0+50x40",
+    'raftudp_http_requests_total{instance="a",route="/readyz",status="200"}': "0+900x40",
+    'raftudp_http_waiting_for_memory{instance="a"}': "0x40",
+    'process_cpu_seconds_total{instance="a"}': "0+30x40",
+    EXPIRY + '{instance="a",file="certificate"}': f"{30 * DAY_S}x40",
+    EXPIRY + '{instance="b",file="certificate"}': f"{30 * DAY_S}x40",
+    EXPIRY + '{instance="a",file="authority"}': f"{900 * DAY_S}x40",
+}
+"""Two servers that work."""
+SERVER_CASES: dict[str, tuple[dict[str, str], list[str]]] = {
+    "healthy": ({}, []),
+    "one crashes at its start": (
+        {'up{instance="b"}': "0x40", 'raftudp_http_ready{instance="b"}': ""},
+        ["ServerDown"],
+    ),
+    "one is cut off": ({'raftudp_http_ready{instance="b"}': "1x10 0x30"}, ["ServerDown"]),
+    "one restarts": ({'up{instance="b"}': "1x27 0 0 0 1x9"}, []),
+    "none is ready": (
+        {name: "1x10 0x30" for name in SERVERS if "ready{" in name},
+        ["NoServerReady"],
+    ),
+    "all are gone": (
+        dict.fromkeys(SERVERS, "") | {'raftudp_http_ready{instance="a"}': "1x10"},
+        ["NoServerReady"],
+    ),
+    "failures": (
+        {'raftudp_http_requests_total{instance="a",route="/put",status="503"}': "0+20x40"},
+        ["RequestsFailing"],
+    ),
+    "a typo": ({'raftudp_http_file_refused{file="users_file"}': "0x20 1x20"}, ["FileRefused"]),
+    "repaired": ({'raftudp_http_file_refused{file="users_file"}': "1x28 0x12"}, []),
+    "no memory": ({'raftudp_http_waiting_for_memory{instance="a"}': "3x40"}, ["ServerOverloaded"]),
+    "busy": ({'process_cpu_seconds_total{instance="a"}': "0+59x40"}, ["ServerOverloaded"]),
+    "another program is busy": ({'process_cpu_seconds_total{instance="c"}': "0+59x40"}, []),
+    "one has missed a renewal": (
+        {EXPIRY + '{instance="b",file="certificate"}': f"{13 * DAY_S}x40"},
+        ["CertificateExpiresSoon"],
+    ),
+    "renewed": ({EXPIRY + '{instance="b",file="certificate"}': f"60x25 {90 * DAY_S}x15"}, []),
+    "the authority has expired": (
+        {EXPIRY + '{instance="a",file="authority"}': "60x40"},
+        ["CertificateExpiresSoon", "CertificateExpiresNow"],
+    ),
+}
+"""The samples that differ from `SERVERS`, and all alerts that fire after half an hour."""
+
+
+def promtool_case(name: str, labels: str) -> dict[str, Any]:
+    """One of `CASES`, for a replica with these labels."""
+    time, changes, alerts = CASES[name]
+    metrics = {f"raftudp_{metric}": values for metric, values in (HEALTHY | changes).items()}
+    return case_of(name, labels, time, metrics, alerts)
+
+
+def server_case(name: str, labels: str) -> dict[str, Any]:
+    """One of `SERVER_CASES`, for servers with these labels."""
+    changes, alerts = SERVER_CASES[name]
+    return case_of(name, labels, "30m", SERVERS | changes, alerts)
+
+
+def case_of(
+    name: str, labels: str, time: str, metrics: dict[str, str], alerts: list[str]
+) -> dict[str, Any]:
+    """A test for `promtool`: exactly these alerts fire at this time."""
+    series = []
+    for metric, values in metrics.items():
+        plain, _, own = metric.removesuffix("}").partition("{")
+        series += [{"series": f"{plain}{{{labels},{own}}}", "values": values}] * bool(values)
+    expression = 'count by (alertname, peer) (ALERTS{alertstate="firing"})'
+    peers = {alert: ',peer="ss-1"' * alert.startswith("Member") for alert in alerts}
+    samples = [{"labels": f'{{alertname="Raftudp{a}"{peers[a]}}}', "value": 1} for a in alerts]
+    test = {"expr": expression, "eval_time": time, "exp_samples": samples}
+    return {"name": name, "interval": "1m", "input_series": series, "promql_expr_test": [test]}
+
+
+def check_with_promtool(
+    directory: Path, rules: object, cases: list[dict[str, Any]], interval: str = "1m"
+) -> None:
+    (directory / "rules.yaml").write_text(yaml.safe_dump(rules))
+    tests = {"rule_files": ["rules.yaml"], "evaluation_interval": interval, "tests": cases}
+    (directory / "tests.yaml").write_text(yaml.safe_dump(tests))
+    done = run("promtool", "test", "rules", str(directory / "tests.yaml"))
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@needs_promtool
+def test_each_alert_fires_for_its_cause_and_for_no_other(tmp_path: Path) -> None:
+    """The replicas of a cluster without Kubernetes have no namespace."""
+    all_cases = (*CASES.values(), *SERVER_CASES.values())
+    tested = {f"Raftudp{alert}" for case in all_cases for alert in case[-1]}
+    assert tested == {rule["alert"] for rule in GROUP["rules"]}
+    for unit, interval in (("m", "1m"), ("h", "30m")):  # many hours take long minute by minute
+        names = [name for name, (time, _, _) in CASES.items() if time.endswith(unit)]
+        cases = [promtool_case(name, 'job="store",instance="a:1"') for name in names]
+        check_with_promtool(tmp_path, {"groups": [GROUP]}, cases, interval)
+    cases = [server_case(name, 'job="gateway"') for name in SERVER_CASES]
+    check_with_promtool(tmp_path, {"groups": [GROUP]}, cases)
+
+
+@needs_promtool
+@pytest.mark.skipif(not shutil.which("helm"), reason="helm is not installed")
+def test_a_release_has_the_alerts_for_its_own_pods(tmp_path: Path) -> None:
+    """It has none for backups or a gateway that it does not have."""
+    found = templated(
+        "serviceMonitor.enabled=true,prometheusRule.enabled=true",
+        "etcd.enabled=true,gateway.enabled=false",
+    )
+    rules = find(found, "PrometheusRule", "a-raftudp")
+    place = f'namespace="{rules["metadata"]["namespace"]}",job='
+    ours = [
+        promtool_case("one of three dead", place + '"a-raftudp-metrics"'),
+        server_case("the authority has expired", place + '"a-raftudp-etcd"'),
+    ]
+    quiet = [
+        server_case("the authority has expired", place + '"b-raftudp-etcd"'),
+        server_case("all are gone", place + '"a-raftudp-http"'),
+        promtool_case("one of three dead", place + '"b-raftudp-metrics"'),
+        promtool_case("no backup", place + '"a-raftudp-metrics"'),
+    ]
+    for case in quiet:
+        case["promql_expr_test"][0]["exp_samples"] = []
+    check_with_promtool(tmp_path, rules["spec"], [*ours, *quiet], "10m")
+
+
+@needs_promtool
+def test_the_queries_of_the_dashboard_are_valid(tmp_path: Path) -> None:
+    """With values for Grafana's variables."""
+    queries = [query.replace("$__rate_interval", "1m") for query in QUERIES]
+    rules = [{"record": f"query{number}", "expr": query} for number, query in enumerate(queries)]
+    check_with_promtool(tmp_path, {"groups": [{"name": "dashboard", "rules": rules}]}, [])
+
+
+def test_only_metrics_of_the_manual_are_used() -> None:
+    """A query with a misspelt name shows nothing, and never fires."""
+    pages = ("raftudp/docs/monitoring.md", "raftudp/docs/http-gateway.md")
+    manual = "".join((ROOT / page).read_text() for page in pages)
+    text = " ".join([*QUERIES, *(rule["expr"] for rule in GROUP["rules"])])
+    used = {name.removesuffix("_bucket") for name in re.findall(r"raftudp_\w+", text)}
+    assert not [name for name in used if f"`{name}`" not in manual]
+
+
+def test_the_manual_has_each_alert() -> None:
+    """And no other."""
+    manual = (ROOT / "raftudp/docs/monitoring.md").read_text()
+    assert re.findall(r"(?m)^\| `(Raftudp\w+)`", manual) == [one["alert"] for one in GROUP["rules"]]

@@ -1,0 +1,211 @@
+"""The targets of `native_module`. Each compares the native module with the Python code."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TypeAlias
+from unittest.mock import patch
+
+import cbor2
+
+from raftudp import native
+from raftudp.congestion.runs import Segments, cut, split_segments
+from raftudp.encoding import cbor, keyspace
+from raftudp.encoding.records import decode_command
+from raftudp.etcd.protocol.answer_formats import encode_key_values
+from raftudp.network.udp import Datagrams, UdpSocket
+from raftudp.store.keys.commands import Txn
+from raftudp.store.keys.records import KeyValue, record_of
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.wire import batches, codec
+from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
+from tests.native import test_batches, test_commands, test_messages, test_runs
+from tests.store import test_state_machine
+from tests.suites.fuzz.examples import examples
+
+Change: TypeAlias = Callable[[bytes], bytes]
+Run: TypeAlias = Callable[[random.Random, Change], None]
+
+
+def decode() -> Run:
+    """Bodies of datagrams."""
+    bodies = {
+        kind: [encode(message) for common, message in test_messages.COMMON if common is kind] * 20
+        + examples(messages.map(encode))
+        for kind, (encode, _, messages) in test_messages.FAMILIES.items()
+    }
+
+    def run(chance: random.Random, change: Change) -> None:
+        kind = chance.choice(list(Kind))
+        test_messages.check(kind, change(chance.choice(bodies[kind])))
+
+    return run
+
+
+def encode() -> Run:
+    """Any message that decodes."""
+    assert batches.CODEC is not None
+    encode_natively = batches.CODEC.encode
+    bodies = {
+        kind: examples(messages.map(encode))
+        for kind, (encode, _, messages) in test_messages.FAMILIES.items()
+    }
+
+    def run(chance: random.Random, change: Change) -> None:
+        kind = chance.choice(list(Kind))
+        encode, decode, _ = test_messages.FAMILIES[kind]
+        try:
+            message = decode(change(chance.choice(bodies[kind])))
+        except codec.DecodeError:
+            return
+        assert encode_natively(message) in (None, encode(message))
+
+    return run
+
+
+def decrypt() -> Run:
+    """Datagrams, without encryption so that most are authentic, and with it."""
+    encryptors = [DatagramEncryptor(None, bytes([number]) * 16) for number in range(1, 4)]
+    decryptors = DatagramDecryptor(None), DatagramDecryptor(None)
+    bodies = examples(test_messages.FAMILIES[Kind.REQUEST][2].map(codec.encode_request))
+
+    def run(chance: random.Random, change: Change) -> None:
+        batch = []
+        for _ in range(chance.randrange(5)):
+            encryptor = chance.choice(encryptors)
+            body = chance.choice(bodies)
+            if chance.random() < 0.5:
+                body = change(body)
+            datagram = encryptor.encrypt(
+                Kind.REQUEST, test_batches.ANYBODY, test_batches.ANYBODY, None, body
+            )
+            batch += [datagram if chance.random() < 0.7 else change(datagram)]
+            if chance.random() < 0.1:
+                batch.append(datagram)
+        with_native, without = (
+            test_batches.decrypt(decryptor, batch, native=is_native)
+            for decryptor, is_native in zip(decryptors, (True, False), strict=True)
+        )
+        assert with_native == without
+
+    return run
+
+
+def runs() -> Run:
+    """Runs that the network has changed, and authentic pieces with damaged bodies."""
+    comparisons = [test_runs.Comparison(keys) for keys in (None, KeyRing([test_batches.KEY]))]
+
+    def run(chance: random.Random, change: Change) -> None:
+        comparison = chance.choice(comparisons)
+        batch = comparison.random_batch(chance) if chance.random() < 0.5 else []
+        for piece in list(cut(test_runs.random_run(chance)))[-6:]:
+            body = cbor.encode((codec.code_of(type(piece)), *piece))
+            batch += comparison.send(change(body) if chance.random() < 0.3 else body, like=piece)
+        comparison.receive(batch)
+
+    return run
+
+
+def sockets() -> Run:
+    """Batches of datagrams of all sizes to valid and invalid addresses, over loopback."""
+    sender, receiver = UdpSocket("::", 0), UdpSocket("::", 0, is_server=True)
+    sender.use_gro()
+    receiver.use_gro()
+    port = receiver.local_address[1]
+    places = [("::1", port, 0, 0), ("::ffff:127.0.0.2", port, 0, 0), ("::1", 0, 0, 0)]
+
+    def run(chance: random.Random, change: Change) -> None:
+        datagrams: list[Datagrams] = []
+        for _ in range(chance.randrange(40)):
+            size = chance.choice((0, 1, 100, 100, 100, 101, 1_200, 9_000, 66_000))
+            data = change(bytes(size))
+            content = Segments(data, chance.choice((50, 1_200))) if chance.random() < 0.2 else data
+            datagrams += [(content, chance.choice(places))] * chance.choice((1, 1, 3))
+        sender.send_batch(datagrams)
+        received = receiver.receive_segments(chance.choice((1, 2, 31, 32, 33, 256)))
+        sent = {data for data, _ in split_segments(datagrams)}
+        assert {data for data, _ in split_segments(received)} <= sent
+        receiver.send_batch(received)
+        for one in (sender, receiver):
+            while one.receive_segments(256):
+                pass
+        sender.retry_gso()
+
+    return run
+
+
+def store() -> Run:
+    """Commands of the log, valid and damaged ones."""
+    puts = [(0, 0, b"key", b"value"), (1, 2, b"", b""), (0, 1, b"other", b"v" * 700)] * 4
+    entries = test_state_machine.entries_of([*puts, None])
+    with_native, without = ReplicatedState(decode_command), ReplicatedState(decode_command)
+    for machine in with_native, without:
+        for entry in entries:
+            test_state_machine.apply_plainly(machine, entry)
+
+    def run(chance: random.Random, change: Change) -> None:
+        batch = []
+        for term, kind, data in chance.choices(entries, k=chance.randrange(1, 5)):
+            sequence = chance.randrange(1, 2_000).to_bytes(8)
+            changed = data if chance.random() < 0.2 else data[:24] + sequence + data[32:]
+            batch.append((term, kind, change(changed) if chance.random() < 0.5 else changed))
+        position = 0
+        while position < len(batch):
+            position += with_native.apply_puts(batch, position, test_state_machine.COMMAND)
+            for entry in batch[position : position + 1]:
+                test_state_machine.apply_plainly(with_native, entry)
+            position += 1
+        for entry in batch:
+            test_state_machine.apply_plainly(without, entry)
+        assert with_native.digest() == without.digest()
+
+    return run
+
+
+def key_values() -> Run:
+    """Records of keys, valid and damaged ones."""
+    encode_natively = native.encode_key_values
+    assert encode_natively is not None
+    examples = [bytes(8), record_of(1, KeyValue(b"", b"v" * 200, 2, 2**40, 4, -5))]
+
+    def run(chance: random.Random, change: Change) -> None:
+        records = tuple(map(change, chance.choices(examples, k=chance.randrange(3))))
+        keys = tuple([chance.randbytes(chance.randrange(200)) for _ in records])
+        with suppress(ValueError):  # a record is too short, or a number is no revision
+            assert encode_natively(2, keys, records) == encode_key_values(2, keys, records)
+
+    return run
+
+
+def transactions() -> Run:
+    """Their decoding, and the encoding of the CBOR values that damaged ones contain."""
+    example = keyspace.encode_operation(test_commands.TXN)
+
+    def decoded(data: bytes) -> object:
+        with suppress(codec.DecodeError):
+            return keyspace.decode_operation(Txn, data)
+        return None
+
+    def run(_chance: random.Random, change: Change) -> None:
+        natively = decoded(data := change(example))
+        with patch.object(keyspace, "decode_transaction", None):
+            assert natively == decoded(data)
+        with suppress(codec.DecodeError):
+            value = cbor.decode(data)
+            assert native.encode_cbor(value) in (None, cbor2.dumps(value))
+
+    return run
+
+
+TARGETS: dict[str, Callable[[], Run]] = {
+    "decode": decode,
+    "encode": encode,
+    "decrypt": decrypt,
+    "runs": runs,
+    "sockets": sockets,
+    "store": store,
+    "key-values": key_values,
+    "transactions": transactions,
+}

@@ -1,0 +1,70 @@
+"""The memory of a real server while it answers large ranges."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from typing import Any
+
+import pytest
+
+from raftudp import LocalCluster
+from raftudp.limits import MIB
+from tests.suites.integration.etcd.clients import Grpc, Json
+from tests.suites.integration.etcd.servers import OPEN, server_process, tcp_ports
+from tests.suites.performance.measuring import peak_bytes, reset_peak, resident_bytes
+
+COUNT, VALUE_BYTES = 6_000, 10_000
+SIZE_BYTES = COUNT * VALUE_BYTES
+ALL = {"key": b"k", "range_end": b"l"}
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    with LocalCluster(1) as cluster, cluster.client() as client:
+        for first in range(0, COUNT, 100):
+            keys = [f"k{number:04}" for number in range(first, first + 100)]
+            client.transact(put=dict.fromkeys(keys, bytes(VALUE_BYTES)))
+        yield cluster
+
+
+@contextmanager
+def growing_less_than(size_bytes: float, cluster: LocalCluster, *options: str) -> Iterator[int]:
+    """A new server, whose port the block gets."""
+    (port,) = tcp_ports(1)
+    with server_process(cluster, port, *OPEN, *options) as process:
+        with Grpc(port) as client:
+            client("Range", key=b"k0000")
+        reset_peak(process.pid)
+        before = resident_bytes(process.pid)
+        yield port
+        assert 0 < peak_bytes(process.pid) - before < size_bytes
+
+
+def test_a_range_takes_little_more_than_its_size(cluster: LocalCluster) -> None:
+    """Also in a transaction."""
+    with growing_less_than(1.3 * SIZE_BYTES, cluster) as port, Grpc(port) as client:
+        assert len(client("Range", **ALL).kvs) == COUNT
+        (step,) = client("Txn", success=[{"request_range": ALL}]).responses
+        assert len(step.response_range.kvs) == COUNT
+
+
+def test_a_range_in_json_takes_little_more_than_its_size(cluster: LocalCluster) -> None:
+    """Base64 makes it a third larger."""
+    with growing_less_than(1.3 * SIZE_BYTES * 4 / 3, cluster) as port:
+        assert len(Json(port).fields("Range", **ALL)["kvs"]) == COUNT
+
+
+def test_many_ranges_stay_within_the_maximum(cluster: LocalCluster) -> None:
+    """Together they have three times its size. One that can never fit is refused."""
+
+    def read(fields: dict[str, Any]) -> int:
+        with Grpc(port) as client:
+            return len(client("Range", **fields).kvs)
+
+    with growing_less_than(1.3 * 50 * MIB, cluster, "--answer-bytes-maximum=50MiB") as port:
+        with ThreadPoolExecutor(8) as pool:
+            assert {*pool.map(read, [ALL | {"limit": 2_000}] * 8)} == {2_000}
+        with Grpc(port) as client:
+            assert "`limit`" in str(client.error("Range", **ALL))

@@ -1,0 +1,114 @@
+"""Revisions, versions, leases and times to live after a restore, from each format of backups."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from raftudp import Client
+from raftudp.administration import backup_file
+from raftudp.limits import LOCK_PREFIX
+from tests.suites.integration.commands import raftudp, shell
+from tests.suites.integration.etcd.clients import Grpc
+from tests.suites.integration.etcd.servers import OPEN, server
+from tests.suites.integration.gateway.callers import until
+from tests.suites.integration.released_version import released_source, run_program
+from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
+from tests.suites.integration.test_backups import answer, on
+from tests.suites.released.test_released_files import FILES
+
+pytestmark = pytest.mark.timeout(300)
+FORMATS = FILES / "formats"
+HOUR_S = 3_600
+
+
+@contextmanager
+def without_cluster(directory: Path) -> Iterator[RealCluster]:
+    """One empty server."""
+    directory.mkdir(exist_ok=True)
+    cluster = RealCluster(directory, 1)
+    cluster.marker_file.unlink(missing_ok=True)
+    try:
+        cluster.start("ss-0")
+        yield cluster
+    finally:
+        cluster.end()
+
+
+def restore(cluster: RealCluster, file: Path, *words: str) -> str:
+    """Returns the messages."""
+    done = raftudp(cluster, "restore", str(file), *words)
+    assert done.returncode == 0, done.stderr
+    return done.stderr
+
+
+def check_restored(client: Client, file: Path) -> None:
+    """The cluster has the keys of the backup, with higher revisions and their whole time."""
+    facts, items = backup_file.verify(file), client.list()
+    saved = [item for item in backup_file.items(file) if not item.key.startswith(LOCK_PREFIX)]
+    assert [(*item[:2], item.create_revision, item.version, item.lease) for item in items] == [
+        (*item[:2], item.create_revision, item.version, item.lease) for item in saved
+    ]
+    assert all(item.revision > facts.revision for item in items)
+    assert (client.lifetime("expiring") or 0) > HOUR_S
+    assert client.leases() == [7] * facts.leases
+
+
+def test_one_write_has_one_revision_above_those_of_version_0_5(tmp_path: Path) -> None:
+    """The old cluster counts only log indexes. It goes on after the backup."""
+    file, old = tmp_path / "backup", RealCluster(tmp_path, 1)
+    old.sources["ss-0"] = released_source("0.5.0")
+    with old:
+        run_program("0.5.0", old, "count")
+        assert on(old, "backup", str(file)).returncode == 0
+        last = run_program("0.5.0", old, "count")
+    with without_cluster(tmp_path / "new") as new:
+        restore(new, file)
+        with server(new, *OPEN) as port, Grpc(port) as etcd:
+            said = shell(new, "put counter 1").stdout
+            revision = etcd("Range", key=b"counter").kvs[0].mod_revision
+        assert revision > last and f"revision {revision}" in said
+
+
+@pytest.mark.parametrize("number", [1, 2, 3])
+def test_each_format_is_restored_by_one_rule(tmp_path: Path, number: int) -> None:
+    """Into an empty cluster. A second run changes nothing, and a third one finds a part."""
+    file = FORMATS / str(number)
+    with RealCluster(tmp_path, 1) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
+        restore(cluster, file)
+        check_restored(client, file)
+        plain = client.get("plain")
+        assert "already has exactly the data" in restore(cluster, file)
+        assert client.get("plain") == plain
+        with client.lock("job") as held:
+            assert held.token > backup_file.verify(file).latest_token
+        client.delete("large")
+        assert client.renew("expiring", client.get("expiring").revision, 60)
+        restore(cluster, file)
+        check_restored(client, file)
+
+
+def test_running_processes_keep_their_keys_when_data_is_replaced(tmp_path: Path) -> None:
+    """A lock stays with its holder. A `present` key is kept if the backup has it, or else comes
+    back. Keys that have expired since the backup are restored, and expire again.
+    """
+    file = tmp_path / "backup"
+    with RealCluster(tmp_path, 1) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
+        with client.present("early", "1", ttl=HOUR_S):
+            lease = client.grant_lease(HOUR_S).id
+            client.put("leased", "1", lease=lease)
+            client.put("expiring", "1", ttl=HOUR_S)
+            cluster_id = answer(on(cluster, "backup", str(file)))["cluster_id"]
+            client.revoke_lease(lease)
+            client.delete("expiring")
+            with client.lock("job", ttl=HOUR_S) as held, client.present("late", "1", ttl=3):
+                told = restore(cluster, file, "--yes", cluster_id)
+                assert "add 2 keys: expiring, leased" in told and "delete 1 key: late" in told
+                until(lambda: client.get("late"))
+                assert client.holder("job").token == held.token
+        assert client.get("early") is None and client.get("late") is None
+        assert client.lease_info(lease, keys=True).keys == (b"leased",)
+        assert client.lifetime("expiring") > HOUR_S

@@ -1,0 +1,35 @@
+"""One cluster and one gateway for the tests of a module."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from raftudp import Client, LocalCluster
+from raftudp.gateway.local_gateway import LocalGateway
+from tests.suites.integration.gateway.callers import Http
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    with LocalCluster(1, machine="tests.suites.integration.gateway.notes:Notes") as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def client(cluster: LocalCluster) -> Client:
+    return cluster.client(timeout=60)
+
+
+@pytest.fixture(scope="module")
+def gateway(cluster: LocalCluster) -> Iterator[LocalGateway]:
+    with LocalGateway(cluster, port=0) as gateway:
+        yield gateway
+    assert not [line for line in gateway.log_file.read_text().splitlines() if "http_failed" in line]
+
+
+@pytest.fixture(scope="module")
+def http(gateway: LocalGateway) -> Http:
+    """The administrator."""
+    return Http(gateway.port, gateway.token)

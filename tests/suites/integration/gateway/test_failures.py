@@ -1,0 +1,115 @@
+"""A gateway while its cluster stalls, is recovered, and is replaced."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from collections.abc import Iterator
+from itertools import count, takewhile
+from pathlib import Path
+
+import pytest
+
+from raftudp import LocalCluster
+from raftudp.serving.access.management import add_token, rights_from
+from tests.suites.integration.gateway.callers import Http, gateway_process, until
+from tests.suites.integration.replicas import RealCluster
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    with LocalCluster() as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def http(cluster: LocalCluster) -> Iterator[Http]:
+    with gateway_process(cluster, "--timeout", "2") as (http, _):
+        yield http
+
+
+@pytest.fixture(scope="module")
+def reader(cluster: LocalCluster, http: Http) -> Http:
+    return Http(http.port, add_token(cluster.client(), "reader", rights_from([""], [], [])))
+
+
+def raftudp(cluster: LocalCluster, *words: str) -> None:
+    servers = ",".join(map("=".join, cluster.addresses.items()))
+    options = ["--servers", servers, "--key-file", str(cluster.key_file)]
+    subprocess.run([sys.executable, "-m", "raftudp", *words, *options], check=True)
+
+
+def write(cluster: LocalCluster, http: Http) -> str:
+    """Write a key when the cluster works, and return its ETag."""
+    cluster.wait_until_ready()
+    while (answer := http("PUT /v1/keys/a", b"1")).status != 200:
+        assert answer.status in (503, 504)
+    return answer.headers["ETag"]
+
+
+def test_without_a_quorum(cluster: LocalCluster, http: Http, reader: Http) -> None:
+    """A write has an unknown outcome. Tokens are refused, and the administrator can sign in."""
+    write(cluster, http)
+    leader = cluster.leader()
+    paused = sorted(cluster.names, key=lambda name: name != leader)[:2]
+    with reader.watch("after=now") as events:
+        assert next(events).name == "ready"
+        for name in paused:
+            cluster.pause(name)
+        unknown = http("PUT /v1/keys/a", b"1")
+        assert (unknown.status, unknown["outcome"]) == (504, "unknown")
+        assert [event.name for event in events] == ["unavailable"]
+    refused = reader("GET /v1/keys/a?stale")
+    assert refused.status == 503 and "127.0.0.1" not in refused["error"]
+    code = {"code": http("POST /v1/codes")["code"]}
+    assert Http(http.port)("POST /v1/session", code)["administrator"]
+    assert http("GET /v1/status").status == http("GET /readyz").status == 200
+    for name in paused:
+        cluster.resume(name)
+    until(lambda: Http(http.port)("POST /v1/session", code).status == 401)
+
+
+def test_after_a_recovery(cluster: LocalCluster, http: Http) -> None:
+    """An old ETag matches nothing, and a watch starts again."""
+    etag, survivor = write(cluster, http), cluster.leader()
+    cluster.wipe(*(name for name in cluster.names if name != survivor))
+    marker = ("--marker", str(cluster.marker_file))
+    raftudp(
+        cluster, "recover", "--accept-data-loss", "--from", survivor, *marker, "--yes", etag[1:33]
+    )
+    while (status := http("PUT /v1/keys/a", b"2", {"If-Match": etag}).status) != 412:
+        assert status in (503, 504)
+    assert http("GET /v1/keys/a").body == b"1"
+    with http.watch("", etag.strip('"')) as events:
+        assert next(events).name == "lost"
+
+
+def test_tokens_work_after_a_restore(cluster: LocalCluster, http: Http, reader: Http) -> None:
+    """The gateway finds the new cluster without a restart."""
+    write(cluster, http)
+    backup = str(cluster.directory / "backup")
+    raftudp(cluster, "backup", backup)
+    cluster.marker_file.unlink()
+    cluster.wipe(*cluster.names)
+    raftudp(cluster, "init", "--marker", str(cluster.marker_file))
+    until(lambda: reader("GET /v1/keys/a").status == 401)
+    http("POST /v1/codes")  # a code must not make the cluster look used
+    raftudp(cluster, "restore", backup, "--marker", str(cluster.marker_file))
+    until(lambda: reader("GET /v1/keys/a").body == b"1")
+
+
+def test_a_full_store(tmp_path: Path) -> None:
+    """`why` says so. A new token signs in at another gateway, and deletes a key."""
+    with (
+        RealCluster(tmp_path, 1, options=["--data-bytes-maximum", "2kB"]) as cluster,
+        cluster.client() as client,
+        gateway_process(cluster) as (http, _),
+        gateway_process(cluster) as (other, _),
+    ):
+        keys = takewhile(lambda key: http(f"PUT /v1/keys/{key}").status == 200, count())
+        assert http(f"PUT /v1/keys/{len([*keys])}").status == 507
+        until(lambda: http("GET /v1/why")["cause"] == "store-full")
+        cleaner = Http(http.port, add_token(client, "cleaner", rights_from([""], [""], [])))
+        code = {"code": cleaner("POST /v1/codes")["code"]}
+        assert Http(other.port)("POST /v1/session", code)["name"] == "cleaner"
+        assert cleaner("DELETE /v1/keys/0", None, {"Idempotency-Key": "a"})["found"] is True

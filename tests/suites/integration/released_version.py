@@ -1,0 +1,149 @@
+"""The releases of raftudp, for tests that run them together with the present version.
+
+Their source comes from the history of this repository, and uses the packages that are installed.
+"""
+
+from __future__ import annotations
+
+import atexit
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from raftudp import Client, native
+from tests.suites.integration.cluster_status import wait_for_voters
+from tests.suites.integration.gateway.callers import Http
+from tests.suites.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
+from tests.suites.integration.writers import Told, Writers
+from tests.suites.released.sources import PREVIOUS, build_native_module, unpack_package
+
+NEW = "new"
+"""Stands for this checkout in place of a release."""
+
+
+@cache
+def released_source(release: str) -> Path:
+    """A folder with the package of a release. Skips the test where there is none."""
+    if release == NEW:
+        return ROOT
+    source = Path(tempfile.mkdtemp(prefix=f"raftudp-{release}-"))
+    atexit.register(shutil.rmtree, source, ignore_errors=True)
+    try:
+        unpack_package(release, source)
+    except (OSError, subprocess.CalledProcessError) as error:
+        pytest.skip(f"a release needs git and the whole history: {error}")
+    if release == PREVIOUS and native.IS_ACTIVE and shutil.which("cc"):
+        build_native_module(source, "-O0")  # it has decoders of its own
+    return source
+
+
+def cluster_of(
+    release: str, durability: str, directory: Path, count: int = 3, **options: Any
+) -> RealCluster:
+    """Replicas of a release, in `memory` or on `disk`. They are not started yet."""
+    disks = {f"ss-{number}": directory / f"data-ss-{number}" for number in range(count)}
+    cluster = RealCluster(
+        directory, count, disks=disks if durability == "disk" else None, **options
+    )
+    cluster.sources = dict.fromkeys(cluster.names, released_source(release))
+    return cluster
+
+
+def start(cluster: RealCluster, release: str, *names: str) -> None:
+    """Start stopped replicas with a release."""
+    for name in names:
+        cluster.sources[name] = released_source(release)
+        cluster.start(name)
+
+
+def stop(cluster: RealCluster, name: str) -> None:
+    """Stop a replica as Kubernetes and systemd do."""
+    cluster.terminate(name)
+    assert cluster.wait_until_ended(name) == 0
+
+
+def roll(cluster: RealCluster, client: Client, release: str, *names: str) -> None:
+    """Restart replicas with a release, each when all are ready. By default all of them."""
+    for name in names or cluster.names:
+        stop(cluster, name)
+        start(cluster, release, name)
+        wait_for_voters(client, *cluster.names)
+
+
+def python_of(release: str, cluster: RealCluster, *words: object, status: int | None = 0) -> str:
+    """The output of Python with a release. The environment names the cluster.
+
+    `status` is the expected exit status, or None for any. Unless it is 0, errors are output too.
+    """
+    done = subprocess.run(
+        [sys.executable, *map(str, words)],
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        cwd=released_source(release),
+        env={
+            **clean_environment(),
+            "PYTHONPATH": os.fspath(ROOT),
+            "RAFTUDP_SERVERS": cluster.servers,
+            "RAFTUDP_KEY_FILE": str(cluster.key_file),
+        },
+        timeout=4 * TIMEOUT_S,
+        check=False,
+    )
+    assert status in (None, done.returncode), done.stdout + done.stderr
+    return done.stdout if status == 0 else done.stdout + done.stderr
+
+
+def run_program(release: str, cluster: RealCluster, task: str) -> Any:
+    """The result of a function of `released_program`, with the client of a release."""
+    words = ("-m", "tests.suites.integration.released_program", task, *cluster.addresses.values())
+    return json.loads(python_of(release, cluster, *words))
+
+
+def check_all_understood(cluster: RealCluster) -> None:
+    """No running replica has got a message that it can't decode."""
+    for name, port in cluster.http.items():
+        metrics = Http(port)("GET /metrics").body.decode()
+        assert not re.findall(r'.*"malformed"} [1-9].*', metrics), name
+
+
+class ReleasedWriter:
+    """A program that writes with the released client, until the `with` block ends."""
+
+    def __init__(self, release: str, cluster: RealCluster, client: Client) -> None:
+        self._process = subprocess.Popen(
+            [
+                *(sys.executable, "-m", "tests.suites.integration.released_writer"),
+                *(str(cluster.key_file), *cluster.addresses.values()),
+            ],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            cwd=released_source(release),
+            env={**clean_environment(), "PYTHONPATH": os.fspath(ROOT)},
+        )
+        self.writers = Writers(client, 0, prefix="released")
+        """What they were told, once the block has ended."""
+        assert self._process.stdout is not None
+        assert self._process.stdout.readline() == b"begun\n"
+
+    def __enter__(self) -> ReleasedWriter:
+        return self
+
+    def __exit__(self, kind: object, *_: object) -> None:
+        try:
+            output, _ = self._process.communicate(timeout=TIMEOUT_S)
+        finally:
+            self._process.kill()
+            self._process.wait()
+        if kind is None:
+            assert self._process.returncode == 0
+            self.writers.told = [Told(**told) for told in json.loads(output)]

@@ -1,0 +1,352 @@
+"""Clusters of real replica processes for tests. They use free ports, and are always cleaned up."""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import random
+import secrets
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections import deque
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import asdict
+from datetime import datetime
+from functools import cache
+from itertools import cycle, islice
+from pathlib import Path
+from typing import Any
+
+from raftudp import Client, native
+from raftudp.administration.administrative_command import CommandSettings
+from raftudp.administration.cluster_creation import create_cluster
+from raftudp.client.steps import Steps
+from raftudp.marker.file_marker import FileMarker
+from raftudp.runtime.stopping.parent_death_signal import PARENT_VARIABLE
+from tests.suites.integration.relay import DrawnFaults, RelayConfiguration
+
+ROOT = Path(__file__).resolve().parents[3]
+TIMEOUT_S = 30.0
+"""The time limit for events that must happen. Machines can be slow."""
+POLL_INTERVAL_S = 0.05
+STABLE_LEADER = ("--election-timeout-ms", "2000-3000")
+"""Options for tests in which a busy machine must not cause an election."""
+PORTS = range(30_000, 32_768)
+"""Above the ports of `LocalCluster`, and below those that systems assign to clients.
+
+Otherwise one of them could get the port of a replica that is not running.
+"""
+RESERVED_PORTS = len(PORTS) // (4 * max(2, int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))))
+"""How many of its latest ports a process keeps for itself. That leaves room for four runs."""
+_NEXT_PORTS = islice(cycle(PORTS), random.randrange(len(PORTS)), None)
+_RESERVATIONS = Path(tempfile.gettempdir(), f"raftudp-test-ports-{os.getuid()}")
+_reserved: deque[int] = deque()
+
+
+def free_ports(count: int, kind: socket.SocketKind = socket.SOCK_DGRAM) -> list[int]:
+    """Unused ports of the loopback address, by default for UDP. The next calls get other ones, also
+    in other processes: a port looks unused until its server has started, and while that is stopped.
+    """
+    ports = islice(_NEXT_PORTS, len(PORTS))
+    # The probe binds the port for a moment, so it must not touch a port of another process.
+    found = list(islice((port for port in ports if _reserve(port) and is_free(port, kind)), count))
+    assert len(set(found)) == count, "not enough ports are free"
+    return found
+
+
+@cache
+def _reservations() -> int:
+    return os.open(_RESERVATIONS, os.O_CREAT | os.O_WRONLY, 0o600)
+
+
+def _reserve(port: int) -> bool:
+    """Lock the port's byte in a file that all runs share. False if another process has the lock."""
+    try:
+        fcntl.lockf(_reservations(), fcntl.LOCK_EX | fcntl.LOCK_NB, 1, port)
+    except (BlockingIOError, PermissionError):
+        return False
+    _reserved.append(port)
+    if len(_reserved) > RESERVED_PORTS:
+        fcntl.lockf(_reservations(), fcntl.LOCK_UN, 1, _reserved.popleft())
+    return True
+
+
+def is_free(port: int, kind: socket.SocketKind = socket.SOCK_DGRAM) -> bool:
+    """Whether this port of the loopback address is unused."""
+    with socket.socket(socket.AF_INET, kind) as one:
+        try:
+            one.bind(("127.0.0.1", port))
+        except OSError:
+            return False
+    return True
+
+
+class RealCluster:
+    """Replicas `ss-0`, `ss-1`, ... as processes of `raftudp serve`.
+
+    With `drawn_faults`, all messages pass a relay.
+    """
+
+    def __init__(
+        self,
+        directory: Path,
+        replicas: int,
+        drawn_faults: DrawnFaults | None = None,
+        options: Sequence[str] = (),
+        disks: Mapping[str, Path] | None = None,
+        host: str = "127.0.0.1",
+    ) -> None:
+        """`disks`: the data directories of the replicas that have one. `host`: their address."""
+        self._host = host
+        self.directory = directory
+        self._disks = {} if disks is None else disks
+        self.environment: dict[str, str] = {}
+        """Additional environment variables for replicas that are started from now on."""
+        self.sources: dict[str, Path] = {}
+        """The source folder of each replica that runs another version of raftudp."""
+        self._options = options
+        self.names = [f"ss-{i}" for i in range(replicas)]
+        """The first members. `add` starts further replicas."""
+        ports = free_ports(2 * replicas)
+        self._ports = dict(zip(self.names, ports, strict=False))
+        public = ports[replicas:] if drawn_faults is not None else ports
+        self.addresses = {
+            name: f"{host}:{port}" for name, port in zip(self.names, public, strict=False)
+        }
+        self.http = dict(zip(self.names, free_ports(replicas, socket.SOCK_STREAM), strict=True))
+        """The HTTP port of each replica on the loopback address."""
+        self.key_file = directory / "key"
+        self.key_file.write_text(secrets.token_hex(32) + "\n")
+        self.key_file.chmod(0o600)
+        self.marker = FileMarker(self.marker_file)
+        self._weather = drawn_faults
+        self._relay: subprocess.Popen[bytes] | None = None
+        self._processes: dict[str, subprocess.Popen[bytes]] = {}
+        self.started_s: dict[str, float] = {}
+        """The last start of each process in seconds since the epoch, as in the logs."""
+
+    def __enter__(self) -> RealCluster:
+        try:
+            if self._weather is not None:
+                self._start_relay(self._weather)
+            for name in self.names:
+                self.start(name)
+            with self.client() as client:
+                self._create(client)
+                if self._relay is None:  # the creation needs only a majority
+                    wait_until(
+                        lambda: all(
+                            report.answer and report.answer.state == "ready"
+                            for report in client.status()
+                        )
+                    )
+        except BaseException:
+            self.end()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.end()
+
+    def _create(self, client: Client) -> None:
+        """The version of the first replica creates the cluster, and writes the marker."""
+        if (source := self.sources.get(self.names[0])) is None:
+            servers = list(self.addresses.items())
+            create_cluster(servers, self.marker, Steps(client), CommandSettings(CREATION_S))
+            return
+        command = [sys.executable, "-m", "raftudp", "init", "--servers", self.servers]
+        command += ["--marker", str(self.marker_file), "--key-file", str(self.key_file)]
+        subprocess.run(command, cwd=source, env=clean_environment(), timeout=CREATION_S, check=True)
+
+    def _start_relay(self, drawn_faults: DrawnFaults) -> None:
+        public = [int(address.rpartition(":")[2]) for address in self.addresses.values()]
+        ports = dict(zip(public, self._ports.values(), strict=True))
+        self._relay = subprocess.Popen(
+            [
+                sys.executable,
+                "-m",
+                "tests.suites.integration.relay",
+                RelayConfiguration(ports, drawn_faults).to_json(),
+            ],
+            stdin=subprocess.PIPE,
+            cwd=ROOT,
+        )
+
+    def blow(self, drawn_faults: DrawnFaults) -> None:
+        """Change the faults of the relay."""
+        assert self._relay is not None and self._relay.stdin is not None, "there is no relay"
+        self._relay.stdin.write(json.dumps(asdict(drawn_faults)).encode() + b"\n")
+        self._relay.stdin.flush()
+
+    @property
+    def servers(self) -> str:
+        """All replicas, in the format of `--servers`."""
+        return ",".join(f"{name}={address}" for name, address in self.addresses.items())
+
+    @property
+    def marker_file(self) -> Path:
+        """The value for `--marker`."""
+        return self.directory / "marker"
+
+    def add(self, name: str) -> None:
+        """Start a replica that the others do not know yet. This is not possible with a relay."""
+        assert self._relay is None, "the relay has ports for the first members only"
+        (port,), (http,) = free_ports(1), free_ports(1, socket.SOCK_STREAM)
+        self._ports[name], self.http[name] = port, http
+        self.addresses[name] = f"{self._host}:{port}"
+        self.names.append(name)
+        self.start(name)
+
+    def start(self, name: str, servers: str | None = None) -> None:
+        """Start a replica's process. It has the data of its disk, if there is one.
+
+        `servers`: the value of `--servers`, if not all replicas.
+        """
+        disk = self._disks.get(name)
+        options = [*self._options, *([] if disk is None else ["--data-directory", str(disk)])]
+        self.started_s[name] = time.time()
+        with (self.directory / f"{name}.log").open("ab") as log:
+            self._processes[name] = subprocess.Popen(
+                [
+                    *(sys.executable, "-m", "raftudp", "serve", "--name", name),
+                    *("--listen", f"{self._host}:{self._ports[name]}", "--servers"),
+                    *(servers or self.servers, "--marker", str(self.marker_file)),
+                    *("--key-file", str(self.key_file), "--log-format", "json"),
+                    *("--http", f"127.0.0.1:{self.http[name]}", *options),
+                ],
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                cwd=self.sources.get(name),  # where `-m` looks first
+                env={**replica_environment(), **self.environment},
+                # as with `raftudp up`: the kernel shares the processors out by session
+                start_new_session=True,
+            )
+
+    def kill(self, name: str) -> None:
+        """Kill the process with `kill -9`. Its memory is lost."""
+        process = self._processes.pop(name)
+        process.send_signal(signal.SIGKILL)
+        process.wait()
+
+    def terminate(self, *names: str) -> None:
+        """Send SIGTERM to all of them at once."""
+        for name in names:
+            self._processes[name].terminate()
+
+    def wait_until_ended(self, name: str) -> int:
+        """Wait until a process that was told to stop has ended. Returns its exit status."""
+        status = self._processes[name].wait(TIMEOUT_S)
+        del self._processes[name]
+        return status
+
+    def process(self, name: str) -> subprocess.Popen[bytes]:
+        """The running process of a replica."""
+        return self._processes[name]
+
+    def client(self, **settings: object) -> Client:
+        """A client of this cluster."""
+        addresses = list(self.addresses.values())
+        return Client(addresses, key_file=self.key_file, **settings)  # type: ignore[arg-type]  # the options are passed on
+
+    def client_of(self, name: str, **settings: object) -> Client:
+        """A client that knows only this replica."""
+        return Client([self.addresses[name]], key_file=self.key_file, **settings)  # type: ignore[arg-type]  # the options are passed on
+
+    def leader(self, client: Client) -> str:
+        """Wait for a leader, and return its name."""
+        for _ in until_timeout():
+            for report in client.status():
+                answer = report.answer
+                if answer and answer.role == "leader" and answer.name in self._processes:
+                    return answer.name
+        raise AssertionError("no leader")
+
+    def log(self, name: str) -> str:
+        """The log of a replica, from all its processes."""
+        return (self.directory / f"{name}.log").read_text()
+
+    def lines(self, name: str, event: str) -> list[dict[str, Any]]:
+        """The log lines with this event."""
+        logged = [line for line in self.log(name).splitlines(keepends=True) if line.startswith("{")]
+        told = [json.loads(line) for line in logged if line.endswith("\n")]
+        return [line for line in told if line["event"] == event]
+
+    def life(self, name: str, event: str) -> list[dict[str, Any]]:
+        """The log lines with this event, from the latest instance of the process that was started
+        last.
+        """
+        began = self.lines(name, "incarnation")[-1:]
+        mine = [one["incarnation"] for one in began if time_s(one) >= self.started_s[name]]
+        return [line for line in self.lines(name, event) if line["incarnation"] in mine]
+
+    def became_voter(self, name: str) -> dict[str, Any] | None:
+        """The log line with which the latest instance of a replica became a member."""
+        for line in self.life(name, "membership_in_force"):
+            if line["slots"].get(name) == line["incarnation"]:
+                return line
+        return None
+
+    def end(self) -> None:
+        """Kill everything at once.
+
+        With SIGTERM, each replica would wait for the others to return.
+        """
+        for process in self._processes.values():
+            process.kill()
+        for process in self._processes.values():
+            process.wait()
+        self._processes.clear()
+        if self._relay is not None:
+            self._relay.kill()
+            self._relay.communicate()
+            self._relay = None
+
+
+def clean_environment() -> dict[str, str]:
+    """The environment of this process without settings of replicas."""
+    return {
+        name: value
+        for name, value in os.environ.items()
+        if not name.startswith("RAFTUDP_") or name == native.VARIABLE
+    }
+
+
+def replica_environment() -> dict[str, str]:
+    """The environment of a replica that must end with this process, even if this one is killed.
+
+    Start the replica from a thread that keeps running, because its end would end the replica too.
+    """
+    return {**clean_environment(), PARENT_VARIABLE: str(os.getpid())}
+
+
+def time_s(line: dict[str, Any]) -> float:
+    """The time of a log line in seconds since the epoch."""
+    return datetime.fromisoformat(line["timestamp"]).timestamp()
+
+
+def until_timeout(
+    interval_s: float = POLL_INTERVAL_S, timeout_s: float = TIMEOUT_S
+) -> Iterator[None]:
+    """Repeat until the caller stops the loop or the time limit is reached."""
+    deadline = time.monotonic() + timeout_s
+    while time.monotonic() < deadline:
+        yield
+        time.sleep(interval_s)
+
+
+def wait_until(condition: Callable[[], object]) -> None:
+    """Wait until the condition holds. Fail after the time limit."""
+    assert any(condition() for _ in until_timeout()), "the condition was never met"
+
+
+CREATION_S = 100.0
+"""How long the creation of a cluster may take where messages are lost."""
+
+# The former names, for tests that still use them.
+patiently = until_timeout

@@ -1,0 +1,101 @@
+"""Programs with the application key, on real replicas."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from raftudp import Client, LocalCluster, NotDone
+from tests.suites.integration.released_version import released_source
+from tests.suites.integration.replicas import TIMEOUT_S, clean_environment
+
+REFUSED = "application key does not allow"
+
+
+def python(*arguments: object, cwd: Path) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
+        [sys.executable, *map(str, arguments)],
+        cwd=cwd,
+        env=clean_environment(),
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=TIMEOUT_S,
+    )
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    with LocalCluster() as cluster:
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def key_file(cluster: LocalCluster, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    file = tmp_path_factory.mktemp("application") / "key"
+    arguments = ("keygen", "--application", "--key-file", cluster.key_file, file)
+    assert python("-m", "raftudp", *arguments, cwd=file.parent).returncode == 0
+    assert file.stat().st_mode & 0o077 == 0
+    return file
+
+
+def test_an_application_does_its_work(cluster: LocalCluster, key_file: Path) -> None:
+    """It knows only the leader, and continues when that fails. It sees no key of the system."""
+    with cluster.client(timeout=TIMEOUT_S) as administrator:
+        administrator.put("raftudp/system/hidden", "x")
+    leader = cluster.leader()
+    with Client(cluster.addresses[leader], key_file=key_file, timeout=TIMEOUT_S) as client:
+        with client.lock("job", ttl=60):
+            assert client.transact(put={"large": "x" * 500_000})
+        for call in (client.get, client.delete, lambda key: next(iter(client.watch(key)))):
+            with pytest.raises(NotDone, match=REFUSED):
+                call("raftudp/system/hidden")
+        cluster.kill(leader)
+        assert not list(client.list("raftudp/"))
+        assert client.get("large").value == b"x" * 500_000
+    cluster.start(leader)
+    cluster.wait_until_ready()
+
+
+@pytest.mark.parametrize(
+    "command",
+    ["status", "why", "members", "store ss-0", "stop ss-0", "backup file", "init --marker m"],
+)
+def test_commands_for_administrators_name_the_key(
+    cluster: LocalCluster, key_file: Path, command: str, tmp_path: Path
+) -> None:
+    """They fail, and don't call the servers silent."""
+    servers = ",".join(f"{name}={address}" for name, address in cluster.addresses.items())
+    options = ("--servers", servers, "--key-file", key_file)
+    ended = python("-m", "raftudp", *command.split(), *options, cwd=tmp_path)
+    assert ended.returncode != 0
+    assert REFUSED in " ".join((ended.stdout + ended.stderr).split())
+
+
+@pytest.mark.parametrize(
+    "command", ["keygen --application", "serve --name a --servers a=127.0.0.1:1"]
+)
+def test_it_is_no_cluster_key(key_file: Path, command: str, tmp_path: Path) -> None:
+    """No replica starts with it, and no key is derived from it."""
+    ended = python("-m", "raftudp", *command.split(), "--key-file", key_file, cwd=tmp_path)
+    assert ended.returncode == 2
+    assert "the cluster key is needed" in ended.stdout + ended.stderr
+
+
+def test_released_clients_use_both_keys(cluster: LocalCluster, key_file: Path) -> None:
+    """So programs need no update, and can get their key in any order."""
+    program = """
+import sys, raftudp
+for key_file in sys.argv[2:]:
+    with raftudp.Client(sys.argv[1], key_file=key_file) as client, client.lock("old"):
+        client.put("old", raftudp.__file__)
+        print(client.get("old").value.decode())
+"""
+    source, servers = released_source("0.3.0"), ",".join(cluster.addresses.values())
+    ended = python("-c", program, servers, cluster.key_file, key_file, cwd=source)
+    assert ended.stdout.split() == [str(source / "raftudp" / "__init__.py")] * 2, ended.stderr

@@ -1,0 +1,173 @@
+"""What `lock`, `present` and the leases return: as decorators, with Ctrl-C, without a variable."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from itertools import count
+from typing import Any
+
+import pytest
+
+from raftudp import AsyncClient, Client, ClientError, InvalidRequest, LockHeld
+from tests.client.test_keeper import interrupt_at
+from tests.suites.integration import test_lease_calls
+from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
+from tests.suites.integration.test_lease_calls import LONG_S
+
+cluster = test_lease_calls.cluster
+client = test_lease_calls.client
+BLOCKS: dict[str, Callable[[Any], Any]] = {
+    "lock": lambda client: client.lock("n", ttl=LONG_S),
+    "present": lambda client: client.present("k", "", ttl=LONG_S),
+    "lease": lambda client: client.lease(LONG_S),
+}
+
+
+def is_kept(client: Client) -> bool:
+    return bool(client.holder("n") or client.get("k") or client.leases())
+
+
+@contextmanager
+def dropping_client() -> Iterator[None]:
+    """Wait until it is freed. Its keeper may have the last reference."""
+    with pytest.warns(ResourceWarning, match="never closed") as warned:  # noqa: PT031 (block)
+        yield
+        wait_until(lambda: warned.list)
+
+
+@pytest.fixture
+def without_collector() -> Iterator[None]:
+    gc.disable()
+    yield
+    gc.enable()
+
+
+@pytest.mark.parametrize("name", ["present", "lease"])
+def test_each_call_of_a_decorated_function_has_a_block(client: Client, name: str) -> None:
+    """It ends with the call."""
+    work = BLOCKS[name](client)(is_kept)
+    for _ in range(3):
+        assert work(client) and not is_kept(client)
+
+
+def test_decorated_calls_can_overlap(client: Client) -> None:
+    """Each has a lease of its own, or renews the existing one."""
+    existing = client.grant_lease(LONG_S)
+
+    @client.keep_lease_alive(existing)
+    @client.lease(LONG_S)
+    def leases(depth: int) -> int:
+        return leases(depth - 1) if depth else len(client.leases())
+
+    assert (leases(0), leases(2)) == (2, 4)
+    client.revoke_lease(existing)
+
+
+def test_decorators_work_with_asyncio(cluster: RealCluster, client: Client) -> None:
+    """Wrong arguments are refused where the function is defined."""
+
+    async def main() -> None:
+        async with AsyncClient(cluster.servers, key_file=cluster.key_file) as own:
+
+            @own.keep_lease_alive(existing)
+            @own.lease(LONG_S)
+            @own.present("k", "", ttl=LONG_S)
+            async def work() -> tuple[int, int]:
+                return len(await own.leases()), len(await own.list())
+
+            assert [await work() for _ in range(3)] == [(2, 1)] * 3
+            for one in (own, client):
+                with pytest.raises(InvalidRequest):
+                    one.lease(0)
+
+    existing = client.grant_lease(LONG_S)
+    asyncio.run(main())
+    client.revoke_lease(existing)
+
+
+def test_an_object_is_for_one_block(client: Client) -> None:
+    """A second one is refused, and does not end the first."""
+    with (block := client.lease(LONG_S)) as lease:
+        with pytest.raises(ClientError, match="for each block"), block:
+            pass
+        assert client.leases() == [lease.id]
+
+
+@pytest.mark.parametrize("name", BLOCKS)
+def test_a_dropped_client_ends_with_its_block(
+    cluster: RealCluster, client: Client, name: str, without_collector: None
+) -> None:
+    """Not before, and not only at the next collection of cycles."""
+    threads = {*threading.enumerate()}
+    with dropping_client(), BLOCKS[name](cluster.client(timeout=TIMEOUT_S)):
+        assert is_kept(client)
+    assert not is_kept(client)
+    wait_until(lambda: {*threading.enumerate()} <= threads)
+
+
+def test_a_dropped_client_ends_after_a_refused_lock(
+    cluster: RealCluster, client: Client, without_collector: None
+) -> None:
+    """The error and its traceback must not form a cycle with it."""
+    with (
+        client.lock("n", ttl=LONG_S),
+        dropping_client(),
+        suppress(LockHeld),
+        cluster.client(timeout=TIMEOUT_S).lock("n", wait=False),
+    ):
+        pytest.fail("the lock is taken")
+
+
+@pytest.mark.parametrize("name", BLOCKS)
+def test_ctrl_c_at_any_step_of_the_end(client: Client, name: str, without_collector: None) -> None:
+    """Also while the traceback is kept, as at Python's prompt."""
+    for step in count():
+        try:
+            with BLOCKS[name](client):
+                interrupt_at(step)
+            sys.setprofile(None)
+            break
+        except KeyboardInterrupt:
+            wait_until(lambda: not is_kept(client))
+    assert step > 5
+
+
+def test_a_lock_without_a_with_statement_stays(client: Client) -> None:
+    """Only the end of a `with` statement may replace the call of `__exit__`."""
+
+    def enter() -> object:
+        leave = lock.__exit__
+        lock.__enter__()
+        return leave
+
+    lock = client.lock("n", ttl=LONG_S)
+    for begin in (enter, lambda: ExitStack().enter_context(lock)):
+        begin()
+        assert hasattr(lock, "__exit__") and client.holder("n")
+        lock.__exit__(None, None, None)
+
+
+def test_a_collected_generator_has_its_lock_to_the_end(
+    client: Client, without_collector: None
+) -> None:
+    """The collector clears weak references before it closes the generator."""
+
+    def work(_cycle: object) -> Iterator[None]:
+        with client.lock("n", ttl=LONG_S):
+            try:
+                yield
+            finally:
+                seen.append(is_kept(client))
+
+    seen: list[bool] = []
+    cycle: list[Iterator[None]] = []
+    cycle.append(work(cycle))
+    next(cycle[0])
+    del cycle
+    gc.collect()
+    assert seen == [True] and not is_kept(client)

@@ -1,0 +1,223 @@
+"""Each program of the manual works as it is, with other addresses and another key file."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+
+import pytest
+
+from raftudp import Client, LocalCluster
+from raftudp.common.connection import recorded
+from tests.suites.integration.replicas import ROOT, TIMEOUT_S, clean_environment, until_timeout
+
+pytestmark = pytest.mark.timeout(300)
+PROGRAM = re.compile(r"^```python\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+MANUAL = {
+    program: page
+    for page in sorted({ROOT / "README.md", *ROOT.glob("raftudp/**/*.md"), *ROOT.glob("*/*.md")})
+    if page.stem != "recipes"  # test_recipes.py runs these
+    for program in PROGRAM.findall(page.read_text())
+}
+TESTED_ELSEWHERE = {
+    "Usage: python transfers.py": "tests/suites/integration/test_example.py",
+    "client.watch(": "tests/suites/integration/test_watches.py",
+    "class Bank": "tests/suites/integration/test_own_machines.py",
+    'client.ask("alice")': "tests/suites/integration/test_own_machines.py",
+}
+"""Programs, each recognised by a text that no other one has."""
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    """One cluster for all programs. `Client()` finds it as that of `raftudp up`."""
+    with LocalCluster() as running:
+        servers = ",".join(running.addresses.values())
+        with recorded(servers, running.key_file, running.marker_file):
+            yield running
+
+
+def adapted(program: str, cluster: LocalCluster) -> str:
+    """The program with the addresses and the key file of this cluster."""
+    for number, address in enumerate(cluster.addresses.values()):
+        program = program.replace(f"127.0.0.1:600{number}", address)
+    return re.sub(r'key_file="[^"]*"', lambda _: f"key_file={str(cluster.key_file)!r}", program)
+
+
+def ended(program: str) -> list[str]:
+    """Run a program to its end, and return the lines that it prints."""
+    done = subprocess.run(
+        [sys.executable, "-c", program],
+        capture_output=True,
+        text=True,
+        env=clean_environment(),
+        timeout=4 * TIMEOUT_S,
+        check=False,
+    )
+    assert (done.stderr, done.returncode) == ("", 0)
+    return done.stdout.splitlines()
+
+
+def value(client: Client, key: str) -> str | None:
+    """The value of a key as text."""
+    item = client.get(key)
+    return None if item is None else item.value.decode()
+
+
+def first_steps(program: str, client: Client) -> None:
+    """The program of the README."""
+    assert ended(program) == ["b'blue'"]
+    assert client.get("colour") is None
+
+
+def calls(program: str, client: Client) -> None:
+    """The first program of the client's page."""
+    shown, listed = ended(program)
+    assert shown.startswith("b'1' ")
+    assert "b'2'" in listed
+    assert client.get("a") is None
+
+
+def transaction(program: str, client: Client) -> None:
+    """The second run finds other values, and says so."""
+    client.transact(put={"alice": "100", "bob": "0"})
+    assert ended(program) == []
+    assert (value(client, "alice"), value(client, "bob")) == ("70", "30")
+    assert ended(program) == ["another client changed one of them"]
+    assert (value(client, "alice"), value(client, "transfers")) == ("70", "2")
+
+
+def time_to_live(program: str, client: Client) -> None:
+    """The program renews its key, and ends when the key was deleted."""
+    process = subprocess.Popen(
+        [sys.executable, "-c", program.replace("sleep(10)", "sleep(0.1)")], env=clean_environment()
+    )
+    try:
+        for _ in until_timeout():
+            if (left_s := client.lifetime("workers/7")) is not None:
+                break
+        assert 0 < left_s <= 36
+        client.delete("workers/7")
+        assert process.wait(TIMEOUT_S) == 0
+    finally:
+        process.kill()
+        process.wait()
+
+
+def earlier_revision(program: str, client: Client) -> None:
+    """The old value, and then the numbers of the new one."""
+    client.delete("colour")
+    old, numbers = ended(program)
+    assert "value=b'red'" in old and numbers.endswith(" 2 0")
+    client.delete("colour")
+
+
+def expected_revision(program: str, _: Client) -> None:
+    """A revision matches only until the key changes, and can still be read."""
+    first, second, old = ended(program)
+    assert (first, second) == ("True", "False") and "value=b'10'" in old
+
+
+def lease(program: str, client: Client) -> None:
+    """The keys have the lease, and end with the block."""
+    assert ended(program) == ["(b'workers/7/address', b'workers/7/state')"]
+    assert client.list("workers/") == []
+
+
+def kept_lease(program: str, client: Client) -> None:
+    """The lease outlives the block and the client."""
+    assert ended(program) == []
+    item = client.get("workers/8")
+    assert item is not None
+    client.revoke_lease(item.lease)
+
+
+def names(program: str, _: Client) -> None:
+    """No value is printed."""
+    assert ended(program) == ["[b'images/logo']"]
+
+
+def lock(program: str, client: Client) -> None:
+    """All reports have the token of one holder, and the lock is free afterwards."""
+    assert ended(program) == []
+    reports = {item.value for item in client.list("reports/")}
+    assert len(client.list("reports/")) == 100
+    assert len(reports) == 1
+    assert client.holder("nightly") is None
+
+
+def stopped_holder(program: str, client: Client) -> None:
+    """SIGTERM releases the lock."""
+    with subprocess.Popen([sys.executable, "-c", program], env=clean_environment()) as process:
+        try:
+            assert any(client.get("reports/latest") for _ in until_timeout())
+        finally:
+            process.terminate()
+    assert process.returncode == 0 and client.holder("nightly") is None
+    client.delete("reports/latest")
+
+
+def comparison(program: str, _: Client) -> None:
+    """All replicas hold the same data."""
+    assert ended(program) == ["True ()"]
+
+
+def mirror(program: str, client: Client) -> None:
+    """The setting, and how old it is at most."""
+    client.put("settings/level", "debug")
+    (line,) = ended(program)
+    level, age = line.split()
+    assert level == "b'debug'"
+    assert float(age) < TIMEOUT_S
+
+
+def own_cluster(program: str, _: Client) -> None:
+    """The value survives the leader."""
+    (line,) = ended(program)
+    assert "value=b'red'" in line
+
+
+CHECKS: dict[str, Callable[[str, Client], None]] = {
+    'client.compare_and_set("colour", "red", "blue")': first_steps,
+    'client.compare_and_set("a", "1", "2")': calls,
+    'expect={"alice": "100", "bob": "0"}': transaction,
+    'client.put("workers/7", "10.0.0.7", ttl=30)': time_to_live,
+    "revision=before.revision": earlier_revision,
+    "revision=first": expected_revision,
+    '"ready", lease=lease)': lease,
+    "keep_lease=True, must_exist=True)": lease,
+    "client.keep_lease_alive(": kept_lease,
+    'client.lock("nightly", ttl=10, timeout=60)': lock,
+    "threading.Thread(target=work": stopped_holder,
+    "client.compare()": comparison,
+    "client.list_names(": names,
+    'client.mirror("settings/") as settings:': mirror,
+    "cluster.kill(cluster.leader())": own_cluster,
+}
+"""What a program must do, each recognised as above."""
+
+
+def test_each_program_of_the_manual_is_tested() -> None:
+    """A new program needs a check here or in another file."""
+    for program, page in MANUAL.items():
+        known = [text for text in (*CHECKS, *TESTED_ELSEWHERE) if text in program]
+        assert len(known) == 1, f"{page.relative_to(ROOT)}: {known}\n{program}"
+    for text, file in TESTED_ELSEWHERE.items():
+        assert any(text in program for program in MANUAL)
+        assert (ROOT / file).exists()
+
+
+@pytest.mark.parametrize("text", CHECKS)
+def test_a_program_of_the_manual_does_what_the_page_says(text: str, cluster: LocalCluster) -> None:
+    """It ends without an error, and its effect is checked."""
+    (program,) = [program for program in MANUAL if text in program]
+    with cluster.client(timeout=TIMEOUT_S) as client:
+        CHECKS[text](adapted(program, cluster), client)
+
+
+def test_the_addresses_of_a_cluster_are_those_of_a_client(cluster: LocalCluster) -> None:
+    """`addresses` has names too, and `Client` accepts it as it is."""
+    with Client(cluster.addresses, key_file=cluster.key_file, timeout=TIMEOUT_S) as client:
+        assert client.put("a", "1").revision

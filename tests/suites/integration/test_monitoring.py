@@ -1,0 +1,133 @@
+"""The metrics of real replicas warn before an outage."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import socket
+import subprocess
+import urllib.request
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import pytest
+
+from raftudp.administration.administrative_command import CommandSettings
+from raftudp.administration.backup import back_up
+from raftudp.administration.backup_places import InMemory
+from raftudp.client.steps import Steps
+from raftudp.errors import BackupError
+from tests.suites.integration.replicas import (
+    ROOT,
+    STABLE_LEADER,
+    TIMEOUT_S,
+    RealCluster,
+    free_ports,
+    wait_until,
+)
+
+LAST_BACKUP = "raftudp_last_backup_timestamp_seconds"
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
+    """Three replicas with disks."""
+    directory = tmp_path_factory.mktemp("monitored")
+    disks = {f"ss-{number}": directory / f"data-{number}" for number in range(3)}
+    with RealCluster(directory, 3, options=STABLE_LEADER, disks=disks) as running:
+        yield running
+
+
+def metrics(cluster: RealCluster, name: str) -> dict[str, float]:
+    """All samples of a replica, by their name with labels."""
+    url = f"http://127.0.0.1:{cluster.http[name]}/metrics"
+    with urllib.request.urlopen(url, timeout=TIMEOUT_S) as page:
+        lines = [line.rpartition(" ") for line in page.read().decode().splitlines()]
+    return {sample: float(value) for sample, _, value in lines if not sample.startswith("#")}
+
+
+class FullDisk(InMemory):
+    """Takes all blocks, and fails when they are to become durable."""
+
+    def finish(self) -> None:
+        raise OSError(28, "No space left on device")
+
+
+def test_only_a_backup_that_was_saved_counts(cluster: RealCluster, tmp_path: Path) -> None:
+    """The replica has sent all of both. Each write is a sync of its disk."""
+    syncs = "raftudp_disk_sync_duration_seconds_count"
+    with cluster.client() as client:
+        leader = cluster.leader(client)
+        with pytest.raises(BackupError, match="No space left"):
+            back_up(Steps(client), FullDisk("full"), CommandSettings())
+        before = metrics(cluster, leader)[syncs]
+        client.put("after", "the failed backup")
+        wait_until(lambda: metrics(cluster, leader)["raftudp_keys"] == 1)
+        wait_until(lambda: metrics(cluster, leader)[syncs] > before)
+        assert LAST_BACKUP not in metrics(cluster, leader)
+        back_up(Steps(client), tmp_path / "backup", CommandSettings())
+    wait_until(lambda: metrics(cluster, leader).get(LAST_BACKUP, 0) > cluster.started_s[leader] - 1)
+
+
+def test_the_leader_reports_a_dead_member(cluster: RealCluster) -> None:
+    """No failure is tolerated any more, and the member's silence and lag have its name."""
+    with cluster.client() as client:
+        leader = cluster.leader(client)
+        dead, other = (name for name in cluster.names if name != leader)
+        wait_until(lambda: metrics(cluster, leader).get("raftudp_failures_tolerated") == 1)
+        assert "raftudp_failures_tolerated" not in metrics(cluster, other)
+        cluster.kill(dead)
+        client.put("missed", "yes")
+    wait_until(lambda: metrics(cluster, leader)["raftudp_failures_tolerated"] == 0)
+    seen = metrics(cluster, leader)
+    assert seen[f'raftudp_peer_last_contact_seconds{{peer="{dead}"}}'] >= 2
+    assert seen[f'raftudp_peer_lag_entries{{peer="{dead}"}}'] >= 1
+
+
+@contextmanager
+def prometheus(cluster: RealCluster, rules: str) -> Iterator[Callable[[], dict[str, str]]]:
+    """A Prometheus for this cluster. Gives a function for the summaries of the alerts that fire."""
+    (port,) = free_ports(1, socket.SOCK_STREAM)
+    targets = [f"127.0.0.1:{each}" for each in cluster.http.values()]
+    settings = {
+        "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
+        "rule_files": ["alerts.yaml"],
+        "scrape_configs": [{"job_name": "store", "static_configs": [{"targets": targets}]}],
+    }
+    (cluster.directory / "alerts.yaml").write_text(rules)
+    (cluster.directory / "prometheus.yaml").write_text(json.dumps(settings))
+
+    def firing() -> dict[str, str]:
+        url, alerts = f"http://127.0.0.1:{port}/api/v1/alerts", []
+        with suppress(OSError), urllib.request.urlopen(url, timeout=TIMEOUT_S) as page:
+            alerts = [one for one in json.load(page)["data"]["alerts"] if one["state"] == "firing"]
+        return {one["labels"]["alertname"]: one["annotations"]["summary"] for one in alerts}
+
+    words = ["prometheus", "--config.file=prometheus.yaml", "--storage.tsdb.path=prometheus"]
+    words += [f"--web.listen-address=127.0.0.1:{port}", "--log.level=error"]
+    with subprocess.Popen(words, cwd=cluster.directory) as process:
+        try:
+            yield firing
+        finally:
+            process.kill()
+
+
+@pytest.mark.skipif(shutil.which("prometheus") is None, reason="prometheus is not installed")
+def test_an_alert_names_a_dead_replica(tmp_path: Path) -> None:
+    """In a real Prometheus, with the alerts of the chart. Here they do not wait for minutes."""
+    rules = re.sub(r" *for: .*\n", "", (ROOT / "deploy/chart/monitoring/alerts.yaml").read_text())
+    with (
+        RealCluster(tmp_path, 3, options=STABLE_LEADER) as three,
+        prometheus(three, rules) as firing,
+    ):
+        with three.client() as client:
+            dead = min({*three.names} - {three.leader(client)})
+        three.kill(dead)
+        expected = {
+            "RaftudpMemberDown": f"{dead} of store does not answer the leader.",
+            "RaftudpNoFailureTolerated": "The next failure stops store.",
+        }
+        wait_until(lambda: "RaftudpNoFailureTolerated" in firing())
+        wait_until(lambda: firing() == expected)

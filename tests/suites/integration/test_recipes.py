@@ -1,0 +1,439 @@
+"""The programs of raftudp/docs/recipes.md run as they are printed, with the real libraries."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+import shlex
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from datetime import UTC, datetime
+from http.client import HTTPConnection
+from pathlib import Path
+
+import pytest
+
+from raftudp import AsyncClient, Client, InvalidRequest, LocalCluster, LockLost, NoAnswer
+from tests.suites.integration.replicas import ROOT, TIMEOUT_S, until_timeout
+
+pytest_plugins = ["raftudp.testing"]
+
+PAGE = (ROOT / "raftudp/docs/recipes.md").read_text()
+PROGRAMS = dict(re.findall(r"^```python\n# (\S+)\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL))
+COMMANDS = {line.split()[0]: line for line in re.findall(r"```sh\n(.*)\n", PAGE)}
+TTL_S = 5
+"""For keys that must not expire. They are renewed after a third, so a stall of 3 s does no harm."""
+
+
+def wait_until(condition: Callable[[], object]) -> None:
+    assert any(condition() for _ in until_timeout())
+
+
+@contextmanager
+def paused(cluster: LocalCluster) -> Iterator[None]:
+    """No replica answers."""
+    for name in cluster.names:
+        cluster.pause(name)
+    yield
+    for name in cluster.names:
+        cluster.resume(name)
+
+
+class Program(subprocess.Popen[bytes]):
+    """A process whose output goes into a file."""
+
+    def __init__(self, command: str, log: Path) -> None:
+        self._log = log
+        with log.open("ab") as file:
+            super().__init__(
+                shlex.split(command),
+                cwd=log.parent,
+                stdout=file,
+                stderr=file,
+                start_new_session=True,
+            )
+
+    @property
+    def output(self) -> str:
+        return self._log.read_text()
+
+    def expect(self, pattern: str, times: int = 1) -> str:
+        wait_until(lambda: len(re.findall(pattern, self.output)) >= times)
+        return re.findall(pattern, self.output)[-1]
+
+    def stop(self) -> int:
+        self.terminate()
+        return self.wait(TIMEOUT_S)
+
+    def fetch(self) -> bytes:
+        port = int(self.expect(r"http://127.0.0.1:(\d+) "))
+        connection = HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_S)
+        try:
+            connection.request("GET", "/")
+            return connection.getresponse().read()
+        finally:
+            connection.close()
+
+
+Start = Callable[[str], Program]
+
+
+@pytest.fixture
+def client(raftudp_client: Client) -> Client:
+    return raftudp_client
+
+
+@pytest.fixture
+def start(client: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
+    """Starts a command in a folder that has all programs."""
+    monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
+    monkeypatch.setenv("PYTHONUNBUFFERED", "1")
+    monkeypatch.setenv("HOME", str(tmp_path))
+    for name, text in PROGRAMS.items():
+        (tmp_path / name).write_text(text)
+    started: list[Program] = []
+
+    def start(command: str) -> Program:
+        started.append(Program(command, tmp_path / f"{len(started)}.log"))
+        return started[-1]
+
+    yield start
+    for program in started:
+        if program.poll() is None:
+            os.killpg(program.pid, signal.SIGKILL)
+        program.wait()
+        print(program.args, program.output)
+
+
+def test_the_page_needs_no_internal_terms() -> None:
+    """And this file knows each of its programs."""
+    assert not re.findall("(?i)marker|epoch|session", PAGE)
+    assert len(PROGRAMS) == PAGE.count("```python") == 13
+
+
+def test_the_nightly_job_is_repeated_until_it_is_done(
+    start: Start, client: Client, tmp_path: Path
+) -> None:
+    """A failure leaves no record. Then one of three machines makes the report."""
+    report = tmp_path / f"report-{datetime.now(UTC).date()}.txt"
+    report.mkdir()
+    assert start("python nightly.py").wait() == 1
+    assert client.list() == []
+    report.rmdir()
+    machines = [start("python nightly.py") for _ in range(3)]
+    assert [machine.wait() for machine in machines] == [0, 0, 0]
+    assert sum("making the report" in machine.output for machine in machines) == 1
+    assert report.read_text() == "all is well\n"
+    assert len(client.list("nightly/done/")) == 1
+
+
+@pytest.mark.parametrize(
+    ("command", "lock", "sign"),
+    [
+        (COMMANDS["raftudp"], "beat", "Sending due task"),
+        ("python worker.py", "worker", "working"),
+        ("python async_worker.py", "worker", "working"),
+        ("python scheduler.py", "scheduler", "tick"),
+        (COMMANDS["uvicorn"] + " --port 0", "clean-up", "cleaning up"),
+    ],
+    ids=["celery", "worker", "asyncio", "apscheduler", "fastapi"],
+)
+def test_one_of_two_processes_works(
+    start: Start, client: Client, command: str, lock: str, sign: str
+) -> None:
+    """After SIGTERM the lock is released, and the other one takes over."""
+    both = [start(command), start(command)]
+    wait_until(lambda: any(program.output.count(sign) > 1 for program in both))
+    standby, leader = sorted(both, key=lambda program: sign in program.output)
+    assert sign not in standby.output
+    holder = client.holder(lock)
+    assert leader.stop() == (-signal.SIGTERM if "uvicorn" in command else 0)
+    assert client.holder(lock) != holder
+    standby.expect(sign)
+    assert "Traceback" not in leader.output + standby.output
+
+
+def test_fastapi_has_live_settings(start: Start, client: Client) -> None:
+    """A change reaches the running service."""
+    service = start(COMMANDS["uvicorn"] + " --port 0")
+    assert b"hello" in service.fetch()
+    client.put("settings/greeting", "hi")
+    wait_until(lambda: b'"hi"' in service.fetch())
+
+
+@pytest.mark.parametrize(("option", "imports"), [("", 3), ("--preload", 1)])
+def test_one_gunicorn_worker_migrates(start: Start, option: str, imports: int) -> None:
+    """No worker is ready before that."""
+    server = start(f"{COMMANDS['gunicorn']} --bind 127.0.0.1:0 {option}")
+    server.expect("ready", imports)
+    assert server.fetch() == b"hello\n"
+    assert re.findall("migrating|ready", server.output) == ["migrating", *["ready"] * imports]
+
+
+def test_the_job_of_a_dead_worker_is_taken_again(start: Start, client: Client) -> None:
+    """Other jobs are done meanwhile, and one that fails is kept."""
+    assert start("python jobs.py 600 0.01 wrong").wait() == 0
+    first = start("python jobs.py")
+    first.expect("started 600")
+    second = start("python jobs.py")
+    wait_until(lambda: [job.value for job in client.list("jobs/")] == [b"600"])
+    assert [job.value for job in client.list("failed/")] == [b"wrong"]
+    assert re.findall(r"started (\S+)", second.output) == ["0.01", "wrong"]
+    first.kill()
+    second.expect("started 600")
+
+
+def test_a_process_is_listed_while_it_runs(start: Start, client: Client) -> None:
+    """SIGTERM deletes the key."""
+    member = start("python member.py")
+    member.expect("10.0.0.7:8000")
+    assert member.stop() == 0 and client.list() == []
+
+
+def test_a_service_registers_again_after_its_lease_was_lost(start: Start, client: Client) -> None:
+    """Both keys get the new lease, and SIGTERM deletes them."""
+    service = start("python register.py")
+    service.expect("registered")
+    (first,) = {item.lease for item in client.list("services/")}
+    client.revoke_lease(first)
+    service.expect("registered", times=2)
+    http, metrics = client.list("services/")
+    assert http.lease == metrics.lease and http.lease not in {0, first}
+    assert service.stop() == 0 and client.list() == []
+
+
+def test_the_last_good_settings_are_used_without_a_cluster(
+    start: Start, client: Client, raftudp_shared_cluster: LocalCluster
+) -> None:
+    """A bad value is not applied. Changes arrive again when the cluster is back."""
+    client.put("settings/limit", "5")
+    first = start("python settings.py")
+    first.expect("now .*: 5")
+    client.put("settings/limit", "many")
+    first.expect("ValueError")
+    with paused(raftudp_shared_cluster):
+        second = start("python settings.py")
+        second.expect("starting with .*: 5")
+    client.put("settings/limit", "6")
+    first.expect("now .*: 6")
+    second.expect("now .*: 6")
+
+
+def test_the_counter_gives_each_number_once(start: Start) -> None:
+    """Three processes count at the same time."""
+    programs = [start("python counter.py") for _ in range(3)]
+    assert sorted(program.expect(r"visit (\d)") for program in programs) == ["1", "2", "3"]
+
+
+def test_the_shared_cluster_is_emptied_or_replaced(start: Start, tmp_path: Path) -> None:
+    """Four tests need two clusters, because the third one kills a replica."""
+    with (tmp_path / "test_visits.py").open("a") as file:
+        file.write("def test_later(raftudp_client): assert not raftudp_client.list()\n")
+    tests = start("pytest test_visits.py --basetemp runs")
+    assert tests.wait() == 0 and "4 passed" in tests.output
+    assert len([*tmp_path.glob("runs/raftudp[0-9]")]) == 2
+
+
+# ---- failures
+
+
+LEADER = """
+import asyncio, sys, time
+from pathlib import Path
+from raftudp import AsyncClient, Client
+
+ttl, timeout = map(float, sys.argv[1:3])
+
+def work(held):
+    print("started")
+    held.lost.wait()
+    print("stopping")
+    while Path("slow").exists():
+        time.sleep(0.02)
+    held.check()
+
+async def work_async(held):
+    print("started")
+    try:
+        await asyncio.Future()
+    finally:
+        print("stopping")
+        while Path("slow").exists():
+            await asyncio.sleep(0.02)
+
+async def main():
+    async with AsyncClient(timeout=timeout) as client:
+        other = client.run_as_leader("other", lambda held: asyncio.Future(), ttl=ttl)
+        await asyncio.gather(other, client.run_as_leader("async", work_async, ttl=ttl))
+
+if sys.argv[3:]:
+    asyncio.run(main())
+else:
+    with Client(timeout=timeout) as client:
+        client.run_as_leader("sync", work, ttl=ttl)
+print("not reached")
+"""
+FOREVER = "raftudp lock --forever --ttl 2 command -- sh -c 'echo started; exec sleep 600'"
+
+
+def start_leaders(start: Start, *, ttl: float, timeout: float) -> list[Program]:
+    command = f"python -c {shlex.quote(LEADER)} {ttl} {timeout}"
+    leaders = [start(f"{command} {kind}") for kind in ("", "async")]
+    for leader in leaders:
+        leader.expect("started")
+    return leaders
+
+
+def test_leaders_stop_without_a_cluster_and_start_again(
+    start: Start, client: Client, raftudp_shared_cluster: LocalCluster
+) -> None:
+    """The same holds for `raftudp lock --forever`. One that only waits ends on SIGTERM.
+
+    The time to live can be short, because a lock that is lost in a stall is taken again.
+    """
+    command, leaders = start(FOREVER), start_leaders(start, ttl=2, timeout=0.5)
+    command.expect("started")
+    with paused(raftudp_shared_cluster):
+        command.expect("waiting for the lock", 2)
+        for leader in leaders:
+            leader.expect("(?s)stopping.*will try again")
+    for program in (command, *leaders):
+        program.expect("started", 2)
+    for name in ("command", "sync", "async"):
+        client.put(f"raftudp/lock/{name}", "1 another")
+    command.expect("waiting for the lock", 3)
+    assert command.stop() == 128 + signal.SIGTERM
+    for leader in leaders:
+        leader.expect("sync' was lost", 2)
+        assert leader.stop() == 0 and not re.search("Traceback|not reached", leader.output)
+
+
+def test_a_leader_keeps_its_lock_while_it_stops(
+    start: Start, client: Client, tmp_path: Path
+) -> None:
+    """Also if that takes longer than the time to live."""
+    (tmp_path / "slow").touch()
+    leaders = start_leaders(start, ttl=TTL_S, timeout=TIMEOUT_S)
+    for leader in leaders:
+        leader.terminate()
+        leader.expect("stopping")
+    client.put("clock", "", ttl=TTL_S + 0.5)
+    wait_until(lambda: not client.get("clock"))
+    assert client.holder("sync") and client.holder("async")
+    (tmp_path / "slow").unlink()
+    assert [leader.wait() for leader in leaders] == [0, 0]
+    assert client.list() == []
+    assert not any(re.search("Traceback|not reached", leader.output) for leader in leaders)
+
+
+def test_forever_ends_with_its_command(start: Start, client: Client) -> None:
+    """Also with the status that otherwise means a lost lock."""
+    program = start("raftudp lock --forever --quiet once -- sh -c 'exit 125'")
+    assert (program.wait(), program.output, client.list()) == (125, "", [])
+    assert start("raftudp lock --forever --wait 1 once -- true").wait() == 2
+
+
+# ---- the calls
+
+
+def test_run_as_leader_returns_what_its_function_does(client: Client) -> None:
+    """Wrong arguments are refused at once. Closing the client ends the call."""
+    assert client.run_as_leader("a", lambda held: client.holder("a").owner, owner="me") == "me"
+    with pytest.raises(InvalidRequest, match="key"):
+        client.run_as_leader("a", lambda held: client.put("", ""))
+    with client.lock("a", wait=False):
+        for name, function in [("a", lambda: 1), ("a", None), ("a", asyncio.sleep), ("", print)]:
+            with pytest.raises(InvalidRequest):
+                client.run_as_leader(name, function)
+    assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
+    with ThreadPoolExecutor() as pool, Client() as other:
+        calls = [pool.submit(other.run_as_leader, "a", lambda held: held.lost.wait()) for _ in "12"]
+        wait_until(lambda: client.holder("a"))
+    assert [call.result() for call in calls] == [None, None]
+
+
+def test_run_as_leader_refuses_a_function_for_the_other_client(client: Client) -> None:
+    """A lambda hides that it calls an `async def` function, which would never run."""
+
+    async def use() -> None:
+        async with AsyncClient() as other:
+            await other.run_as_leader("a", lambda held: None)
+
+    with pytest.raises(InvalidRequest, match="needs `AsyncClient"):
+        client.run_as_leader("a", lambda held: asyncio.sleep(0))
+    with pytest.raises(InvalidRequest, match="no `async def` function"):
+        asyncio.run(use())
+
+
+def test_a_released_lock_is_not_reported_as_held(client: Client) -> None:
+    """A thread or task that outlives the block must learn that the lock has ended."""
+
+    async def use() -> object:
+        async with AsyncClient() as other:
+            with pytest.raises(InvalidRequest):
+                await other.run_as_leader("a", lambda held: other.put("", ""))
+            async with other.lock("a") as held:
+                return held
+
+    for held in (client.run_as_leader("a", lambda held: held), asyncio.run(use())):
+        assert held.lost.is_set() and not held.left_s
+        with pytest.raises(LockLost, match="released"):
+            held.check()
+
+
+def test_present_renews_its_key(client: Client) -> None:
+    """With both clients, the key does not change, and comes back after a deletion."""
+
+    def outlive_and_return() -> None:
+        first = client.list("here/")
+        client.put("clock", "", ttl=TTL_S)
+        wait_until(lambda: not client.get("clock"))
+        assert len(first) == 2 and client.list("here/") == first
+        for item in first:
+            client.delete(item.key)
+        wait_until(lambda: all(client.lifetime(item.key) for item in first))
+
+    async def main() -> None:
+        async with AsyncClient() as other, other.present("here/async", "a", ttl=TTL_S):
+            await asyncio.to_thread(outlive_and_return)
+
+    with client.present("here/sync", "a", ttl=TTL_S):
+        asyncio.run(main())
+
+
+def test_present_keeps_only_its_own_value(client: Client) -> None:
+    """The value of another client stays after the block."""
+    with client.present("here", "a"):
+        client.put("here", "b")
+    assert client.get("here").value == b"b"
+    for ttl in (0, None, "1"):
+        with pytest.raises(InvalidRequest), client.present("here", "a", ttl=ttl):
+            pass
+
+
+def test_asyncio_has_present_and_mirror(
+    client: Client, raftudp_shared_cluster: LocalCluster
+) -> None:
+    """The mirror starts without a cluster only if it is told to."""
+
+    async def main() -> None:
+        seen: asyncio.Queue[dict[bytes, bytes]] = asyncio.Queue()
+        async with AsyncClient() as other:
+            with paused(raftudp_shared_cluster):
+                mirror = await other.mirror("here", wait=False, on_change=seen.put, timeout=0.2)
+                with pytest.raises(NoAnswer):
+                    await other.mirror(timeout=0.4)
+                with client.mirror(wait=False) as blocking:
+                    assert mirror.age == blocking.age == float("inf")
+            assert await seen.get() == {}
+            async with mirror, other.present("here", "a"):
+                assert await seen.get() == {b"here": b"a"} == mirror
+            assert await other.run_as_leader("a", lambda held: other.list("here")) == []
+            assert await other.run_as_leader("a", lambda held: other.close()) is None
+
+    asyncio.run(main())

@@ -1,0 +1,81 @@
+"""What each release leaves behind opens with this version: disks, marker, backup and export."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from raftudp import RestoreInProgress
+from raftudp.client.restore_requests import RestoreRequests
+from raftudp.feature_level import FLOOR
+from raftudp.store.restores.commands import SwitchRestore
+from tests.suites.integration.cluster_status import wait_for_voters
+from tests.suites.integration.released_program import HOUR_S, LARGE, items
+from tests.suites.integration.released_version import NEW, cluster_of, python_of, run_program, start
+from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
+from tests.suites.released.sources import RELEASES
+
+pytestmark = pytest.mark.timeout(300)
+RAFTUDP = ("-m", "raftudp")
+
+
+@pytest.fixture(scope="module")
+def other(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
+    with RealCluster(tmp_path_factory.mktemp("other"), 1) as cluster:
+        yield cluster
+
+
+def loaded(cluster: RealCluster, *command: object) -> list[tuple[str, str]]:
+    """The keys and values that a command brings into an empty store."""
+    with cluster.client(timeout=TIMEOUT_S) as client:
+        client.delete_prefix("")
+        for lease in client.leases():
+            client.revoke_lease(lease)
+        python_of(NEW, cluster, *RAFTUDP, *command)
+        return [item[:2] for item in items(client)]
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Path) -> None:
+    """A majority is enough, and the last replica follows. All keep their data and identity."""
+    since = RELEASES[: RELEASES.index(release) + 1]
+    backup, export = tmp_path / "backup", tmp_path / "export.jsonl"
+    with cluster_of(release, "disk", tmp_path) as cluster:
+        written = [*map(tuple, run_program(release, cluster, "leave_data"))]
+        python_of(release, cluster, *RAFTUDP, "backup", backup)
+        if "0.4.0" in since:
+            export.write_text(python_of(release, cluster, *RAFTUDP, "export"))
+        with cluster.client(timeout=TIMEOUT_S) as client:
+            before = wait_for_voters(client, *cluster.names)
+            cluster.end()
+            start(cluster, NEW, "ss-0", "ss-1")
+            assert items(client) == written
+            assert client.put("new", "").revision > max(item[2] for item in written)
+            assert "0.3.0" not in since or (client.lifetime("expiring") or 0) > HOUR_S / 2
+            assert client.leases() == ([7] if "0.5.0" in since else [])
+            start(cluster, NEW, "ss-2")
+            for name, now in wait_for_voters(client, *cluster.names).items():
+                assert now.instance_id == before[name].instance_id
+                assert now.cluster == before[name].cluster == cluster.marker.read().cluster
+            assert client.compare().equal
+            wait_until(lambda: client.feature_level().level == FLOOR)
+    pairs = [item[:2] for item in written]
+    assert loaded(other, "restore", backup, "--marker", other.marker_file) == pairs
+    if "0.4.0" in since:
+        assert loaded(other, "import", export, "--yes") == pairs
+
+
+def test_a_snapshot_with_a_pending_restore_opens(tmp_path: Path) -> None:
+    """This version finishes the restore that 0.7.0 has begun."""
+    cluster = cluster_of("0.7.0", "disk", tmp_path, 1)
+    with cluster, cluster.client(timeout=TIMEOUT_S) as client:
+        run_program("0.7.0", cluster, "begin_restore")
+        wait_until(lambda: any((tmp_path / "data-ss-0").glob("snapshot-*[0-9]")))
+        cluster.end()
+        start(cluster, NEW, "ss-0")
+        with pytest.raises(RestoreInProgress):
+            client.put("earlier", "refused")
+        RestoreRequests(client).execute(SwitchRestore(9, 1, 0), timeout=TIMEOUT_S)
+        assert [item[:2] for item in client.list()] == [(b"saved", LARGE)]

@@ -1,0 +1,187 @@
+"""Upgrades of a running cluster: from the previous release and back, and from older ones."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import pytest
+
+from raftudp import Client, NotDone, OutcomeUnknown, Watch
+from raftudp.administration import backup_file
+from raftudp.feature_level import FLOOR
+from tests.suites.integration.cluster_status import wait_for_voters
+from tests.suites.integration.gateway.callers import Http
+from tests.suites.integration.relay import DrawnFaults
+from tests.suites.integration.released_servers import servers_of
+from tests.suites.integration.released_version import (
+    NEW,
+    ReleasedWriter,
+    check_all_understood,
+    cluster_of,
+    python_of,
+    roll,
+    run_program,
+    start,
+    stop,
+)
+from tests.suites.integration.replicas import (
+    STABLE_LEADER,
+    TIMEOUT_S,
+    RealCluster,
+    until_timeout,
+    wait_until,
+)
+from tests.suites.integration.writers import Writers, check_nothing_lost
+from tests.suites.released.sources import PREVIOUS, RELEASES, TOO_OLD
+
+pytestmark = pytest.mark.timeout(600)
+LONG_TIMEOUT_S = 2 * TIMEOUT_S
+RAFTUDP = ("-m", "raftudp")
+FAULTS = DrawnFaults(loss=0.02, doubling=0.02, delay_ms=2)
+
+
+def check_all_done(client: Client, writers: Writers) -> None:
+    """No write was lost, done twice or refused."""
+    assert writers.acknowledged
+    check_nothing_lost(client, writers)
+    assert not any(one.unknown or one.not_done for one in writers.told)
+
+
+def level_of(client: Client) -> int:
+    """A replica reports it only a moment after its start."""
+    return next(level for _ in until_timeout() if (level := client.feature_level().level))
+
+
+def make_leader(cluster: RealCluster, client: Client, name: str) -> None:
+    def leads() -> bool:
+        if cluster.leader(client) == name:
+            return True
+        with suppress(NotDone, OutcomeUnknown):  # another one can win the election
+            client.transfer(name)
+        return False
+
+    wait_until(leads)
+
+
+def use(client: Client, watch: Watch, lease: int) -> None:
+    """A request of each kind, from a client that has known the replica's other version."""
+    revision = client.put("large", value := os.urandom(40_000), lease=lease).revision
+    assert next(watch) == (b"large", value, revision, False)
+    assert client.list("large", revision=revision) == [client.get("large")] != []
+    assert client.renew_lease(lease).ttl == 600 and client.leases() == [lease]
+    with client.lock("job", ttl=600) as held:
+        assert client.holder("job").token == held.token
+
+
+@pytest.mark.parametrize("durability", ["memory", "disk"])
+def test_update_and_back(durability: str, tmp_path: Path) -> None:
+    """Clients of both versions write meanwhile. Datagrams are lost, doubled and reordered. Each
+    version leads as a minority and as a majority, and a leader of each is killed.
+    """
+    cluster = cluster_of(PREVIOUS, durability, tmp_path, drawn_faults=FAULTS)
+    with cluster, cluster.client(timeout=LONG_TIMEOUT_S) as client:
+        wait_for_voters(client, *cluster.names)
+        lease = client.grant_lease(600).id
+        with (
+            ReleasedWriter(PREVIOUS, cluster, client) as released,
+            Writers(client, 2) as writers,
+            client.watch("large", timeout=LONG_TIMEOUT_S) as watch,
+        ):
+            watch.read()
+            for release in (NEW, PREVIOUS):
+                for name in cluster.names:
+                    if name == "ss-1":
+                        make_leader(cluster, client, name)
+                        check_all_understood(cluster)
+                        cluster.kill(name)
+                        start(cluster, release, name)
+                        wait_for_voters(client, *cluster.names)
+                    else:
+                        roll(cluster, client, release, name)
+                    make_leader(cluster, client, name)
+                    use(client, watch, lease)
+                    writers.wait_for_more(30, TIMEOUT_S)
+                    assert client.compare().equal
+                    check_all_understood(cluster)
+        check_all_done(client, writers)
+        check_all_done(client, released.writers)
+
+
+@contextmanager
+def stopped_rollout(release: str, cluster: RealCluster, client: Client) -> Iterator[None]:
+    """During the block, one replica has skipped a release. Then it goes back."""
+    wait_for_voters(client, *cluster.names)
+    stop(cluster, "ss-2")
+    start(cluster, NEW, "ss-2")
+    wait_until(lambda: f"Install version {PREVIOUS}" in cluster.log("ss-2"))
+    run_program(release, cluster, "count")
+    yield
+    assert Http(cluster.http["ss-2"])("GET /readyz").status == 503
+    roll(cluster, client, release, "ss-2")
+
+
+def check_new_commands(release: str, cluster: RealCluster) -> None:
+    """`status`, `why` and `backup` work. Others name the release to install."""
+    assert release in python_of(NEW, cluster, *RAFTUDP, "status", "--json", status=None)
+    assert PREVIOUS in python_of(NEW, cluster, *RAFTUDP, "why", status=None)
+    assert PREVIOUS in python_of(NEW, cluster, *RAFTUDP, "put", "a", "1", status=1)
+    python_of(NEW, cluster, *RAFTUDP, "backup", file := cluster.directory / "backup")
+    assert (b"counter", b"99") in [item[:2] for item in backup_file.items(file)]
+
+
+@pytest.mark.parametrize("durability", ["memory", "disk"])
+def test_a_rollout_that_skips_a_release_stops(durability: str, tmp_path: Path) -> None:
+    """The others serve, and the replica can go back. The way through the previous release works,
+    and nobody has to raise the level. An old program writes all the time.
+    """
+    cluster = cluster_of(TOO_OLD, durability, tmp_path)
+    with cluster, cluster.client(timeout=LONG_TIMEOUT_S) as client:
+        with ReleasedWriter(TOO_OLD, cluster, client) as released:
+            with stopped_rollout(TOO_OLD, cluster, client):
+                if durability == "memory":
+                    with servers_of(NEW, cluster) as servers:
+                        check_new_commands(TOO_OLD, cluster)
+                        assert [one("GET /readyz").status for one in servers] == [503, 503]
+                        assert [one("GET /livez").status for one in servers] == [200, 200]
+            roll(cluster, client, PREVIOUS)
+            assert level_of(client) < FLOOR
+            roll(cluster, client, NEW, "ss-2")
+            wait_until(lambda: Http(cluster.http["ss-2"])("GET /readyz").status == 200)
+            check_all_understood(cluster)
+            roll(cluster, client, NEW, "ss-1", "ss-0")
+            wait_until(lambda: client.feature_level().level == FLOOR)
+        check_all_done(client, released.writers)
+        assert client.compare().equal
+        if durability == "disk":
+            stop(cluster, "ss-2")
+            start(cluster, TOO_OLD, "ss-2")
+            assert cluster.wait_until_ended("ss-2") == 2
+            assert "run the version that wrote it, or a later one" in cluster.log("ss-2")
+
+
+def test_a_rollout_from_the_first_release_stops(tmp_path: Path) -> None:
+    """That release knows no feature levels, and few of the questions."""
+    cluster = cluster_of(RELEASES[0], "memory", tmp_path)
+    with cluster, cluster.client() as client, stopped_rollout(RELEASES[0], cluster, client):
+        check_new_commands(RELEASES[0], cluster)
+
+
+def test_only_a_new_leader_raises_the_level_to_the_floor(tmp_path: Path) -> None:
+    """New clients and followers work below it, with the same revisions."""
+    cluster = cluster_of(PREVIOUS, "disk", tmp_path, options=STABLE_LEADER)
+    with cluster, cluster.client(timeout=LONG_TIMEOUT_S) as client:
+        wait_for_voters(client, *cluster.names)
+        new = min({*cluster.names} - {cluster.leader(client)})
+        roll(cluster, client, NEW, new)
+        with client.watch("large", timeout=LONG_TIMEOUT_S) as watch:
+            watch.read()
+            use(client, watch, client.grant_lease(600).id)
+        wait_until(lambda: client.get("large") in client.store(new).items)
+        assert level_of(client) < FLOOR
+        make_leader(cluster, client, new)
+        wait_until(lambda: client.feature_level().level == FLOOR)
+        assert client.compare().equal
+        check_all_understood(cluster)

@@ -1,0 +1,94 @@
+"""Users derive their own classes from both clients."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from collections.abc import Callable, Iterator
+from typing import Any
+from unittest.mock import patch
+
+import pytest
+
+from raftudp import AsyncClient, Client, Item
+from tests.suites.integration import test_lease_calls
+from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
+
+cluster = test_lease_calls.cluster
+Done = Callable[[Any], Any]
+TAKEN_NAMES = """
+    _abandon _ask_servers _begin _begin_anew _begin_for _cancel _close_link _cluster _complete
+    _directory _end_after_fork _end_calls _fail _finalizer _is_closed _is_ending_locks
+    _is_link_closed _keeper _link _lock_ended _loop _next_turn _open_link _outcomes _own_locks
+    _places _require_open _result_of _results_of _set_timer _start _thread _timeout_s _timer
+    _timer_due_us _timer_ended _turn _wait_while _wake _why_closed
+"""
+"""Never add one: a user's subclass may have it. Begin a new name with `_raftudp_`."""
+
+
+@pytest.fixture
+def done() -> Iterator[Done]:
+    """Returns the result of a call of either client."""
+    with asyncio.Runner() as runner:
+        yield lambda result: runner.run(result) if inspect.iscoroutine(result) else result
+
+
+@pytest.fixture(params=[Client, AsyncClient])
+def own(request: pytest.FixtureRequest, cluster: RealCluster, done: Done) -> Iterator[Any]:
+    class Own(request.param):
+        def __init__(self) -> None:
+            super().__init__(cluster.servers, key_file=cluster.key_file, timeout=TIMEOUT_S)
+
+        def compare_and_set(self, key: str, old: bytes, new: bytes, timeout: float) -> Any:
+            return super().compare_and_set(key, old, new.upper(), timeout=timeout)
+
+    async def create() -> Own:
+        return Own()
+
+    yield (client := done(create()))
+    done(client.close())
+
+
+def test_an_override_needs_only_the_parameters_in_use(own: Any, done: Done) -> None:
+    """`update` passes no option that its caller has not given."""
+    done(own.update("a", lambda _: "b"))
+    assert done(own.get("a")).value == b"B"
+
+
+def test_a_subclass_has_attributes_of_its_own(own: Any, done: Done) -> None:
+    """The client does not mistake them for its own."""
+    own._keys = own._sleep = own._run_slow = own._receivers = own._settle = own._withdraw = None
+    done(own.revoke_lease(done(own.grant_lease(600))))
+    assert done(own.compare()).equal and done(own.explain()).text
+
+
+def test_the_clients_take_no_further_private_names(own: Any) -> None:
+    """Each could break a program."""
+    private = {name for name in dir(own) if name[0] == "_"} - {*TAKEN_NAMES.split()}
+    assert not [name for name in private if not name.startswith(("__", "_raftudp_"))]
+
+
+@pytest.mark.parametrize(
+    ("call", "overridden"),
+    [
+        ("explain", "status"),
+        ("explain", "ask_diagnosis"),
+        ("explain", "ask_history"),
+        ("feature_level", "status"),
+        ("feature_level", "ask_diagnosis"),
+        ("compare", "status"),
+        ("store ss-0", "status"),
+    ],
+)
+def test_reports_use_overridden_methods(own: Any, done: Done, call: str, overridden: str) -> None:
+    """A subclass may cache or filter the answers of servers."""
+    name, *arguments = call.split()
+    with patch.object(own, overridden, wraps=getattr(own, overridden)) as method:
+        done(getattr(own, name)(*arguments))
+    method.assert_called()
+
+
+def test_create_all_uses_an_overridden_change_all(cluster: RealCluster) -> None:
+    """Only `Client` has them."""
+    with cluster.client() as client, patch.object(client, "change_all", return_value=[]):
+        assert not [*client.create_all([Item(b"new", b"", 0)], timeout=TIMEOUT_S)]

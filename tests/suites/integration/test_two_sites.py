@@ -1,0 +1,64 @@
+"""A majority that was declared gone runs again, and can't reach the recovered cluster."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from raftudp import Client, LocalCluster, RaftudpError
+from tests.suites.integration.replicas import until_timeout
+from tests.suites.integration.test_recovery import run_command
+
+
+def test_a_split_is_reported_and_ends_when_the_link_returns(tmp_path: Path) -> None:
+    """The recovered side wins, and the other one keeps its writes in a folder."""
+    with LocalCluster(3, has_disks=True) as cluster:
+        both, addresses, old_site = cluster.client(), cluster.addresses, ("ss-1", "ss-2")
+        both.put("k", "before")
+        cluster.wait_until_ready()
+        try:
+            cluster.partition("ss-0")
+        except RaftudpError as error:
+            pytest.skip(str(error))
+        for name in old_site:
+            cluster.pause(name)
+        marker = shutil.copy(cluster.marker_file, tmp_path)  # the old site does not see this copy
+        servers = ",".join(f"{name}={address}" for name, address in addresses.items())
+        options = f"--servers {servers} --key-file {cluster.key_file} --marker {marker}"
+        recover = (
+            f"raftudp recover {options} --from ss-0 --accept-data-loss --gone ss-1 --gone ss-2"
+        )
+        done = run_command(tmp_path, recover, "--yes", both.cluster_id.hex())
+        print(done.stderr, done.stdout)
+        assert done.returncode == 0, done.stderr
+        for part in (done.stderr + done.stdout).split("recovering from"):
+            assert "Keep ss-1 and ss-2 switched off until they can reach ss-0" in part
+        for name in old_site:
+            cluster.resume(name)
+        with Client([addresses[name] for name in old_site], key_file=cluster.key_file) as old:
+            old.put("k", "old-site", timeout=30)
+            assert old.epoch == 1
+
+        why = run_command(tmp_path, f"raftudp why --check {options}")
+        print(why.stdout, why.stderr)
+        assert why.returncode == 1
+        for text in (why.stdout, run_command(tmp_path, f"raftudp status {options}").stdout):
+            assert "recovered on ss-0" in text and "Stop ss-1 and ss-2 now" in text
+        assert both.explain().cause == "split-brain"
+        both.put("k", "new-site")
+        assert (both.epoch, both.get("k", stale=True).value) == (2, b"new-site")
+
+        cluster.heal()
+        for _ in until_timeout():
+            epochs = [
+                r.answer and r.answer.cluster and r.answer.cluster.epoch for r in both.status()
+            ]
+            if epochs == [2, 2, 2]:
+                break
+        cluster.wait_until_ready()
+        assert both.explain().cause != "split-brain"
+        assert both.get("k").value == b"new-site"
+        folder = next(cluster.directory.rglob("set-aside-*"))
+        assert "old-site" in run_command(tmp_path, f"raftudp inspect {folder} --keys").stdout

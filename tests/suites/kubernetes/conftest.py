@@ -1,0 +1,130 @@
+"""Images and namespaces. Each file has its own namespaces, so files can run at the same time."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import secrets
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext
+
+import pytest
+
+from tests.suites.kubernetes.cluster import REGISTRY, ROOT, TAG, TIMEOUT_S, Cluster, run
+
+BURIAL_INTERVAL_S = 1.0
+LONGEST_FIRST = (
+    *("mistakes", "helm_changes", "volumes", "helm", "operations"),
+    *("upgrades", "changes", "losses", "clients"),
+)
+"""These files run first, so that all workers end at about the same time."""
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Otherwise pytest-xdist orders the files by their number of tests."""
+    config.option.loadscopereorder = False
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """The tests of one file keep their order."""
+    places = {f"test_{name}": place for place, name in enumerate(LONGEST_FIRST)}
+    items.sort(key=lambda item: places.get(item.path.stem, len(places)))
+
+
+def is_old_version() -> bool:
+    """Whether the cluster runs Kubernetes 1.20."""
+    return '"v1.20.' in run("kubectl", "get", "--raw", "/version")
+
+
+@contextmanager
+def burying(cluster: Cluster) -> Iterator[None]:
+    """Remove ended pods in the background: see `Cluster.bury`."""
+    is_over = threading.Event()
+
+    def bury() -> None:
+        while not is_over.wait(BURIAL_INTERVAL_S):
+            cluster.bury()
+
+    thread = threading.Thread(target=bury, name="burying", daemon=True)
+    thread.start()
+    try:
+        yield
+    finally:
+        is_over.set()
+        thread.join()
+
+
+@contextmanager
+def namespace(*, made: bool) -> Iterator[Cluster]:
+    """A new namespace.
+
+    It is created here, or by the command that is tested. At the end its removal is started, and
+    Kubernetes finishes it.
+    """
+    cluster = Cluster(f"raftudp-test-{secrets.token_hex(3)}")
+    if made:
+        run("kubectl", "create", "namespace", cluster.namespace)
+    try:
+        with burying(cluster) if is_old_version() else nullcontext():
+            yield cluster
+    finally:
+        if "RAFTUDP_TEST_KEEP" not in os.environ:
+            cluster.kubectl("delete", "statefulset,deployment", "--all", "--wait=false")
+            run("kubectl", "delete", "namespace", cluster.namespace, "--wait=false")
+
+
+@pytest.fixture(scope="session")
+def images() -> Iterator[None]:
+    """Both images, in the registry."""
+    options = os.environ.get("DOCKER_BUILD_OPTIONS", "").split()
+    places = {name: f"{REGISTRY}/{name}:{TAG}" for name in ("servidor", "cliente")}
+    with (ROOT / "Dockerfile").open() as file:
+        fcntl.flock(file, fcntl.LOCK_EX)  # One process builds, and the others use its layers.
+        for name, place in places.items():
+            run("docker", "build", "--quiet", *options, "--target", name, "--tag", place, ".")
+            run("docker", "push", "--quiet", place)
+    yield
+    run("docker", "image", "rm", "--force", "--no-prune", *places.values())
+
+
+@pytest.fixture(scope="module")
+def cluster(images: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    """Three replicas in a cluster, and the client's pod. Their namespace is removed at the end.
+
+    It has the strictest Pod Security Standard, which Kubernetes enforces since 1.23.
+    """
+    with namespace(made=True) as cluster:
+        standard = "pod-security.kubernetes.io/enforce=restricted"
+        run("kubectl", "label", "namespace", cluster.namespace, standard)
+        layer = tmp_path_factory.mktemp("layer")
+        base = os.path.relpath(ROOT / "deploy" / "base", layer)
+        (layer / "kustomization.yaml").write_text(
+            "apiVersion: kustomize.config.k8s.io/v1beta1\nkind: Kustomization\n"
+            f"resources: [{base}]\nimages:\n"
+            + "".join(
+                f"  - name: localhost:5001/{name}\n    newName: {REGISTRY}/{name}\n"
+                f"    newTag: '{TAG}'\n"
+                for name in ("servidor", "cliente")
+            )
+        )
+        cluster.kubectl("apply", "-k", str(layer))
+        seconds = f"--timeout={TIMEOUT_S:.0f}s"
+        cluster.kubectl("wait", "--for=condition=complete", "job/raftudp-founding", seconds)
+        cluster.kubectl("rollout", "status", "statefulset/ss", seconds)
+        cluster.kubectl("rollout", "status", "deployment/raftudp-http", seconds)
+        cluster.wait_for_output("secret/raftudp-application-key", "get", "secrets", "-o", "name")
+        cluster.kubectl("wait", "--for=condition=Ready", "pod/c1", seconds)
+        cluster.ready_pods()
+        yield cluster
+
+
+@pytest.fixture
+def tell(capsys: pytest.CaptureFixture[str]) -> Callable[[str], None]:
+    """Print a measured value, although pytest captures the output."""
+
+    def say(line: str) -> None:
+        with capsys.disabled():
+            print(line, end="", flush=True)
+
+    return say

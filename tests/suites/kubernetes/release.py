@@ -1,0 +1,70 @@
+"""A cluster that Helm manages."""
+
+from __future__ import annotations
+
+import re
+import shutil
+
+import pytest
+
+from tests.suites.kubernetes.cluster import REGISTRY, ROOT, TAG, TIMEOUT_S, Cluster, run
+
+needs_helm = pytest.mark.skipif(shutil.which("helm") is None, reason="helm is not installed")
+WAIT = ("--wait", f"--timeout={TIMEOUT_S:.0f}s")
+
+
+class Release(Cluster):
+    """A release of the chart. Commands run in its first replica."""
+
+    def __init__(self, namespace: str, release: str) -> None:
+        super().__init__(namespace)
+        self.release = release
+        self.name = f"{release}-raftudp"
+        self.client = f"{self.name}-0"
+        self.label = f"app={self.name}"
+        self.chart = "deploy/chart"
+
+    def install(self, *options: str) -> str:
+        """Install it with small requests, so that many fit on a node. Returns the notes."""
+        values = f"image.repository={REGISTRY}/servidor,image.tag={TAG},resources.requests.cpu=30m"
+        told = self._helm("install", self.chart, "--set", values, *options)
+        return told.partition("NOTES:\n")[2]
+
+    def upgrade(self, *options: str) -> None:
+        """Change some values, and keep the others."""
+        self._helm("upgrade", self.chart, "--reset-then-reuse-values", *options)
+
+    def roll_back(self) -> None:
+        """Go back to the revision before."""
+        self._helm("rollback")
+
+    def uninstall(self) -> None:
+        """Remove it, and wait until the replicas are gone."""
+        self._helm("uninstall")
+        self.wait_for("no replicas", self.pods, lambda pods: not pods)
+
+    def wait_for_rollout(self, count: int = 3) -> None:
+        """Wait until there are so many replicas, and all are up to date and vote."""
+        self.kubectl("rollout", "status", f"sts/{self.name}", f"--timeout={TIMEOUT_S:.0f}s")
+        self.ready_pods(count)
+        self.wait_for_voters(*self.replicas(count))
+
+    def replicas(self, count: int = 3) -> list[str]:
+        """The names of the first replicas."""
+        return [f"{self.name}-{ordinal}" for ordinal in range(count)]
+
+    def key(self) -> str:
+        """The text of the cluster key."""
+        field = "--template={{.data.key | base64decode}}"
+        return self.kubectl("get", "secret", f"{self.name}-key", field)
+
+    def _helm(self, verb: str, *words: str) -> str:
+        return run("helm", verb, "--namespace", self.namespace, self.release, *words)
+
+
+def example(page: str, heading: str, language: str) -> str:
+    """The first block of code in this language after a heading of the manual."""
+    text = (ROOT / page).read_text().partition(f"# {heading}\n")[2]
+    found = re.search(rf"```{language}\n(.*?)```", text, re.DOTALL)
+    assert found, f"{page} has no example below {heading}"
+    return found[1]

@@ -1,0 +1,158 @@
+"""A new cluster, used as the manual says."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable
+
+import pexpect
+import pytest
+
+from tests.suites.kubernetes.cluster import REGISTRY, TAG, THREE, TIMEOUT_S, Cluster, run
+from tests.suites.kubernetes.gateway import forwarded
+
+pytestmark = pytest.mark.timeout(1200)
+PROMPT = "raftudp> "
+BASE = "python:3.15-slim"
+
+
+def test_apply_alone_creates_a_cluster(cluster: Cluster) -> None:
+    """Every pod is Ready, every replica votes, the marker records the creation, and reads and
+    writes work.
+    """
+    pods = cluster.ready_pods()
+    assert not any(pod.restarts for pod in pods.values())
+    seen = cluster.wait_for_voters(*THREE)
+    marker = json.loads(
+        cluster.kubectl("get", "configmap", "raftudp-marker", "-o", "jsonpath={.data.marker}")
+    )
+    assert marker["state"] == "founded"
+    assert {line["cluster_id"] for line in seen.values()} == {marker["cluster_id"]}
+    written, read = cluster.shell("submit write founded yes", "submit read founded")
+    assert (written["outcome"], read["value"]) == ("done", "yes")
+
+
+def test_the_log_has_json_lines_without_data(cluster: Cluster) -> None:
+    """Each line has an event, a level and a time. None has a key or a value."""
+    cluster.shell("submit write never-told unspeakable")
+    for name in cluster.pods():
+        text = cluster.kubectl("logs", name)
+        lines = [json.loads(line) for line in text.splitlines()]
+        assert all({"event", "level", "timestamp", "server"} <= line.keys() for line in lines)
+        assert "started" in {line["event"] for line in lines}
+        assert "unspeakable" not in text
+        assert "never-told" not in text
+
+
+@pytest.mark.parametrize("program", ["raftudp-shell", "sh"])
+def test_a_session_at_a_terminal(cluster: Cluster, program: str) -> None:
+    """With the released name of the shell: sh, cd /usr/local/bin, ./cliente."""
+    words = ["-n", cluster.namespace, "exec", "c1", "-ti", "--", program]
+    with pexpect.spawn("kubectl", words, encoding="utf-8", timeout=TIMEOUT_S) as terminal:
+
+        def type_until(keys: str, pattern: str) -> None:
+            """Completion and `leader` wait only a second for the servers."""
+
+            def output() -> str:
+                terminal.sendline(keys)
+                terminal.expect("\n")
+                terminal.expect(PROMPT)
+                return str(terminal.before)
+
+            cluster.wait_for(pattern, output, lambda told: bool(re.search(pattern, told)))
+
+        if program == "sh":
+            terminal.expect(r"\$ ")
+            terminal.sendline("cd /usr/local/bin")
+            terminal.expect(r"\$ ")
+            terminal.sendline("./cliente")
+        terminal.expect(PROMPT)
+        terminal.sendline("submit write typed 'by hand'")
+        terminal.expect("done: typed")
+        terminal.expect(PROMPT)
+        type_until("lea\t", r"ss-\d is the leader, at ss-\d.ss-service")
+        type_until("submit read typ\t", "by hand")
+        terminal.sendline("exit")
+        if program == "sh":
+            terminal.expect(r"\$ ")
+            terminal.sendline("exit")
+        terminal.expect(pexpect.EOF)
+
+
+def test_curl_works_through_a_forwarded_port(cluster: Cluster) -> None:
+    """It writes, reads, watches and locks. Without the token it can't."""
+    with forwarded(cluster) as gateway:
+        gateway.curl("keys/web/colour", "-X", "PUT", "-d", "red")
+        assert gateway.curl("keys/web/colour") == "red"
+        assert gateway._replace(token="wrong").status("keys/web/colour") == 401
+        token = json.loads(gateway.curl("locks/web?ttl=300", "-X", "POST"))["token"]
+        assert gateway.status("locks/web?ttl=300", "-X", "POST") == 409
+        gateway.curl(f"locks/web?token={token}", "-X", "DELETE")
+        assert json.loads(gateway.curl("locks/web?ttl=1", "-X", "POST"))["token"] > token
+        # This is last: some versions of kubectl stop forwarding when a connection is reset.
+        program, *words = gateway.command("watch?prefix=web/", "--no-buffer", "--include")
+        with pexpect.spawn(program, words, encoding="utf-8", timeout=TIMEOUT_S) as watch:
+            watch.expect("id: ")
+            cluster.shell("put web/colour blue")
+            watch.expect("blue")
+
+
+def test_evictions_take_one_replica_at_a_time(cluster: Cluster) -> None:
+    """`apply -k` alone creates the disruption budget, in the version that the cluster serves.
+
+    It is removed with the StatefulSet.
+    """
+    seconds = f"--timeout={TIMEOUT_S:.0f}s"
+    cluster.kubectl("wait", "--for=condition=complete", "job/raftudp-budget", seconds)
+    told = cluster.kubectl("get", "poddisruptionbudget", "raftudp", "-o", "json")
+    budget = json.loads(told)
+    assert budget["spec"]["maxUnavailable"] == 1
+    assert [owner["name"] for owner in budget["metadata"]["ownerReferences"]] == ["ss"]
+    cluster.wait_for_voters(*THREE)
+    path = "jsonpath={.status.expectedPods} {.status.disruptionsAllowed}"
+    cluster.wait_for(
+        "a budget for three",
+        lambda: cluster.kubectl("get", "poddisruptionbudget", "raftudp", "-o", path),
+        lambda told: told == "3 1",
+    )
+
+
+_START = """
+import json, os, resource, subprocess, sys, time
+began = time.monotonic()
+replica = subprocess.Popen(
+    ["raftudp", "serve", "--name", "ss-0", "--listen", "127.0.0.1:6999", "--http", "127.0.0.1:8999",
+     "--servers", "ss-0=127.0.0.1:6999"],
+    env={name: value for name, value in os.environ.items() if not name.startswith("RAFTUDP_")},
+    stdout=subprocess.PIPE, text=True)
+line = replica.stdout.readline()
+took_s = time.monotonic() - began
+replica.kill()
+replica.wait()
+used = resource.getrusage(resource.RUSAGE_CHILDREN)
+print(json.dumps([json.loads(line)["event"], took_s, used.ru_utime + used.ru_stime]))
+"""
+
+
+def test_a_replica_starts_fast(cluster: Cluster, tell: Callable[[str], None]) -> None:
+    """A second one is started in a replica's pod.
+
+    The test prints the time to its first log line, and the processor time, which should be less
+    than a second.
+    """
+    told = cluster.kubectl("exec", "ss-0", "--", "/opt/raftudp/bin/python", "-c", _START)
+    event, took_s, work_s = json.loads(told)
+    assert event == "started"
+    tell(f" first log line after {took_s:.2f} s, {work_s:.2f} s of the processor's time;")
+
+
+def test_the_images_add_little_to_their_base(images: None, tell: Callable[[str], None]) -> None:
+    """Less than 120 MB each."""
+    sizes = {
+        name: int(run("docker", "image", "inspect", "--format", "{{.Size}}", name))
+        for name in (BASE, f"{REGISTRY}/servidor:{TAG}", f"{REGISTRY}/cliente:{TAG}")
+    }
+    base = sizes.pop(BASE)
+    assert all(size - base < 120_000_000 for size in sizes.values()), sizes
+    tell("".join(f" {name} {(size - base) / 1e6:.0f} MB;" for name, size in sizes.items()))

@@ -1,0 +1,108 @@
+"""A cluster without volumes, under load, while its pods are deleted, replaced and scaled."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from raftudp.diagnosis.own_state import LEADER_MISSED_US
+from tests.suites.integration.replicas import time_s
+from tests.suites.kubernetes.cluster import THREE, Cluster
+from tests.suites.kubernetes.load import Load
+
+pytestmark = pytest.mark.timeout(1200)
+FIVE = (*THREE, "ss-3", "ss-4")
+ROLES = ["follower", "follower", "leader"]
+Tell = Callable[[str], None]
+
+
+def client_restarts(cluster: Cluster) -> str:
+    """How often the client's container was restarted."""
+    path = "jsonpath={.status.containerStatuses[0].restartCount}"
+    return cluster.kubectl("get", "pod", "c1", "-o", path)
+
+
+def early_log(cluster: Cluster, name: str) -> str:
+    """What a replica logged before it could know that another one is silent."""
+    lines = cluster.kubectl("logs", name).splitlines()
+    end_s = time_s(json.loads(lines[0])) + 0.8 * LEADER_MISSED_US / 1e6
+    return "\n".join(line for line in lines if time_s(json.loads(line)) < end_s)
+
+
+def test_a_deleted_pod_returns(cluster: Cluster, tmp_path: Path, tell: Tell) -> None:
+    """A follower, then the leader. Each gets its data back, and the others keep their instances."""
+    with Load(cluster, tmp_path / "deleted") as load:
+        for choose in (cluster.follower, cluster.leader):
+            before, name = cluster.instance_ids(), choose()
+            cluster.delete(name)
+            after = cluster.instance_ids()
+            assert {n for n in THREE if before[n] != after[n]} == {name}
+            assert not re.search(r'"what_to_do": "[Ss]tart ss-', early_log(cluster, name))
+    tell(load.check())
+
+
+def test_two_deleted_at_once_stop_one_after_the_other(
+    cluster: Cluster, tmp_path: Path, tell: Tell
+) -> None:
+    """One of them is the leader. The second one stops only when the first one is a member again."""
+    leader = cluster.leader()
+    other = next(name for name in THREE if name != leader)
+    with Load(cluster, tmp_path / "two") as load:
+        cluster.delete(leader, other)
+    tell(load.check())
+
+
+def test_all_three_deleted_at_once_stop_one_after_the_other(
+    cluster: Cluster, tmp_path: Path, tell: Tell
+) -> None:
+    """No data is lost, although all instances were replaced."""
+    before = cluster.instance_ids()
+    with Load(cluster, tmp_path / "three") as load:
+        cluster.delete(*THREE)
+    after = cluster.instance_ids()
+    assert not set(before.values()) & set(after.values())
+    tell(load.check())
+
+
+def test_a_rolling_update_loses_nothing(cluster: Cluster, tmp_path: Path, tell: Tell) -> None:
+    """Every write is done, every pod is replaced, and no container had to restart."""
+    before, client_before = cluster.ready_pods(), client_restarts(cluster)
+    with Load(cluster, tmp_path / "rollout") as load:
+        cluster.roll()
+    after = cluster.ready_pods()
+    assert all(after[name].uid != before[name].uid for name in THREE)
+    assert not any(pod.restarts for pod in after.values())
+    assert client_restarts(cluster) == client_before
+    tell(load.check())
+
+
+def test_clients_and_replicas_use_the_new_addresses(cluster: Cluster) -> None:
+    """After the pods of the tests above were replaced."""
+    pods = cluster.ready_pods()
+    assert any(len(cluster.addresses[name]) > 1 for name in THREE), cluster.addresses
+    assert not any(pod.restarts for pod in pods.values())
+    assert client_restarts(cluster) == "0"
+
+
+def test_voters_follow_the_scale(cluster: Cluster, tmp_path: Path, tell: Tell) -> None:
+    """Three, five, three. New replicas vote. Removed ones leave the membership, and log why."""
+    with Load(cluster, tmp_path / "scale") as load:
+        cluster.scale(5)
+        cluster.wait_for_voters(*FIVE)
+        cluster.scale(3)
+        cluster.wait_for_voters(*THREE)
+    tell(load.check())
+    members = cluster.leader_status()["membership"]
+    assert {member["name"] for member in members} == set(THREE)
+    # Clients that were started with five replicas still have all five names.
+    servers = ",".join(f"{name}={name}.ss-service:6000" for name in FIVE)
+    told = cluster.wait_for(
+        "an answer of all members",
+        lambda: cluster.in_client("raftudp-shell", "--servers", servers, "-c", "status"),
+        lambda told: sorted(re.findall(r"(?m)^ss-\d +(leader|follower) ", told)) == ROLES,
+    )
+    assert "spelling" not in told

@@ -1,0 +1,91 @@
+"""Mistakes with the number of replicas, and the way from a total loss to the nightly backup."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from raftudp.administration.backup_file import verify
+from tests.suites.kubernetes.cluster import TIMEOUT_S, run
+from tests.suites.kubernetes.conftest import namespace
+from tests.suites.kubernetes.release import Release, needs_helm
+
+pytestmark = [pytest.mark.timeout(1200), needs_helm]
+FIVE = ("--set", "replicaCount=5,gateway.enabled=false")
+
+
+@pytest.fixture
+def release(images: None) -> Iterator[Release]:
+    with namespace(made=True) as found:
+        yield Release(found.namespace, "store")
+
+
+def scale(release: Release, count: int) -> None:
+    """Without Helm, whose checks would see it."""
+    release.kubectl("scale", "statefulset", release.name, f"--replicas={count}")
+    release.wait_for(f"{count} pods", release.pods, lambda pods: len(pods) == count)
+
+
+def wait_for_recorded(release: Release, count: int) -> None:
+    """Wait until the marker has so many members."""
+
+    def members() -> list[object]:
+        field = "jsonpath={.data.marker}"
+        marker = json.loads(release.kubectl("get", "cm", f"{release.name}-marker", "-o", field))
+        return list(marker.get("current_members") or marker["members"])
+
+    release.wait_for(f"{count} members in the marker", members, lambda seen: len(seen) == count)
+
+
+def advice(release: Release, text: str) -> str:
+    """Wait until `status` has this text, and return all of it."""
+    return release.wait_for_output(text, "exec", release.client, "--", "raftudp", "status")
+
+
+def test_a_nightly_backup_is_restored_after_a_total_loss(release: Release, tmp_path: Path) -> None:
+    """The cluster was scaled down before, and its settings still name the pods that have left."""
+    release.install(*FIVE, "--set", "backup.enabled=true,shell.enabled=false")
+    lost = release.wait_for_voters(*release.replicas(5))[release.client]["cluster_id"]
+    release.shell("put saved yes")
+    release.kubectl("create", "job", f"--from=cronjob/{release.name}-backup", "night")
+    scale(release, 3)
+    wait_for_recorded(release, 3)
+    release.kubectl("wait", "--for=condition=complete", "job/night", f"--timeout={TIMEOUT_S:.0f}s")
+    release.kill(*release.replicas())
+    told = advice(release, "--after-total-loss")
+    assert f"{release.name}-3" not in told
+    init = re.findall("kubectl exec .* raftudp init .*", told)[0].replace(" -ti", "")
+    done = release.run_when_answered("sh", "-c", f"{init} --yes {lost}")
+    assert done.returncode == 0, done.stderr
+    (line,) = release.script("backups.sh", "list").splitlines()
+    assert "1 key" in line and line.endswith(f"of the cluster {lost}")
+    release.script("backups.sh", "fetch", line.split()[0], str(tmp_path / "copy"))
+    assert verify(tmp_path / "copy").keys == 1
+    release.script("backups.sh", "restore", "latest")
+    assert release.shell("get saved")[0]["value"] == "yes"
+
+
+def test_members_without_pods_are_reported_and_do_not_end_the_service(release: Release) -> None:
+    """Five members with volumes are scaled to 0, and then to 3."""
+    soon = "extraEnv[0].name=RAFTUDP_STOP_TIMEOUT,extraEnv[0].value=3"
+    release.install(*FIVE, "--set", f"persistence.enabled=true,shell.enabled=false,{soon}")
+    release.wait_for_voters(*release.replicas(5))
+    scale(release, 0)
+    with pytest.raises(AssertionError, match="--set replicaCount=5"):
+        release.upgrade("--set", "replicaCount=3")
+    scale(release, 3)
+    told = advice(release, "tolerates no failure")
+    assert "spelling" not in told
+    before, last = release.ready_pods(), release.replicas()[-1]
+    release.kubectl("delete", "pod", last, "--wait=false")
+    # This event comes after five seconds, so the usual timeout is over.
+    release.wait_for_output("these members have no pods", "describe", "pod", last)
+    release.shell("put served yes")
+    assert release.pods()[last].uid == before[last].uid
+    run("sh", "-c", re.findall("kubectl scale .*", told)[0])
+    release.wait_until_recreated(before, last)
+    release.wait_for_voters(*release.replicas(5))

@@ -1,0 +1,104 @@
+"""A cluster without volumes comes from an older release, with the charts of the real releases."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from raftudp import __version__
+from raftudp.feature_level import FLOOR
+from tests.suites.kubernetes.cluster import REGISTRY, TAG, run
+from tests.suites.kubernetes.conftest import namespace
+from tests.suites.kubernetes.gateway import forwarded
+from tests.suites.kubernetes.release import WAIT, Release, needs_helm
+from tests.suites.released.sources import PREVIOUS, TOO_OLD, unpack, unpack_package
+
+pytestmark = [pytest.mark.timeout(1200), needs_helm]
+DOCKERFILE = f"""
+FROM {REGISTRY}/servidor:{TAG}
+USER 0
+COPY . /released
+RUN python -m compileall -q /released
+ENV PYTHONPATH=/released
+USER 10001:10001
+"""
+"""A release on top of the present image. A build of its own would take minutes."""
+
+
+@pytest.fixture(scope="module")
+def sources(images: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    """A folder for each of two releases, with its chart. Their images are in the registry."""
+    directory = tmp_path_factory.mktemp("releases")
+    places = {version: f"{REGISTRY}/servidor:{TAG}-{version}" for version in (TOO_OLD, PREVIOUS)}
+    for version, place in places.items():
+        (source := directory / version).mkdir()
+        unpack_package(version, source)
+        unpack(version, source, "deploy/chart")
+        (source / "Dockerfile").write_text(DOCKERFILE)
+        run("docker", "build", "--quiet", "--network=none", "--tag", place, str(source))
+        run("docker", "push", "--quiet", place)
+    yield directory
+    run("docker", "image", "rm", "--force", "--no-prune", *places.values())
+
+
+@pytest.fixture(scope="module")
+def release(sources: Path) -> Iterator[Release]:
+    """The tests change it one after the other."""
+    with namespace(made=True) as found:
+        release = Release(found.namespace, "old")
+        release.chart = str(sources / TOO_OLD / "deploy/chart")
+        release.install("--set", f"image.tag={TAG}-{TOO_OLD}", *WAIT)
+        release.shell("put kept yes")
+        yield release
+
+
+def check_runs(release: Release, version: str) -> None:
+    """The rollout ends with this version, and the data is there."""
+    release.wait_for_rollout()
+    for line in release.wait_for_voters(*release.replicas()).values():
+        assert line["version"].startswith(version)
+    assert release.shell("get kept")[0]["value"] == "yes"
+    release.wait_for_ready_count(3)
+
+
+def test_a_rollout_that_skips_a_release_stops_and_goes_back(release: Release) -> None:
+    """Helm refuses it. If it is forced, the other replicas and the old gateway continue."""
+    before, (*others, last) = release.ready_pods(), release.replicas()
+    release.chart = "deploy/chart"
+    with pytest.raises(AssertionError, match=f"Upgrade to {PREVIOUS} first"):
+        release.upgrade("--set", f"image.tag={TAG}")
+    release.upgrade("--set", f"image.tag={TAG},force=true")
+    release.wait_for_output(f"Install version {PREVIOUS}", "describe", "pod", last)
+    release.shell("put meanwhile yes")
+
+    def started_gateways() -> set[tuple[str, bool]]:
+        told = release.kubectl("get", "pods", "-l", f"app={release.name}-http", "-o", "json")
+        return {
+            (pod["spec"]["containers"][0]["image"].rpartition(":")[2], container["ready"])
+            for pod in json.loads(told)["items"]
+            for container in pod["status"].get("containerStatuses", ())
+            if container.get("started")
+        }
+
+    expected = {(f"{TAG}-{TOO_OLD}", True), (TAG, False)}
+    release.wait_for("both gateways", started_gateways, lambda seen: seen == expected)
+    assert release.pods()[last].is_ready is False
+    release.roll_back()
+    check_runs(release, TOO_OLD)
+    assert all(release.pods()[name] == before[name] for name in others)
+
+
+def test_the_way_through_the_previous_release(release: Release, sources: Path) -> None:
+    """Nobody has to raise the feature level."""
+    release.chart = str(sources / PREVIOUS / "deploy/chart")
+    release.upgrade("--set", f"image.tag={TAG}-{PREVIOUS}")
+    check_runs(release, PREVIOUS)
+    release.chart = "deploy/chart"
+    release.upgrade("--set", f"image.tag={TAG}")
+    check_runs(release, __version__)
+    assert release.shell("level")[0]["level"] == FLOOR
+    with forwarded(release, release.name) as gateway:
+        assert gateway.curl("keys/kept") == "yes"

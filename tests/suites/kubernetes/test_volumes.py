@@ -1,0 +1,215 @@
+"""A deployment with volumes, created and removed by the scripts. The data is kept."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+
+from tests.suites.kubernetes.cluster import REGISTRY, TAG, THREE, TIMEOUT_S, Cluster, run
+from tests.suites.kubernetes.conftest import namespace
+from tests.suites.kubernetes.load import Load
+
+pytestmark = pytest.mark.timeout(1200)
+Tell = Callable[[str], None]
+OPTIONS = ("--registry", REGISTRY, "--tag", TAG, "--volumes")
+
+
+def deploy(cluster: Cluster, *further: str) -> str:
+    """The output of `deployCluster.sh`, from the build to the next command."""
+    return cluster.script("deployCluster.sh", *OPTIONS, *further)
+
+
+def data_of(cluster: Cluster, kind: str, name: str) -> dict[str, str]:
+    """The data of a ConfigMap or Secret. Empty if it does not exist."""
+    text = cluster.kubectl("get", kind, name, "-o", "json", "--ignore-not-found")
+    found: dict[str, Any] = json.loads(text or "{}")
+    return dict(found.get("data") or {})
+
+
+def wait_until_gone(cluster: Cluster, kinds: str) -> None:
+    """Wait until the deleted objects have ended."""
+    cluster.wait_for(
+        f"no {kinds}", lambda: cluster.kubectl("get", kinds, "-o", "name"), lambda told: not told
+    )
+
+
+@pytest.fixture(scope="module")
+def durable(images: None) -> Iterator[Cluster]:
+    """A deployment by the script, which also creates the namespace."""
+    with namespace(made=False) as cluster:
+        told = deploy(cluster)
+        assert told == f"next: kubectl exec -n {cluster.namespace} c1 -ti -- raftudp-shell\n"
+        yield cluster
+
+
+def test_every_replica_has_a_volume(durable: Cluster) -> None:
+    """5Gi of the default storage class, bound. The replica reports that its data is on disk."""
+    claims = json.loads(durable.kubectl("get", "persistentvolumeclaims", "-o", "json"))["items"]
+    classes = json.loads(durable.kubectl("get", "storageclasses", "-o", "json"))["items"]
+    is_default = "storageclass.kubernetes.io/is-default-class"
+    (default,) = (
+        each["metadata"]["name"]
+        for each in classes
+        if (each["metadata"].get("annotations") or {}).get(is_default) == "true"
+    )
+    assert {claim["metadata"]["name"] for claim in claims} == {f"raft-{name}" for name in THREE}
+    for claim in claims:
+        assert claim["status"]["phase"] == "Bound"
+        assert claim["spec"]["storageClassName"] == default
+        assert claim["spec"]["resources"]["requests"]["storage"] == "5Gi"
+    seen = durable.wait_for_voters(*THREE)
+    assert {line["durability"] for line in seen.values()} == {"disk"}
+
+
+def test_deployed_again_nothing_changes(durable: Cluster) -> None:
+    """Key, marker, pods and data are the same, with and without a build.
+
+    The script prints the same next command.
+    """
+    durable.shell("submit write deployed once")
+    before = (
+        durable.ready_pods(),
+        durable.instance_ids(),
+        data_of(durable, "secret", "raftudp-key"),
+        data_of(durable, "configmap", "raftudp-marker"),
+    )
+    for options in ((), ("--no-build",)):
+        durable.wait_for_ready_count(3)
+        assert deploy(durable, *options).startswith("next: kubectl exec")
+    after = (
+        durable.pods(),
+        durable.instance_ids(),
+        data_of(durable, "secret", "raftudp-key"),
+        data_of(durable, "configmap", "raftudp-marker"),
+    )
+    assert after == before
+    (read,) = durable.shell("submit read deployed")
+    assert read["value"] == "once"
+
+
+def test_the_script_waits_for_the_new_container_of_the_client(durable: Cluster) -> None:
+    """The pod stays Ready while its container is replaced. A hook makes that slow.
+
+    The user's files in /tmp are kept.
+    """
+    rendered = yaml.safe_load_all(deploy(durable, "--render", "-"))
+    (pod,) = (each for each in rendered if each["kind"] == "Pod")
+    slow = {"exec": {"command": ["sh", "-c", "[ ! -e /tmp/kept ] || sleep 15"]}}
+    pod["spec"]["containers"][0]["lifecycle"] = {"postStart": slow}
+    durable.kubectl("delete", "pod", "c1")
+    durable.kubectl("create", "-f", "-", text=json.dumps(pod))
+    durable.kubectl("wait", "--for=condition=Ready", "pod/c1", f"--timeout={TIMEOUT_S:.0f}s")
+    durable.kubectl("exec", "c1", "--", "touch", "/tmp/kept")
+    durable.wait_for_ready_count(3)
+    deploy(durable, "--no-build")  # this names the image by its digest
+    restarts = "jsonpath={.status.containerStatuses[0].restartCount}"
+    assert durable.kubectl("get", "pod", "c1", "-o", restarts) == "1"
+    durable.kubectl("exec", "c1", "--", "rm", "/tmp/kept")
+
+
+def test_the_api_server_accepts_the_single_file(durable: Cluster, tmp_path: Path) -> None:
+    """All its objects, except a policy for which it may be too old."""
+    rendered = tmp_path / "all.yaml"
+    served = run("kubectl", "api-versions").split()
+    with namespace(made=True) as other:
+        other.script("deployCluster.sh", *OPTIONS, "--render", str(rendered))
+        objects = [one for one in yaml.safe_load_all(rendered.read_text()) if one]
+        known = [one for one in objects if one["apiVersion"] in served]
+        assert {one["kind"] for one in objects if one not in known} <= {"PodDisruptionBudget"}
+        # A pod is refused where its account is not there yet, which a dry run would not make.
+        accounts = [one for one in known if one["kind"] == "ServiceAccount"]
+        other.kubectl("apply", "-f", "-", text=yaml.safe_dump_all(accounts))
+        told = other.kubectl("apply", "--dry-run=server", "-f", "-", text=yaml.safe_dump_all(known))
+        assert told.count("(server dry run)") == len(known) > 10
+        assert not other.pods()
+    assert len(durable.pods()) == len(THREE)
+
+
+def test_a_pod_keeps_its_identity(durable: Cluster, tmp_path: Path, tell: Tell) -> None:
+    """The leader's pod is deleted under load."""
+    before = durable.instance_ids()
+    with Load(durable, tmp_path / "one") as load:
+        durable.delete(durable.leader())
+    assert durable.instance_ids() == before
+    tell(load.check())
+
+
+def test_two_deleted_at_once_keep_their_identities(
+    durable: Cluster, tmp_path: Path, tell: Tell
+) -> None:
+    """One of them is the leader, under load.
+
+    The second one stops only when the first one is a member again.
+    """
+    before, leader = durable.instance_ids(), durable.leader()
+    other = next(name for name in THREE if name != leader)
+    with Load(durable, tmp_path / "two") as load:
+        durable.delete(leader, other)
+    assert durable.instance_ids() == before
+    tell(load.check())
+
+
+def test_all_three_killed_at_once_come_back_with_the_data(
+    durable: Cluster, tmp_path: Path, tell: Tell
+) -> None:
+    """Under load.
+
+    Each continues as the same instance, without an administrator. Requests from that time are
+    answered later.
+    """
+    before, pods = durable.instance_ids(), durable.ready_pods()
+    with Load(durable, tmp_path / "three") as load:
+        durable.kill(*THREE)
+        durable.wait_until_replaced(pods, *THREE)
+    assert durable.instance_ids() == before
+    tell(load.check())
+
+
+def test_a_rolling_update_keeps_identities(durable: Cluster, tmp_path: Path, tell: Tell) -> None:
+    """Under load. Every pod is replaced."""
+    pods, before = durable.ready_pods(), durable.instance_ids()
+    with Load(durable, tmp_path / "rollout") as load:
+        durable.roll()
+    assert durable.instance_ids() == before
+    assert not {pod.uid for pod in pods.values()} & {pod.uid for pod in durable.pods().values()}
+    tell(load.check())
+
+
+def test_a_cluster_can_be_scaled_to_zero_and_back(durable: Cluster) -> None:
+    """A deployment in the meantime does not start it."""
+    before = durable.instance_ids()
+    durable.shell("submit write slept well")
+    durable.scale(0)
+    told = deploy(durable, "--no-build")
+    assert told == f"next: kubectl scale -n {durable.namespace} statefulset ss --replicas=3\n"
+    assert not durable.pods()
+    durable.scale(3)
+    assert durable.instance_ids() == before
+    (read,) = durable.shell("submit read slept")
+    assert read["value"] == "well"
+
+
+def test_a_removed_deployment_keeps_its_data_until_it_is_purged(durable: Cluster) -> None:
+    """`undeploy.sh` keeps the volumes, the key and the marker.
+
+    With --purge it removes them too. Both can be run twice.
+    """
+    before = durable.instance_ids()
+    durable.shell("submit write removed no")
+    for _ in range(2):
+        durable.script("undeploy.sh")
+        wait_until_gone(durable, "all")
+    deploy(durable, "--no-build")
+    assert durable.instance_ids() == before
+    (read,) = durable.shell("submit read removed")
+    assert read["value"] == "no"
+    for _ in range(2):
+        durable.script("undeploy.sh", "--purge")
+        assert not data_of(durable, "configmap", "raftudp-marker")
+        assert not data_of(durable, "secret", "raftudp-key")
+        wait_until_gone(durable, "all,persistentvolumeclaims")

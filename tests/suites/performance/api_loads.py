@@ -1,0 +1,291 @@
+"""Loads for a server with etcd's API: by etcd's load generator, and those that it can't make."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from itertools import cycle
+from typing import Any, NamedTuple, TypeVar
+
+import uvloop
+
+from raftudp.etcd.protocol.messages import pb
+from raftudp.limits import ETCD_OPERATIONS_MAXIMUM
+from tests.suites.performance.etcd_members import etcd_generator
+from tests.suites.performance.measuring import AbsentError, children_s, processor_s
+from tests.suites.performance.sides import TIMEOUT_S, output_of
+from tests.suites.performance.stress.grpc_client import (
+    Call,
+    CallError,
+    Connection,
+    connect,
+    encoded,
+)
+
+T = TypeVar("T")
+
+VALUE = b"v" * 64
+KEYS = 10_000
+CALLERS = 64
+OBJECT = b"v" * 2_000
+"""About the size of a pod, as Kubernetes stores it."""
+WARM_UP_S = 0.2
+WATCHES, WATCH_STREAMS = 1_000, 10
+LARGE_VALUE = b"v" * 100_000
+REPEATS_PER_S, REPEATS_MAXIMUM = 3, 20
+"""How often a load with watches is repeated. The kernel counts processor time in steps of 10 ms."""
+
+
+@dataclass(eq=False)
+class Target:
+    """One running system."""
+
+    grpc_port: Callable[[], int]
+    """This is asked before each measurement, because etcd's leader can change."""
+    http_port: Callable[[], int]
+    http_request: Callable[[str, bytes], bytes]
+    """The bytes of a request, from PUT or GET and a key."""
+    servers: list[int]
+    """The processes in front of the replicas. etcd has none."""
+    replicas: list[int]
+    keys: int = 0
+    """How many keys `fill` has written."""
+
+
+class Result(NamedTuple):
+    """The rate of calls, and the processor time of one."""
+
+    rate_per_s: float
+    server_s: float
+    replicas_s: float
+    generator_s: float
+
+    @property
+    def total_s(self) -> float:
+        return self.server_s + self.replicas_s
+
+
+class Meter:
+    """Measures the time, and the processor time of a system, from its creation on."""
+
+    def __init__(self, target: Target) -> None:
+        self._target = target
+        self._start = self._read()
+
+    def _read(self) -> tuple[float, ...]:
+        used_s = map(processor_s, (self._target.servers, self._target.replicas))
+        return time.monotonic(), *used_s, time.process_time() + children_s()
+
+    def result(self, calls: int) -> Result:
+        if not calls:
+            raise AbsentError("no call was answered in time: give more --seconds")
+        readings = zip(self._start, self._read(), strict=True)
+        took_s, *used_s = (end - start for start, end in readings)
+        return Result(calls / took_s, *(each / calls for each in used_s))
+
+
+class Generated:
+    """A load by etcd's generator. That needs a number of calls, which the last rate decides."""
+
+    def __init__(self, words: Sequence[str], clients: int, connections: int) -> None:
+        self._words = [f"--clients={clients}", f"--conns={connections}", *words]
+        self._clients = clients
+        self._rates: dict[Target, float] = {}
+
+    def __call__(self, target: Target, seconds: float) -> Result:
+        if target not in self._rates:  # these runs are also the warm-up
+            self._run(target, self._clients)
+            self._run(target, round(self._rates[target] * min(seconds, WARM_UP_S)))
+        return self._run(target, round(self._rates[target] * seconds))
+
+    def _run(self, target: Target, calls: int) -> Result:
+        calls = max(calls, 2 * self._clients)
+        command = [etcd_generator(), f"--endpoints=127.0.0.1:{target.grpc_port()}", *self._words]
+        meter = Meter(target)
+        told = output_of([*command, f"--total={calls}"])
+        if errors := told.partition("Error distribution:")[2]:
+            raise AbsentError(f"calls of the load generator failed: {' '.join(errors.split())}")
+        # Its own rate is without the time to start and to connect.
+        self._rates[target] = float(re.findall(r"Requests/sec:\s+(\S+)", told)[-1])
+        return meter.result(calls)._replace(rate_per_s=self._rates[target])
+
+
+def key(number: int) -> bytes:
+    return b"filled/%09d" % number
+
+
+def run(load: Coroutine[Any, Any, T]) -> T:
+    """Run a load to its end. Raises AbsentError."""
+    try:
+        return uvloop.run(asyncio.wait_for(load, TIMEOUT_S))
+    except (CallError, TimeoutError) as error:
+        raise AbsentError(f"a call failed: {error!r}") from None
+
+
+@asynccontextmanager
+async def _connections(target: Target, count: int) -> AsyncIterator[list[Connection]]:
+    port = target.grpc_port()
+    connections = [await connect([port]) for _ in range(count)]
+    try:
+        yield connections
+    finally:
+        for connection in connections:
+            connection.close()
+
+
+def fill(target: Target, keys: int) -> None:
+    """Write the first so many keys, if they are missing."""
+    starts = iter(range(target.keys, keys, ETCD_OPERATIONS_MAXIMUM))
+
+    async def write(connection: Connection) -> None:
+        for start in starts:
+            numbers = range(start, min(start + ETCD_OPERATIONS_MAXIMUM, keys))
+            puts = [{"request_put": {"key": key(number), "value": VALUE}} for number in numbers]
+            await connection.ask("KV/Txn", pb.TxnRequest(success=puts))
+
+    async def load() -> None:
+        async with _connections(target, 4) as connections:
+            await asyncio.gather(*map(write, connections))
+
+    if target.keys < keys:
+        run(load())
+        target.keys = keys
+
+
+def _by_callers(
+    target: Target, seconds: float, call: Callable[[int, Connection], Awaitable[bool]]
+) -> Result:
+    """Each caller has a number and a connection. `call` returns whether it counts."""
+
+    async def repeat(number: int, connection: Connection, until_s: float) -> int:
+        calls = 0
+        while time.monotonic() < until_s:
+            calls += await call(number, connection)
+        return calls
+
+    async def call_for(connections: Sequence[Connection], duration_s: float) -> int:
+        until_s = time.monotonic() + duration_s
+        return sum(await asyncio.gather(*(repeat(*one, until_s) for one in enumerate(connections))))
+
+    async def load() -> Result:
+        async with _connections(target, CALLERS) as connections:
+            await call_for(connections, WARM_UP_S)
+            meter = Meter(target)
+            return meter.result(await call_for(connections, seconds))
+
+    return run(load())
+
+
+def read_keys(target: Target, seconds: float) -> Result:
+    """No two callers read the same key at the same time."""
+    requests = cycle([pb.RangeRequest(key=key(number)) for number in range(KEYS)])
+
+    async def read(_number: int, connection: Connection) -> bool:
+        response = await connection.ask("KV/Range", next(requests))
+        assert response.count == 1
+        return True
+
+    return _by_callers(target, seconds, read)
+
+
+def kubernetes_update(name: bytes, revision: int, value: bytes) -> Any:
+    """Write the key if it still has this revision, or else read it."""
+    return pb.TxnRequest(
+        compare=[{"key": name, "target": "MOD", "result": "EQUAL", "mod_revision": revision}],
+        success=[{"request_put": {"key": name, "value": value}}],
+        failure=[{"request_range": {"key": name}}],
+    )
+
+
+def update_objects(target: Target, seconds: float) -> Result:
+    """Each caller has its own key. Only its first comparison, in the warm-up, may fail."""
+    names = [b"/registry/pods/default/pod-%02d" % number for number in range(CALLERS)]
+    requests = [kubernetes_update(name, 0, OBJECT) for name in names]
+
+    async def update(number: int, connection: Connection) -> bool:
+        response = await connection.ask("KV/Txn", requests[number])
+        comparison = requests[number].compare[0]
+        if response.succeeded:
+            comparison.mod_revision = response.header.revision
+        else:
+            assert comparison.mod_revision == 0
+            comparison.mod_revision = response.responses[0].response_range.kvs[0].mod_revision
+        return response.succeeded
+
+    return _by_callers(target, seconds, update)
+
+
+class WatchStream:
+    """One call of `Watch`."""
+
+    def __init__(self, connection: Connection) -> None:
+        self._connection = connection
+        self._received: asyncio.Queue[bytes | str | None] = asyncio.Queue()
+        self._call = Call(self._received.put_nowait, self._received.put_nowait)
+        connection.open("Watch/Watch", self._call)
+
+    async def _receive(self) -> Any:
+        if not isinstance(message := await self._received.get(), bytes):
+            raise CallError(f"the stream of watches has ended: {message}")
+        response = pb.WatchResponse.FromString(message)
+        if response.canceled:
+            raise CallError(f"a watch was cancelled: {response.cancel_reason}")
+        return response
+
+    async def create(self, keys: Sequence[bytes]) -> None:
+        """One watch after the other, as Go's client does it."""
+        for watched in keys:
+            request = pb.WatchRequest(create_request={"key": watched})
+            self._connection.send(self._call, encoded(request))
+            response = await self._receive()
+            assert response.created
+
+    async def receive_events(self, count: int) -> None:
+        while count > 0:
+            count -= len((await self._receive()).events)
+
+
+def _repeats(seconds: float) -> int:
+    return min(max(1, round(REPEATS_PER_S * seconds)), REPEATS_MAXIMUM)
+
+
+async def _create(streams: Sequence[WatchStream], keys: Sequence[bytes]) -> None:
+    shares = (keys[place :: len(streams)] for place in range(len(streams)))
+    await asyncio.gather(*map(WatchStream.create, streams, shares))
+
+
+def create_watches(target: Target, seconds: float) -> Result:
+    """A call is the creation of 1,000 watches of different keys."""
+
+    async def load() -> Result:
+        repeats = _repeats(seconds)
+        async with _connections(target, WATCH_STREAMS) as connections:
+            streams = [*map(WatchStream, connections)]
+            meter = Meter(target)
+            await _create(streams, [key(number) for number in range(repeats * WATCHES)])
+            return meter.result(repeats)
+
+    return run(load())
+
+
+def put_to_watchers(target: Target, seconds: float) -> Result:
+    """A call is one large put, until all watches have its event."""
+
+    async def load() -> Result:
+        repeats = _repeats(seconds)
+        async with _connections(target, 1 + WATCH_STREAMS) as (writer, *connections):
+            streams = [*map(WatchStream, connections)]
+            await _create(streams, [b"watched"] * WATCHES)
+            meter = Meter(target)
+            for _ in range(repeats):
+                await asyncio.gather(
+                    writer.ask("KV/Put", pb.PutRequest(key=b"watched", value=LARGE_VALUE)),
+                    *(stream.receive_events(WATCHES // WATCH_STREAMS) for stream in streams),
+                )
+            return meter.result(repeats)
+
+    return run(load())

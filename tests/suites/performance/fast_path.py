@@ -1,0 +1,42 @@
+"""Measures the processor time of a client with and without its fast path.
+
+Run it with `python -m tests.suites.performance.fast_path`.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from statistics import median
+from unittest.mock import patch
+
+from raftudp import LocalCluster
+from raftudp.client.session import fast_path
+
+CALLS = 300
+ROUNDS = 9
+
+
+def microseconds(call: Callable[[], object]) -> float:
+    """The processor time of one call, in all threads of this process."""
+    began = time.process_time()
+    for _ in range(CALLS):
+        call()
+    return (time.process_time() - began) / CALLS * 1e6
+
+
+def compare(name: str, call: Callable[[], object]) -> None:
+    """Take turns, so that other load affects both in the same way."""
+    fast, ordinary = [], []
+    for _ in range(ROUNDS):
+        fast.append(microseconds(call))
+        with patch.object(fast_path, "_may_take", lambda *_: False):
+            ordinary.append(microseconds(call))
+    ratio = median(ordinary) / median(fast)
+    print(f"{name}: fast {median(fast):.0f} µs, ordinary {median(ordinary):.0f} µs ({ratio:.2f})")
+
+
+if __name__ == "__main__":
+    with LocalCluster(1) as cluster, cluster.client() as client:
+        compare("put", lambda: client.put("a", "1"))
+        compare("get", lambda: client.get("a"))

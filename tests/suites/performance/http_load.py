@@ -1,0 +1,79 @@
+"""The load for the HTTP gateway and for etcd's JSON gateway. `etcd_api` compares them."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import json
+from collections.abc import Callable
+from itertools import cycle
+
+import httptools
+
+from tests.suites.performance.api_loads import KEYS, VALUE, WARM_UP_S, Meter, Result, Target, run
+from tests.suites.performance.measuring import AbsentError
+
+
+class Load(asyncio.Protocol):
+    """One connection. It sends a request when it has the answer to the last one."""
+
+    def __init__(self, next_request: Callable[[], bytes], statuses: list[int]) -> None:
+        self._next_request = next_request
+        self._statuses = statuses
+        self._parser = httptools.HttpResponseParser(self)
+
+    def connection_made(self, transport: asyncio.Transport) -> None:
+        self._transport = transport
+        transport.write(self._next_request())
+
+    def data_received(self, data: bytes) -> None:
+        self._parser.feed_data(data)
+
+    def on_message_complete(self) -> None:
+        self._statuses.append(self._parser.get_status_code())
+        self._transport.write(self._next_request())
+
+
+def http_load(method: str, connections: int, target: Target, seconds: float) -> Result:
+    """PUTs of many keys, or GETs of one."""
+    keys = [b"benchmark-%06d" % number for number in range(KEYS if method == "PUT" else 1)]
+    requests = cycle([target.http_request(method, key) for key in keys])
+    port = target.http_port()
+    statuses: list[int] = []
+
+    async def load() -> Result:
+        connect = asyncio.get_running_loop().create_connection
+        opened = [
+            await connect(lambda: Load(requests.__next__, statuses), "127.0.0.1", port)
+            for _ in range(connections)
+        ]
+        try:
+            await asyncio.sleep(WARM_UP_S)
+            meter, before = Meter(target), len(statuses)
+            await asyncio.sleep(seconds)
+            return meter.result(len(statuses) - before)
+        finally:
+            for transport, _ in opened:
+                transport.close()
+
+    result = run(load())
+    if set(statuses) != {200}:
+        raise AbsentError(f"{method} was answered with the statuses {sorted(set(statuses))}")
+    return result
+
+
+def _request(line: str, header: str, body: bytes) -> bytes:
+    head = f"{line} HTTP/1.1\r\nHost: localhost\r\n{header}\r\nContent-Length: {len(body)}\r\n\r\n"
+    return head.encode() + body
+
+
+def etcd_request(method: str, key: bytes) -> bytes:
+    fields = {"key": key, "value": VALUE} if method == "PUT" else {"key": key}
+    body = json.dumps({name: base64.b64encode(data).decode() for name, data in fields.items()})
+    path = "/v3/kv/put" if method == "PUT" else "/v3/kv/range"
+    return _request(f"POST {path}", "Content-Type: application/json", body.encode())
+
+
+def gateway_request(token: str, method: str, key: bytes) -> bytes:
+    line, body = f"{method} /v1/keys/{key.decode()}", VALUE if method == "PUT" else b""
+    return _request(line, f"Authorization: Bearer {token}", body)

@@ -1,0 +1,209 @@
+"""The programs that run on the test hosts. Each prints its results as lines of JSON.
+
+Usage: `python -m tests.suites.performance.links.tasks NAME JSON`, with the arguments in one object.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import select
+import socket
+import sys
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, suppress
+from itertools import count
+from pathlib import Path
+from typing import Any, TypeAlias
+
+from raftudp import AsyncClient, Client, ClientError
+from raftudp.client.steps import Steps
+
+TIMEOUT_S = 60.0
+TCP_PORT = 5001
+CHUNK = bytes(256 * 1024)
+FILL_VALUE_BYTES = 10_000
+SMALL_VALUE = "v" * 64
+
+Task: TypeAlias = Iterator[object]
+Place: TypeAlias = dict[str, Any]
+"""The arguments of a client: `servers` and `key_file`."""
+
+
+def leader(place: Place) -> Task:
+    """Wait until all replicas are ready. The result is the leader's place in `servers`."""
+    with Client(**place) as client:
+        while True:
+            answers = {one.server: one.answer for one in client.status() if one.answer}
+            ready = [one for one, answer in answers.items() if answer.state == "ready"]
+            leaders = [one for one in ready if answers[one].role == "leader"]
+            if leaders and len(ready) == len(place["servers"]):
+                yield place["servers"].index(leaders[0])
+                return
+            time.sleep(0.05)
+
+
+def ready(place: Place, server: str) -> Task:
+    """Report the start of this program, and then the time at which a replica is ready."""
+    with Client(**place) as client:
+        yield "started"
+        while True:
+            (report,) = client.ask_status([server], timeout=0.05).values()
+            if not isinstance(report, ClientError) and report.answer.state == "ready":
+                yield time.monotonic()
+                return
+            time.sleep(0.02)
+
+
+def fill(place: Place, size_bytes: int, value_bytes: int = FILL_VALUE_BYTES) -> Task:
+    """Write so much data."""
+
+    async def write(client: AsyncClient, numbers: Iterator[int]) -> None:
+        for number in numbers:
+            await client.put(f"fill-{number:08}", os.urandom(value_bytes))
+
+    async def run() -> None:
+        numbers = iter(range(size_bytes // value_bytes))
+        async with AsyncClient(**place, timeout=TIMEOUT_S) as client:
+            await asyncio.gather(*(write(client, numbers) for _ in range(640_000 // value_bytes)))
+
+    asyncio.run(run())
+    yield "done"
+
+
+def writes(place: Place, value_bytes: int, outstanding: int, warm_s: float, seconds: float) -> Task:
+    """The writes per second, after the time to warm up."""
+    value, durations = os.urandom(value_bytes), []
+
+    async def write(client: AsyncClient, key: str, start_s: float) -> None:
+        while (began_s := time.monotonic()) < start_s + seconds:
+            await client.put(key, value)
+            if time.monotonic() >= start_s:
+                durations.append(time.monotonic() - began_s)
+
+    async def run() -> None:
+        async with AsyncClient(**place, timeout=TIMEOUT_S) as client:
+            await client.put("first", "")
+            start_s = time.monotonic() + warm_s
+            await asyncio.gather(*(write(client, f"key-{n}", start_s) for n in range(outstanding)))
+
+    asyncio.run(run())
+    # Little's law. Counting would depend on where the time ends between two bursts of answers.
+    yield outstanding * len(durations) / sum(durations)
+
+
+def put_and_get(place: Place, value_bytes: int) -> Task:
+    """The time of one write, and that of one read. The client knows the leader already."""
+    value = os.urandom(value_bytes)
+    with Client(**place, timeout=TIMEOUT_S) as client:
+        client.put("first", "")
+        yield _time_of(lambda: client.put("large", value))
+        yield _time_of(lambda: client.get("large"))
+
+
+def backup(place: Place, file: str) -> Task:
+    """The time of a backup. The client knows the leader already."""
+    from raftudp.administration.administrative_command import CommandSettings
+    from raftudp.administration.backup import back_up
+
+    with Client(**place) as client:
+        client.get("first")
+        yield _time_of(lambda: back_up(Steps(client), Path(file), CommandSettings(TIMEOUT_S)))
+
+
+def list_all(place: Place) -> Task:
+    """The time of a list of all keys. The client knows the leader already."""
+    with Client(**place, timeout=TIMEOUT_S) as client:
+        client.get("first")
+        yield _time_of(client.list)
+
+
+def small_writes(system: str, place: Place, clients: int) -> Task:
+    """Report when all clients are connected. Each then writes one key after the other, from one
+    line of input until the next. The result has the time of each write.
+    """
+    connect = _etcd_writer if system == "etcd" else _raftudp_writer
+
+    def work(write: Callable[[str], object]) -> list[float]:
+        times_s = []
+        for number in count():
+            if select.select([sys.stdin], [], [], 0)[0]:
+                break
+            began_s = time.monotonic()
+            write(f"key-{number % 1000}")
+            times_s.append(time.monotonic() - began_s)
+        return times_s
+
+    with ExitStack() as stack, ThreadPoolExecutor(clients) as threads:
+        writers = [connect(place, stack) for _ in range(clients)]
+        list(threads.map(lambda write: write("first"), writers))
+        yield "connected"
+        os.read(sys.stdin.fileno(), 1)
+        yield sorted(time_s for times_s in threads.map(work, writers) for time_s in times_s)
+
+
+def _raftudp_writer(place: Place, stack: ExitStack) -> Callable[[str], object]:
+    client = stack.enter_context(Client(**place, timeout=TIMEOUT_S))
+    return lambda key: client.put(key, SMALL_VALUE)
+
+
+def _etcd_writer(place: Place, stack: ExitStack) -> Callable[[str], object]:
+    """A connection of its own to the leader."""
+    import grpc
+
+    from tests.suites.performance.python_program import PUT, field
+
+    options = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0)]
+    channel = stack.enter_context(grpc.insecure_channel(place["leader"], options))
+    put = channel.unary_unary(PUT)
+    return lambda key: put(field(1, key) + field(2, SMALL_VALUE), wait_for_ready=True)
+
+
+def etcd_leader(servers: list[str]) -> Task:
+    """Wait until one of these members leads. The result is its address."""
+    from tests.suites.performance.etcd_members import find_leader
+
+    yield find_leader(servers)
+
+
+def tcp_sender() -> Task:
+    """Send as many bytes as one receiver asks for, with BBR."""
+    with socket.create_server(("", TCP_PORT)) as server:
+        server.setsockopt(socket.IPPROTO_TCP, socket.TCP_CONGESTION, b"bbr")
+        # The usual limit of 4 MiB would be lower than that of a long and fast link.
+        Path("/proc/sys/net/ipv4/tcp_wmem").write_text("4096 16384 134217728")
+        yield "listening"
+        connection, _ = server.accept()
+        with connection, suppress(ConnectionError):
+            left = int(connection.recv(100))
+            while left:
+                left -= connection.send(CHUNK[:left])
+
+
+def tcp_receiver(sender: str, size_bytes: int) -> Task:
+    """The time from the request to the last byte, on a connection that is open already. A line of
+    input ends the download early. The second result is the number of bytes.
+    """
+    Path("/proc/sys/net/ipv4/tcp_rmem").write_text("4096 131072 134217728")
+    with socket.create_connection((sender, TCP_PORT)) as connection:
+        began_s, received_bytes = time.monotonic(), 0
+        connection.sendall(str(size_bytes).encode())
+        while sys.stdin not in select.select([sys.stdin, connection], [], [])[0]:
+            if not (data := connection.recv(len(CHUNK))):
+                break
+            received_bytes += len(data)
+        yield time.monotonic() - began_s, received_bytes
+
+
+def _time_of(function: Callable[[], object]) -> float:
+    began_s = time.monotonic()
+    function()
+    return time.monotonic() - began_s
+
+
+if __name__ == "__main__":
+    for result in globals()[sys.argv[1]](**json.loads(sys.argv[2])):
+        print(json.dumps(result), flush=True)

@@ -1,0 +1,28 @@
+"""The previous release, from the history of this repository, for comparisons in one run."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+from raftudp import native
+from tests.suites.performance.measuring import AbsentError
+from tests.suites.released.sources import PREVIOUS, build_native_module, unpack_package
+
+RELEASE = PREVIOUS
+
+
+def build_release(directory: Path) -> Path:
+    """A folder with the released package. It has its native module if this checkout has one.
+
+    Python takes the package from there if it is started in this folder. Raises AbsentError.
+    """
+    source = directory / "release"
+    source.mkdir()
+    try:
+        unpack_package(RELEASE, source)
+        if native.IS_ACTIVE:
+            build_native_module(source, "-O2")
+    except (OSError, subprocess.CalledProcessError) as error:
+        raise AbsentError(f"the release needs git, the whole history, and cc: {error}") from None
+    return source

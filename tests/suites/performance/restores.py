@@ -1,0 +1,370 @@
+"""Measures restore, backup, restart and catch-up beside etcd: the part `restores` of `compare`.
+
+    python -m tests.suites.performance.restores --keys 200000 --rounds 1
+
+Only one member of etcd is filled by writes. All other clusters get their data from its snapshot, or
+from a backup of that data.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+import zlib
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import ExitStack, closing, suppress
+from hashlib import shake_128
+from pathlib import Path
+from typing import NamedTuple
+
+from raftudp.errors import ClientError
+from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.limits import ETCD_OPERATIONS_MAXIMUM, MIB
+from raftudp_shell.signals import ending_by_signals
+from tests.suites.integration.replicas import clean_environment, until_timeout
+from tests.suites.performance.etcd_members import etcd_program, find_leader
+from tests.suites.performance.ethernet import enter_ethernet
+from tests.suites.performance.figures import ROOT, Spread, goal_text, ratio, table
+from tests.suites.performance.growth import bring_back
+from tests.suites.performance.measuring import AbsentError, in_turn, parser_for, peak_bytes, tell
+from tests.suites.performance.sides import TIMEOUT_S, Etcd, Raftudp
+from tests.suites.performance.stress.grpc_client import CallError, Connection, connect
+from tests.suites.performance.stress.trial import for_each
+
+PREFIX = b"/registry/pods/"
+VALUE_BYTES = 250
+PAGE_KEYS = 5_000
+STRIDE = 1_000_003
+"""A prime. Keys are not written in their order, because a real snapshot has them mixed too."""
+POLL_S = 0.02
+FROM_ETCD, FROM_OWN = "restore from etcd's snapshot", "restore from its own backup"
+BACKUP, RESTART, CATCH_UP = "backup", "restart of all", "catch-up of an empty replica"
+GOALS = {FROM_ETCD: 4, FROM_OWN: 2}
+"""The most time, as a multiple of etcd's."""
+TEXT = f"""\
+Three servers on disks, values of {VALUE_BYTES} bytes, no other load. Only the smallest store is
+measured in several rounds. Where a cell has two figures, the second one is etcd's.
+
+- A restore begins with the file and no running server, and ends when a linearizable read gets the
+  last key. For etcd it is `snapshot restore` for three members at once, and their start; both rows
+  have this figure. After each restore and restart, all keys and values are checked.
+- A restart follows `kill -9` of all servers, and ends with the same read.
+- A catch-up begins with the start of the process. It ends when the replica votes, or when the
+  member of etcd has applied the snapshot. The commands that remove and add this member do
+  not count.
+- Memory is the peak resident memory of one command; that of etcd includes the file that it maps.
+- Elections are the new terms during the task. A restore and a restart need one.
+"""
+
+
+class Result(NamedTuple):
+    """Of one task on one side."""
+
+    time_s: float
+    elections: int
+    command_bytes: int = 0
+
+
+def key_of(number: int) -> bytes:
+    return PREFIX + b"%016d" % number
+
+
+def value_of(key: bytes) -> bytes:
+    return shake_128(key).digest(VALUE_BYTES)
+
+
+def checksum(pairs: Iterable[tuple[bytes, bytes]]) -> int:
+    crc = 0
+    for key, value in pairs:
+        crc = zlib.crc32(key + value, crc)
+    return crc
+
+
+class Data:
+    """What each cluster must have."""
+
+    def __init__(self, keys: int) -> None:
+        self.keys, self.last_key = keys, key_of(keys - 1)
+        self._checksum = checksum((key, value_of(key)) for key in map(key_of, range(keys)))
+
+    def verify(self, pairs: Iterable[tuple[bytes, bytes]]) -> None:
+        assert checksum(pairs) == self._checksum, "the cluster has other data"
+
+    def transactions(self) -> Iterator[Proto]:
+        for first in range(0, self.keys, ETCD_OPERATIONS_MAXIMUM):
+            numbers = range(first, min(first + ETCD_OPERATIONS_MAXIMUM, self.keys))
+            keys = (key_of(number * STRIDE % self.keys) for number in numbers)
+            puts = [{"request_put": {"key": key, "value": value_of(key)}} for key in keys]
+            yield pb.TxnRequest(success=puts)
+
+
+def run(*commands: Sequence[str]) -> int:
+    """Run them at the same time. Returns the most memory of one. Raises AbsentError."""
+    with ExitStack() as stack:
+        log, processes, most_bytes = stack.enter_context(tempfile.TemporaryFile("w+")), [], 0
+        for words in commands:
+            process = subprocess.Popen(
+                words,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                cwd=ROOT,
+                env=clean_environment(),
+                start_new_session=True,
+            )
+            processes.append(stack.enter_context(process))
+            stack.callback(process.kill)
+        # The figure of `wait4` would include the memory of this process, from before `exec`.
+        for _ in until_timeout(POLL_S, TIMEOUT_S):
+            if not (running := [one.pid for one in processes if one.poll() is None]):
+                break
+            most_bytes = max(most_bytes, *map(peak_bytes, running))
+        if any(one.poll() != 0 for one in processes):
+            log.seek(0)
+            raise AbsentError(f"a command failed, or took too long: {log.read().strip()[-300:]}")
+        return most_bytes
+
+
+def begin() -> float:
+    """The time at which a task begins. It must not wait for the files of the previous one."""
+    os.sync()
+    return time.monotonic()
+
+
+class Ours(Raftudp):
+    """Its replicas start with the restore."""
+
+    def __init__(self, data: Data) -> None:
+        super().__init__(on_disk=True)
+        self._data, self._term = data, 0
+
+    def start(self) -> None:
+        pass
+
+    def restore(self, file: Path) -> Result:
+        cluster, began_s = self.cluster, begin()
+        for name in cluster.names:
+            cluster.start(name)
+        used = self._command("restore", str(file), f"--marker={cluster.marker_file}")
+        return self._when_serving(began_s, used)
+
+    def back_up(self, file: Path) -> Result:
+        began_s = begin()
+        used = self._command("backup", str(file))
+        return Result(time.monotonic() - began_s, self._new_terms(), used)
+
+    def restart(self) -> Result:
+        self.cluster.end()
+        began_s = begin()
+        for name in self.cluster.names:
+            self.cluster.start(name)
+        return self._when_serving(began_s)
+
+    def catch_up(self) -> Result:
+        begin()
+        if (time_s := bring_back(self.cluster)) is None:
+            raise AbsentError("the empty replica did not catch up in time")
+        return Result(time_s, self._new_terms())
+
+    def _command(self, *words: str) -> int:
+        where = (f"--servers={self.cluster.servers}", f"--key-file={self.cluster.key_file}")
+        return run([sys.executable, "-m", "raftudp", *words, *where])
+
+    def _when_serving(self, began_s: float, command_bytes: int = 0) -> Result:
+        for _ in until_timeout(POLL_S, TIMEOUT_S):
+            with suppress(ClientError), self.cluster.client() as client:
+                assert client.get(self._data.last_key, timeout=1) is not None
+                break
+        time_s = time.monotonic() - began_s
+        with self.cluster.client(timeout=60) as client:
+            self._data.verify((item.key, item.value) for item in client.list(PREFIX))
+        return Result(time_s, self._new_terms(), command_bytes)
+
+    def _new_terms(self) -> int:
+        cluster = self.cluster
+        terms = {line["term"] for name in cluster.names for line in cluster.lines(name, "timeout")}
+        before, self._term = self._term, len(terms)
+        return self._term - before
+
+
+class Theirs(Etcd):
+    """The same tasks with etcd."""
+
+    def __init__(self, data: Data, members: int = 3) -> None:
+        super().__init__(members)
+        self._data, self._term = data, 1
+
+    def start(self) -> None:
+        pass
+
+    def fill(self) -> None:
+        self._start_all()
+        asyncio.run(write_all(find_leader(self._clients), self._data.transactions()))
+
+    def restore(self, file: Path) -> Result:
+        tool = shutil.which("etcdutl") or etcd_program("etcdctl")
+        wanted = ("--name", "--data-dir", "--initial-")
+        options = [
+            [word for word in self.member_command(place) if word.startswith(wanted)]
+            for place in range(len(self._clients))
+        ]
+        began_s = begin()
+        used = run(*([tool, "snapshot", "restore", str(file), *each] for each in options))
+        self._start_all()
+        return self._when_serving(began_s, used)
+
+    def back_up(self, file: Path) -> Result:
+        leader, began_s = f"--endpoints={find_leader(self._clients)}", begin()
+        used = run([etcd_program("etcdctl"), leader, "snapshot", "save", str(file)])
+        return Result(time.monotonic() - began_s, self._new_terms(), used)
+
+    def restart(self) -> Result:
+        self.stop()
+        began_s = begin()
+        self._start_all()
+        return self._when_serving(began_s)
+
+    def catch_up(self) -> Result:
+        leader = find_leader(self._clients)
+        place = next(place for place, one in enumerate(self._clients) if one != leader)
+        member = self._read_last(self._clients[place]).header.member_id
+        self._processes[place].kill()
+        self._processes[place].wait()
+        shutil.rmtree(self.directory / f"etcd-{place}")
+        peer = f"--peer-urls=http://{self._peers[place]}"
+        for words in (("remove", f"{member:x}"), ("add", f"n{place}", peer)):
+            for _ in until_timeout(0.5):  # etcd refuses changes in its first seconds
+                with suppress(AbsentError):
+                    run([etcd_program("etcdctl"), f"--endpoints={leader}", "member", *words])
+                    break
+        (log := self.directory / "new-member.log").touch()
+        options = ("--initial-cluster-state=existing", "--log-level=info", f"--log-outputs={log}")
+        began_s = begin()
+        self.start_member(place, *options)
+        # It may open for clients only seconds later, which is no part of the catch-up.
+        if not any("applied snapshot" in log.read_text() for _ in until_timeout(POLL_S, TIMEOUT_S)):
+            raise AbsentError("the empty member of etcd did not catch up in time")
+        time_s = time.monotonic() - began_s
+        self._read_last(self._clients[place])
+        return Result(time_s, self._new_terms())
+
+    def _start_all(self) -> None:
+        for place in range(len(self._clients)):
+            self.start_member(place)
+
+    def _when_serving(self, began_s: float, command_bytes: int = 0) -> Result:
+        self._read_last(*self._clients)
+        time_s = time.monotonic() - began_s
+        self._data.verify(self._pairs())
+        return Result(time_s, self._new_terms(), command_bytes)
+
+    def _pairs(self) -> Iterator[tuple[bytes, bytes]]:
+        leader = find_leader(self._clients)
+        for first in range(0, self._data.keys, PAGE_KEYS):
+            request = pb.RangeRequest(key=key_of(first), range_end=key_of(first + PAGE_KEYS))
+            page = asyncio.run(first_answer([leader], request))
+            yield from ((one.key, one.value) for one in page.kvs)
+
+    def _read_last(self, *addresses: str) -> Proto:
+        answer = asyncio.run(first_answer(addresses, pb.RangeRequest(key=self._data.last_key)))
+        assert answer.kvs
+        return answer
+
+    def _new_terms(self) -> int:
+        before, self._term = self._term, self._read_last(*self._clients).header.raft_term
+        return self._term - before
+
+
+async def connection_to(address: str) -> closing[Connection]:
+    return closing(await connect([int(address.rpartition(":")[2])], POLL_S))
+
+
+async def write_all(address: str, transactions: Iterable[Proto]) -> None:
+    with await connection_to(address) as connection:
+        await for_each(transactions, 8, lambda each: connection.ask("KV/Txn", each))
+
+
+async def first_answer(addresses: Sequence[str], request: Proto) -> Proto:
+    """Ask these members of etcd for a range, until one of them answers."""
+
+    async def ask(address: str) -> Proto:
+        while True:
+            with suppress(CallError), await connection_to(address) as connection:
+                return await connection.ask("KV/Range", request)
+            await asyncio.sleep(POLL_S)
+
+    return await next(asyncio.as_completed([*map(ask, addresses)], timeout=TIMEOUT_S))
+
+
+def tasks_of(kind: type[Ours | Theirs], data: Data, snapshot: Path) -> Iterator[tuple[str, Result]]:
+    """One round of one side."""
+    backup = snapshot.with_name("backup")
+    with kind(data) as side:
+        yield FROM_ETCD, (restored := side.restore(snapshot))
+        yield BACKUP, side.back_up(backup)
+        yield RESTART, side.restart()
+        yield CATCH_UP, side.catch_up()
+    if kind is Ours:
+        with Ours(data) as side:
+            restored = side.restore(backup)
+    yield FROM_OWN, restored
+    backup.unlink()
+
+
+def rows_for(keys: int, rounds: int) -> Iterator[list[str]]:
+    data, results = Data(keys), defaultdict[tuple[type, str], list[Result]](list)
+    kinds: list[type[Ours | Theirs]] = [Theirs, Ours]
+    with Theirs(data, members=1) as source:
+        source.fill()
+        source.back_up(snapshot := source.directory / "snapshot")
+        source.stop()
+        for _, kind in in_turn(rounds, kinds):
+            for task, result in tasks_of(kind, data, snapshot):
+                tell(f"{keys:,} keys, {kind.__name__.lower()}, {task}: {result}")
+                results[kind, task].append(result)
+    for task in (FROM_ETCD, FROM_OWN, BACKUP, RESTART, CATCH_UP):
+        sides = results[Ours, task], results[Theirs, task]
+        times_s = [[one.time_s for one in side] for side in sides]
+        memory = [max(one.command_bytes for one in side) for side in sides]
+        times, goal = ratio(*times_s), GOALS.get(task)
+        yield [
+            f"{keys:,}",
+            task,
+            *(f"{Spread.of(each).median:.1f}" for each in times_s),
+            times.text(1),
+            goal_text(goal, is_met=times.median <= goal) if goal else "",
+            " / ".join(f"{each / MIB:,.0f}" for each in memory) if any(memory) else "",
+            " / ".join(str(max(one.elections for one in side)) for side in sides),
+        ]
+
+
+def measure(sizes: Sequence[int], rounds: int) -> str:
+    """The section of the results, for stores with these numbers of keys."""
+    rows = [row for keys in sizes for row in rows_for(keys, rounds if keys == min(sizes) else 1)]
+    heads = ["keys", "task", "raftudp, s", "etcd, s", "times etcd's", "goal", "MiB", "elections"]
+    return f"{TEXT}\n{table(heads, rows)}"
+
+
+def main() -> None:
+    parser = parser_for(__doc__)
+    parser.add_argument("--keys", type=int, nargs="+", default=[200_000, 2_000_000])
+    parser.add_argument("--rounds", type=int, default=3, help="for the smallest store")
+    options = parser.parse_args()
+    if min(options.rounds, *options.keys) < 1:
+        parser.error("--keys and --rounds must be at least 1")
+    try:
+        enter_ethernet()
+        with ending_by_signals():
+            print(measure(options.keys, options.rounds))
+    except AbsentError as error:
+        sys.exit(f"not measured: {error}")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,470 @@
+"""The systems that are compared: raftudp, other systems, and the limits of Python and the kernel.
+
+Each system is started again for each round. Its processes have sessions of their own, so that the
+kernel shares the processors out in the same way for all. Each has its own load generator in one
+more process. A system that is not installed reports why.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import re
+import secrets
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from abc import ABC, abstractmethod
+from base64 import b64encode
+from collections.abc import Sequence
+from contextlib import closing
+from http import HTTPStatus
+from http.client import HTTPConnection
+from importlib.metadata import PackageNotFoundError, version
+from pathlib import Path
+from typing import NamedTuple, Self
+
+from raftudp.serving.access.token_file import create_token_file
+from tests.suites.integration.etcd.servers import accepts
+from tests.suites.integration.replicas import (
+    RealCluster,
+    clean_environment,
+    free_ports,
+    replica_environment,
+    until_timeout,
+)
+from tests.suites.performance.etcd_members import (
+    etcd_generator,
+    etcd_program,
+    find_leader,
+    member_command,
+)
+from tests.suites.performance.ethernet import replica_host
+from tests.suites.performance.figures import ROOT, Figure
+from tests.suites.performance.measuring import AbsentError, children_s, parser_for, processor_s
+
+KEYS = 10_000
+TIMEOUT_S = 300.0
+"""The time limit for one run of a load generator. Filling a large store takes longest."""
+START_S = 30.0
+ETCD_PROBE_OPERATIONS = 50
+"""The least number of operations for a client.
+
+The load generator of etcd expects a number of operations, so a first run measures how many fit into
+the time.
+"""
+
+
+def comparison_parser(text: str | None) -> argparse.ArgumentParser:
+    """The options of each comparison with other systems."""
+    parser = parser_for(text)
+    parser.add_argument(
+        "--rounds", type=int, default=3, help="three or more show how much the results vary"
+    )
+    parser.add_argument("--seconds", type=float, default=2.0, help="of each measurement")
+    return parser
+
+
+class Load(NamedTuple):
+    """The load for a measurement."""
+
+    kind: str
+    """`write` or `read`."""
+    clients: int
+    """Each has a connection or a socket of its own."""
+    outstanding: int
+    """Of all clients together."""
+    value_bytes: int = 64
+
+    @property
+    def keys(self) -> int:
+        """How many different keys are used. Their values have at most 10 MB together."""
+        return min(KEYS, 10_000_000 // self.value_bytes) if self.kind == "write" else 1
+
+    def options(self, seconds: float) -> list[str]:
+        """The options that all load generators here have."""
+        return [f"--outstanding={self.outstanding}", f"--seconds={seconds}"]
+
+    def __str__(self) -> str:
+        kind = f"{self.kind}s" + (f" of {self.value_bytes:,} bytes" * (self.value_bytes != 64))
+        if self.clients == self.outstanding:
+            each = "1 client" if self.clients == 1 else f"{self.clients:,} clients, one each"
+            return f"{kind}, {each}"
+        return f"{kind}, {self.clients} client, {self.outstanding:,} outstanding"
+
+
+class Side(ABC):
+    """One system. It runs while its context is open."""
+
+    def __init__(self) -> None:
+        self._directory = tempfile.TemporaryDirectory(prefix="raftudp-benchmark-")
+        self.directory = Path(self._directory.name)
+        self._processes: list[subprocess.Popen[str]] = []
+
+    def version(self) -> str:
+        """The version of the system. Raises AbsentError."""
+        return ""
+
+    @abstractmethod
+    def start(self) -> None:
+        """Start it, ready for load."""
+
+    @abstractmethod
+    def measure(self, load: Load, seconds: float) -> Figure:
+        """Measure this load for this time."""
+
+    def stop(self) -> None:
+        for process in self._processes:
+            process.kill()
+            process.communicate()
+        self._processes.clear()
+
+    def __enter__(self) -> Self:
+        try:
+            self.start()
+        except BaseException:
+            self.__exit__(None, None, None)
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stop()
+        self._directory.cleanup()
+
+    def spawn(self, module: str, *words: str) -> subprocess.Popen[str]:
+        """Start a process of this system, which is controlled by lines."""
+        process = subprocess.Popen(
+            [sys.executable, "-m", f"tests.suites.performance.{module}", *words],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+            cwd=ROOT,
+            env=clean_environment(),
+            start_new_session=True,
+        )
+        self._processes.append(process)
+        return process
+
+
+def output_of(words: Sequence[str], source: Path = ROOT, /, **settings: str) -> str:
+    """The output of a load generator that uses the raftudp in the folder `source`. Raises
+    AbsentError with its error message.
+    """
+    try:
+        done = subprocess.run(
+            words,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            cwd=source,
+            env={**clean_environment(), "ETCDCTL_API": "3", "PYTHONPATH": str(ROOT), **settings},
+            timeout=TIMEOUT_S,
+            start_new_session=True,
+            check=False,
+        )
+    except subprocess.TimeoutExpired:
+        raise AbsentError(f"{Path(words[0]).name} took longer than {TIMEOUT_S:g} s") from None
+    if done.returncode:
+        raise AbsentError(f"{Path(words[0]).name} failed: {done.stderr.strip()[-300:]}")
+    return done.stdout
+
+
+def figure_of(module: str, *words: str) -> Figure:
+    """Run a load generator of this folder, and read the figure that it prints."""
+    told = output_of([sys.executable, "-m", f"tests.suites.performance.{module}", *words])
+    return Figure(**json.loads(told))
+
+
+def _package_version(name: str) -> str:
+    try:
+        return f"{name} {version(name.lower())}"
+    except PackageNotFoundError:
+        raise AbsentError(f"{name} is not installed: `pip install {name.lower()}`") from None
+
+
+class Raftudp(Side):
+    """Three replicas with encryption. They and their clients are of this checkout, or of the
+    version in the folder `source`.
+    """
+
+    def __init__(
+        self,
+        *,
+        on_disk: bool = False,
+        replicas: int = 3,
+        is_pure_python: bool = False,
+        source: Path = ROOT,
+    ) -> None:
+        super().__init__()
+        self._source = source
+        names = [f"ss-{place}" for place in range(replicas)]
+        disks = {name: self.directory / f"data-{name}" for name in names} if on_disk else None
+        self.cluster = RealCluster(self.directory, replicas, disks=disks, host=replica_host())
+        self._settings = {"RAFTUDP_NATIVE": "0"} if is_pure_python else {}
+        self.cluster.environment.update(self._settings)
+        self.cluster.sources = dict.fromkeys(names, source)
+
+    def start(self) -> None:
+        self.cluster.__enter__()
+
+    def start_server(self, command: str, port: int, *options: str) -> int:
+        """Start `raftudp etcd` or `raftudp http`. Returns its process. Raises AbsentError."""
+        create_token_file(self.directory / "token")
+        words = [sys.executable, "-m", "raftudp", command, *self.where, *options]
+        words += [f"--listen=127.0.0.1:{port}", f"--token-file={self.directory}/token"]
+        with (self.directory / f"{command}-api.log").open("w") as log:
+            server = subprocess.Popen(
+                words,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                text=True,
+                cwd=self._source,
+                env=replica_environment(),
+                start_new_session=True,
+            )
+        self._processes.append(server)
+        if not any(accepts(port) for _ in until_timeout()):
+            raise AbsentError(f"`raftudp {command}` did not start: it needs the extra `{command}`")
+        return server.pid
+
+    def stop(self) -> None:
+        super().stop()
+        self.cluster.end()
+
+    @property
+    def where(self) -> tuple[str, ...]:
+        """The options of a load generator that say where the cluster is."""
+        servers = ",".join(self.cluster.addresses.values())
+        return ("--servers", servers, "--key-file", str(self.cluster.key_file))
+
+    def processes(self) -> list[int]:
+        return [self.cluster.process(name).pid for name in self.cluster.names]
+
+    def leader_process(self) -> int:
+        with self.cluster.client() as client:
+            return self.cluster.process(self.cluster.leader(client)).pid
+
+    def measure(self, load: Load, seconds: float) -> Figure:
+        words = [sys.executable, "-m", "tests.suites.performance.load_generator"]
+        words += [f"--clients={load.clients}"]
+        words += [*_generator_options(self, load, seconds), f"--leader={self.leader_process()}"]
+        return Figure(**json.loads(output_of(words, self._source, **self._settings)))
+
+    def benchmark(self, *words: str) -> Figure:
+        """Run `raftudp benchmark` with one level and one kind of operation."""
+        command = [sys.executable, "-m", "raftudp", "benchmark", *self.where, *words, "--json"]
+        (result,) = json.loads(output_of(command))["results"]
+        if result["errors"] or result["p50_ms"] is None:
+            raise AbsentError(f"{result['errors']} operations failed, or none succeeded")
+        return Figure(*map(result.get, Figure._fields))
+
+
+class Etcd(Side):
+    """Three members of etcd, with fsync as by default, and without encryption."""
+
+    def __init__(self, members: int = 3) -> None:
+        super().__init__()
+        addresses = [f"127.0.0.1:{port}" for port in free_ports(2 * members, socket.SOCK_STREAM)]
+        self._clients, self._peers = addresses[:members], addresses[members:]
+        self._endpoints = f"--endpoints={','.join(self._clients)}"
+
+    def version(self) -> str:
+        return output_of([etcd_program(), "--version"]).splitlines()[0]
+
+    def etcdctl(self, *words: str) -> list[str]:
+        return [etcd_program("etcdctl"), self._endpoints, *words]
+
+    def member_command(self, place: int) -> list[str]:
+        return member_command(place, self._clients, self._peers, self.directory)
+
+    def start_member(self, place: int, *options: str) -> None:
+        self._processes.append(
+            subprocess.Popen(
+                [*self.member_command(place), *options],
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+                text=True,
+                start_new_session=True,
+            )
+        )
+
+    def start(self) -> None:
+        for place in range(len(self._clients)):
+            self.start_member(place)
+        find_leader(self._clients)
+        self._put_key_to_read(64)
+
+    def _put_key_to_read(self, value_bytes: int) -> None:
+        """The value is too long for an argument of `etcdctl`, so it goes to the JSON gateway."""
+        fields = {"key": b"benchmark-000000", "value": b"v" * value_bytes}
+        body = json.dumps({name: b64encode(field).decode() for name, field in fields.items()})
+        with closing(HTTPConnection(find_leader(self._clients), timeout=START_S)) as connection:
+            connection.request("POST", "/v3/kv/put", body)
+            if (status := connection.getresponse().status) != HTTPStatus.OK:
+                raise AbsentError(f"etcd answered a put with the status {status}")
+
+    def processes(self) -> list[int]:
+        """The process IDs of the members."""
+        return [process.pid for process in self._processes]
+
+    @property
+    def where(self) -> tuple[str, ...]:
+        """The option of a load generator that says where the leader is."""
+        return "--servers", find_leader(self._clients)
+
+    def measure(self, load: Load, seconds: float) -> Figure:
+        what = ["range", "benchmark-000000"]
+        if load.kind == "write":
+            what = ["put", "--key-size=16", f"--val-size={load.value_bytes}"]
+            what.append(f"--key-space-size={load.keys}")
+        else:
+            self._put_key_to_read(load.value_bytes)
+        return self.run_for(seconds, load, [*what, "--total"])
+
+    def run_for(self, seconds: float, load: Load, words: Sequence[str], each: int = 1) -> Figure:
+        """The processor time is the difference of two runs, so the time to connect does not count.
+
+        The last word is the option for the number of requests. A request is `each` operations.
+        """
+        few = max(2 * load.clients, 2 * load.outstanding, ETCD_PROBE_OPERATIONS)
+        probe, probe_servers_s, probe_generator_s = self._run(load, *words, str(few))
+        many = max(int(probe.rate_per_s * seconds / each), 2 * few)
+        figure, servers_s, generator_s = self._run(load, *words, str(many))
+        return figure.with_processor_time(
+            servers_s - probe_servers_s, generator_s - probe_generator_s, (many - few) * each
+        )
+
+    def _run(self, load: Load, *words: str) -> tuple[Figure, float, float]:
+        """The figure, and the processor times of all members and of the load generator."""
+        servers_s, generator_s = processor_s(self.processes()), children_s()
+        where = (self._endpoints, "--target-leader")
+        clients = (f"--conns={load.clients}", f"--clients={load.outstanding}")
+        told = output_of([etcd_generator(), *where, *clients, *words])
+        # `watch` reports the creation of the watches first, then the changes.
+        told = told.rpartition("Summary:")[2]
+        slowest_s = _number(r"Slowest:\s+(\S+) secs", told)
+        # The load generator leaves out percentiles for which it has too few operations.
+        times_s = [
+            _number(rf" {share}% in (\S+) secs", told, slowest_s) for share in ("50", "99", "99.9")
+        ]
+        rate_per_s = _number(r"Requests/sec:\s+(\S+)", told)
+        figure = Figure(rate_per_s, *(time_s * 1e3 for time_s in (*times_s, slowest_s)))
+        return figure, processor_s(self.processes()) - servers_s, children_s() - generator_s
+
+
+class EtcdWithGenerator(Etcd):
+    """For measurements with its own load generator. Without that, it counts as not installed."""
+
+    def version(self) -> str:
+        etcd_generator()
+        return super().version()
+
+
+def _generator_options(side: Raftudp | Etcd, load: Load, seconds: float) -> list[str]:
+    processes = ",".join(map(str, side.processes()))
+    what = [f"--kind={load.kind}", f"--keys={load.keys}", f"--value-bytes={load.value_bytes}"]
+    return [*side.where, f"--processes={processes}", *what, *load.options(seconds)]
+
+
+def _number(pattern: str, text: str, otherwise: float | None = None) -> float:
+    found = re.search(pattern, text)
+    if found is None and otherwise is not None:
+        return otherwise
+    if found is None:
+        raise AbsentError(f"the output of the load generator has no {pattern}")
+    return float(found[1])
+
+
+class RaftudpFromPython(Raftudp):
+    """Used by an ordinary program: see `python_program`."""
+
+    def __init__(self, style: str) -> None:
+        """`style`: threads or asyncio."""
+        super().__init__(on_disk=True)
+        self._program = ("python_program", "--system=raftudp", f"--style={style}")
+
+    def measure(self, load: Load, seconds: float) -> Figure:
+        return figure_of(*self._program, *_generator_options(self, load, seconds))
+
+
+class EtcdFromPython(Etcd):
+    """The same with etcd and grpcio."""
+
+    def __init__(self, style: str) -> None:
+        super().__init__()
+        self._program = ("python_program", "--system=etcd", f"--style={style}")
+
+    def version(self) -> str:
+        return f"{super().version()}, {_package_version('grpcio')}"
+
+    def measure(self, load: Load, seconds: float) -> Figure:
+        return figure_of(*self._program, *_generator_options(self, load, seconds))
+
+
+class PySyncObj(Side):
+    """Three nodes of PySyncObj in memory, without encryption. The leader gets the commands."""
+
+    def version(self) -> str:
+        return _package_version("PySyncObj")
+
+    def start(self) -> None:
+        ports = free_ports(3)
+        addresses = [f"127.0.0.1:{port}" for port in ports]
+        for own in addresses:
+            others = [address for address in addresses if address != own]
+            self.spawn("pysyncobj_peer", own, *others)
+        deadline = time.monotonic() + START_S
+        while not any(self._tell(process, "leader") for process in self._processes):
+            if time.monotonic() > deadline:
+                raise AbsentError("PySyncObj elected no leader")
+            time.sleep(0.2)
+
+    @staticmethod
+    def _tell(process: subprocess.Popen[str], line: str) -> object:
+        assert process.stdin is not None and process.stdout is not None
+        process.stdin.write(f"{line}\n")
+        process.stdin.flush()
+        told = process.stdout.readline()
+        if not told:
+            raise AbsentError(f"PySyncObj's process ended at {line!r}")
+        return json.loads(told)
+
+    def measure(self, load: Load, seconds: float) -> Figure:
+        leader = next(each for each in self._processes if self._tell(each, "leader"))
+        told = self._tell(leader, f"run {load.outstanding} {seconds}")
+        assert isinstance(told, dict)
+        return Figure(**told)
+
+
+class BarePipeline(Side):
+    """A lower limit: see `bare_pipeline`."""
+
+    def __init__(self, *, on_disk: bool) -> None:
+        super().__init__()
+        self._disk = [f"--directory={self.directory}"] if on_disk else []
+        ports = ",".join(map(str, free_ports(3)))
+        self._program = ("bare_pipeline", f"--ports={ports}", f"--key={secrets.token_hex(32)}")
+
+    def start(self) -> None:
+        for place in range(3):
+            self.spawn(*self._program, "replica", f"--place={place}", *self._disk)
+        time.sleep(1.0)  # wait for their sockets
+
+    def measure(self, load: Load, seconds: float) -> Figure:
+        return figure_of(*self._program, "client", *load.options(seconds))
+
+
+class Echo(Side):
+    """A datagram there and back: see `echo`."""
+
+    def start(self) -> None:
+        (port,) = free_ports(1)
+        self._port = str(port)
+        self.spawn("echo", "serve", self._port)
+        time.sleep(1.0)  # wait for its socket
+
+    def measure(self, load: Load, seconds: float) -> Figure:
+        return figure_of("echo", "ask", self._port, str(load.outstanding), str(seconds))

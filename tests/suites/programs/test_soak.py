@@ -1,0 +1,77 @@
+"""Real programs keep their promises under faults and administration. See soak/README.md."""
+
+from __future__ import annotations
+
+import os
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from tests.suites.integration.etcd.servers import program as require
+from tests.suites.integration.released_version import NEW
+from tests.suites.programs.soak.etcdctl import EtcdctlElect, EtcdctlLock, ReleasedLock
+from tests.suites.programs.soak.http_lock import HttpLock
+from tests.suites.programs.soak.installation import Installation
+from tests.suites.programs.soak.locks import ContendedLock, Hold, conflict
+from tests.suites.programs.soak.patroni import Patroni
+from tests.suites.programs.soak.program import Program
+from tests.suites.programs.soak.python_lock import PythonLock
+from tests.suites.programs.soak.schedule import Schedule
+from tests.suites.released.sources import PREVIOUS
+
+SEED = int(os.environ.get("RAFTUDP_TEST_SEED", "1"))
+SECONDS = int(os.environ.get("RAFTUDP_TEST_SECONDS", "0"))
+RELEASE = os.environ.get("RAFTUDP_TEST_RELEASE", NEW)
+
+
+def programs_on(installation: Installation) -> list[Program]:
+    locks = {
+        "etcdctl lock": [EtcdctlLock(installation, name) for name in "abc"],
+        "etcdctl elect": [EtcdctlElect(installation, name) for name in "abc"],
+        "raftudp's lock": [
+            PythonLock(installation, "Python a"),
+            PythonLock(installation, "Python b"),
+            HttpLock(installation, "HTTP"),
+        ],
+    }
+    return [
+        Patroni(installation),
+        ReleasedLock(installation),
+        *(ContendedLock(installation, name, each, SEED) for name, each in locks.items()),
+    ]
+
+
+@pytest.mark.timeout(SECONDS + 1_200)
+def test_programs_keep_their_promises(tmp_path: Path) -> None:
+    """No promise is broken, and each program makes progress after each step."""
+    require("etcdctl")
+    require("postgres")
+    installation = Installation(tmp_path, PREVIOUS if RELEASE == NEW else RELEASE)
+    report, programs = installation.report, programs_on(installation)
+    report.show(f"seed {SEED}, {SECONDS} s, version {RELEASE}, logs in {tmp_path}")
+    with installation.running(), ExitStack() as stack:
+        for program in programs:
+            stack.enter_context(program.running())
+        try:
+            Schedule(installation, programs, RELEASE, SEED).run(SECONDS)
+        except Exception as error:
+            report.violation(f"the run can't continue: {error!r}")
+            report.show_counts()
+            raise
+    assert not report.violations
+
+
+@pytest.mark.parametrize(
+    ("second", "expected"),
+    [
+        (Hold("b", 8, began=7, guaranteed_until=20), "two holders for 3.0 s"),
+        (Hold("b", 7, began=16, guaranteed_until=20), "the fencing number did not rise"),
+        (Hold("b", 8, began=11, guaranteed_until=20), None),
+        (Hold("b", 6, began=7, guaranteed_until=0), None),
+    ],
+)
+def test_only_guaranteed_holds_conflict(second: Hold, expected: str | None) -> None:
+    """A holder that acts late, after its lease may have expired, breaks no promise."""
+    first = Hold("a", 7, began=1, guaranteed_until=10, released=15)
+    assert conflict(first, second) == conflict(second, first) == expected

@@ -1,0 +1,47 @@
+"""The source of each release, from the history of this repository."""
+
+from __future__ import annotations
+
+import subprocess
+import sysconfig
+from pathlib import Path
+
+COMMITS = {
+    "0.1.0": "0b0a47d",
+    "0.2.0": "a15e8c4",
+    "0.3.0": "5b16923",
+    "0.4.0": "085c376",
+    "0.5.0": "52df506",
+    "0.6.0": "d7a7ac58",
+    "0.7.0": "8415dc2a",
+}
+RELEASES = tuple(COMMITS)
+PREVIOUS = RELEASES[-1]
+"""The only release whose replicas run beside those of this version."""
+TOO_OLD = RELEASES[-2]
+COMPILER = ("cc", "-std=c11", "-fPIC", "-shared", "-fvisibility=hidden")
+
+
+def unpack(release: str, directory: Path, *paths: str) -> None:
+    """Write these files of a release, or all of them."""
+    archive = ["git", "-C", str(Path(__file__).parents[3]), "archive", COMMITS[release], *paths]
+    packed = subprocess.run(archive, capture_output=True, check=True).stdout
+    subprocess.run(["tar", "-x", "-C", directory], input=packed, check=True)
+
+
+def unpack_package(release: str, directory: Path) -> None:
+    """Python takes raftudp and its shell from this directory if it is started there."""
+    unpack(release, directory, "raftudp", "shell")
+    if (shell := next(directory.glob("shell/**/raftudp_shell"), None)) is not None:
+        shell.rename(directory / shell.name)
+    # The first releases read their version here.
+    metadata = directory / f"raftudp-{release}.dist-info" / "METADATA"
+    metadata.parent.mkdir()
+    metadata.write_text(f"Metadata-Version: 2.1\nName: raftudp\nVersion: {release}\n")
+
+
+def build_native_module(directory: Path, optimization: str) -> None:
+    """Compile it for a package that was unpacked."""
+    folder, headers = directory / "raftudp" / "native", f"-I{sysconfig.get_path('include')}"
+    files = [*folder.glob("*.c"), "-o", folder / "_native.abi3.so"]
+    subprocess.run([*COMPILER, optimization, headers, *files], check=True)

@@ -1,0 +1,176 @@
+"""Writes raftudp/docs/reference.md from the docstrings.
+
+Run it as `python -m tests.suites.repository.api_reference`.
+
+It reads the source and not the objects, so the page is the same with every version of Python, and
+has the docstrings of attributes.
+"""
+
+from __future__ import annotations
+
+import ast
+import inspect
+import re
+from collections.abc import Iterator
+from functools import cache
+from itertools import zip_longest
+from pathlib import Path
+
+import raftudp
+
+PAGE = Path(__file__).resolve().parents[3] / "raftudp/docs/reference.md"
+HEAD = """# Python reference
+
+Everything that `raftudp` exports. Other names in the package are internal, and can change.
+For an introduction, read raftudp/docs/python-client.md.
+This page is made from the docstrings, by `python -m tests.suites.repository.api_reference`.
+
+`raftudp.__version__` is the version as text.
+"""
+SECTIONS = {
+    "Clients": ("client.udp_client", "client.async_client"),
+    "Results": (
+        "client.results",
+        "client.requests",
+        "consensus.",
+        "wire.",
+        "store.",
+        "client.inspection.",
+        "diagnosis.",
+    ),
+    "Leases": ("client.keys.leases", "client.keys.types"),
+    "Locks": ("client.locks.",),
+    "Watches and mirrors": ("client.watches.",),
+    "Errors": ("errors",),
+    "State machines and tests": ("machines.", "local."),
+}
+"""The modules whose classes each section has."""
+ONLY_BLOCKING = ("lifetimes",)
+CREATED_BY_USERS = {"Client", "AsyncClient", "LocalCluster"}
+INTERNAL = {
+    *("progress", "is_released", "client_closed", "ask_to_stop", "check_time"),  # of Held
+    *("take", "is_client_closed", "may_be_taken"),  # of Lock
+    *("processes", "create", "close_clients", "wait_until_answering"),  # of LocalCluster
+    *("Client.keys", "AsyncClient.keys", "with_numbers"),
+    *("of_setting", "because", "without_advice", "setting", "outcome"),  # of errors
+}
+"""Members that only other modules of raftudp use."""
+Function = ast.FunctionDef | ast.AsyncFunctionDef
+
+
+@cache
+def definition(kind: type) -> ast.ClassDef:
+    tree = ast.parse(Path(inspect.getfile(kind)).read_text())
+    return next(n for n in tree.body if isinstance(n, ast.ClassDef) and n.name == kind.__name__)
+
+
+def markdown(docstring: str) -> str:
+    """A docstring with its indented examples as code blocks, and links to the manual."""
+    paragraphs = []
+    for paragraph in re.split(r"\n\n(?! )|\n\n(?= {4}\S)", inspect.cleandoc(docstring)):
+        if paragraph.startswith("    "):
+            paragraphs.append(paragraph)
+        else:
+            paragraphs.append(re.sub(r"raftudp/docs/([\w#.-]*\w)", r"[\1](\1)", paragraph))
+    return "\n\n".join(paragraphs)
+
+
+def signature(function: Function, name: str) -> str:
+    decorators = {ast.unparse(decorator) for decorator in function.decorator_list}
+    result = "" if function.returns is None else ast.unparse(function.returns)
+    if decorators & {"property", "cached_property"}:
+        return f"{name}: {result}"
+    arguments = re.sub(r"^self(, )?", "", ast.unparse(function.args))
+    prefix = "await " if isinstance(function, ast.AsyncFunctionDef) else ""
+    text = f"{prefix}{name}({arguments})" + ("" if result == "None" else f" -> {result}")
+    return re.sub(r"\b(builtins|calls)\.", "", text)
+
+
+def with_values(text: str, kind: type) -> str:
+    """Replace the constants in default values, such as `LOCK_TTL_S`, by their numbers."""
+    known = vars(raftudp.client.calls) | vars(inspect.getmodule(kind))
+
+    def value(match: re.Match[str]) -> str:
+        found = known.get(match[1])
+        return f" = {found if isinstance(found, float) else match[1]}"
+
+    return re.sub(r"=([\w.]+|''|b''|\(\))", value, text)
+
+
+def attributes(body: list[ast.stmt]) -> Iterator[tuple[str, str, str]]:
+    """The name, declaration and docstring of each attribute that these statements define."""
+    for node, following in zip_longest(body, body[1:]):
+        if isinstance(node, ast.AnnAssign | ast.Assign):
+            target = node.target if isinstance(node, ast.AnnAssign) else node.targets[0]
+            name = ast.unparse(target).removeprefix("self.")
+            kind = ast.unparse(node.annotation) if isinstance(node, ast.AnnAssign) else ""
+            kind = re.sub(r"^Final(?:\[(.*)\])?$", r"\1", kind)
+            is_text = isinstance(following, ast.Expr) and isinstance(following.value, ast.Constant)
+            is_local = name == ast.unparse(target) and node.col_offset > 4
+            if name.isidentifier() and not is_local:
+                docstring = following.value.value if is_text else ""
+                yield name, f"{name}: {kind}" if kind else name, docstring
+
+
+def is_public(kind: type, name: str) -> bool:
+    return name[0] != "_" and not {name, f"{kind.__name__}.{name}"} & INTERNAL
+
+
+def members(kind: type) -> dict[str, tuple[str, str]]:
+    """The declaration and docstring of each public member, also from internal base classes."""
+    found: dict[str, tuple[str, str]] = {}
+    for base in reversed(kind.__mro__):
+        is_elsewhere = base is not kind and base.__name__ in raftudp.__all__
+        is_for_old_programs = base.__module__.startswith("raftudp.compat.")
+        if is_elsewhere or is_for_old_programs or not base.__module__.startswith("raftudp."):
+            continue
+        body = definition(base).body
+        found |= {name: (text, docstring) for name, text, docstring in attributes(body)}
+        for node in body:
+            if not isinstance(node, Function):
+                continue
+            name = kind.__name__ if node.name == "__init__" else node.name
+            if node.name == "__init__":
+                found |= {name: (text, about) for name, text, about in attributes(node.body)}
+            if node.name != "__init__" or name in CREATED_BY_USERS:
+                declaration = with_values(signature(node, name), base)
+                found.pop(name, None)  # an override has the place that its own class gives it
+                found[name] = declaration, ast.get_docstring(node) or ""
+    return {name: one for name, one in found.items() if is_public(kind, name)}
+
+
+def listed(found: dict[str, tuple[str, str]]) -> Iterator[str]:
+    for declaration, docstring in found.values():
+        text = "\n".join(f"  {line}".rstrip() for line in markdown(docstring).splitlines())
+        yield f"- `{declaration}`" + (f"\n\n{text}" if text else "")
+
+
+def described(kind: type) -> Iterator[str]:
+    yield f"### {kind.__name__}"
+    if issubclass(kind, Exception):
+        yield "Derived from " + " and ".join(f"`{base.__name__}`" for base in kind.__bases__) + "."
+    yield markdown(ast.get_docstring(definition(kind)) or "")
+    found = members(kind)
+    reads = {name: found.pop(name) for name in ONLY_BLOCKING if name in found}
+    yield from listed(found)
+    if reads:
+        yield "#### Reads that only `Client` has"
+        yield from listed(reads)
+
+
+def page() -> str:
+    """The whole text."""
+    kinds = [getattr(raftudp, name) for name in raftudp.__all__ if name != "__version__"]
+    parts = [markdown(HEAD)]
+    for title, modules in SECTIONS.items():
+        own = [one for one in kinds if one.__module__.removeprefix("raftudp.").startswith(modules)]
+        kinds = [one for one in kinds if one not in own]
+        parts.append(f"## {title}")
+        for kind in sorted(own, key=lambda one: (one.__name__.startswith("Async"), one.__name__)):
+            parts += described(kind)
+    assert not kinds, f"add the modules of {kinds} to SECTIONS"
+    return "\n\n".join(parts) + "\n"
+
+
+if __name__ == "__main__":
+    PAGE.write_text(page())

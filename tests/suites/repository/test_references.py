@@ -1,0 +1,152 @@
+"""References to the manual must resolve: the file and the heading exist.
+
+Code, tests and scripts refer to a page by its path from the top of the repository, with the heading
+as GitHub links it: `raftudp/docs/shell.md#scripts`. Pages link to each other by relative paths.
+Files of the code that a page names must exist too.
+"""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from collections.abc import Iterator
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+pytestmark = pytest.mark.thorough
+
+ROOT = Path(__file__).resolve().parents[3]
+
+REFERENCE = re.compile(r"(?<![\w./-])((?:[\w-]+/)*[\w-]+\.md)(#[\w-]*)?")
+"""A page in code, with its heading."""
+LINK = re.compile(r"\[[^\]]*\]\(([^)\s]+)\)")
+"""A link on a page."""
+FILE = re.compile(r"`((?:[\w.-]+/)*[\w-]+\.(?:ini|py|sh|toml|txt|yaml))`")
+"""A file of the repository on a page."""
+NUMBERED = re.compile(r"\bsection \d+ of the design|\bdesign, section|\bschedule \d", re.IGNORECASE)
+"""Section numbers, which no page has."""
+
+
+def text_files() -> list[Path]:
+    """All text files of the repository."""
+    listed = subprocess.run(
+        ["git", "ls-files", "--cached", "--others", "--exclude-standard"],
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    if listed.returncode:
+        pytest.skip("not a git checkout")
+    paths = [ROOT / name for name in listed.stdout.splitlines()]
+    return sorted(path for path in paths if path.is_file() and b"\0" not in path.read_bytes())
+
+
+def without_code(text: str) -> str:
+    """The page without its code blocks, in which `#` starts a comment."""
+    return re.sub(r"^ *```.*?^ *```$", "", text, flags=re.MULTILINE | re.DOTALL)
+
+
+@cache
+def anchors(page: Path) -> frozenset[str]:
+    """The headings of a page, in the form that GitHub uses in links."""
+    found: list[str] = []
+    text = without_code(page.read_text("utf-8"))
+    for heading in re.findall(r"^#{1,6} +(.+?) *$", text, re.MULTILINE):
+        plain = re.sub(r"\[([^\]]*)\]\([^)]*\)", r"\1", heading)
+        anchor = re.sub(r"[^\w\- ]", "", plain.lower()).replace(" ", "-")
+        found.append(f"{anchor}-{found.count(anchor)}" if anchor in found else anchor)
+    return frozenset(found)
+
+
+def problem(page: Path, anchor: str) -> str | None:
+    """Why a reference does not resolve, or None."""
+    if not page.exists():
+        return "there is no such file"
+    if anchor and (page.suffix != ".md" or anchor not in anchors(page)):
+        return "there is no such heading"
+    return None
+
+
+def broken_in_code(path: Path, text: str) -> Iterator[str]:
+    """References in code, tests and scripts that do not resolve."""
+    for name, anchor in REFERENCE.findall(text):
+        beside = path.parent / name
+        why = problem(beside if beside.exists() else ROOT / name, anchor[1:])
+        if why:
+            yield f"{name}{anchor}: {why}"
+    for numbered in NUMBERED.findall(text):
+        yield f"'{numbered}': name the page and its heading"
+
+
+def broken_in_page(path: Path, text: str) -> Iterator[str]:
+    """Links on a page that do not resolve, and files that do not exist."""
+    text = without_code(text)
+    for target in LINK.findall(text):
+        name, _, anchor = target.partition("#")
+        if not re.match(r"[a-z]+:", target):
+            why = problem((path.parent / name).resolve() if name else path, anchor)
+            if why:
+                yield f"{target}: {why}"
+    for name in FILE.findall(text):
+        folders = [folder for folder in path.parents if folder.is_relative_to(ROOT)]
+        if not any((folder / name).exists() for folder in folders):
+            yield f"{name}: there is no such file"
+
+
+def broken(path: Path, text: str) -> list[str]:
+    """All references in the text of the file `path` that do not resolve."""
+    find = broken_in_page if path.suffix == ".md" else broken_in_code
+    return [f"{path.relative_to(ROOT)}: {what}" for what in find(path, text)]
+
+
+def test_references_resolve() -> None:
+    """Each reference names an existing file, and an existing heading."""
+    examples = Path(__file__).resolve()
+    found = [
+        what
+        for path in text_files()
+        if path != examples
+        for what in broken(path, path.read_text("utf-8", errors="replace"))
+    ]
+    assert not found, "\n".join(found)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "see raftudp/docs/shell.md#no-such-heading",
+        "see shell/MISSING.md",
+        "section 2 of the design",
+        "(design, section 3)",
+        "Schedule 7: b was heard",
+    ],
+)
+def test_a_reference_in_code_that_leads_nowhere_is_found(text: str) -> None:
+    """A missing file, a missing heading, and a section number are found."""
+    assert len(broken(ROOT / "raftudp" / "code.py", text)) == 1
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "[a](README.md#no-such-heading)",
+        "[a](#no-such-heading)",
+        "[a](../MISSING.md)",
+        "[a](deploy/README.md)",
+        "`missing.py` does it",
+    ],
+)
+def test_a_link_that_leads_nowhere_is_found(text: str) -> None:
+    """Paths on a page are relative to that page."""
+    assert len(broken(ROOT / "shell" / "README.md", text)) == 1
+
+
+def test_good_references_pass() -> None:
+    """References to papers and to other sites are allowed too."""
+    code = "See raftudp/docs/shell.md#scripts. Paper, section 5.3."
+    assert not broken(ROOT / "raftudp" / "code.py", code)
+    page = "[a](../../README.md#licence) [b](https://example.com/c.md#d) [c](#scripts) `tox.ini`"
+    assert not broken(ROOT / "raftudp/docs/shell.md", page)

@@ -1,0 +1,144 @@
+"""Rules of this project that no linter can check."""
+
+from __future__ import annotations
+
+import ast
+import re
+import subprocess
+from collections.abc import Iterable, Iterator
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).resolve().parents[3]
+SOURCES = sorted([*ROOT.glob("raftudp/**/*.py"), *ROOT.glob("shell/**/*.py")])
+TESTS = sorted(ROOT.glob("tests/**/*.py"))
+
+pytestmark = pytest.mark.thorough
+
+FUNCTION_LINES_MAXIMUM = 70
+WITH_PROCESSES = {"integration", "live", "kubernetes", "programs", "performance", "calls"}
+Function = ast.FunctionDef | ast.AsyncFunctionDef
+TOP_LEVEL = {
+    "raftudp",
+    "shell",
+    "deploy",
+    "tests",
+    "Dockerfile",
+    "tox.ini",
+    "README.md",
+    "pyproject.toml",
+}
+
+
+@cache
+def tree_of(path: Path) -> ast.Module:
+    return ast.parse(path.read_text())
+
+
+def nodes(paths: Iterable[Path]) -> Iterator[tuple[str, ast.AST]]:
+    """All nodes of these files, each with its place."""
+    for path in paths:
+        name = path.relative_to(ROOT)
+        for node in ast.walk(tree_of(path)):
+            yield f"{name}:{getattr(node, 'lineno', 1)}", node
+
+
+def functions(paths: Iterable[Path]) -> Iterator[tuple[str, Function]]:
+    return ((place, node) for place, node in nodes(paths) if isinstance(node, Function))
+
+
+def test_functions_are_short() -> None:
+    """No function is longer than about one screen."""
+    assert not [
+        f"{place}: {function.name} has {function.end_lineno - function.lineno + 1} lines"
+        for place, function in functions([*SOURCES, *TESTS])
+        if function.end_lineno and function.end_lineno - function.lineno >= FUNCTION_LINES_MAXIMUM
+    ]
+
+
+def test_modules_say_what_they_are_responsible_for() -> None:
+    """Every module starts with a docstring."""
+    assert not [path for path in SOURCES if not ast.get_docstring(tree_of(path))]
+
+
+def test_classes_have_names_of_their_own() -> None:
+    """No two public classes have the same name, unless one extends the other."""
+    places: dict[str, list[str]] = {}
+    for path in SOURCES:
+        for node in tree_of(path).body:
+            if isinstance(node, ast.ClassDef) and not node.name.startswith("_"):
+                if not re.search(rf"\.{node.name}\b", " ".join(map(ast.unparse, node.bases))):
+                    places.setdefault(node.name, []).append(str(path.relative_to(ROOT)))
+    # The client's class is exported, and traces and timelines show the name of the message.
+    places["Watch"].remove("raftudp/wire/client_messages.py")
+    assert not {name: paths for name, paths in places.items() if len(paths) > 1}
+
+
+def test_tests_say_what_must_hold() -> None:
+    """Every test has a docstring."""
+    assert not [
+        place
+        for place, function in functions(path for path in TESTS if path.name.startswith("test_"))
+        if function.name.startswith("test_") and not ast.get_docstring(function)
+    ]
+
+
+def test_unit_tests_neither_sleep_nor_read_the_clock() -> None:
+    """Only tests of real processes and benchmarks may use the clock.
+
+    Elsewhere the time is an argument.
+    """
+    assert not [
+        place
+        for place, node in nodes(path for path in TESTS if not WITH_PROCESSES & set(path.parts))
+        if isinstance(node, ast.Import | ast.ImportFrom)
+        for alias in node.names
+        if (alias.name if isinstance(node, ast.Import) else node.module) == "time"
+    ]
+
+
+def lacks_a_reason(line: str) -> bool:
+    if "# noqa" in line and not re.search(r"# noqa: [A-Z]+\d+(, ?[A-Z]+\d+)* +(- |# |\()\w", line):
+        return True
+    reason = r"# type: ignore\[[a-z-]+(, ?[a-z-]+)*\]  # \w"
+    return "# type: ignore" in line and not re.search(reason, line)
+
+
+def test_exceptions_from_the_rules_have_reasons() -> None:
+    """An exception for a linter or type checker has its rule and a reason.
+
+    Open tasks are not allowed.
+    """
+    assert not [
+        f"{path.relative_to(ROOT)}:{number}: {line.strip()}"
+        for path in [*SOURCES, *TESTS]
+        if path != Path(__file__)
+        for number, line in enumerate(path.read_text().splitlines(), 1)
+        if lacks_a_reason(line) or re.search(r"\b(TODO|FIXME|XXX|HACK)\b", line)
+    ]
+
+
+def test_patterns_have_no_possessive_quantifiers() -> None:
+    """Python before 3.11.5, as in Debian 12, handles `*+`, `++` and `?+` incorrectly."""
+    assert not [
+        place
+        for place, call in nodes(SOURCES)
+        if isinstance(call, ast.Call) and isinstance(call.func, ast.Attribute)
+        if isinstance(call.func.value, ast.Name) and call.func.value.id == "re"
+        for part in ast.walk(call)
+        if isinstance(part, ast.Constant) and isinstance(part.value, str)
+        if re.search(r"[*+?}][+]", part.value)
+    ]
+
+
+def test_the_top_level_holds_what_was_asked_for() -> None:
+    """The top folder of the repository has no other files."""
+    listed = subprocess.run(
+        ["git", "ls-files"], cwd=ROOT, capture_output=True, text=True, check=False
+    )
+    if listed.returncode:
+        pytest.skip("not a git checkout")
+    top = {name.split("/")[0] for name in listed.stdout.splitlines()}
+    assert {name for name in top if not name.startswith(".")} <= TOP_LEVEL

@@ -1,0 +1,118 @@
+"""The examples of the manual pass a user's type checker, with raftudp as it is installed."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+import sysconfig
+import venv
+from pathlib import Path
+from zipfile import ZipFile
+
+import pytest
+
+from raftudp import Client
+
+ROOT = Path(__file__).resolve().parents[3]
+PAGES = [
+    ROOT / "README.md",
+    ROOT / "raftudp/docs/python-client.md",
+    ROOT / "raftudp/docs/locks.md",
+    ROOT / "raftudp/docs/watches.md",
+    ROOT / "raftudp/docs/local-clusters.md",
+    ROOT / "raftudp/docs/state-machines.md",
+]
+EXAMPLE = re.compile(r"^```python\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+
+
+@pytest.fixture(scope="module")
+def user_python(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The interpreter of a new environment that has the built wheel, and not this checkout."""
+    directory = tmp_path_factory.mktemp("user")
+    build = [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(directory)]
+    without_compiler = {**os.environ, "CC": "false"}  # faster, and the types are the same
+    subprocess.run(build, cwd=ROOT, env=without_compiler, check=True, capture_output=True)
+    environment = directory / "environment"
+    venv.create(environment, symlinks=True)
+    places = {"base": str(environment), "platbase": str(environment)}
+    (wheel,) = directory.glob("*.whl")
+    with ZipFile(wheel) as packed:
+        packed.extractall(sysconfig.get_path("purelib", "venv", places))
+    return environment / "bin" / "python"
+
+
+def errors_in(examples: list[str], user_python: Path, directory: Path) -> str:
+    """What `mypy --strict` says of these programs in the user's environment; '' if nothing."""
+    for number, example in enumerate(examples):
+        (directory / f"{directory.name}_{number}.py").write_text(example)
+    check = [sys.executable, "-m", "mypy", "--strict", "--python-executable", str(user_python)]
+    shared_cache = user_python.parent / "cache"  # so raftudp itself is analysed only once
+    checked = subprocess.run(
+        [*check, f"--cache-dir={shared_cache}", "--no-error-summary", "."],
+        cwd=directory,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    return checked.stdout + checked.stderr
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
+def test_an_example_passes_a_strict_type_checker(
+    page: Path, user_python: Path, tmp_path: Path
+) -> None:
+    """As it stands: a user who copies it gets no error."""
+    examples = EXAMPLE.findall(page.read_text())
+    assert examples
+    assert errors_in(examples, user_python, tmp_path) == ""
+
+
+def test_the_shell_is_typed_too(user_python: Path, tmp_path: Path) -> None:
+    """Both packages of the wheel say that they have types."""
+    assert errors_in(["import raftudp_shell.entry"], user_python, tmp_path) == ""
+
+
+ASYNC_LEASE = """
+from typing import assert_type
+from raftudp import AsyncClient, AsyncLease, LeaseInfo
+
+async def hold(client: AsyncClient) -> None:
+    async with client.lease(ttl=10) as lease:
+        assert_type(lease, AsyncLease)
+        assert_type(await client.lease_info(lease), LeaseInfo)
+        await client.put("a", "1", lease=await client.grant_lease(5))
+        await client.put("a", "1", lease="1f")
+        await lease.lost.wait()
+"""
+
+
+def test_leases_are_typed_for_asyncio_too(user_python: Path, tmp_path: Path) -> None:
+    """The only error is an ID as text."""
+    (error,) = errors_in([ASYNC_LEASE], user_python, tmp_path).splitlines()
+    assert '"lease" to "put" of "AsyncClient" has incompatible type "str"' in error
+
+
+SUBCLASSES = """
+from collections.abc import Sequence
+from typing import assert_type
+from raftudp import AsyncClient, Client, Item, LocalCluster
+
+class Own(AsyncClient): ...
+class OwnCluster(LocalCluster): ...
+
+async def use(client: Client) -> None:
+    client.begin_anew()
+    assert_type(client.list_page(None, 5, timeout=1), Sequence[Item])
+    async with Own() as own:
+        assert_type(own, Own).begin_anew()
+    with OwnCluster() as cluster:
+        assert_type(cluster, OwnCluster)
+"""
+
+
+def test_all_methods_and_subclasses_are_typed(user_python: Path, tmp_path: Path) -> None:
+    """No method exists only at run time, and a block keeps the type of a subclass."""
+    names = "".join(f"Client.{name}\n" for name in dir(Client) if name[0] != "_")
+    assert errors_in([SUBCLASSES + names], user_python, tmp_path) == ""
