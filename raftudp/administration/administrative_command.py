@@ -45,7 +45,7 @@ class Opener(Protocol):
 
 
 class Replicas(Opener, Protocol):
-    """The requests that creation and recovery send; `Steps` implements them."""
+    """The requests that creation and recovery send; `AdminSteps` implements them."""
 
     def ask_status(
         self, servers: Sequence[str], *, timeout: float

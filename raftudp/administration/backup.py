@@ -43,7 +43,7 @@ _BUSY: Final = (
 
 
 class BlockSource(Protocol):
-    """Where blocks come from; `Steps` implements it."""
+    """Where blocks come from; `AdminSteps` implements it."""
 
     def fetch_backup(
         self, token: bytes, number: int, server: str | None, *, timeout: float

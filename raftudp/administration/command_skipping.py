@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from raftudp.administration.administrative_command import Confirm
-from raftudp.client.steps import Steps
+from raftudp.client.steps import AdminSteps
 from raftudp.client.udp_client import Client
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.judgement import judge
@@ -38,7 +38,7 @@ def skip_command(
     ]
     confirm(cluster.cluster_id, lines)
     _ask(client, index)  # the question may have taken long
-    Steps(client).skip_command(index, timeout=timeout, force=force)
+    AdminSteps(client).skip_command(index, timeout=timeout, force=force)
 
 
 def _ask(client: Client, index: int) -> dict[str, StatusAnswer]:

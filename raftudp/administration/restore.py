@@ -29,7 +29,7 @@ from raftudp.administration.restore_steps import (
 )
 from raftudp.client.inspection.data_use import data_use
 from raftudp.client.restore_requests import RestoreRequests
-from raftudp.client.steps import Steps
+from raftudp.client.steps import AdminSteps
 from raftudp.client.udp_client import Client
 from raftudp.common.durations import duration_text
 from raftudp.common.sentences import Names
@@ -88,7 +88,7 @@ _GIVE_UP: Final = Case("", "{state}", "", "To give it up", commands.cancel_resto
 
 Servers: TypeAlias = Sequence[tuple[str, str]]
 """The name and `host:port` of each."""
-Create: TypeAlias = Callable[[Servers, Marker, Steps, CommandSettings], CreatedCluster]
+Create: TypeAlias = Callable[[Servers, Marker, AdminSteps, CommandSettings], CreatedCluster]
 
 
 class Restored(NamedTuple):
@@ -129,9 +129,11 @@ def restore(
                 options = _with_pending_options(options, client, settings.timeout_s)
             can_keep = _require_able_servers(backup, options, expected, client, settings.progress)
             closed = settings._replace(opener=RestoreRequests(client))
-            created = create(expected, marker, Steps(client), closed)
+            created = create(expected, marker, AdminSteps(client), closed)
             if not created.is_new:
-                _ClusterCheck(expected, marker, Steps(client), settings).require(created.cluster)
+                _ClusterCheck(expected, marker, AdminSteps(client), settings).require(
+                    created.cluster
+                )
         except KeyboardInterrupt:
             raise BackupError(f"Interrupted. No key was changed. {advice.RUN_AGAIN}") from None
         site = commands.Site(expected, places_of(str(marker), settings.key_file))
@@ -298,7 +300,7 @@ class _Run:
         self._lock = RestoreLock(client, settings)
         watched = settings._replace(show_work=self._show_work)
         self._present = PresentData(
-            Steps(client), cluster_id, replacement.save_to, watched, backup.facts.size_bytes
+            AdminSteps(client), cluster_id, replacement.save_to, watched, backup.facts.size_bytes
         )
         self._requests = RestoreRequests(client)
         self._is_resumed = False

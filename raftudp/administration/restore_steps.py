@@ -69,7 +69,7 @@ Command: TypeAlias = BeginRestore | SwitchRestore | CancelRestore
 """Execute it. The result is its `Outcome`."""
 Step: TypeAlias = Command | FetchPresent | AskToReplace | SavePresent | SendBlocks
 T = TypeVar("T")
-Steps: TypeAlias = Generator[Step, Any, T]
+Procedure: TypeAlias = Generator[Step, Any, T]
 """The caller sends the result of each step, or throws its `ClientError`."""
 
 
@@ -136,7 +136,7 @@ class RestoreSteps:
         self.changes: BackupComparison | None = None
         """The latest comparison with a cluster in use."""
 
-    def run(self, *, is_new: bool = False, is_pending: bool = False) -> Steps[bool]:
+    def run(self, *, is_new: bool = False, is_pending: bool = False) -> Procedure[bool]:
         """Returns False if there was nothing to change. Raises ClientError.
 
         `is_new`: the cluster was created just now. `is_pending`: it has an interrupted restore.
@@ -150,7 +150,7 @@ class RestoreSteps:
         yield from self._load()
         return True
 
-    def _begin_if_empty(self, present: CheckedBackup | None) -> Steps[bool]:
+    def _begin_if_empty(self, present: CheckedBackup | None) -> Procedure[bool]:
         """It looks first, because even a refused Begin raises the feature level for good."""
         source = self._command.source
         if present is None:
@@ -161,7 +161,7 @@ class RestoreSteps:
             return False  # programs use it, although they have no key at the moment
         return (yield from self._begin(expects_empty=True))
 
-    def _replace(self, present: CheckedBackup | None) -> Steps[bool]:
+    def _replace(self, present: CheckedBackup | None) -> Procedure[bool]:
         """Restore into a cluster that has data."""
         if present is None:
             raise BackupError(
@@ -199,17 +199,17 @@ class RestoreSteps:
             )
         return self.changes
 
-    def _compare_again(self) -> Steps[tuple[CheckedBackup, BackupComparison]]:
+    def _compare_again(self) -> Procedure[tuple[CheckedBackup, BackupComparison]]:
         """Clients may have written between the first comparison and Begin."""
         if (present := (yield FetchPresent())) is None:
             raise self.taken_over()
         return present, self._compare(present)
 
-    def _save(self) -> Steps[None]:
+    def _save(self) -> Procedure[None]:
         """After Begin, so that it has every write that the switch replaces."""
         yield SavePresent()
 
-    def _begin(self, *, expects_empty: bool) -> Steps[bool]:
+    def _begin(self, *, expects_empty: bool) -> Procedure[bool]:
         """False if the cluster should be empty, and is not."""
         before = self.stage
         if before not in (RestoreStage.READ_ONLY, RestoreStage.CLOSED):
@@ -232,7 +232,7 @@ class RestoreSteps:
             raise self._wrong_machine("the cluster uses another class or version")
         return False
 
-    def _load(self) -> Steps[None]:
+    def _load(self) -> Procedure[None]:
         """Send the blocks, and switch to them."""
         self._require_done((yield SendBlocks(self._blocks())))
         facts, restore_id = self._backup.facts, self._command.restore_id
@@ -250,7 +250,7 @@ class RestoreSteps:
             self._blocks_count += 1
             yield block
 
-    def _cancel_if_failed(self, steps: Steps[T]) -> Steps[T]:
+    def _cancel_if_failed(self, steps: Procedure[T]) -> Procedure[T]:
         """A failure that would happen again must not leave a cluster in use read-only."""
         try:
             return (yield from steps)
@@ -261,7 +261,7 @@ class RestoreSteps:
                 raise error from None
             raise
 
-    def _cancel(self) -> Steps[None]:
+    def _cancel(self) -> Procedure[None]:
         outcome = yield CancelRestore(self._command.restore_id)
         self.stage = RestoreStage.CANCELLED if outcome is Outcome.DONE else RestoreStage.TAKEN_OVER
 

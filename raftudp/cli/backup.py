@@ -11,7 +11,7 @@ import click
 from raftudp.administration.administrative_command import TIMEOUT_S, CommandSettings
 from raftudp.administration.backup import back_up
 from raftudp.cli.administration import PROGRESS_TIMEOUT_HELP, destination, explaining
-from raftudp.client.steps import Steps
+from raftudp.client.steps import AdminSteps
 from raftudp.client.udp_client import Client
 from raftudp.common.program import (
     examples,
@@ -56,7 +56,7 @@ def backup_command(
             marker=os.environ.get("RAFTUDP_MARKER"),
         ) as client,
     ):
-        facts = back_up(Steps(client), place, CommandSettings(timeout, output.note))
+        facts = back_up(AdminSteps(client), place, CommandSettings(timeout, output.note))
     cluster_id, epoch, _ = facts.cluster
     told = (str(file), cluster_id.hex(), epoch, facts.index, facts.keys, facts.size_bytes)
     if as_json:

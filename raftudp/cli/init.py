@@ -20,7 +20,7 @@ from raftudp.cli.administration import (
     shared_options,
     tell,
 )
-from raftudp.client.steps import Steps
+from raftudp.client.steps import AdminSteps
 from raftudp.common.program import examples
 from raftudp.kubernetes.stuck_pods import replace_stuck_pods
 from raftudp.marker.config_map_marker import ConfigMapMarker
@@ -90,5 +90,5 @@ def init(
             place = marker_at(marker)
             if isinstance(place, ConfigMapMarker):
                 place.keep_with_data()
-            created = create_now(expected, place, Steps(client), settings)
+            created = create_now(expected, place, AdminSteps(client), settings)
     tell(output, created, {"is_new": created.is_new}, as_json=as_json)

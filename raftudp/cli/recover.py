@@ -16,7 +16,7 @@ from raftudp.cli.administration import (
     shared_options,
     tell,
 )
-from raftudp.client.steps import Steps
+from raftudp.client.steps import AdminSteps
 from raftudp.common.program import examples
 from raftudp.marker.locations import marker_at
 from raftudp.network.addresses import parse_named_servers
@@ -89,7 +89,7 @@ def recover(
             recovered = recovery.recover(
                 expected,
                 marker_at(marker),
-                Steps(client),
+                AdminSteps(client),
                 CommandSettings(timeout, output.note, optional_text(key_file)),
                 survivor=survivor,
                 gone=gone,

@@ -13,7 +13,7 @@ import click
 from raftudp import native
 from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.cluster_creation import create_cluster
-from raftudp.client.steps import Steps
+from raftudp.client.steps import AdminSteps
 from raftudp.client.udp_client import Client
 from raftudp.common.connection import find_connection, recorded
 from raftudp.common.program import examples, option, possible_path
@@ -324,7 +324,7 @@ def _bring_back(
         created = create_cluster(
             list(cluster.addresses.items()),
             FileMarker(cluster.marker_file),
-            Steps(client),
+            AdminSteps(client),
             CommandSettings(
                 CREATION_TIMEOUT_S,
                 key_file=str(cluster.key_file),

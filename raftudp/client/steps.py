@@ -29,7 +29,7 @@ from raftudp.wire.client_messages import (
 )
 
 
-class Steps:
+class AdminSteps:
     """Methods raise ClientError, like those of the client."""
 
     def __init__(self, client: Client) -> None:

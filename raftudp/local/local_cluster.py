@@ -13,7 +13,7 @@ from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.cluster_creation import CreatedCluster, create_cluster
 from raftudp.client.calls import TIMEOUT_S as CALL_TIMEOUT_S
 from raftudp.client.results import Reported
-from raftudp.client.steps import Steps
+from raftudp.client.steps import AdminSteps
 from raftudp.client.udp_client import Client
 from raftudp.common.clock import monotonic_s
 from raftudp.common.user_files import why_not_new
@@ -150,7 +150,9 @@ class LocalCluster:
         servers = list(self.addresses.items())
         settings = settings._replace(key_file=str(self.key_file), sleep=sleep)
         try:
-            return create_cluster(servers, FileMarker(self.marker_file), Steps(client), settings)
+            return create_cluster(
+                servers, FileMarker(self.marker_file), AdminSteps(client), settings
+            )
         except FoundingError:
             self.processes.require_running("before the cluster was created")
             raise

@@ -12,7 +12,7 @@ from raftudp.administration.cluster_creation import (
     replace_lost_cluster,
 )
 from raftudp.administration.quorum_recovery import Recovered
-from raftudp.client.steps import Steps
+from raftudp.client.steps import AdminSteps
 from raftudp.client.udp_client import Client
 from raftudp.diagnosis.commands import Prompt
 from raftudp.local.local_cluster import LocalCluster
@@ -50,7 +50,7 @@ class ProcessManager:
         return recovery.recover(
             list(self._cluster.addresses.items()),
             FileMarker(self._cluster.marker_file),
-            Steps(self._client),
+            AdminSteps(self._client),
             self._settings(progress),
             survivor=survivor,
             gone={*gone, *self._gone()},
@@ -66,10 +66,10 @@ class ProcessManager:
             before = marker.read()
             answers = [report.answer for report in client.status()]
             if before is None or any(answer and answer.cluster for answer in answers):
-                return create_cluster(servers, marker, Steps(client), settings)
+                return create_cluster(servers, marker, AdminSteps(client), settings)
             lost = before.cluster.cluster_id
             return replace_lost_cluster(
-                servers, marker, Steps(client), settings, lost=lost, confirm=confirm
+                servers, marker, AdminSteps(client), settings, lost=lost, confirm=confirm
             )
 
     def _settings(self, progress: Callable[[str], None]) -> CommandSettings:

@@ -15,7 +15,7 @@ from raftudp.replica.requests.write_requests import WriteRequests
 from raftudp.replica.snapshots.snapshot_work import SnapshotWork
 from raftudp.store.commands import Command, CommandKey, Result
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import COMMAND_WORK, Steps, work_of
+from raftudp.store.work import COMMAND_WORK, Stepwise, work_of
 
 PUT_WORK: Final = 2
 """To apply a put that the native module knows, and to answer it, without its bytes."""
@@ -38,7 +38,7 @@ class Applier:
         self._state_machine = state_machine
         self._writes = writes
         self._snapshots = snapshots
-        self._command: Steps[tuple[Command | None, Result]] | None = None
+        self._command: Stepwise[tuple[Command | None, Result]] | None = None
         """The rest of the next command, if it has begun."""
         self.work = 0
         """That of the latest `apply`, also after an exception."""

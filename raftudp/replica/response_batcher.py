@@ -12,7 +12,7 @@ from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM
 from raftudp.replica.received import AnswerTo, Origin
 from raftudp.replica.scheduling.alarms import NOW, Alarm
 from raftudp.store.keys.records import NUMBERS
-from raftudp.store.work import Steps, work_of
+from raftudp.store.work import Stepwise, work_of
 from raftudp.wire.client_messages import (
     Answer,
     AskAnswer,
@@ -65,7 +65,7 @@ class ResponseBatcher:
         self._write_refused: dict[tuple[Origin, bytes, int, RefusalReason], list[int]] = {}
         self._read_results: dict[tuple[Origin, int], list[GetResult | LongGetResult]] = {}
         self._refused: dict[tuple[Origin, RefusalReason], list[int]] = {}
-        self._later: Final[deque[Steps[None]]] = deque()
+        self._later: Final[deque[Stepwise[None]]] = deque()
         """See `add_later`."""
         self.alarm: Final = Alarm(lambda: NOW if self._later else NEVER)
         """For `add_some`."""
@@ -109,7 +109,7 @@ class ResponseBatcher:
         self.is_empty = False
         self._refused.setdefault((origin, reason), []).append(request)
 
-    def add_later(self, steps: Steps[None]) -> None:
+    def add_later(self, steps: Stepwise[None]) -> None:
         """These steps add answers, perhaps too many for one iteration. To a client, a late one is
         like a datagram that the network has delayed.
         """

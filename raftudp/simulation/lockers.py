@@ -66,16 +66,16 @@ class Resource:
         """The cluster that clients can use now."""
         return self._checks.moment().cluster
 
-    def grant(self, locker: Locker, token: int, floor: int, cluster: Cluster | None) -> None:
-        """A client got the lock. `floor` is the highest token that was given out before it asked.
+    def grant(self, locker: Locker, token: int, earlier: int, cluster: Cluster | None) -> None:
+        """A client got the lock. `earlier` is the highest token that was given out before it asked.
 
         Raises Violation if the token is not higher, or if another client can still rely on the
         lock. After a recovery that is possible, because the replicas may have lost the lock. Only
         tokens help then.
         """
         now_us = self._schedule.now_us
-        if token <= floor or token in self._grants:
-            raise Violation("token", f"{locker.name} got {token} after {floor} was given out")
+        if token <= earlier or token in self._grants:
+            raise Violation("token", f"{locker.name} got {token} after {earlier} was given out")
         last = self._grants.get(self.highest_granted)
         if last is not None and last.locker.has_lock(self.highest_granted):
             jumped = self._checks.clock_jumped_us >= last.began_us
@@ -88,13 +88,13 @@ class Resource:
         self._grants[token] = _Grant(locker, cluster, now_us)
         self.highest_granted = max(self.highest_granted, token)
 
-    def renew(self, locker: Locker, token: int, floor: int, cluster: Cluster | None) -> None:
-        """A client renewed its lock. `floor` is as in `grant`.
+    def renew(self, locker: Locker, token: int, earlier: int, cluster: Cluster | None) -> None:
+        """A client renewed its lock. `earlier` is as in `grant`.
 
         Raises Violation if another client had got the lock since.
         """
-        if floor > token and self._grants[floor].cluster == cluster:
-            raise Violation("lock", f"{locker.name} renewed {token} after {floor} was given out")
+        if earlier > token and self._grants[earlier].cluster == cluster:
+            raise Violation("lock", f"{locker.name} renewed {token} after {earlier} was given out")
 
     def use(self, locker: Locker, token: int) -> None:
         """A client that holds the lock, or did so a moment ago, changes the resource."""
@@ -119,7 +119,7 @@ class Locker(SimulatedCaller):
         self._earlier: LockProgress | None = None
         """The lock that it released last, if it lets other clients go first now."""
         self._handle = 0
-        self._floor = 0
+        self._earlier_token = 0
         """The highest token that was given out when this client sent its latest request."""
         self._uses_left = 0
         self._has_token = False
@@ -177,7 +177,7 @@ class Locker(SimulatedCaller):
         if progress.due_us > now_us:
             self._schedule.at(self._clock.when(progress.due_us), self._ask_unless_still)
             return
-        self._floor = self._resource.highest_granted
+        self._earlier_token = self._resource.highest_granted
         request = progress.next_request(now_us, self._session.roster.cluster)
         self._submit(request)
 
@@ -212,10 +212,10 @@ class Locker(SimulatedCaller):
         else:
             progress.receive(value, self._now_us(), self._session.roster.cluster)
             if isinstance(value, Renewed) and value.done:
-                self._resource.renew(self, progress.token, self._floor, cluster)
+                self._resource.renew(self, progress.token, self._earlier_token, cluster)
         if progress.is_held and not self._has_token:
             self._has_token = True
-            self._resource.grant(self, progress.token, self._floor, cluster)
+            self._resource.grant(self, progress.token, self._earlier_token, cluster)
             self._use(progress)
         self._schedule.after(0, self._ask_unless_still)
 

@@ -9,7 +9,7 @@ from raftudp.store.commands import Outcome
 from raftudp.store.restores.commands import SwitchRestore
 from raftudp.store.restores.pending import PendingRestore
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import Steps
+from raftudp.store.work import Stepwise
 
 _STEP_WORK: Final = 256
 
@@ -25,7 +25,9 @@ class LongSwitchState(ReplicatedState):
         """Whether it is building the store of a restore."""
         return self.restore is not None and self.restore.new_store is not None
 
-    def _switch(self, restore: PendingRestore, switch: SwitchRestore, index: int) -> Steps[Outcome]:
+    def _switch(
+        self, restore: PendingRestore, switch: SwitchRestore, index: int
+    ) -> Stepwise[Outcome]:
         steps, added = super()._switch(restore, switch, index), 0
         least = max(self.ttls.latest_token, switch.latest_token)
         try:

@@ -59,7 +59,7 @@ from raftudp.store.commands import Command, Result
 from raftudp.store.keys.history import HistoryLimits
 from raftudp.store.machines.runner import MachineRunner
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import Steps
+from raftudp.store.work import Stepwise
 from raftudp.wire import client_messages as wire
 
 RECEIVE_BUFFER_PACKETS: Final = 512
@@ -149,7 +149,7 @@ class WatchedStateMachine(LongSwitchState):
 
     def command_steps(
         self, index: int, term: int, data: bytes
-    ) -> Steps[tuple[Command | None, Result]]:
+    ) -> Stepwise[tuple[Command | None, Result]]:
         """Apply the command, then compare."""
         applied = yield from super().command_steps(index, term, data)
         self._checks.after_apply(self.identity, self)

@@ -27,7 +27,7 @@ from raftudp.store.commands import (
 from raftudp.store.keys.commands import PlainPut
 from raftudp.store.keys.executor import KeyspaceExecutor, KeyWrites
 from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.work import CHANGE_WORK, Steps
+from raftudp.store.work import CHANGE_WORK, Stepwise
 
 if TYPE_CHECKING:
     from typing_extensions import TypeIs
@@ -47,7 +47,7 @@ def is_short(operation: object) -> TypeIs[ShortCommand]:
     return type(operation) in _TRANSLATORS
 
 
-def execute(executor: KeyspaceExecutor, operation: ShortCommand, index: int) -> Steps[Outcome]:
+def execute(executor: KeyspaceExecutor, operation: ShortCommand, index: int) -> Stepwise[Outcome]:
     """Execute the command at this log index."""
     changes = _TRANSLATORS[type(operation)](executor.store, operation)
     if type(operation) is Transaction and operation.expected:

@@ -20,7 +20,7 @@ from raftudp.store.commands import (
 )
 from raftudp.store.restores.commands import BeginRestore, SwitchRestore
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import COMMAND_WORK, Steps
+from raftudp.store.work import COMMAND_WORK, Stepwise
 
 _LARGEST_RESULT: Final = bytes(1 + CALL_RESULT_BYTES_MAXIMUM)
 """With the byte of the status."""
@@ -43,7 +43,7 @@ class SkipCheck(ReplicatedState):
         self.is_safe = True
         """Whether all writes of keys so far have the same result with and without the skip."""
 
-    def _apply(self, command: Command, index: int) -> Steps[Result]:
+    def _apply(self, command: Command, index: int) -> Stepwise[Result]:
         yield COMMAND_WORK
         if not isinstance(command.operation, OF_LEADERS):
             self._use_session(command, index)

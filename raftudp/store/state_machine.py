@@ -77,7 +77,7 @@ from raftudp.store.slices import (
     Slice,
 )
 from raftudp.store.state_digest import StateDigest
-from raftudp.store.work import CHANGE_WORK, Steps, finish, work_of
+from raftudp.store.work import CHANGE_WORK, Stepwise, finish, work_of
 
 _FOR_MACHINES: Final = (Call, RestoreMachine)
 APPLIER: Final = None if native.PutApplier is None else native.PutApplier()
@@ -175,7 +175,7 @@ class ReplicatedState:
 
     def command_steps(
         self, index: int, term: int, data: bytes
-    ) -> Steps[tuple[Command | None, Result]]:
+    ) -> Stepwise[tuple[Command | None, Result]]:
         """Apply a whole command, or the last part of one (COMMAND). `last_applied` rises with the
         last step. The state can't be frozen while `is_applying`, nor read while `is_half_applied`.
 
@@ -479,7 +479,7 @@ class ReplicatedState:
         assert index == self.last_applied + 1, "entries are applied in order, each once"
         self.last_applied = index
 
-    def _apply(self, command: Command, index: int) -> Steps[Result]:
+    def _apply(self, command: Command, index: int) -> Stepwise[Result]:
         _, _, sequence, _, operation = command
         if type(operation) is not Put:  # the most frequent operation needs no other check
             result = self._apply_at_once(command, index)
@@ -545,7 +545,7 @@ class ReplicatedState:
 
     # ---- restores
 
-    def _apply_for_restore(self, operation: RestoreOperation, index: int) -> Steps[Outcome]:
+    def _apply_for_restore(self, operation: RestoreOperation, index: int) -> Stepwise[Outcome]:
         if isinstance(operation, BeginRestore):
             return self._begin_restore(operation, index)
         restore = self.restore
@@ -581,7 +581,9 @@ class ReplicatedState:
         self.restore = PendingRestore(begin, index, is_closed, revoked)
         return Outcome.DONE
 
-    def _switch(self, restore: PendingRestore, switch: SwitchRestore, index: int) -> Steps[Outcome]:
+    def _switch(
+        self, restore: PendingRestore, switch: SwitchRestore, index: int
+    ) -> Stepwise[Outcome]:
         """All that can fail comes first. Readers see only the last step."""
         if not (yield from restore.is_complete(switch.blocks)):
             return Outcome.DIFFERENT

@@ -11,7 +11,7 @@ from typing import Final, TypeAlias, TypeVar
 
 T = TypeVar("T")
 
-Steps: TypeAlias = Generator[int, None, T]
+Stepwise: TypeAlias = Generator[int, None, T]
 """Work that can be interrupted. It yields the amount of each step, and returns its result.
 
 The store may change between two steps of a read. No step is larger than `limits.STEP_WORK_MAXIMUM`.
@@ -36,7 +36,7 @@ def work_of(keys: int, size_bytes: int = 0) -> int:
     return keys + size_bytes // BYTES_PER_KEY
 
 
-def finish(steps: Steps[T]) -> T:
+def finish(steps: Stepwise[T]) -> T:
     """Do all steps at once. Not for the event loop of a replica."""
     try:
         while True:

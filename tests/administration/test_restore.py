@@ -240,7 +240,9 @@ def run_restore(
     cluster = [("ss-0", "host:1")], FileMarker(place / "marker"), target, CommandSettings(0.1, tell)
     replacement = Replacement(confirm or Asked(agrees=False), save_to or place / "saved")
     with patch.multiple(
-        "raftudp.administration.restore", RestoreRequests=lambda fake: fake, Steps=lambda fake: fake
+        "raftudp.administration.restore",
+        RestoreRequests=lambda fake: fake,
+        AdminSteps=lambda fake: fake,
     ):
         return restore(
             place / file,

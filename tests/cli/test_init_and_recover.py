@@ -53,7 +53,7 @@ def command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Command:
     command = Command(operator)
     monkeypatch.setattr(administration, "Client", lambda _servers, **_options: command)
     for module in (init_module, recover_module):
-        monkeypatch.setattr(module, "Steps", lambda client: client)
+        monkeypatch.setattr(module, "AdminSteps", lambda client: client)
     return command
 
 

@@ -686,7 +686,11 @@ def test_a_recovery_that_has_no_confirmed_key(start: Start) -> None:
     advance = leader_command(k.AdvanceEpoch(0, 2, confirmed=0))
     cluster.leader.replica._inputs.append(CommandsProposed("revisions", [advance]))
     cluster.execute([c.Put(b"a", b"")])
-    assert min(item.revision for item in cluster.store.items()) > cluster.store.revisions.floor > 0
+    assert (
+        min(item.revision for item in cluster.store.items())
+        > cluster.store.revisions.before_advance
+        > 0
+    )
 
 
 @row(k.FinishRestore)

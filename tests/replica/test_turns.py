@@ -7,7 +7,7 @@ from itertools import count
 from raftudp.limits import REPEATED_WITHIN_US, SMALL_WORK, WAITING_PER_CALLER_DIVISOR
 from raftudp.replica.scheduling.budget import WorkBudget
 from raftudp.replica.scheduling.turns import WorkQueues
-from raftudp.store.work import Steps
+from raftudp.store.work import Stepwise
 
 ROOM = 400
 STEP = 64
@@ -24,7 +24,7 @@ class Jobs:
         self.dropped: list[str] = []
 
     def add(self, caller: str, name: str, work: int = STEP, now_us: int = 0, size: int = 1) -> bool:
-        def steps() -> Steps[int]:
+        def steps() -> Stepwise[int]:
             yield work
             for _ in range(work // STEP):
                 self.work[name] = self.work.get(name, 0) + STEP

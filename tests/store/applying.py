@@ -12,7 +12,7 @@ from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.machines.runner import MachineRunner
 from raftudp.store.slices import Slice
 from raftudp.store.state_machine import FrozenState, ReplicatedState
-from raftudp.store.work import Steps, finish
+from raftudp.store.work import Stepwise, finish
 
 CLIENT = bytes(16)
 SHORT_HISTORY = HistoryLimits(size_bytes=2_500, block_changes=2)
@@ -52,7 +52,7 @@ def execute(machine: ReplicatedState, *operations: Operation) -> None:
 
 def read_changes(
     store: KeyValueStore, intervals: list[Interval], after: int, bytes_maximum: int
-) -> Steps[tuple[list[KeyChange], int]]:
+) -> Stepwise[tuple[list[KeyChange], int]]:
     """What an older client gets: whole revisions, without the numbers of the keys."""
     events, place = yield from read_revisions(store, intervals, Place(after), bytes_maximum)
     return [KeyChange(*change_of(event)[:3]) for event in events], place.after

@@ -29,7 +29,7 @@ from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.range_reads import read_page
 from raftudp.store.keys.records import key_value_of
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import Steps, finish
+from raftudp.store.work import Stepwise, finish
 from tests.store.applying import (
     SHORT_HISTORY,
     changes_of,
@@ -99,7 +99,7 @@ class ChangingStore:
         first, last = sorted(self.random.choices(KEYS, k=2))
         return first, self.random.choice([first, last]) + b"\0"
 
-    def interrupted(self, steps: Steps[T]) -> T:
+    def interrupted(self, steps: Stepwise[T]) -> T:
         """The result of steps between which the store changes."""
         rate = self.random.choice([0, 0.2, 0.5])
         try:

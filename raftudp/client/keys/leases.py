@@ -19,9 +19,9 @@ from raftudp.client.locks.jobs import (
     RELEASE_TIMEOUT_S,
     AskCluster,
     Job,
+    JobSteps,
     Pause,
     Renew,
-    Steps,
 )
 from raftudp.client.locks.lock_progress import RENEWALS_PER_TTL, RETRY_US
 from raftudp.client.locks.own_locks import OwnLocks
@@ -152,14 +152,14 @@ class _LeaseJob(Job):
         self._lease._lose("the client was closed")
         super().client_closed()
 
-    def begin(self) -> Steps:
+    def begin(self) -> JobSteps:
         """Grant the lease, or find it."""
         if not self._own_locks.is_closed:
             yield from self._obtain()
         if self._own_locks.is_closed:
             raise ClientError(CLOSED)
 
-    def _obtain(self) -> Steps:
+    def _obtain(self) -> JobSteps:
         lease, sent_us = self._lease, boot_us()
         self._must_revoke = True
         try:
@@ -169,7 +169,7 @@ class _LeaseJob(Job):
             raise
         yield from self._confirm_first(sent_us)
 
-    def _confirm_first(self, sent_us: int) -> Steps:
+    def _confirm_first(self, sent_us: int) -> JobSteps:
         """After a slow answer, renew the lease before the block begins."""
         self._confirm(sent_us)
         if (sent_us := boot_us()) > self._due_us and self.is_wanted:  # for example in an election
@@ -181,7 +181,7 @@ class _LeaseJob(Job):
         self._lease._until_us = sent_us + self._lease.ttl * 1_000_000
         self._due_us = sent_us + self._interval_us
 
-    def keep(self) -> Steps:
+    def keep(self) -> JobSteps:
         """Renew it. Leases that are due soon join those that are due, so they share requests."""
         lease = self._lease
         renewal = Renew(lease.id, min(lease.ttl / 2, REQUEST_TIMEOUT_S_MAXIMUM))
@@ -203,13 +203,13 @@ class _LeaseJob(Job):
             lease._lose(_LATE)
             yield Pause(inf)
 
-    def end(self) -> Steps:
+    def end(self) -> JobSteps:
         """Revoke it. Without an answer, that goes on in the background."""
         self._lease._lose(_ENDED)
         if self._must_revoke:
             yield from self._revoke()
 
-    def _revoke(self) -> Steps:
+    def _revoke(self) -> JobSteps:
         yield AskCluster(
             Release(RevokeLease(self._lease.id), None), self.end_s, is_cancellable=False
         )
@@ -220,7 +220,7 @@ class _ChosenLeaseJob(_LeaseJob):
     the ID only between a confirmed grant and the end of the confirmed time.
     """
 
-    def _obtain(self) -> Steps:
+    def _obtain(self) -> JobSteps:
         lease, sent_us = self._lease, boot_us()
         grant = GrantLease(lease.id, lease.ttl * 1_000)
         _receipt((yield AskCluster(grant, self.timeout_s, is_cancellable=False)))
@@ -228,7 +228,7 @@ class _ChosenLeaseJob(_LeaseJob):
         self._confirm(sent_us)
         lease.check()
 
-    def _revoke(self) -> Steps:
+    def _revoke(self) -> JobSteps:
         if (left_s := self._confirmed_s) > 0:
             release = Release(RevokeLease(self._lease.id), None, outlives_timeout=False)
             yield AskCluster(release, min(left_s, REQUEST_TIMEOUT_S_MAXIMUM), is_cancellable=False)
@@ -241,7 +241,7 @@ class _ExistingLeaseJob(_LeaseJob):
     def _interval_us(self) -> int:
         return min(super()._interval_us, EXISTING_INTERVAL_US_MAXIMUM)
 
-    def _obtain(self) -> Steps:
+    def _obtain(self) -> JobSteps:
         lease, sent_us = self._lease, boot_us()
         answer = yield AskCluster(Question(renewal_of(lease_name(lease.id))), self.timeout_s)
         ttl_ms = value_or_raise(answer, RenewalAnswer).ttls_ms[0]

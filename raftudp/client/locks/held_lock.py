@@ -9,7 +9,14 @@ from math import inf
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
 from raftudp.client.locks.exit_guard import guard_exit, guarded
-from raftudp.client.locks.jobs import GIVEN_UP_S, RELEASE_TIMEOUT_S, AskCluster, Job, Pause, Steps
+from raftudp.client.locks.jobs import (
+    GIVEN_UP_S,
+    RELEASE_TIMEOUT_S,
+    AskCluster,
+    Job,
+    JobSteps,
+    Pause,
+)
 from raftudp.client.locks.keeper import Keeper
 from raftudp.client.locks.lock_attempt import CLOCK_TOLERANCE_S, LockAttempt, LockWanted
 from raftudp.client.locks.lock_progress import LockProgress
@@ -188,7 +195,7 @@ class _LockJob(Job, Generic[HeldT]):
     def unanswered(self, _error: OutcomeUnknown, /) -> ClientError:
         return self.attempt.too_late()
 
-    def begin(self) -> Steps:
+    def begin(self) -> JobSteps:
         while not (self._progress.is_held or self.has_left):
             wait_s, request = self.attempt.next()
             if request is None:
@@ -204,7 +211,7 @@ class _LockJob(Job, Generic[HeldT]):
     def _note_own(self) -> None:
         self._wanted.own_locks.begin(self._progress, boot_us())
 
-    def keep(self) -> Steps:
+    def keep(self) -> JobSteps:
         held, progress = self.held, self._progress
         assert held is not None, "the block has begun"
         while (left_s := held.left_s) and self.is_wanted:
@@ -222,7 +229,7 @@ class _LockJob(Job, Generic[HeldT]):
             held.lost.set()
             yield Pause(inf)
 
-    def end(self) -> Steps:
+    def end(self) -> JobSteps:
         if self.held is not None:
             # Before the release is sent: from then on another client can get the lock.
             self.held.is_released = True
@@ -240,11 +247,11 @@ class _HandoverJob(_LockJob[AsyncHeld]):
     def _note_own(self) -> None:
         """The lock is not this client's own."""
 
-    def keep(self) -> Steps:
+    def keep(self) -> JobSteps:
         while not self.has_left:
             yield Pause(inf)
 
-    def end(self) -> Steps:
+    def end(self) -> JobSteps:
         if not self.is_handed_over:
             yield from super().end()
 

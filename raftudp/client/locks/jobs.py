@@ -44,7 +44,7 @@ class Pause(NamedTuple):
 
 
 Step: TypeAlias = AskCluster | Renew | Pause
-Steps: TypeAlias = Generator[Step, Any, None]
+JobSteps: TypeAlias = Generator[Step, Any, None]
 
 
 class Job(ABC):
@@ -72,15 +72,15 @@ class Job(ABC):
         self._fork_count = fork_count()
 
     @abstractmethod
-    def begin(self) -> Steps:
+    def begin(self) -> JobSteps:
         """Get what the block needs. The caller raises the errors."""
 
     @abstractmethod
-    def keep(self) -> Steps:
+    def keep(self) -> JobSteps:
         """Renew it during the block."""
 
     @abstractmethod
-    def end(self) -> Steps:
+    def end(self) -> JobSteps:
         """Release it. This also runs if `begin` has failed or was given up."""
 
     @property
@@ -122,7 +122,7 @@ class Job(ABC):
         assert error is not None, "the job has failed"
         return error
 
-    def run(self) -> Steps:
+    def run(self) -> JobSteps:
         """All steps, in order."""
         if self.has_left:
             return

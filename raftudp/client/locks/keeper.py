@@ -13,7 +13,7 @@ from functools import partial
 from math import inf
 from typing import Final, TypeAlias
 
-from raftudp.client.locks.jobs import AskCluster, Job, Pause, Renew, Step, Steps
+from raftudp.client.locks.jobs import AskCluster, Job, JobSteps, Pause, Renew, Step
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.requests import Operation, Question
 from raftudp.client.results import Value
@@ -61,7 +61,7 @@ class Keeper(ABC):
         self.own_locks: Final = own_locks
         self._submit = submit
         self._posted: deque[Callable[[], None]] = deque()
-        self._jobs: dict[Job, Steps] = {}
+        self._jobs: dict[Job, JobSteps] = {}
         self._current: dict[Job, Step] = {}
         """What each job waits for."""
         self._cancels: dict[Job, Cancel] = {}

@@ -16,7 +16,7 @@ from math import inf
 from typing import Final
 
 from raftudp.client import calls
-from raftudp.client.locks.jobs import RELEASE_TIMEOUT_S, AskCluster, Job, Pause, Steps
+from raftudp.client.locks.jobs import RELEASE_TIMEOUT_S, AskCluster, Job, JobSteps, Pause
 from raftudp.client.locks.lock_progress import RENEWALS_PER_TTL
 from raftudp.client.requests import Operation
 from raftudp.client.results import Swapped, Value, Written
@@ -93,11 +93,11 @@ class PresenceJob(Job):
         """The timeout of the deletion."""
         return self._presence.timeout_s
 
-    def begin(self) -> Steps:
+    def begin(self) -> JobSteps:
         """Write the key."""
         self._presence.begin((yield AskCluster(self._presence.first, self.timeout_s)))
 
-    def keep(self) -> Steps:
+    def keep(self) -> JobSteps:
         """Renew it, or create it again."""
         presence = self._presence
         while self.is_wanted:
@@ -113,7 +113,7 @@ class PresenceJob(Job):
         while not self.has_left:
             yield Pause(inf)
 
-    def end(self) -> Steps:
+    def end(self) -> JobSteps:
         """Delete it, if it was written."""
         if self.has_begun:
             yield AskCluster(self._presence.last, self.end_s, is_cancellable=False)

@@ -27,7 +27,7 @@ from raftudp.store.keys.commands import AdvanceRevision, FinishRestore, GrantLea
 from raftudp.store.keys.items import Item
 
 if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
-    from raftudp.client.steps import Steps
+    from raftudp.client.steps import AdminSteps
     from raftudp.client.udp_client import Client
     from raftudp.store.slices import MachineSlice
 
@@ -163,10 +163,10 @@ def _client(methods: LowLevelMethods) -> Client:
     return cast("Client", methods)
 
 
-def _steps(methods: LowLevelMethods) -> Steps:
-    from raftudp.client.steps import Steps
+def _steps(methods: LowLevelMethods) -> AdminSteps:
+    from raftudp.client.steps import AdminSteps
 
-    return Steps(_client(methods))
+    return AdminSteps(_client(methods))
 
 
 def _try_all(

@@ -128,7 +128,7 @@ async def execute(
         answer = Answer(caller)
 
         def attempt() -> Awaitable[Parts]:
-            steps = _Steps(answer, result, reads, pages[:])
+            steps = _ResponseBuilder(answer, result, reads, pages[:])
             pages.clear()  # nothing large may be kept during a wait
             return parts_of(steps, caller.response(kind, result.revision), request)
 
@@ -137,7 +137,7 @@ async def execute(
     return await caller.space.txn_then(txn, respond, within=within, executed=executed)
 
 
-class _Steps:
+class _ResponseBuilder:
     """Follows a request through the steps that were executed for it, once. Each method gets an
     empty response, and returns it with all its fields.
     """
@@ -193,9 +193,11 @@ class _Steps:
         return (await keys.finish(total))[0]
 
 
-_RESPONSES: Final[dict[Proto, tuple[Proto, Callable[[_Steps, Proto, Proto], Awaitable[Parts]]]]] = {
-    pb.RangeRequest: (pb.RangeResponse, _Steps.range),
-    pb.PutRequest: (pb.PutResponse, _Steps.put),
-    pb.DeleteRangeRequest: (pb.DeleteRangeResponse, _Steps.delete),
-    pb.TxnRequest: (pb.TxnResponse, _Steps.txn),
+_RESPONSES: Final[
+    dict[Proto, tuple[Proto, Callable[[_ResponseBuilder, Proto, Proto], Awaitable[Parts]]]]
+] = {
+    pb.RangeRequest: (pb.RangeResponse, _ResponseBuilder.range),
+    pb.PutRequest: (pb.PutResponse, _ResponseBuilder.put),
+    pb.DeleteRangeRequest: (pb.DeleteRangeResponse, _ResponseBuilder.delete),
+    pb.TxnRequest: (pb.TxnResponse, _ResponseBuilder.txn),
 }

@@ -27,7 +27,7 @@ def small_response(
         if size_bytes > ETCD_UNCOUNTED_BYTES:
             return None
         found.append([*map(key_value_of, page.keys, page.records)])
-    steps = _Steps(receipt, iter(found))
+    steps = _ResponseBuilder(receipt, iter(found))
     if type(request) is pb.TxnRequest:
         steps.txn(response := caller.response(pb.TxnResponse, receipt.revision), request)
     elif type(request) is pb.PutRequest:
@@ -37,7 +37,7 @@ def small_response(
     return response
 
 
-class _Steps:
+class _ResponseBuilder:
     """Follows a request through the steps that were executed. Each method fills a response."""
 
     def __init__(self, receipt: Receipt, found: Iterator[list[KeyValue]]) -> None:

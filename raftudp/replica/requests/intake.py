@@ -16,7 +16,7 @@ from raftudp.replica.scheduling.alarms import NOW, Alarm
 from raftudp.replica.scheduling.budget import WorkBudget
 from raftudp.replica.scheduling.log_work import LogWork
 from raftudp.replica.scheduling.turns import WorkQueues
-from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, Steps, work_of
+from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, Stepwise, work_of
 from raftudp.wire.client_messages import (
     Backup,
     HistoryRequest,
@@ -147,7 +147,7 @@ class Intake:
         """
         turns = self._long_commands if is_long else self._arrived
 
-        def steps() -> Steps[int]:
+        def steps() -> Stepwise[int]:
             yield 0
             may_be_long = is_long or not self._long_commands
             return self._handle(origin, request, cluster, turns.now_us, may_be_long)

@@ -42,7 +42,7 @@ from raftudp.store.keys.range_reads import ITEM_OVERHEAD_BYTES, SEEK_WORK, read_
 from raftudp.store.keys.records import lease_of
 from raftudp.store.keys.revisions import revision_by_clock
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import Steps, work_of
+from raftudp.store.work import Stepwise, work_of
 from raftudp.wire.client_messages import (
     Answer,
     KeyspaceRead,
@@ -138,7 +138,7 @@ class KeyspaceRequests:
 
     # ---- commands
 
-    def result_of(self, operation: KeyspaceOperation, index: int) -> bytes | Steps[bytes]:
+    def result_of(self, operation: KeyspaceOperation, index: int) -> bytes | Stepwise[bytes]:
         """The answer to the command that was executed at this log index. It takes steps if keys
         must be read for it.
         """
@@ -146,17 +146,17 @@ class KeyspaceRequests:
         fetches = _fetches(operation, receipt)
         return self._estimated_result(fetches, receipt) if fetches else encode_result(receipt, ())
 
-    def _estimated_result(self, fetches: _Fetches, receipt: Receipt) -> Steps[bytes]:
+    def _estimated_result(self, fetches: _Fetches, receipt: Receipt) -> Stepwise[bytes]:
         yield sum(SMALL_WORK if fetch.end else 1 for fetch, _ in fetches)
         return (yield from self._with_pages(fetches, receipt))
 
-    def _with_pages(self, fetches: _Fetches, receipt: Receipt) -> Steps[bytes]:
+    def _with_pages(self, fetches: _Fetches, receipt: Receipt) -> Stepwise[bytes]:
         """The receipt with the first page of each Range, as long as there is room."""
         store = self._state_machine.store
         room = CALL_RESULT_BYTES_MAXIMUM - len(encode_result(receipt, ())) - len(receipt.changes)
         room -= _PAGE_OVERHEAD_BYTES
         before = receipt.before - store.revisions.offset
-        is_known = receipt.before > store.revisions.floor
+        is_known = receipt.before > store.revisions.before_advance
         pages: list[Page | None] = []
         yield 2 * len(receipt.changes)  # to find the fetches, and to encode the receipt
         for fetch, entries in fetches:
@@ -176,7 +176,7 @@ class KeyspaceRequests:
 
     # ---- reads
 
-    def answer(self, request: KeyspaceRead, now_us: int) -> Steps[Answer | None]:
+    def answer(self, request: KeyspaceRead, now_us: int) -> Stepwise[Answer | None]:
         """The answer to a read, from the state after its first step. None if the history has lost
         that state before the last step.
         """
@@ -205,7 +205,7 @@ class KeyspaceRequests:
         )
         return bool(keys) or following is None
 
-    def _transaction(self, request: TxnRequest) -> Steps[TxnAnswer | None]:
+    def _transaction(self, request: TxnRequest) -> Stepwise[TxnAnswer | None]:
         keyspace, size_bytes = self._state_machine.keyspace, len(request.transaction)
         branches = None if size_bytes > 4 * SMALL_WORK else decode_reading(request.transaction)
         yield size_bytes if branches is None else keyspace.work_of(branches)
@@ -218,7 +218,7 @@ class KeyspaceRequests:
         result = yield from self._with_pages(_fetches(branches, receipt), receipt)
         return TxnAnswer(request.request, result)
 
-    def _lease(self, request: LeaseRequest | LeaseCheck, now_us: int) -> Steps[Answer]:
+    def _lease(self, request: LeaseRequest | LeaseCheck, now_us: int) -> Stepwise[Answer]:
         store = self._state_machine.store
         number, lease, first_key = request
         found = store.leases.get(lease)

@@ -26,7 +26,7 @@ from raftudp.replica.scheduling.alarms import NOW, Alarm
 from raftudp.replica.scheduling.budget import WorkBudget
 from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import CHANGE_WORK, PASSED_PER_KEY, REFUSAL_WORK, STEP_WORK, Steps
+from raftudp.store.work import CHANGE_WORK, PASSED_PER_KEY, REFUSAL_WORK, STEP_WORK, Stepwise
 from raftudp.wire.client_messages import LockTurn, LockWait, RefusalReason, WatchPage
 
 ATTEMPT_US: Final = 50_000
@@ -123,7 +123,7 @@ class LockQueues:
         self._ticks.clear()
         self._count = 0
 
-    def _refuse(self, queues: dict[bytes, _Queue], reason: RefusalReason) -> Steps[None]:
+    def _refuse(self, queues: dict[bytes, _Queue], reason: RefusalReason) -> Stepwise[None]:
         for queue in queues.values():
             for each in queue.waiting.values():
                 self._responses.add_refused(each.origin, reason, each.request.request)

@@ -14,7 +14,7 @@ from raftudp.store.keys.range_reads import estimate_page, read_page
 from raftudp.store.keys.records import page_bytes
 from raftudp.store.keys.visibility import USER_KEYS, View, view_of
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import Steps
+from raftudp.store.work import Stepwise
 from raftudp.wire.client_messages import (
     RangePage,
     RangePages,
@@ -31,7 +31,7 @@ def one_page(
     origin: Origin,
     wanted: RangePages,
     release: HistoryRelease | None = None,
-) -> Steps[RangePage]:
+) -> Stepwise[RangePage]:
     """The answer, in steps of which the first is an estimate (`WorkQueues`)."""
     view = _view(origin, wanted)
     _, revision, offset = _numbers(state, wanted)
@@ -109,7 +109,7 @@ def _numbers(state: ReplicatedState, wanted: RangePages) -> tuple[int, int, int]
 
 def _read(
     state: ReplicatedState, view: View, wanted: RangePages, *, counts: bool
-) -> Steps[RangePage]:
+) -> Stepwise[RangePage]:
     store, fetch, page = state.store, wanted.fetch, _NO_PAGE
     revisions, (current, revision, offset) = store.revisions, _numbers(state, wanted)
     own = revisions.continued(revision) if wanted.for_etcd else revision
@@ -117,7 +117,7 @@ def _read(
     failure = Failure.NONE
     if revision > current:
         failure = Failure.FUTURE_REVISION
-    elif (not has_indexes and 0 < own <= revisions.floor) or (
+    elif (not has_indexes and 0 < own <= revisions.before_advance) or (
         wanted.entries is None and index + revisions.offset < revisions.compacted
     ):
         failure = Failure.COMPACTED

@@ -58,7 +58,7 @@ from raftudp.store.work import (
     COMMAND_WORK,
     PASSED_PER_KEY,
     REFUSAL_WORK,
-    Steps,
+    Stepwise,
     finish,
     work_of,
 )
@@ -310,7 +310,7 @@ class Reads:
         if duration_us > SLOW_US:  # they have the same cause, so one line is enough
             self._report(*reads[0], "done", duration_us)
 
-    def _refuse_batch(self, batch: _Batch, reason: RefusalReason, now_us: int) -> Steps[None]:
+    def _refuse_batch(self, batch: _Batch, reason: RefusalReason, now_us: int) -> Stepwise[None]:
         for origin, one in batch.wanted:
             self._pending -= 1
             self._refuse(origin, one, reason, now_us - batch.received_us)
@@ -532,7 +532,7 @@ class Reads:
         self._responses.add(origin, LifetimeAnswer(one.request, left_us, following[:_BOUND_BYTES]))
         return COMMAND_WORK + FIND_WORK
 
-    def _add_turn(self, origin: Origin, one: ReadItem, steps: Steps[int], now_us: int) -> int:
+    def _add_turn(self, origin: Origin, one: ReadItem, steps: Stepwise[int], now_us: int) -> int:
         """A repeated read joins its earlier copy. That one has had a read index too."""
         size = work_of(1, len(one[-1])) if isinstance(one, TxnRequest | Ask) else 1
         caller = (origin.process, type(one))
@@ -540,7 +540,7 @@ class Reads:
             self._refuse(origin, one, RefusalReason.OVERLOADED, 0)
         return CHANGE_WORK + size - 1  # its bytes were hashed
 
-    def _large_get(self, origin: Origin, one: GetRequest) -> Steps[int]:
+    def _large_get(self, origin: Origin, one: GetRequest) -> Stepwise[int]:
         machine = self._state_machine
         yield work_of(1, len(machine.store.records.get(one.key) or b""))
         record = machine.store.records.get(one.key)
@@ -550,8 +550,8 @@ class Reads:
 
     def _read(
         self, origin: Origin, one: RangePages | KeyspaceRead | Ask, now_us: int
-    ) -> Steps[int]:
-        steps: Steps[Answer | None]
+    ) -> Stepwise[int]:
+        steps: Stepwise[Answer | None]
         if isinstance(one, RangePages):
             steps = range_requests.one_page(self._state_machine, origin, one, self._release)
         elif isinstance(one, KeyspaceRead):
@@ -575,7 +575,7 @@ class Reads:
         self._responses.add(origin, answer)
         return encoding_work(answer)
 
-    def _ask(self, origin: Origin, one: Ask) -> Steps[Answer | None]:
+    def _ask(self, origin: Origin, one: Ask) -> Stepwise[Answer | None]:
         """The work of a user's own code is not known. Only its bytes are counted."""
         yield 1
         applied, answer = (

@@ -16,7 +16,7 @@ from raftudp.store.keys.intervals import Interval
 from raftudp.store.keys.revisions import Revisions
 from raftudp.store.keys.visibility import USER_KEYS, view_of
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import Steps, work_of
+from raftudp.store.work import Stepwise, work_of
 from raftudp.wire.client_messages import (
     EventsAnswer,
     Watch,
@@ -78,15 +78,15 @@ def failure_of(machine: ReplicatedState, request: Watch, search: Search) -> Watc
     place, revisions = request.place, machine.store.revisions
     is_new = request.is_new and search.place.after == index_after(request, revisions)
     after = revisions.continued(place.after)
-    if (is_new and after + 1 < revisions.compacted) or after < revisions.floor:
+    if (is_new and after + 1 < revisions.compacted) or after < revisions.before_advance:
         first = revisions.compacted
-        if first == revisions.floor + 1 == machine.history.begins_after + revisions.offset:
+        if first == revisions.before_advance + 1 == machine.history.begins_after + revisions.offset:
             first += 1  # callers resume here, and the switch of a restore has no events
         return WatchResult(EventsAnswer(0, Failure.COMPACTED, first, place, ()))
     return None
 
 
-def find(machine: ReplicatedState, search: Search, asked: Place) -> Steps[WatchResult]:
+def find(machine: ReplicatedState, search: Search, asked: Place) -> Stepwise[WatchResult]:
     """The next changes. `asked` is the place in the request. Only an answer without news depends
     on it.
     """
@@ -132,8 +132,8 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Steps[WatchR
 
 def _loss_of(machine: ReplicatedState, place: Place, missing: ChangesMissing) -> Loss:
     history, revisions = machine.history, machine.store.revisions
-    # A recovery raises the floor too, but a watch from before it names another epoch.
-    if revisions.floor and place.after + revisions.offset <= revisions.floor:
+    # A recovery advances the revisions too, but a watch from before it names another epoch.
+    if revisions.before_advance and place.after + revisions.offset <= revisions.before_advance:
         return Loss.RESTORED
     if missing.index > history.begins_after:
         return Loss.DELETED_RANGE

@@ -36,7 +36,7 @@ from raftudp.replica.scheduling.budget import WorkBudget
 from raftudp.replica.scheduling.turns import WorkQueues
 from raftudp.store.keys.intervals import common_prefix
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import CHANGE_WORK, PASSED_PER_KEY, Steps
+from raftudp.store.work import CHANGE_WORK, PASSED_PER_KEY, Stepwise
 from raftudp.wire.client_messages import RefusalReason, Watch
 
 TICK_US: Final = 50_000
@@ -236,7 +236,7 @@ class Watches:
         if not self._turns.add(caller, watch, self._settle(watch), now_us, on_drop=drop):
             self._refuse(watch, RefusalReason.OVERLOADED)
 
-    def _settle(self, watch: _Watch) -> Steps[int]:
+    def _settle(self, watch: _Watch) -> Stepwise[int]:
         """Answer a watch, or let it wait."""
         machine, request = self._state_machine, watch.request
         after = max(watch.after, index_after(request, machine.store.revisions))
@@ -260,7 +260,7 @@ class Watches:
                 return encoding_work(answer)
         return 0
 
-    def _search(self, watch: _Watch) -> Steps[WatchResult]:
+    def _search(self, watch: _Watch) -> Stepwise[WatchResult]:
         """The changes that a watch does not have yet. There may be none."""
         machine, request = self._state_machine, watch.request
         search = search_of(request, watch.origin, machine.store.revisions, watch.after)

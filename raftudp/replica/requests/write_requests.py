@@ -61,7 +61,7 @@ from raftudp.store.keys.commands import (
 from raftudp.store.keys.revisions import revision_by_clock
 from raftudp.store.restores.commands import BeginRestore, RestoreBlock, SwitchRestore
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, REFUSAL_WORK, STEP_WORK, Steps, work_of
+from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, REFUSAL_WORK, STEP_WORK, Stepwise, work_of
 from raftudp.wire.client_messages import (
     Called,
     RefusalReason,
@@ -474,7 +474,7 @@ class WriteRequests:
             self._audit.end(key, "unknown")
         self.data_limit.forget_all()
 
-    def _refuse_lost(self, lost: dict[CommandKey, ProposedWrite], now_us: int) -> Steps[None]:
+    def _refuse_lost(self, lost: dict[CommandKey, ProposedWrite], now_us: int) -> Stepwise[None]:
         for key, pending in lost.items():
             duration_us = now_us - pending.received_us
             self._refuse(pending.origin, key, 0, RefusalReason.PENDING_LOST, duration_us)
@@ -516,7 +516,9 @@ class WriteRequests:
             self._responses.add_written([(origin, client_id, written)])
         return 0
 
-    def _answer_later(self, origin: Origin, called: Called, steps: Steps[bytes]) -> Steps[int]:
+    def _answer_later(
+        self, origin: Origin, called: Called, steps: Stepwise[bytes]
+    ) -> Stepwise[int]:
         called = called._replace(data=(yield from steps))
         self._responses.add(origin, called)
         return encoding_work(called)

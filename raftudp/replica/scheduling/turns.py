@@ -21,7 +21,7 @@ from raftudp.limits import REPEATED_WITHIN_US, SMALL_WORK, WAITING_PER_CALLER_DI
 from raftudp.replica.scheduling.alarms import NOW, Alarm
 from raftudp.replica.scheduling.budget import WorkBudget
 from raftudp.store.keys.range_reads import SEEK_WORK
-from raftudp.store.work import COMMAND_WORK, Steps
+from raftudp.store.work import COMMAND_WORK, Stepwise
 
 
 class _Job:
@@ -32,7 +32,7 @@ class _Job:
     def __init__(
         self,
         name: Hashable,
-        steps: Steps[int],
+        steps: Stepwise[int],
         size: int,
         on_drop: Callable[[], None] | None,
         now_us: int,
@@ -93,7 +93,7 @@ class WorkQueues:
         self,
         caller: Hashable,
         name: Hashable,
-        steps: Steps[int],
+        steps: Stepwise[int],
         now_us: int,
         *,
         size: int = 1,

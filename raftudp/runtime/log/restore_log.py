@@ -35,12 +35,12 @@ class RestoreLog:
         self._pending: tuple[int, bool] | None = None
         """Where the restore began, and whether it was interrupted."""
         self._switched_at: int | None = None
-        self._floor = 0
+        self._before_advance = 0
         self._placeholder_updates = 0
 
     def update(self, state: ReplicatedState, cluster_id: bytes | None = None) -> None:
         """Call this only while the replica is ready. Before, it replays restores of the past."""
-        restore, floor = state.restore, state.store.revisions.floor
+        restore, before_advance = state.restore, state.store.revisions.before_advance
         if restore is not None and restore.begin == PLACEHOLDER:
             self._placeholder_updates += 1
             if self._placeholder_updates <= PLACEHOLDER_UPDATES:
@@ -50,7 +50,7 @@ class RestoreLog:
         has_ended = self._pending is not None and pending is None
         has_switched = self._switched_at is not None and state.switched_at > self._switched_at
         # A replica that gets the result in a snapshot applies no switch.
-        if has_switched or (has_ended and floor != self._floor):
+        if has_switched or (has_ended and before_advance != self._before_advance):
             message = "The restore has finished. This replica serves the data of the backup."
             self._log(logging.INFO, "restore_finished", message=message)
         elif has_ended:
@@ -58,7 +58,11 @@ class RestoreLog:
             self._log(logging.WARNING, "restore_cancelled", message=message)
         if pending != self._pending and (report := report_of(state)):
             self._log_pending(report, cluster_id)
-        self._pending, self._switched_at, self._floor = pending, state.switched_at, floor
+        self._pending, self._switched_at, self._before_advance = (
+            pending,
+            state.switched_at,
+            before_advance,
+        )
 
     def _log_pending(self, report: RestoreReport, cluster_id: bytes | None) -> None:
         found = pending_restore(report._replace(file=repr(report.file)), self._site, cluster_id)

@@ -38,7 +38,7 @@ from raftudp.store.keys.intervals import Interval
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.ordered_records import OrderedRecords
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import Steps
+from raftudp.store.work import Stepwise
 
 _CROWDS: Final = SHORT._replace(seconds=2, rate=20, faults=("crowds",))
 _UNLIMITED: Final = 10**9
@@ -107,7 +107,7 @@ def _never_half(self: ReplicatedState) -> bool:
 
 @bug("interrupted-read-sees-writes", ["keyspace"], settings=_CROWDS)
 @replaces(keyspace_reads, "_count_at")
-def _count_now(store: KeyValueStore, start: bytes, end: bytes, place: Place) -> Steps[int]:
+def _count_now(store: KeyValueStore, start: bytes, end: bytes, place: Place) -> Stepwise[int]:
     """A read counts the keys as they are in its last step."""
     yield 1
     return store.records.count(start, end)
@@ -139,7 +139,7 @@ def _keep_reading(*_: object) -> None:
 
 @bug("watch-skips-forgotten-changes", ["watch"], script=watches_resume_late)
 @replaces(event_reads, "_skip_forgotten")
-def _skip_all(store: KeyValueStore, intervals: Sequence[Interval], place: Place) -> Steps[Place]:
+def _skip_all(store: KeyValueStore, intervals: Sequence[Interval], place: Place) -> Stepwise[Place]:
     """A watch from before the history continues where the history begins."""
     yield 1
     return Place(store.history.begins_after)
@@ -157,7 +157,7 @@ def _keep_no_name(self: ChangeHistory, key: bytes, revision: int, previous: byte
 @replaces(event_reads, "_skip_forgotten")
 def _skip_nothing(
     store: KeyValueStore, intervals: Sequence[Interval], place: Place
-) -> Steps[Place]:
+) -> Stepwise[Place]:
     """A watch from before the history is lost, whether its keys have changed or not."""
     yield 1
     raise ChangesMissing(store.history.begins_after)

@@ -30,7 +30,7 @@ from raftudp.store.keys.executor import KeyspaceExecutor
 from raftudp.store.sessions import Sessions, StoredSession
 from raftudp.store.short_commands import ShortCommand
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import Steps
+from raftudp.store.work import Stepwise
 
 _refuse_pending_requests = Server._refuse_pending_requests
 _handle_core_answers = ClientService.handle_core_answers
@@ -58,7 +58,7 @@ def _admit_again(self: Sessions, command: Command, index: int) -> StoredSession 
 @replaces(short_commands, "execute")
 def _execute_in_part(
     executor: KeyspaceExecutor, operation: ShortCommand, index: int
-) -> Steps[Outcome]:
+) -> Stepwise[Outcome]:
     """A transaction whose expectations are not met changes a key."""
     outcome = yield from _execute(executor, operation, index)
     if isinstance(operation, Transaction) and outcome is Outcome.DIFFERENT:
@@ -142,7 +142,7 @@ def _forget_earlier_attempts(self: PendingAction, refusal: _FinalRefusal) -> Non
 @replaces(short_commands, "execute")
 def _execute_unconditionally(
     executor: KeyspaceExecutor, operation: ShortCommand, index: int
-) -> Steps[Outcome]:
+) -> Stepwise[Outcome]:
     """A compare-and-set does not compare."""
     if isinstance(operation, CompareAndSet):
         operation = Put(operation.key, operation.value)
@@ -151,7 +151,7 @@ def _execute_unconditionally(
 
 @bug("replica-differs", ["equal states"])
 @replaces(ReplicatedState, "_apply")
-def _apply_here(self: ReplicatedState, command: Command, index: int) -> Steps[Result]:
+def _apply_here(self: ReplicatedState, command: Command, index: int) -> Stepwise[Result]:
     """One replica executes a command differently from the others."""
     assert isinstance(self, WatchedStateMachine)
     if isinstance(command.operation, Delete) and self.identity.name == "ss-0":

@@ -22,7 +22,7 @@ from raftudp.store.keys.records import lease_of, restamped
 from raftudp.store.restores import kept_keys, switch
 from raftudp.store.restores.commands import Keeping, LeaseRule
 from raftudp.store.restores.switch import Switch
-from raftudp.store.work import Steps
+from raftudp.store.work import Stepwise
 
 EACH_KIND: Final = schedules.leases_of_each_kind
 _execute = SwitchLookahead._execute
@@ -52,7 +52,7 @@ def _keep_no_leases(_: Switch) -> Iterator[int]:
 
 @bug("restore-ends-lease-without-keys", ["store"], script=EACH_KIND)
 @replaces(Switch, "_keep_leases")
-def _only_with_keys(self: Switch) -> Steps[None]:
+def _only_with_keys(self: Switch) -> Stepwise[None]:
     """Living leases are found through their keys."""
     yield from _keep_leases(self)
     for name in self._present.leases.times.all_records().keys:
@@ -137,7 +137,7 @@ def _leave_nothing_out(*_: object) -> bool:
 
 @bug("kept-prefix-loses-its-leases", ["store"], script=schedules.only_a_prefix_stays)
 @replaces(Switch, "_keep_prefix")
-def _without_leases(self: Switch, prefix: bytes) -> Steps[None]:
+def _without_leases(self: Switch, prefix: bytes) -> Stepwise[None]:
     """A kept key names a lease that does not exist, so it never expires."""
     times = self._new.leases.times
     saved = dict(times.records.items())

@@ -15,7 +15,7 @@ from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.leases import Leases
 from raftudp.store.keys.slices import RecordsSlice
 from raftudp.store.keys.times_to_live import TimeToLive
-from raftudp.store.work import Steps
+from raftudp.store.work import Stepwise
 
 QUIET: Final = SHORT._replace(faults=(), uses_keyspace=True)
 _load = KeyValueStore.load
@@ -64,7 +64,7 @@ def _load_without_index(self: KeyValueStore, loaded: RecordsSlice, **options: bo
 
 @bug("lease-rights-of-first-key", ["keyspace", "store", "result", "watch"], settings=QUIET)
 @replaces(Leases, "is_within")
-def _check_first_key(self: Leases, lease: int, prefixes: Prefixes) -> Steps[bool]:
+def _check_first_key(self: Leases, lease: int, prefixes: Prefixes) -> Stepwise[bool]:
     """A command looks only at the first key of a lease."""
     yield 1
     return all(key.startswith(prefixes) for key in self.keys_of(lease, b"", 1)[0])

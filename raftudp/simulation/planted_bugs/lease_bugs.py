@@ -19,7 +19,7 @@ from raftudp.store import short_commands
 from raftudp.store.commands import Delete, ExpireKey, Operation, Outcome
 from raftudp.store.keys.executor import KeyspaceExecutor
 from raftudp.store.short_commands import ShortCommand
-from raftudp.store.work import Steps
+from raftudp.store.work import Stepwise
 from raftudp.wire.client_messages import LeaseRequest, LeasesRequest, LifetimeRequest, RenewLeases
 
 _begin = TtlExpiry._begin
@@ -35,7 +35,7 @@ RENEWING: Final = SHORT._replace(seconds=10, rate=5, faults=(), uses_keyspace=Tr
 
 def _expire_anyway(
     executor: KeyspaceExecutor, operation: ShortCommand, index: int
-) -> Steps[Outcome]:
+) -> Stepwise[Outcome]:
     if isinstance(operation, ExpireKey):
         operation = Delete(operation.key)
     return _execute(executor, operation, index)

@@ -39,7 +39,7 @@ from raftudp.store.restores.commands import BeginRestore, RestoreBlock, Source, 
 from raftudp.store.restores.pending import PendingRestore
 from raftudp.store.restores.switch import Switch
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import Steps
+from raftudp.store.work import Stepwise
 from raftudp.wire.client_messages import RangePages
 
 WRONG_DATA: Final = ("backup", "one moment", "stale read", "store")
@@ -162,7 +162,7 @@ def _without_flag(self: ReplicatedState) -> Sequence[object]:
 
 @bug("block-of-another-restore", ["restore outcome"], script=schedules.overtaken_restore)
 @replaces(ReplicatedState, "_apply_for_restore")
-def _of_any_restore(self: ReplicatedState, operation: Any, index: int) -> Steps[Outcome]:
+def _of_any_restore(self: ReplicatedState, operation: Any, index: int) -> Stepwise[Outcome]:
     """The blocks of a command that has lost its lock are mixed with those of another file."""
     if isinstance(operation, RestoreBlock) and self.restore is not None:
         operation = operation._replace(restore_id=self.restore.begin.restore_id)
@@ -171,7 +171,7 @@ def _of_any_restore(self: ReplicatedState, operation: Any, index: int) -> Steps[
 
 @bug("begin-keeps-earlier-blocks", ["restore outcome"], script=schedules.overtaken_restore)
 @replaces(ReplicatedState, "_apply_for_restore")
-def _keep_blocks(self: ReplicatedState, operation: Any, index: int) -> Steps[Outcome]:
+def _keep_blocks(self: ReplicatedState, operation: Any, index: int) -> Stepwise[Outcome]:
     """A restore continues with the blocks of the one that it replaces."""
     earlier = dict(self.restore.blocks) if self.restore else {}
     outcome = yield from _apply(self, operation, index)
@@ -192,7 +192,7 @@ def _drop_nothing(_: object) -> None:
 
 @bug("switch-with-missing-block", ["restore outcome"], script=schedules.missing_block)
 @replaces(PendingRestore, "is_complete")
-def _close_gaps(self: PendingRestore, count: int) -> Steps[bool]:
+def _close_gaps(self: PendingRestore, count: int) -> Stepwise[bool]:
     """The switch takes the blocks that are there."""
     self.blocks = dict(enumerate(block for _, block in sorted(self.blocks.items())))
     yield 1
@@ -299,7 +299,7 @@ def _without_time(self: TtlExpiry, lease: TimeToLive) -> int:
 @bug("saved-before-writes-end", ["saved data"], script=EACH_KIND)
 @also(Patch(RestoreSteps, "_save", lambda _: iter(())))
 @replaces(RestoreSteps, "_begin")
-def _save_first(self: RestoreSteps, *, expects_empty: bool) -> restore_steps.Steps[bool]:
+def _save_first(self: RestoreSteps, *, expects_empty: bool) -> restore_steps.Procedure[bool]:
     """The present data is saved while clients still write."""
     yield SavePresent()
     return (yield from _begin(self, expects_empty=expects_empty))

@@ -12,7 +12,7 @@ from raftudp.simulation.planted_bugs.planting import SHORT, STUCK, bug, replaces
 from raftudp.simulation.schedules import transfer_schedules
 from raftudp.store.keys.visibility import View
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import Steps
+from raftudp.store.work import Stepwise
 from raftudp.wire.client_messages import RangePage, RangePages
 from raftudp.wire.part_sender import OutgoingParts, PartSender
 
@@ -81,7 +81,7 @@ def _append_each_page(self: PendingRange, _: AnswerSource, page: RangePage, now_
 @replaces(range_requests, "_read")
 def _read_present_keys(
     state: ReplicatedState, view: View, wanted: RangePages, *, counts: bool
-) -> Steps[RangePage]:
+) -> Stepwise[RangePage]:
     """Each page of a crowd's list has the keys of the moment at which it is read."""
     is_affected = not wanted.for_etcd and wanted.fetch.key.startswith(b"c")
     asked = wanted._replace(revision=0) if is_affected else wanted

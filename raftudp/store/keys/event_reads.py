@@ -23,7 +23,7 @@ from raftudp.store.keys.intervals import Interval
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.range_reads import ITEM_OVERHEAD_BYTES, SEEK_WORK, window_at
 from raftudp.store.keys.records import index_of
-from raftudp.store.work import PASSED_PER_KEY, STEP_WORK, Steps, work_of
+from raftudp.store.work import PASSED_PER_KEY, STEP_WORK, Stepwise, work_of
 
 REVISION_BYTES_MAXIMUM: Final = 4 * WATCH_ANSWER_BYTES
 """`read_revisions` returns a larger revision only if it has no more changes than a transaction."""
@@ -36,7 +36,7 @@ def read_events(
     *,
     with_previous: bool,
     bytes_maximum: int,
-) -> Steps[tuple[list[StoredEvent], Place]]:
+) -> Stepwise[tuple[list[StoredEvent], Place]]:
     """The next changes in sorted intervals, and the place from which to read on. That is within a
     revision only if all events are of this one. The revisions of events are log indexes.
 
@@ -73,7 +73,7 @@ def read_events(
 
 def read_revisions(
     store: KeyValueStore, intervals: Sequence[Interval], place: Place, bytes_maximum: int
-) -> Steps[tuple[list[StoredEvent], Place]]:
+) -> Stepwise[tuple[list[StoredEvent], Place]]:
     """The same without previous records, for clients that can't continue within a revision.
 
     The first revision may be larger than `bytes_maximum`. Raises ChangesMissing also if that
@@ -118,7 +118,7 @@ class _Events:
         self._latest = -1
         """The position of the latest event."""
 
-    def read(self, place: Place, end: int) -> Steps[Place | None]:
+    def read(self, place: Place, end: int) -> Stepwise[Place | None]:
         """Collect events up to a position. If the answer is full before, returns the place after
         its last event.
         """
@@ -186,7 +186,7 @@ def _is_one_old_key(store: KeyValueStore, interval: Interval, after: int) -> boo
 
 def _skip_forgotten(
     store: KeyValueStore, intervals: Sequence[Interval], place: Place
-) -> Steps[Place]:
+) -> Stepwise[Place]:
     """A place in the history up to which the intervals have not changed since `place`, which is
     before the history. Raises ChangesMissing if they have changed, or if that is not known.
     """
@@ -215,7 +215,7 @@ def _skip_forgotten(
 
 def _next_change(
     log: ChangeLog, after: int, interval: Interval, skips_dropped: bool
-) -> Steps[int | None]:
+) -> Stepwise[int | None]:
     """The first revision above `after` at which the interval may have changed."""
     position, end = log.position_after(after), log.end
     while position < end:

@@ -67,7 +67,7 @@ from raftudp.store.work import (
     CHANGE_WORK,
     PASSED_PER_KEY,
     STEP_WORK,
-    Steps,
+    Stepwise,
     work_of,
 )
 
@@ -114,7 +114,7 @@ class _Comparisons:
         self.succeeded: list[bool] = []
         """The outcome of each transaction on the way."""
 
-    def steps_of(self, txn: Txn) -> Steps[list[Step]]:
+    def steps_of(self, txn: Txn) -> Stepwise[list[Step]]:
         """The steps to execute. The only one is a refusal if the comparisons must look at too many
         keys.
         """
@@ -143,7 +143,7 @@ class _Comparisons:
         record = self._store.records.get(key) if USER_KEYS.shows(key) else None
         return self._holds_for(compare, record)
 
-    def _holds(self, compare: Compare) -> Steps[bool]:
+    def _holds(self, compare: Compare) -> Stepwise[bool]:
         place, is_empty = Place(self._after), True
         value_bytes = len(compare.operand) + 1 if isinstance(compare.operand, bytes) else 0
         yield COMPARISON_WORK
@@ -199,7 +199,7 @@ class KeyspaceExecutor:
         self._older_receipts: dict[int, Receipt] = {}
         self._numbers_kept = 0
 
-    def execute(self, operation: WithReceipt, index: int) -> Steps[None]:
+    def execute(self, operation: WithReceipt, index: int) -> Stepwise[None]:
         """Execute the command at this log index. Nothing else may change the store meanwhile."""
         restricted = _restricted_leases(operation)
         if restricted and not (yield from self._is_permitted(restricted)):
@@ -215,7 +215,7 @@ class KeyspaceExecutor:
         self._receipts[index] = receipt
         self._numbers_kept += 1 + len(receipt.succeeded) + len(receipt.numbers)
 
-    def _is_permitted(self, restricted: list[tuple[int, Prefixes]]) -> Steps[bool]:
+    def _is_permitted(self, restricted: list[tuple[int, Prefixes]]) -> Stepwise[bool]:
         """Whether the leases of a command have only keys that its sender may write."""
         for lease, prefixes in restricted:
             if not (yield from self.store.leases.is_within(lease, prefixes)):
@@ -317,7 +317,7 @@ class KeyspaceExecutor:
         for key, ttl_ms in times_to_live:
             store.ttls.begin(key, index, ttl_ms)
 
-    def change_in_steps(self, changes: KeyWrites, index: int) -> Steps[None]:
+    def change_in_steps(self, changes: KeyWrites, index: int) -> Stepwise[None]:
         """The same for any number of puts and deletes."""
         assert not changes.times_to_live, "no command has many"
         put, delete = self.store.put, self.store.delete
@@ -335,7 +335,7 @@ class KeyspaceExecutor:
 
     # ---- transactions
 
-    def read_only(self, txn: Txn) -> Steps[Receipt]:
+    def read_only(self, txn: Txn) -> Stepwise[Receipt]:
         """The receipt of a transaction that only reads, at the revision of its first step. Raises
         ChangesMissing.
         """
@@ -347,7 +347,7 @@ class KeyspaceExecutor:
         succeeded = tuple(comparisons.succeeded)
         return Receipt(failure, revision, revision, succeeded, *[(0,) * len(steps)] * 2)
 
-    def _transact(self, txn: Txn, index: int) -> Steps[Receipt]:
+    def _transact(self, txn: Txn, index: int) -> Stepwise[Receipt]:
         """Execute a transaction completely, or not at all."""
         store, before = self.store, self.store.revision
         comparisons = _Comparisons(store)
@@ -409,7 +409,7 @@ class KeyspaceExecutor:
             store.ttls.begin(key, index, own_ttl.ttl_ms)
         return work_of(CHANGE_WORK, len(value))
 
-    def _delete_intervals(self, intervals: list[Interval], index: int) -> Steps[int]:
+    def _delete_intervals(self, intervals: list[Interval], index: int) -> Stepwise[int]:
         """Returns the number of deleted keys."""
         deleted, changes = 0, self.store.history.changes
         for start, end in intervals:
@@ -420,7 +420,7 @@ class KeyspaceExecutor:
 
     # ---- all other commands
 
-    def _execute_other(self, operation: WithReceipt, index: int) -> Steps[tuple[Failure, int]]:
+    def _execute_other(self, operation: WithReceipt, index: int) -> Stepwise[tuple[Failure, int]]:
         """Returns the failure and the number for the receipt."""
         store = self.store
         match operation:
@@ -452,7 +452,7 @@ class KeyspaceExecutor:
 
     def _change_lease(
         self, operation: KeepLease | RevokeLease | ExpireLease, index: int
-    ) -> Steps[tuple[Failure, int]]:
+    ) -> Stepwise[tuple[Failure, int]]:
         leases, name = self.store.leases, lease_name(operation.lease)
         lease = leases.get(operation.lease)
         if lease is None:
@@ -470,7 +470,7 @@ class KeyspaceExecutor:
             leases.times.end(name)
         return Failure.NONE, lease.ttl_ms
 
-    def _advance_epoch(self, operation: AdvanceEpoch, index: int) -> Steps[None]:
+    def _advance_epoch(self, operation: AdvanceEpoch, index: int) -> Stepwise[None]:
         store, (minimum, epoch, confirmed) = self.store, operation
         if epoch <= store.revisions.epoch:
             return  # a leader may propose it twice
@@ -499,7 +499,7 @@ class KeyspaceExecutor:
         store.history.given_up = revision - store.revisions.offset
         return Failure.NONE
 
-    def _finish_restore(self, operation: FinishRestore, index: int) -> Steps[None]:
+    def _finish_restore(self, operation: FinishRestore, index: int) -> Stepwise[None]:
         """Other clients or another restore may have written meanwhile, or a lease may have ended.
 
         Revisions don't show that: a write before the advance may have one below the snapshot's.

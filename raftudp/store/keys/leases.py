@@ -11,7 +11,7 @@ from raftudp.store.keys.intervals import ABOVE_ALL_KEYS, prefix_end
 from raftudp.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM, OrderedRecords
 from raftudp.store.keys.records import lease_of
 from raftudp.store.keys.times_to_live import TimesToLive, TimeToLive
-from raftudp.store.work import PASSED_PER_KEY, Steps
+from raftudp.store.work import PASSED_PER_KEY, Stepwise
 
 FIND_WORK: Final = BLOCK_KEYS_MAXIMUM // PASSED_PER_KEY
 """To find the next key of a lease in the index."""
@@ -66,7 +66,7 @@ class Leases:
         following = keys.pop() if len(keys) > count else None
         return [key for key in keys if self._has(key, lease)], following
 
-    def is_within(self, lease: int, prefixes: Prefixes) -> Steps[bool]:
+    def is_within(self, lease: int, prefixes: Prefixes) -> Stepwise[bool]:
         """Whether each key of a lease has one of the prefixes. It looks at one key for each prefix.
 
         Replicas differ in the deleted keys that their index still has. These don't count. They are

@@ -21,7 +21,7 @@ from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM
 from raftudp.store.keys.records import head_bytes, index_of
 from raftudp.store.keys.visibility import USER_KEYS, View
-from raftudp.store.work import PASSED_PER_KEY, Steps, work_of
+from raftudp.store.work import PASSED_PER_KEY, Stepwise, work_of
 
 ITEM_OVERHEAD_BYTES: Final = 24
 """An upper limit for what the encoding adds to a key and its records."""
@@ -48,7 +48,7 @@ def read_page(
     *,
     view: View = USER_KEYS,
     counts: bool = True,
-) -> Steps[Page]:
+) -> Stepwise[Page]:
     """The first keys of a range at a place in the history. Raises ChangesMissing.
 
     The page has no keys if the first one is larger than `bytes_maximum`. Without that, it has the
@@ -114,7 +114,7 @@ def estimate_page(
 
 def window_at(
     store: KeyValueStore, start: bytes, end: bytes, place: Place, wanted: int = WINDOW_KEYS
-) -> Steps[KeyWindow]:
+) -> Stepwise[KeyWindow]:
     """The first keys that an interval had at a place. Raises ChangesMissing."""
     live, is_single = store.records, end == start + b"\0"
     if is_single:
@@ -147,7 +147,7 @@ def window_at(
 
 def _was_unchanged(
     store: KeyValueStore, start: bytes, end: bytes, place: Place, items: list[tuple[bytes, bytes]]
-) -> Steps[bool]:
+) -> Stepwise[bool]:
     """Whether an interval had the same items at a place: all are older, and no key was deleted.
 
     So writes to other keys can't push a long read out of the history. Raises ChangesMissing.
@@ -167,7 +167,7 @@ def _was_unchanged(
 
 def _undo(
     store: KeyValueStore, start: bytes, end: bytes, place: Place
-) -> Steps[tuple[dict[bytes, bytes], bytes, int]]:
+) -> Stepwise[tuple[dict[bytes, bytes], bytes, int]]:
     """The record that each changed key had at a place; empty if it was absent. If there are many,
     the interval is cut. So this also returns its end, and the work of the last step.
     """
@@ -201,7 +201,7 @@ def _cut(earlier: dict[bytes, bytes], end: bytes) -> tuple[dict[bytes, bytes], b
     return {key: earlier[key] for key in keys[:WINDOW_KEYS]}, keys[WINDOW_KEYS]
 
 
-def _count_at(store: KeyValueStore, start: bytes, end: bytes, place: Place) -> Steps[int]:
+def _count_at(store: KeyValueStore, start: bytes, end: bytes, place: Place) -> Stepwise[int]:
     """How many keys an interval had at a place."""
     history, lost, work = store.history, 0, 0
     position = history.changes.end

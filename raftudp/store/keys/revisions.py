@@ -35,7 +35,7 @@ class Revisions(NamedTuple):
     epoch: int = 1
     """The recovery epoch for which the offset is high enough."""
     offset: int = 0
-    floor: int = 0
+    before_advance: int = 0
     """The revisions up to here are from before the latest advance."""
     compacted: int = 0
     """Clients have given up the revisions below this one."""
@@ -44,7 +44,7 @@ class Revisions(NamedTuple):
     advances: tuple[tuple[int, int], ...] = ()
     """From then on: the log index and the new offset of the latest advances, oldest first."""
     restored: int = 0
-    """A revision of etcd at which the keys were the same as at the one after `floor`; or 0."""
+    """A revision of etcd at which the keys were the same as at `before_advance + 1`; or 0."""
 
     def advanced(self, index: int, minimum: int, epoch: int) -> Revisions:
         """After an advance at this log index. Its own revision is at least `minimum`."""
@@ -63,16 +63,16 @@ class Revisions(NamedTuple):
         revision = index + self.offset
         if self.of_index(self.index_of(restored)) == restored:
             restored = 0  # a caller may have got this number from this cluster, for other keys
-        return self._replace(floor=revision - 1, compacted=revision, restored=restored)
+        return self._replace(before_advance=revision - 1, compacted=revision, restored=restored)
 
     def continued(self, revision: int) -> int:
         """The revision of this cluster that stands for one that a caller of etcd's API names."""
-        return self.floor + 1 if revision == self.restored != 0 else revision
+        return self.before_advance + 1 if revision == self.restored != 0 else revision
 
     def unified(self, index: int) -> Revisions:
         """From this log index on, commands name revisions."""
         # Clients still hold log indexes up to here. No translated number may be one of them.
-        first = self.floor + 1 - self.offset if self.floor >= index else index
+        first = self.before_advance + 1 - self.offset if self.before_advance >= index else index
         return self._replace(since=index, advances=((first, self.offset),) if self.offset else ())
 
     # ---- the numbers in requests and answers. Before `since` they are log indexes.
@@ -98,7 +98,7 @@ class Revisions(NamedTuple):
 
     def is_index(self, number: int) -> bool:
         """Whether this is a log index from before `since`, and there was no advance after that."""
-        return number < self.since and self.floor < self.since + self.offset
+        return number < self.since and self.before_advance < self.since + self.offset
 
     def of_index(self, index: int) -> int:
         """The revision of a change at this log index."""
@@ -122,17 +122,19 @@ class Revisions(NamedTuple):
 
     def numbers(self) -> tuple[int, ...]:
         """All fields in a row. Before `since` these are four."""
-        first = (self.epoch, self.offset, self.floor, self.compacted)
+        first = (self.epoch, self.offset, self.before_advance, self.compacted)
         last = (self.restored,) if self.restored else ()
         return (*first, self.since, *chain(*self.advances), *last) if self.since else first
 
     @classmethod
     def from_numbers(cls, numbers: Sequence[int]) -> Revisions:
         """The reverse of `numbers`."""
-        epoch, offset, floor, compacted, *rest = numbers
+        epoch, offset, before_advance, compacted, *rest = numbers
         restored = rest.pop() if rest and not len(rest) % 2 else 0
         advances = tuple(zip(rest[1::2], rest[2::2], strict=True))
-        return cls(epoch, offset, floor, compacted, rest[0] if rest else 0, advances, restored)
+        return cls(
+            epoch, offset, before_advance, compacted, rest[0] if rest else 0, advances, restored
+        )
 
 
 def revision_by_clock(time_of_day_us: int, *, steps: int = 0) -> int:

@@ -11,7 +11,7 @@ from raftudp.store.keys.records import highest_revision, leased_keys, page_bytes
 from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
 from raftudp.store.machine_slice import MachineSlice
 from raftudp.store.restores.commands import BeginRestore, DataSlice, RestoreBlock
-from raftudp.store.work import PASSED_PER_KEY, Steps
+from raftudp.store.work import PASSED_PER_KEY, Stepwise
 
 _SliceT = TypeVar("_SliceT", bound=DataSlice)
 
@@ -80,7 +80,7 @@ class PendingRestore:
             self.revoked[key] = None
             self._revoked_bytes += len(key)
 
-    def is_complete(self, count: int) -> Steps[bool]:
+    def is_complete(self, count: int) -> Stepwise[bool]:
         """Whether it has exactly the blocks below `count`, with each kind of slice in order."""
         if len(self.blocks) != count or max(self.blocks, default=-1) >= count:
             return False
@@ -95,7 +95,7 @@ class PendingRestore:
             yield 1 + len(self.blocks[number].slices)
         return True
 
-    def slices_of(self, kind: type[_SliceT]) -> Steps[list[_SliceT]]:
+    def slices_of(self, kind: type[_SliceT]) -> Stepwise[list[_SliceT]]:
         """The slices of one kind, in order. It must be complete."""
         found: list[_SliceT] = []
         for number in range(len(self.blocks)):

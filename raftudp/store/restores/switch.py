@@ -40,7 +40,7 @@ from raftudp.store.restores.kept_keys import (
     returns_with_lease,
 )
 from raftudp.store.restores.pending import PendingRestore
-from raftudp.store.work import CHANGE_WORK, Steps, work_of
+from raftudp.store.work import CHANGE_WORK, Stepwise, work_of
 
 KEYS_PER_STEP: Final = 512
 _RESERVED_END: Final = prefix_end(RESERVED_PREFIX)
@@ -99,7 +99,7 @@ class Switch:
         new.revisions = revisions_after(present.revisions, restore, command.clock_revision, index)
         new.ttls.latest_token = max(present.ttls.latest_token, command.latest_token)
 
-    def build(self) -> Steps[KeyValueStore]:
+    def build(self) -> Stepwise[KeyValueStore]:
         """Returns the new store. The restore has no blocks afterwards."""
         new, restore = self._new, self._restore
         if self._keeping.leases is not LeaseRule.NONE:
@@ -182,14 +182,14 @@ class Switch:
             for key, record, changed in zip(keys, chosen, written, strict=True)
         ]
 
-    def _end_unused(self, keys: Sequence[bytes]) -> Steps[None]:
+    def _end_unused(self, keys: Sequence[bytes]) -> Stepwise[None]:
         """Drop the times to live of keys that were left out."""
         for key in keys:
             if self._new.records.get(key) is None:
                 self._new.ttls.end(key)
             yield 1
 
-    def _carry_over(self) -> Steps[None]:
+    def _carry_over(self) -> Stepwise[None]:
         """Add the keys of raftudp that outlast a restore, with their revisions and renewals."""
         present, new = self._present, self._new
         for key, record in present.records.items_between(RESERVED_PREFIX, _RESERVED_END):
@@ -201,7 +201,7 @@ class Switch:
                     new.ttls.records.put(key, time_to_live)
             yield CHANGE_WORK
 
-    def _keep_leases(self) -> Steps[None]:
+    def _keep_leases(self) -> Stepwise[None]:
         """Add the living leases with their keys. They keep their latest renewal, so an expiry that
         the leader has proposed meanwhile still ends them.
         """
@@ -219,7 +219,7 @@ class Switch:
                     self._keep(key, record)
                 yield CHANGE_WORK
 
-    def _keep_prefix(self, prefix: bytes) -> Steps[None]:
+    def _keep_prefix(self, prefix: bytes) -> Stepwise[None]:
         """Add the present keys with a prefix, and the leases that they need."""
         present = self._present
         for interval in USER_KEYS.of_prefix(prefix):
@@ -240,7 +240,7 @@ class Switch:
             new.ttls.records.put(key, time_to_live)
         self._note_difference()
 
-    def _with_saved_endings(self, key: bytes, present: bytes) -> Steps[bytes]:
+    def _with_saved_endings(self, key: bytes, present: bytes) -> Stepwise[bytes]:
         """The record of a kept key. That of logins gets the endings of the backup too."""
         saved = self._new.get(key) if key.startswith(LOGIN_RECORD_PREFIX) else None
         if saved is None:

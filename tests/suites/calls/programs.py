@@ -13,7 +13,7 @@ from pathlib import Path
 
 from raftudp import AsyncClient, Client
 from raftudp.administration.cluster_creation import create_cluster
-from raftudp.client.steps import Steps
+from raftudp.client.steps import AdminSteps
 from raftudp.marker.file_marker import FileMarker
 from raftudp.network.udp import UdpSocket
 from raftudp.runtime import replica_process
@@ -77,7 +77,7 @@ class Cluster:
             _start(name, partial(replica_process.run_replica, configuration_from(options)))
         self.helper = Client(self.addresses, key_file=KEY_FILE)
         """Its calls are not counted."""
-        create_cluster(servers, FileMarker(Path("marker")), Steps(self.helper))
+        create_cluster(servers, FileMarker(Path("marker")), AdminSteps(self.helper))
         if self.helper.status()[0].answer.role != "leader":
             self.helper.transfer(REPLICAS[0])
         self.token = add_token(self.helper, TOKEN_NAME, rights_from([""], [""], []))

@@ -25,7 +25,7 @@ from typing import Any
 from raftudp import Client, native
 from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.cluster_creation import create_cluster
-from raftudp.client.steps import Steps
+from raftudp.client.steps import AdminSteps
 from raftudp.marker.file_marker import FileMarker
 from raftudp.runtime.stopping.parent_death_signal import PARENT_VARIABLE
 from tests.suites.integration.relay import DrawnFaults, RelayConfiguration
@@ -157,7 +157,7 @@ class RealCluster:
         """The version of the first replica creates the cluster, and writes the marker."""
         if (source := self.sources.get(self.names[0])) is None:
             servers = list(self.addresses.items())
-            create_cluster(servers, self.marker, Steps(client), CommandSettings(CREATION_S))
+            create_cluster(servers, self.marker, AdminSteps(client), CommandSettings(CREATION_S))
             return
         command = [sys.executable, "-m", "raftudp", "init", "--servers", self.servers]
         command += ["--marker", str(self.marker_file), "--key-file", str(self.key_file)]

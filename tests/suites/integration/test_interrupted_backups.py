@@ -11,7 +11,7 @@ import pytest
 from raftudp.administration import backup_file
 from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.backup import back_up
-from raftudp.client.steps import Steps
+from raftudp.client.steps import AdminSteps
 from tests.suites.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
 from tests.suites.integration.test_backups import answer, on
 
@@ -34,7 +34,7 @@ def test_the_leader_restarts(tmp_path: Path, moment: str) -> None:
 
         # The first answer never has data, so the command sleeps after it.
         settings = CommandSettings() if moment == "after it" else CommandSettings(sleep=restart)
-        back_up(Steps(client), tmp_path / "backup", settings, show=restart)
+        back_up(AdminSteps(client), tmp_path / "backup", settings, show=restart)
     keys = [item.key for item in backup_file.items(tmp_path / "backup")]
     assert keys == [b"a", b"b", b"c", b"later"]
 

@@ -17,7 +17,7 @@ import pytest
 from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.backup import back_up
 from raftudp.administration.backup_places import InMemory
-from raftudp.client.steps import Steps
+from raftudp.client.steps import AdminSteps
 from raftudp.errors import BackupError
 from tests.suites.integration.replicas import (
     ROOT,
@@ -61,13 +61,13 @@ def test_only_a_backup_that_was_saved_counts(cluster: RealCluster, tmp_path: Pat
     with cluster.client() as client:
         leader = cluster.leader(client)
         with pytest.raises(BackupError, match="No space left"):
-            back_up(Steps(client), FullDisk("full"), CommandSettings())
+            back_up(AdminSteps(client), FullDisk("full"), CommandSettings())
         before = metrics(cluster, leader)[syncs]
         client.put("after", "the failed backup")
         wait_until(lambda: metrics(cluster, leader)["raftudp_keys"] == 1)
         wait_until(lambda: metrics(cluster, leader)[syncs] > before)
         assert LAST_BACKUP not in metrics(cluster, leader)
-        back_up(Steps(client), tmp_path / "backup", CommandSettings())
+        back_up(AdminSteps(client), tmp_path / "backup", CommandSettings())
     wait_until(lambda: metrics(cluster, leader).get(LAST_BACKUP, 0) > cluster.started_s[leader] - 1)
 
 

@@ -34,6 +34,7 @@ FAKE_REPLICAS = "tests/client/world.py"
 MOVED = {
     "0.7.0": {
         "from raftudp.compat.clients.methods import RELEASED\n": "",
+        "client.steps import Steps": "client.steps import AdminSteps as Steps",
         "raftudp.compat.clients.messages import WatchRequest\n": (
             "raftudp.wire.client_messages import Watch as WatchRequest\n"
         ),

@@ -14,7 +14,7 @@ import pytest
 
 from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.quorum_recovery import recover
-from raftudp.client.steps import Steps
+from raftudp.client.steps import AdminSteps
 from tests.suites.integration.cluster_status import answers, wait_for_voters
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, time_s, until_timeout
 from tests.suites.integration.writers import Writers, check_nothing_lost
@@ -132,7 +132,7 @@ def test_the_last_copy_outlives_the_stop_of_its_replica(tmp_path: Path) -> None:
         recover(
             servers,
             cluster.marker,
-            Steps(client),
+            AdminSteps(client),
             settings,
             survivor=survivor,
             confirm=lambda *_: True,

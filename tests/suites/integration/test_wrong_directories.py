@@ -14,7 +14,7 @@ from raftudp import Client
 from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.cluster_creation import create_cluster
 from raftudp.administration.quorum_recovery import recover
-from raftudp.client.steps import Steps
+from raftudp.client.steps import AdminSteps
 from raftudp.errors import FoundingError
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.replicas import RealCluster, until_timeout, wait_until
@@ -72,7 +72,7 @@ def test_data_that_was_set_aside_can_be_read(tmp_path: Path) -> None:
         recovered = recover(
             list(cluster.addresses.items()),
             cluster.marker,
-            Steps(client),
+            AdminSteps(client),
             CommandSettings(30.0),
             survivor="ss-2",
             gone=STOPPED,
@@ -114,4 +114,4 @@ def test_a_server_that_joined_later_is_not_forgotten(tmp_path: Path) -> None:
             cluster.start(name, ",".join(f"{other}={address}" for other, address in first))
         wait_for_state(client, "total-loss")
         with pytest.raises(FoundingError, match="ss-3 is a member by the marker file"):
-            create_cluster(first, cluster.marker, Steps(client), CommandSettings(5.0))
+            create_cluster(first, cluster.marker, AdminSteps(client), CommandSettings(5.0))

@@ -8,13 +8,13 @@ from pathlib import Path
 
 from raftudp.limits import ITERATION_SHARE_WORK
 from raftudp.store.restores.switch import Switch
-from raftudp.store.work import Steps
+from raftudp.store.work import Stepwise
 from tests.store.test_own_machine import Words
 
 _carry_over = Switch._carry_over
 
 
-def _carry_over_later(self: Switch) -> Steps[None]:
+def _carry_over_later(self: Switch) -> Stepwise[None]:
     brake = Path(os.environ["SWITCH_BRAKE"])
     brake.touch()
     while brake.exists():

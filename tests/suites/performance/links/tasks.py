@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from raftudp import AsyncClient, Client, ClientError
-from raftudp.client.steps import Steps
+from raftudp.client.steps import AdminSteps
 
 TIMEOUT_S = 60.0
 TCP_PORT = 5001
@@ -111,7 +111,7 @@ def backup(place: Place, file: str) -> Task:
 
     with Client(**place) as client:
         client.get("first")
-        yield _time_of(lambda: back_up(Steps(client), Path(file), CommandSettings(TIMEOUT_S)))
+        yield _time_of(lambda: back_up(AdminSteps(client), Path(file), CommandSettings(TIMEOUT_S)))
 
 
 def list_all(place: Place) -> Task:
