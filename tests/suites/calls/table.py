@@ -52,7 +52,7 @@ def measure(
     """Count in a new process, which inherits no settings."""
     task = json.dumps({"rows": rows, "has_disks": has_disks, "libraries": libraries})
     environment = {name: os.environ[name] for name in ("LD_LIBRARY_PATH",) if name in os.environ}
-    environment |= {"PYTHONPATH": str(PAGE.parents[2]), "PYTHONHASHSEED": "0"}
+    environment |= {"PYTHONPATH": str(PAGE.parents[3]), "PYTHONHASHSEED": "0"}
     if not is_native:
         environment["RAFTUDP_NATIVE"] = "0"
     command = [sys.executable, "-m", "tests.suites.calls.measurement", task]
