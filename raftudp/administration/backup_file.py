@@ -17,7 +17,7 @@ from hashlib import sha256
 from typing import BinaryIO, Final, NamedTuple, Protocol
 
 from raftudp.administration.backup_places import BackupSource, Destination
-from raftudp.compat.data import backups
+from raftudp.compat import backups
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.snapshots import SnapshotDecoder, times_to_live
 from raftudp.errors import BackupError, DecodeError

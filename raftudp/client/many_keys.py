@@ -8,13 +8,13 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from raftudp.client import calls
+from raftudp.client.blocking_base import BlockingBase
 from raftudp.client.calls import run
 from raftudp.client.connection.session_thread import ResultQueue
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.methods import LIFETIMES_AT_A_TIME
 from raftudp.client.requests import ConditionalChange, Operation
 from raftudp.client.results import Executed, Found, Swapped, Transacted, Value
-from raftudp.client.udp_client import Client
 from raftudp.common.clock import monotonic_s
 from raftudp.congestion.backlog import Backlog
 from raftudp.errors import ClientError, NotDone
@@ -31,7 +31,7 @@ CHANGES_BYTES_AT_A_TIME: Final = (128 * KIB, 16 * MIB)
 
 
 def keys_with_ttl(
-    client: Client, keys: Iterable[bytes], *, timeout: float | None = None
+    client: BlockingBase, keys: Iterable[bytes], *, timeout: float | None = None
 ) -> set[bytes]:
     """Which of these keys have a time to live. Give only keys without a lease.
 
@@ -51,7 +51,7 @@ def keys_with_ttl(
 
 
 def change_all(
-    client: Client, changes: Iterable[ConditionalChange], *, timeout: float
+    client: BlockingBase, changes: Iterable[ConditionalChange], *, timeout: float
 ) -> Iterator[tuple[ConditionalChange, Found | None]]:
     """Make many changes. Yields each change, in any order, with None if it is done, or with the
     current item if another client has changed the key. `timeout` is for each request. Raises
@@ -108,7 +108,7 @@ def change_all(
         yield from take_first()
 
 
-def _has_transactions(client: Client, timeout_s: float) -> bool:
+def _has_transactions(client: BlockingBase, timeout_s: float) -> bool:
     """Whether all members support transactions."""
     try:
         return run_blocking(run, client, calls.transact(), Transacted, timeout_s).done

@@ -9,11 +9,11 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
 from raftudp.client import calls
+from raftudp.client.blocking_base import BlockingBase
 from raftudp.client.calls import ValueT, run
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.requests import Administer, Operation, Question
 from raftudp.client.results import Administered, Fetched, Reported
-from raftudp.client.udp_client import Client
 from raftudp.common.clock import monotonic_us
 from raftudp.consensus.vocabulary import Cluster, Membership
 from raftudp.errors import ClientError
@@ -32,7 +32,7 @@ from raftudp.wire.client_messages import (
 class AdminSteps:
     """Methods raise ClientError, like those of the client."""
 
-    def __init__(self, client: Client) -> None:
+    def __init__(self, client: BlockingBase) -> None:
         self._client = client
 
     def _call(self, operation: Operation, kind: type[ValueT], timeout: float) -> ValueT:

@@ -22,10 +22,9 @@ from raftudp.client.calls import (
     LeaseOrId,
     NoCondition,
 )
-from raftudp.client.client_base import ClientBase
-from raftudp.client.connection.session_thread import ResultQueue, SessionThread
+from raftudp.client.connection.session_thread import SessionThread
 from raftudp.client.coroutines import run_blocking
-from raftudp.client.requests import Operation, TimedQuestions
+from raftudp.client.low_level_methods import LowLevelMethods
 from raftudp.client.results import (
     Administered,
     Deleted,
@@ -39,10 +38,8 @@ from raftudp.client.results import (
     ServerReport,
     Swapped,
     Transacted,
-    Value,
     Written,
 )
-from raftudp.compat.clients.methods import LowLevelMethods
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError
@@ -64,7 +61,7 @@ if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
 T = TypeVar("T")
 
 
-class Client(ClientBase, LowLevelMethods):
+class Client(LowLevelMethods):
     """A client of a cluster. Calls block, and any number of threads can use it.
 
         with Client(["127.0.0.1:6000", "127.0.0.1:6001"], key_file="key") as client:
@@ -661,42 +658,6 @@ class Client(ClientBase, LowLevelMethods):
 
     async def _raftudp_run_slow(self, function: Callable[[], T]) -> T:
         return function()
-
-    async def _ask_servers(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
-        self._thread.link.require_cluster_key()
-        asked = [(one, timeout_s, self._begin(one, timeout_s)) for one, timeout_s in questions]
-        return {str(each[0].server): self._thread.wait(*each) for each in asked}
-
-    async def _result_of(self, operation: Operation, timeout_s: float) -> Value | ClientError:
-        outcome: ResultQueue = self._thread.new_queue()
-        try:
-            self._thread.submit(operation, timeout_s, outcome)
-            return self._thread.wait(operation, timeout_s, outcome)
-        except ClientError:
-            raise  # the operation was not accepted
-        except BaseException:  # Ctrl-C, or what another signal's handler raises
-            self._thread.interrupt(outcome)
-            raise
-
-    async def _results_of(
-        self, operations: Sequence[Operation], timeout_s: float
-    ) -> builtins.list[Value | ClientError]:
-        """Run operations at the same time."""
-        outcomes: builtins.list[ResultQueue] = []
-        try:
-            outcomes.extend(self._begin(operation, timeout_s) for operation in operations)
-            waiting = zip(operations, outcomes, strict=True)
-            return [self._thread.wait(one, timeout_s, outcome) for one, outcome in waiting]
-        except BaseException:
-            for outcome in outcomes:
-                self._thread.interrupt(outcome)
-            raise
-
-    def _begin(self, operation: Operation, timeout_s: float) -> ResultQueue:
-        """Start a call without waiting for its result."""
-        outcome: ResultQueue = self._thread.new_queue()
-        self._thread.submit(operation, timeout_s, outcome)
-        return outcome
 
 
 def _warn_if_not_closed(thread: SessionThread) -> None:

@@ -1,1 +1,1 @@
-"""All that exists only for earlier releases. See raftudp/compat/README.md."""
+"""The versions, levels, limits and formats of earlier releases. See README.md."""

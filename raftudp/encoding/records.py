@@ -35,7 +35,7 @@ import struct
 from collections.abc import Sequence
 from typing import Any, Final
 
-from raftudp.compat.data.formats import COMMAND_PART_BYTES_MAXIMUM
+from raftudp.compat.formats import COMMAND_PART_BYTES_MAXIMUM
 from raftudp.consensus.vocabulary import (
     Cluster,
     Entry,

@@ -21,7 +21,7 @@ The kinds come in this order:
     3  parts      term, size and data of an incomplete command in several entries; exactly once
     4  end        the SHA-256 of all bytes before this record; the last record
 
-A snapshot from below the floor lacks some of this: see `compat.data.formats`.
+A snapshot from below the floor lacks some of this: see `compat.formats`.
 
 The decoder accepts bytes as they arrive and returns slices for a new state machine. It accepts only
 what a store can contain, in the store's order.
@@ -34,7 +34,7 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import pairwise
 from typing import Final
 
-from raftudp.compat.data.formats import StateFormat, format_at
+from raftudp.compat.formats import StateFormat, format_at
 from raftudp.consensus.vocabulary import SnapshotHead
 from raftudp.encoding import cbor, restores
 from raftudp.encoding.fields import (

@@ -8,8 +8,6 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final, TypeAlias, assert_never
 
-from raftudp.compat.clients.door import TRANSLATED, Door, translate_answers, with_plain_number
-from raftudp.compat.clients.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged
 from raftudp.congestion.runs import Run
 from raftudp.consensus.inputs import Input
 from raftudp.consensus.outputs import Proposal, ReadGrant, ServerStatus
@@ -22,6 +20,7 @@ from raftudp.limits import (
 )
 from raftudp.replica.admin.admin_requests import Administration
 from raftudp.replica.admin.machine_comparison import MachineComparison
+from raftudp.replica.compat.door import TRANSLATED, Door, translate_answers, with_plain_number
 from raftudp.replica.expiry.ttl_expiry import TtlExpiry
 from raftudp.replica.expiry.unapplied import LatestEntries, UnappliedCommands
 from raftudp.replica.guards.application_rights import ApplicationRights, visible_status
@@ -75,6 +74,7 @@ from raftudp.wire.client_messages import (
     Write,
 )
 from raftudp.wire.codec import encode_answer
+from raftudp.wire.compat.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged
 
 NOBODY: Final = LeaderHint("", "")
 SMALL: Final = frozenset(

@@ -8,8 +8,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from raftudp.compat.data import entries
-from raftudp.compat.simulated import (
+from raftudp.disk.files import Files
+from raftudp.disk.manifest import read_manifest
+from raftudp.errors import DamageError
+from raftudp.feature_level import FLOOR
+from raftudp.simulation.release_facts import (
     LEVEL_OF_REVISIONS,
     LEVEL_OF_VERSIONS,
     PART_BYTES,
@@ -19,10 +22,7 @@ from raftudp.compat.simulated import (
     is_known_to_servers,
     level_needed,
 )
-from raftudp.disk.files import Files
-from raftudp.disk.manifest import read_manifest
-from raftudp.errors import DamageError
-from raftudp.feature_level import FLOOR
+from raftudp.store.compat import entries
 from raftudp.wire.client_messages import UnknownRequest
 
 __all__ = [

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from itertools import chain
 from typing import Final, assert_never
 
-from raftudp.compat.data.formats import format_at
+from raftudp.compat.formats import format_at
 from raftudp.feature_level import RESTORES
 from raftudp.store.keys.slices import RecordsSlice, TtlsSlice
 from raftudp.store.restores.commands import RestoreBlock

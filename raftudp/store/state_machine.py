@@ -9,8 +9,7 @@ from itertools import chain
 from typing import Any, Final, assert_never
 
 from raftudp import native
-from raftudp.compat.data.entries import CommandParts, raise_level
-from raftudp.compat.data.formats import format_at
+from raftudp.compat.formats import format_at
 from raftudp.errors import DecodeError
 from raftudp.feature_level import SERVING_LEVEL
 from raftudp.limits import (
@@ -41,6 +40,7 @@ from raftudp.store.commands import (
     decoding_work,
     level_of,
 )
+from raftudp.store.compat.entries import CommandParts, raise_level
 from raftudp.store.during_restore import is_executed, is_release, revoked_token
 from raftudp.store.keys.commands import AdvanceEpoch, PlainPut, is_keyspace_operation
 from raftudp.store.keys.executor import KeyspaceExecutor

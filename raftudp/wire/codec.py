@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, TypeVar, cast
 
-from raftudp.compat.clients import messages as earlier
 from raftudp.consensus.messages import Message
 from raftudp.encoding import cbor
 from raftudp.encoding.fields import integer
@@ -18,6 +17,7 @@ from raftudp.errors import DecodeError
 from raftudp.wire import client_decoders, server_decoders
 from raftudp.wire.client_decoders import ACTIONS
 from raftudp.wire.client_messages import Admin, Answer, Request, UnknownRequest
+from raftudp.wire.compat import messages as earlier
 from raftudp.wire.envelope import Kind
 from raftudp.wire.field_checks import Row
 from raftudp.wire.native_codec import CODEC, GROWN

@@ -5,18 +5,14 @@ Execution, `?` and completion use the same functions, so that they accept the sa
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from enum import Enum
-from importlib import import_module
-from types import MappingProxyType, ModuleType
-from typing import TYPE_CHECKING, Final, NamedTuple
+from types import MappingProxyType
+from typing import Final, NamedTuple
 
 from raftudp.common.sentences import listed
 from raftudp_shell.texts import bytes_of, text_of, unescaped
 from raftudp_shell.words import Word, Words, quoted, split
-
-if TYPE_CHECKING:
-    from raftudp_shell.command_results import CommandResult
 
 YES: Final = "--yes"
 OPTIONS_END: Final = "--"
@@ -132,16 +128,6 @@ class ShellCommand(NamedTuple):
     """The words of the full command, if this is a shorter name for it."""
     other_names: tuple[str, ...] = ()
     """For help: `get` for `submit read`, and `submit read` for `get`."""
-
-    def module(self) -> ModuleType:
-        """Load the command's file."""
-        return import_module(f"raftudp_shell.commands.{self.code.partition(':')[0]}")
-
-    def function(self) -> Callable[..., CommandResult]:
-        """Load the function that runs the command."""
-        found: Callable[..., CommandResult]
-        found = getattr(self.module(), self.code.partition(":")[2] or "run")
-        return found
 
     @property
     def description(self) -> str:

@@ -2,13 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from importlib import import_module
+from types import ModuleType
 from typing import TypeAlias
 
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.common.user_text import Undecodable, unusual_characters
 from raftudp.errors import OutcomeUnknown, RaftudpError
-from raftudp_shell.arguments import ArgumentKind, CommandCall, HelpWanted, WrongUsage, locate, parse
+from raftudp_shell.arguments import (
+    ArgumentKind,
+    CommandCall,
+    HelpWanted,
+    ShellCommand,
+    WrongUsage,
+    locate,
+    parse,
+)
 from raftudp_shell.command_lines import is_remark
 from raftudp_shell.command_results import CommandResult, ExitStatus, FailedCommand
 from raftudp_shell.context import CommandContext
@@ -63,7 +73,9 @@ class Runner:
         """A failed command has the JSON fields of a successful one, and `error`."""
         fields: JsonObject = {}
         if failed.words:
-            module = locate(self._context.command_tree, failed.words).node.commands()[0].module()
+            module = _load_module(
+                locate(self._context.command_tree, failed.words).node.commands()[0]
+            )
             if hasattr(module, "failed_fields"):
                 fields = module.failed_fields(failed)
         fields["error"] = failed.message
@@ -158,7 +170,7 @@ class Runner:
                 f"waiting for an answer to '{words}' (Ctrl-C interrupts it)",
                 lambda: None if call.command.starts_or_stops else self._reason_to_wait(),
             ):
-                return call.command.function()(context, *call.values, **call.options)
+                return _load_function(call.command)(context, *call.values, **call.options)
         except (KeyboardInterrupt, Ended) as interruption:
             self._note_interruption(interruption)
             return CommandResult() if call.command.is_endless else self._interrupted(call)
@@ -197,7 +209,7 @@ class Runner:
             return self._failed(
                 call, f"'{words}' was interrupted; it changes nothing", ExitStatus.FAILED
             )
-        module = call.command.module()
+        module = _load_module(call.command)
         check = module.command_to_check(call) if hasattr(module, "command_to_check") else "status"
         return self._failed(
             call,
@@ -217,3 +229,13 @@ class Runner:
             for value, kind in zip(call.values, kinds, strict=False)
         )
         return FailedCommand(message, status, call.command.full_words, values, request_id)
+
+
+def _load_module(command: ShellCommand) -> ModuleType:
+    return import_module(f"raftudp_shell.commands.{command.code.partition(':')[0]}")
+
+
+def _load_function(command: ShellCommand) -> Callable[..., CommandResult]:
+    function: Callable[..., CommandResult]
+    function = getattr(_load_module(command), command.code.partition(":")[2] or "run")
+    return function

@@ -14,11 +14,10 @@ from raftudp.client.locks.lock_progress import LockProgress, key_of
 from raftudp.client.locks.own_locks import PAUSE_US, TURN_US, OwnLocks
 from raftudp.client.requests import Get, Operation, ReadChanges
 from raftudp.client.results import Changes, Found, Swapped, Value
-from raftudp.compat.clients.changes import decode_changes
-from raftudp.compat.clients.door import Door, translate_answers
-from raftudp.compat.clients.messages import WAITS_FOR_LOCK, WatchAnswer, WatchRequest
 from raftudp.compat.levels import TIMES_TO_LIVE
 from raftudp.encoding.records import decode_command, encode_command
+from raftudp.replica.compat.changes import decode_changes
+from raftudp.replica.compat.door import Door, translate_answers
 from raftudp.replica.received import Origin
 from raftudp.replica.requests.lock_queues import LockQueues
 from raftudp.replica.requests.watch_requests import Watches
@@ -29,6 +28,7 @@ from raftudp.simulation.event_queue import EventQueue
 from raftudp.store.commands import Command, OpenSession, Outcome, PutWithTtl, Transaction
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import LeaderHint, LockTurn
+from raftudp.wire.compat.messages import WAITS_FOR_LOCK, WatchAnswer, WatchRequest
 from tests.client.world import CLUSTER, MS, SECOND
 
 pytestmark = pytest.mark.thorough

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from random import Random
 
+from raftudp.client.session.pulled_parts import GAP_PAUSE_US
 from raftudp.client.session.request_transport import (
     RequestTransport,
 )
 from raftudp.client.session.timers import Timers
-from raftudp.compat.clients.messages import PACED, PartsReceived
-from raftudp.compat.replicas.pulled_parts import GAP_PAUSE_US
 from raftudp.congestion.runs import cut_runs
 from raftudp.limits import BODY_BYTES_MINIMUM, PART_BYTES_OVERHEAD, TRANSFER_SILENCE_US
 from raftudp.wire.client_messages import Part, Write
 from raftudp.wire.codec import decode_request, encode_request
+from raftudp.wire.compat.messages import PACED, PartsReceived
 from raftudp.wire.part_sender import OutgoingParts
 from tests.client.world import CLUSTER, SECOND
 

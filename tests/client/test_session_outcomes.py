@@ -15,7 +15,6 @@ from raftudp.client.requests import Get, Question
 from raftudp.client.results import Found, Written
 from raftudp.client.session.refusals import TEXTS
 from raftudp.client.session.roster import AnswerSource, Condition, Roster
-from raftudp.compat.clients.messages import PartsReceived
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.encoding.records import decode_command
 from raftudp.errors import (
@@ -42,6 +41,7 @@ from raftudp.wire.client_messages import (
     WriteResult,
 )
 from raftudp.wire.codec import decode_request, encode_answer
+from raftudp.wire.compat.messages import PartsReceived
 from tests.client.world import (
     CLUSTER,
     FOREIGN,

@@ -17,7 +17,6 @@ from raftudp.client.results import Value, Written
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.client.session.roster import AnswerSource
-from raftudp.compat.clients.messages import PartsReceived
 from raftudp.congestion.runs import Run, cut
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, ServerId
 from raftudp.diagnosis.commands import Places
@@ -84,6 +83,7 @@ from raftudp.wire.client_messages import (
     WriteResult,
 )
 from raftudp.wire.codec import decode_request, encode_answer, encode_request
+from raftudp.wire.compat.messages import PartsReceived
 from tests.store.applying import changes_of
 from tests.wire.old_parts import OldIncoming, OldOutgoing
 

@@ -21,7 +21,7 @@ def files_with(pattern: re.Pattern[str]) -> dict[str, list[str]]:
         path
         for sources in ("raftudp/**/*.py", "raftudp/**/*.c", "raftudp/**/*.js", "shell/**/*.py")
         for path in sorted(ROOT.glob(sources))
-        if not path.is_relative_to(ROOT / "raftudp" / "compat")
+        if "compat" not in path.relative_to(ROOT).parts
     ]
     return {
         str(path.relative_to(ROOT)): found

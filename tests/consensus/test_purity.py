@@ -15,10 +15,7 @@ CORE = sorted((ROOT / "raftudp" / "consensus").glob("*.py"))
 STORE = sorted((ROOT / "raftudp" / "store").rglob("*.py"))
 MACHINES = [ROOT / "raftudp" / "machines" / name for name in ("numbers.py", "protocol.py")]
 CONGESTION = sorted((ROOT / "raftudp" / "congestion").glob("*.py"))
-OLD_DATA = [
-    ROOT / "raftudp" / "compat" / f"{name}.py"
-    for name in ("data/commands", "data/entries", "data/formats", "levels", "limits")
-]
+OLD_DATA = [ROOT / "raftudp" / "compat" / f"{name}.py" for name in ("formats", "levels", "limits")]
 PURE = [*OLD_DATA, *CORE, *CONGESTION, *STORE, *MACHINES]
 
 ALLOWED_MODULES = {

@@ -6,8 +6,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.compat.clients.changes import decode_changes, encode_changes
-from raftudp.compat.clients.messages import WatchAnswer
 from raftudp.encoding import cbor
 from raftudp.encoding.changes import decode_page, encode_page
 from raftudp.errors import DecodeError
@@ -18,8 +16,10 @@ from raftudp.limits import (
     MESSAGE_BYTES_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
+from raftudp.replica.compat.changes import decode_changes, encode_changes
 from raftudp.store.keys.changes import KeyChange
 from raftudp.wire.codec import encode_answer
+from raftudp.wire.compat.messages import WatchAnswer
 
 TRANSACTION_KEYS = 4_096
 

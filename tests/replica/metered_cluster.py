@@ -14,9 +14,6 @@ from contextlib import contextmanager
 from functools import cache
 from typing import Any
 
-from raftudp.compat.clients import messages as old_wire
-from raftudp.compat.clients.door import _current
-from raftudp.compat.clients.parts import PartReceiver
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.encoding.records import encode_command
 from raftudp.limits import (
@@ -30,6 +27,7 @@ from raftudp.limits import (
     REVISION_BYTES,
     STEP_WORK_MAXIMUM,
 )
+from raftudp.replica.compat.door import _current
 from raftudp.replica.guards.data_limit import UNLIMITED
 from raftudp.replica.received import Origin, ReceivedRequest
 from raftudp.replica.scheduling.budget import WorkBudget
@@ -45,6 +43,8 @@ from raftudp.store.work import BYTES_PER_KEY
 from raftudp.wire import client_messages as w
 from raftudp.wire.batches import join_runs
 from raftudp.wire.codec import decode_answer, decode_request, encode_request
+from raftudp.wire.compat import messages as old_wire
+from raftudp.wire.compat.parts import PartReceiver
 from tests.replica.in_memory_cluster import CLUSTER, InMemoryCluster, Node
 from tests.store.applying import opening
 

@@ -8,7 +8,6 @@ import pytest
 
 from raftudp.administration.restore_lock import LOCK
 from raftudp.client.locks.lock_progress import LOCK_PREFIX
-from raftudp.compat.clients import messages as old_wire
 from raftudp.compat.levels import KEYSPACE
 from raftudp.encoding.keyspace import decode_result, encode_operation
 from raftudp.limits import KEY_BYTES_MAXIMUM, SYSTEM_PREFIX
@@ -18,6 +17,7 @@ from raftudp.store.keys.changes import Place
 from raftudp.store.keys.intervals import range_after
 from raftudp.wire import client_messages as w
 from raftudp.wire.codec import encode_request
+from raftudp.wire.compat import messages as old_wire
 from tests.replica.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster, Node
 from tests.wire.old_parts import OldOutgoing
 

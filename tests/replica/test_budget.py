@@ -7,8 +7,6 @@ from typing import Any
 
 import pytest
 
-from raftudp.compat.clients import messages as old_wire
-from raftudp.compat.clients.changes import decode_changes
 from raftudp.compat.levels import KEYSPACE
 from raftudp.consensus.vocabulary import Entry, EntryKind, Role
 from raftudp.encoding.keyspace import decode_result, encode_operation
@@ -17,6 +15,7 @@ from raftudp.encoding.snapshots import SnapshotDecoder
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import REPEATED_WITHIN_US, UNAPPLIED_SHARES_MAXIMUM
 from raftudp.replica.applier import Applier
+from raftudp.replica.compat.changes import decode_changes
 from raftudp.replica.received import ReceivedRequest
 from raftudp.replica.requests import intake, range_requests, write_requests
 from raftudp.replica.scheduling.alarms import NOW
@@ -29,6 +28,7 @@ from raftudp.store.keys.leases import lease_name
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import work_of
 from raftudp.wire import client_messages as w
+from raftudp.wire.compat import messages as old_wire
 from tests.replica.in_memory_cluster import (
     CLUSTER,
     ELECTION_US,

@@ -14,9 +14,6 @@ from typing import Any, TypeVar, get_args
 import pytest
 
 from raftudp import limits
-from raftudp.compat.clients import messages as old_wire
-from raftudp.compat.clients.changes import decode_changes
-from raftudp.compat.clients.parts import parts_received
 from raftudp.consensus.inputs import CommandsProposed
 from raftudp.consensus.vocabulary import Role
 from raftudp.encoding.changes import decode_page
@@ -32,6 +29,7 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
     WATCHES_MAXIMUM,
 )
+from raftudp.replica.compat.changes import decode_changes
 from raftudp.replica.expiry.ttl_expiry import leader_command
 from raftudp.replica.requests.intake import SMALL_COMMAND_BYTES
 from raftudp.replica.snapshots.compaction import Compaction
@@ -46,6 +44,8 @@ from raftudp.store.restores import commands as r
 from raftudp.store.slices import CallResultsSlice, FrozenSession, SessionsSlice
 from raftudp.wire import client_messages as w
 from raftudp.wire.codec import REQUESTS
+from raftudp.wire.compat import messages as old_wire
+from raftudp.wire.compat.parts import parts_received
 from tests.replica.in_memory_cluster import BODY_BYTES, CLUSTER, Node
 from tests.replica.metered_cluster import KEYS, VALUE, Events, MeteredCluster, key, million_keys
 

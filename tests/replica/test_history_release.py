@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.compat.clients import messages as old_wire
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import KIB, MIB
 from raftudp.store.commands import Put, Transaction
 from raftudp.store.keys import commands as k
 from raftudp.store.keys.changes import Loss, Place
 from raftudp.wire import client_messages as w
+from raftudp.wire.compat import messages as old_wire
 from tests.replica.in_memory_cluster import InMemoryClient, InMemoryCluster
 from tests.replica.test_budget import state_of
 

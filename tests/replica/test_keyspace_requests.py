@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.compat.clients import messages as old_wire
 from raftudp.compat.levels import KEYSPACE, ONE_REVISION
 from raftudp.compat.limits import KEY_BYTES_OLD
 from raftudp.encoding.keyspace import decode_result, encode_operation
@@ -19,6 +18,7 @@ from raftudp.store.keys.changes import Place
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import finish
 from raftudp.wire import client_messages as w
+from raftudp.wire.compat import messages as old_wire
 from tests.replica.in_memory_cluster import (
     CLUSTER,
     ELECTION_US,

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.compat.clients.changes import decode_changes
-from raftudp.compat.clients.locks import OLD_CLIENT_US, OldLocks
-from raftudp.compat.clients.messages import WAITS_FOR_LOCK, WatchAnswer, WatchRequest
 from raftudp.consensus.state import NEVER
 from raftudp.limits import WATCHES_MAXIMUM
+from raftudp.replica.compat.changes import decode_changes
+from raftudp.replica.compat.locks import OLD_CLIENT_US, OldLocks
 from raftudp.replica.received import Origin, UnversionedOrigin
 from raftudp.replica.requests.lock_queues import (
     ATTEMPT_US,
@@ -27,6 +26,7 @@ from raftudp.wire.client_messages import (
     RequestRefused,
     WatchPage,
 )
+from raftudp.wire.compat.messages import WAITS_FOR_LOCK, WatchAnswer, WatchRequest
 from tests.replica.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster, Node, only
 from tests.replica.watched_store import SECOND, WatchedStore
 from tests.store.applying import SHORT_HISTORY

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.compat.clients import messages as old_wire
-from raftudp.compat.clients.changes import decode_changes
 from raftudp.compat.levels import KEYSPACE, MACHINES, ONE_REVISION
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import ADVANCES_KEPT
+from raftudp.replica.compat.changes import decode_changes
 from raftudp.store.commands import Delete, Outcome, Put, PutWithTtl, RenewTtl, Transaction
 from raftudp.store.keys import commands as k
 from raftudp.store.keys.revisions import STEP
 from raftudp.wire import client_messages as w
+from raftudp.wire.compat import messages as old_wire
 from tests.replica.in_memory_cluster import (
     ELECTION_US,
     InMemoryClient,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from raftudp.compat.clients.messages import NEW_CLIENT
 from raftudp.compat.levels import KEYSPACE
 from raftudp.consensus.outputs import ReadGrant
 from raftudp.consensus.reading import ROUND_WAIT_US
@@ -30,6 +29,7 @@ from raftudp.wire.client_messages import (
     ReadAnswer,
     RequestRefused,
 )
+from raftudp.wire.compat.messages import NEW_CLIENT
 from tests.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node
 
 ORIGIN = Origin(("10.0.0.9", 1), b"p" * 16)

@@ -8,7 +8,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftudp.compat.clients.messages import WatchRequest
 from raftudp.consensus.trace import Action
 from raftudp.replica.snapshots.compaction import Compaction
 from raftudp.store.commands import Call, Put
@@ -28,6 +27,7 @@ from raftudp.wire.client_messages import (
     WriteAnswer,
     WriteRefused,
 )
+from raftudp.wire.compat.messages import WatchRequest
 from tests.replica.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster, Node, only
 from tests.store.test_own_machine import Words
 

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.compat.clients.messages import List, ListAnswer, PartsReceived
-from raftudp.compat.clients.parts import PartReceiver
 from raftudp.compat.limits import VALUE_BYTES_OLD
 from raftudp.congestion.runs import cut_runs
 from raftudp.consensus.vocabulary import Cluster, Membership
@@ -49,6 +47,8 @@ from raftudp.wire.client_messages import (
     WriteRefused,
 )
 from raftudp.wire.codec import decode_answer, encode_answer, encode_request
+from raftudp.wire.compat.messages import List, ListAnswer, PartsReceived
+from raftudp.wire.compat.parts import PartReceiver
 from tests.replica.in_memory_cluster import (
     BODY_BYTES,
     CLUSTER,

@@ -8,7 +8,6 @@ from collections.abc import Iterable
 
 import pytest
 
-from raftudp.compat.clients.messages import List
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.replica.received import ReceivedRequest
 from raftudp.store.commands import Outcome, Put
@@ -29,6 +28,7 @@ from raftudp.wire.client_messages import (
     WriteRefused,
 )
 from raftudp.wire.codec import encode_request
+from raftudp.wire.compat.messages import List
 from tests.replica.in_memory_cluster import (
     CLUSTER,
     ELECTION_US,

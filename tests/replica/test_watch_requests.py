@@ -6,14 +6,13 @@ from unittest import mock
 
 import pytest
 
-from raftudp.compat.clients import answers as old_answers
-from raftudp.compat.clients.changes import decode_changes
-from raftudp.compat.clients.messages import NEW_CLIENT, ContinueWatch, WatchAnswer, WatchRequest
 from raftudp.compat.levels import TRANSACTIONS
 from raftudp.consensus.state import NEVER
 from raftudp.encoding.changes import decode_page
 from raftudp.encoding.records import decode_command
 from raftudp.limits import REPEATED_WITHIN_US, SYSTEM_PREFIX, VALUE_BYTES_MAXIMUM, WATCHES_MAXIMUM
+from raftudp.replica.compat import answers as old_answers
+from raftudp.replica.compat.changes import decode_changes
 from raftudp.replica.received import Origin
 from raftudp.replica.requests import watch_answers
 from raftudp.replica.requests.watch_requests import TICK_US
@@ -22,6 +21,7 @@ from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.history import HistoryLimits
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import Answer, RefusalReason, RequestRefused, WatchPage, watch_of
+from raftudp.wire.compat.messages import NEW_CLIENT, ContinueWatch, WatchAnswer, WatchRequest
 from tests.replica.in_memory_cluster import (
     CLUSTER,
     ELECTION_US,

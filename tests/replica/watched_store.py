@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from raftudp.compat.clients.door import Door, translate_answers
-from raftudp.compat.clients.messages import WatchRequest
 from raftudp.limits import PENDING_READS_MAXIMUM
+from raftudp.replica.compat.door import Door, translate_answers
 from raftudp.replica.received import Origin
 from raftudp.replica.requests.watch_requests import Watches
 from raftudp.replica.response_batcher import ResponseBatcher
@@ -13,6 +12,7 @@ from raftudp.replica.scheduling.turns import WorkQueues
 from raftudp.store.commands import Operation
 from raftudp.store.keys.history import HistoryLimits
 from raftudp.wire.client_messages import Answer, ChangesRequest, LeaderHint, RefusalReason
+from raftudp.wire.compat.messages import WatchRequest
 from tests.store.applying import execute, machine_with_session
 
 SECOND = 1_000_000

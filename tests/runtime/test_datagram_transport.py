@@ -10,7 +10,6 @@ from typing import Any, cast
 
 import pytest
 
-from raftudp.compat.clients.messages import PartsReceived
 from raftudp.congestion.runs import Run, Segments, cut_runs, split_segments
 from raftudp.consensus.messages import (
     AddressedMessage,
@@ -48,6 +47,7 @@ from raftudp.wire.client_messages import (
     Request,
 )
 from raftudp.wire.codec import decode_answer, encode_message, encode_request
+from raftudp.wire.compat.messages import PartsReceived
 from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
 from tests.replica.in_memory_cluster import CLUSTER
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.compat.clients.messages import PACED
 from raftudp.compat.releases import PREVIOUS
 from raftudp.consensus.messages import Message, TimeoutNow
 from raftudp.encoding import cbor
@@ -18,6 +17,7 @@ from raftudp.runtime.transport.peer_versions import (
 from raftudp.version import reported_version
 from raftudp.wire.client_messages import Answer, Part, Status
 from raftudp.wire.codec import decode_request, encode_answer
+from raftudp.wire.compat.messages import PACED
 from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, Kind
 from tests.replica.in_memory_cluster import CLUSTER
 from tests.runtime.test_datagram_transport import HOME, KEYS, ME, OTHER_CLUSTER, PEER, Place

@@ -10,7 +10,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.compat.data.commands import first_level_of
 from raftudp.compat.levels import KEYSPACE, SKIPS
 from raftudp.compat.limits import VALUE_BYTES_OLD
 from raftudp.consensus.vocabulary import Entry, EntryKind
@@ -21,6 +20,7 @@ from raftudp.limits import COMPARED_KEY_BYTES, LOCK_PREFIX, SYSTEM_PREFIX, TRANS
 from raftudp.simulation.keyspace_model import select
 from raftudp.simulation.witness import Model
 from raftudp.store.commands import Delete, Operation, Outcome, Put, PutWithTtl
+from raftudp.store.compat.commands import first_level_of
 from raftudp.store.keys import commands as k
 from raftudp.store.keys import executor as keyspace
 from raftudp.store.keys import ordered_records

@@ -14,7 +14,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.compat.data.commands import is_valid_at
 from raftudp.compat.levels import ONE_REVISION
 from raftudp.compat.limits import COMMAND_BYTES_OLD
 from raftudp.encoding.records import decode_command, encode_command
@@ -37,6 +36,7 @@ from raftudp.store.commands import (
     Result,
     Transaction,
 )
+from raftudp.store.compat.commands import is_valid_at
 from raftudp.store.keys import ordered_records
 from raftudp.store.keys.commands import PlainPut
 from raftudp.store.keys.history import HistoryLimits

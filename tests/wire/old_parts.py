@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from raftudp.compat.clients.messages import PartsReceived
-from raftudp.compat.clients.parts import parts_received
 from raftudp.wire.client_messages import Part
+from raftudp.wire.compat.messages import PartsReceived
+from raftudp.wire.compat.parts import parts_received
 from raftudp.wire.part_sender import OutgoingParts
 from raftudp.wire.parts import IncomingParts
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from hypothesis import strategies as st
 
-from raftudp.compat.clients import messages as old_wire
 from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.consensus import messages as m
 from raftudp.consensus.vocabulary import (
@@ -44,6 +43,7 @@ from raftudp.store.keys import commands as k
 from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.items import Item
 from raftudp.wire import client_messages as w
+from raftudp.wire.compat import messages as old_wire
 
 integers = st.one_of(st.integers(0, 30), st.integers(0, INTEGER_MAXIMUM), st.just(INTEGER_MAXIMUM))
 identifiers = st.binary(min_size=16, max_size=16)

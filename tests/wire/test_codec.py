@@ -12,7 +12,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftudp.compat.clients import messages as old_wire
 from raftudp.consensus import messages as m
 from raftudp.consensus.vocabulary import Entry, EntryKind, Member, Membership, MembershipPosition
 from raftudp.disk.log_records import entry_records
@@ -48,6 +47,7 @@ from raftudp.wire.codec import (
     encode_message,
     encode_request,
 )
+from raftudp.wire.compat import messages as old_wire
 from raftudp.wire.native_codec import GROWN
 from raftudp.wire.server_decoders import MESSAGES
 from tests.wire import strategies

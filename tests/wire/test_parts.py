@@ -9,8 +9,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.compat.clients.messages import PACED, PartsReceived
-from raftudp.compat.clients.parts import PartReceiver
 from raftudp.congestion.path import NEVER
 from raftudp.congestion.runs import Run, cut_runs
 from raftudp.errors import DecodeError
@@ -28,6 +26,8 @@ from raftudp.limits import (
 from raftudp.wire.batches import join_runs
 from raftudp.wire.client_messages import ArrivedParts, Part, PartsArrived
 from raftudp.wire.codec import decode_answer, encode_answer
+from raftudp.wire.compat.messages import PACED, PartsReceived
+from raftudp.wire.compat.parts import PartReceiver
 from raftudp.wire.part_sender import OutgoingParts, PartSender
 from raftudp.wire.parts import ranges_in
 from tests.wire import strategies

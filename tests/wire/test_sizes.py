@@ -6,7 +6,6 @@ import os
 
 import pytest
 
-from raftudp.compat.clients import messages as old_wire
 from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.consensus.log import entry_bytes
 from raftudp.consensus.messages import (
@@ -69,6 +68,7 @@ from raftudp.store.keys import commands as k
 from raftudp.store.keys.items import Item
 from raftudp.wire import client_messages as w
 from raftudp.wire.codec import encode_answer, encode_message, encode_request
+from raftudp.wire.compat import messages as old_wire
 from raftudp.wire.envelope import DatagramEncryptor, KeyRing, Kind
 
 ID = b"\xff" * 16

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from raftudp.compat.clients.answers import BY_TYPE
 from raftudp.encoding import cbor
+from raftudp.replica.compat.answers import BY_TYPE
 from raftudp.wire.client_messages import LeaderHint, RefusalReason, WriteRefused
 from raftudp.wire.codec import decode_answer, encode_answer
 

@@ -37,9 +37,11 @@ from raftudp.client.session.address_requests import AddressRequests
 from raftudp.client.session.administrative_requests import PendingAction
 from raftudp.client.session.change_requests import PendingChanges, WatchedServers
 from raftudp.client.session.leadership import LeaderSearch
+from raftudp.client.session.left_behind import LeftBehindCheck
 from raftudp.client.session.lock_endings import ENDING_US, LockEndings, wants_lock
 from raftudp.client.session.member_discovery import MemberDiscovery
 from raftudp.client.session.monotonic_reads import REVISION_FIELDS
+from raftudp.client.session.old_replicas import OldReplicas
 from raftudp.client.session.pending import PendingRequests, Submission
 from raftudp.client.session.questions import GetBatches, PendingGet, PendingQuestion
 from raftudp.client.session.read_ahead import ReadAhead
@@ -50,7 +52,6 @@ from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
 from raftudp.client.session.timers import Deadlines, Timers
 from raftudp.client.session.writes import RECOVERED, RENEWALS, PendingWrite, Writes
 from raftudp.compat.releases import is_too_old
-from raftudp.compat.replicas.left_behind import LeftBehindCheck
 from raftudp.congestion.runs import Run
 from raftudp.diagnosis.commands import NOWHERE, Places
 from raftudp.errors import ClientError, NoAnswer, NotDone
@@ -139,6 +140,7 @@ class Session:
         )
         self.terms = self._requests.terms
         self.address_requests = AddressRequests(self._requests)
+        self._old_replicas = OldReplicas(self._requests)
         self._left_behind = LeftBehindCheck(self._requests, self.receive_answer)
         self._member_discovery = MemberDiscovery(self._requests, self._timers)
         self._random = random
@@ -258,7 +260,7 @@ class Session:
                     self._receive_whole(source, decode_answer(body), now_us)
             case WriteAnswer(results=(WriteResult(sequence=0, outcome=Outcome.DONE), *_)):
                 # Only a replica that is too old opens a session in this way.
-                self._requests.compat.takes(server, source, answer, now_us)
+                self._old_replicas.takes(server, source, answer, now_us)
             case WriteAnswer():
                 self._writes_of(answer.client_id).receive_results(source, answer)
             case SessionOpened():
@@ -279,7 +281,7 @@ class Session:
             case _:
                 self._learn(server, source, answer, now_us)
                 if server is None or server.checked_process != source.process:
-                    if self._requests.compat.takes(server, source, answer, now_us):
+                    if self._old_replicas.takes(server, source, answer, now_us):
                         return
                 if request := self._requests.by_number.get(answer.request):
                     request.receive(source, answer, now_us)

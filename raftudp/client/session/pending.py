@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
-from functools import cached_property
-from typing import TYPE_CHECKING, Final
+from typing import Final
+from weakref import WeakKeyDictionary
 
 from raftudp.client.results import Value
 from raftudp.client.session.leadership import LeaderSearch
@@ -22,11 +22,9 @@ from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
 from raftudp.client.session.terms import Terms
 from raftudp.client.session.window import RequestWindow
 from raftudp.errors import ClientError, NoAnswer
-from raftudp.wire.client_messages import Answer, RefusalReason, Request, RequestRefused
+from raftudp.wire.client_messages import Answer, RefusalReason, Request, RequestRefused, Status
 
-if TYPE_CHECKING:
-    from raftudp.compat.replicas.old_replicas import OldReplicas
-
+ASK_VERSION_AGAIN_US: Final = 100_000
 GROWTH_MAXIMUM: Final = 4
 """A window of reads can grow to this multiple of its first size."""
 
@@ -61,13 +59,8 @@ class PendingRequests:
         self.leaderless: dict[PendingRequest, None] = {}
         """What waits for a leader. It is not in the queue, so that not every `flush` checks it."""
         self._windows: dict[object, RequestWindow[PendingRequest]] = {}
-
-    @cached_property
-    def compat(self) -> OldReplicas:
-        """For replicas of earlier releases. It is imported only if one may be there."""
-        from raftudp.compat.replicas.old_replicas import OldReplicas
-
-        return OldReplicas(self)
+        self._ask_version_us: WeakKeyDictionary[KnownServer, int] = WeakKeyDictionary()
+        """When each server may be asked for its version again."""
 
     def window_for(
         self, kind: object, size: int, growth: int = GROWTH_MAXIMUM
@@ -96,6 +89,12 @@ class PendingRequests:
         number = next(self.numbers)
         self.transport.send(server, message(number), now_us)
         return number
+
+    def ask_version(self, server: KnownServer, now_us: int) -> None:
+        """Ask for the status, unless that was just done. Up to 0.6.0, only it has the version."""
+        if now_us >= self._ask_version_us.get(server, 0):
+            self._ask_version_us[server] = now_us + ASK_VERSION_AGAIN_US
+            self.send_once(server.address, Status, now_us)
 
     def flush(self, now_us: int) -> None:
         """Send what waits, as far as the windows allow."""

@@ -10,18 +10,18 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raftudp.client.session.request_table import SCOPES, Scope
 from raftudp.client.session.timers import Timer, Timers
-from raftudp.compat.clients.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged
 from raftudp.congestion.path import NEVER
 from raftudp.congestion.runs import Run
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.limits import TRANSFER_BYTES_PER_PEER_MAXIMUM, TRANSFER_SILENCE_US
 from raftudp.wire.client_messages import Part, PartsArrived, Request
 from raftudp.wire.codec import encode_request
+from raftudp.wire.compat.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged
 from raftudp.wire.part_sender import OutgoingParts, PartSender
 from raftudp.wire.parts import first_part
 
 if TYPE_CHECKING:
-    from raftudp.compat.replicas.pulled_parts import PulledParts
+    from raftudp.client.session.pulled_parts import PulledParts
 
 
 class Outgoing(NamedTuple):
@@ -260,6 +260,6 @@ class RequestTransport:
 
     @cached_property
     def _pulled(self) -> PulledParts:
-        from raftudp.compat.replicas.pulled_parts import PulledParts
+        from raftudp.client.session.pulled_parts import PulledParts
 
         return PulledParts(self._receiver, self._unacknowledged, self._timers, self._random)

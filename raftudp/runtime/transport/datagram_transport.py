@@ -9,7 +9,6 @@ from collections.abc import Sequence
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from raftudp.compat.clients.figures import packed_figures
 from raftudp.congestion.path import NEVER
 from raftudp.congestion.runs import count_by_class, datagram_count, split_segments
 from raftudp.consensus.messages import AddressedMessage, DiscoveryMessage, EpochNotice, Message
@@ -28,6 +27,7 @@ from raftudp.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
 from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest, UnversionedOrigin
 from raftudp.runtime.transport.application_datagrams import ApplicationDatagrams
 from raftudp.runtime.transport.duplicate_process import DuplicateProcessWatch
+from raftudp.runtime.transport.old_figures import packed_figures
 from raftudp.runtime.transport.peer_versions import PeerVersions
 from raftudp.wire.batches import decrypt_batch, encrypt_answers, encrypt_messages
 from raftudp.wire.client_messages import (

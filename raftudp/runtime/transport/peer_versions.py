@@ -15,7 +15,6 @@ from itertools import count
 from typing import Any, Final
 
 from raftudp.compat import releases
-from raftudp.compat.clients.parts import PartReceiver
 from raftudp.congestion.runs import message_of
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.diagnosis.finding import Finding
@@ -23,6 +22,7 @@ from raftudp.errors import DecodeError
 from raftudp.network.udp import SocketAddress
 from raftudp.wire.client_messages import PROBE, Part, Request, Status, StatusAnswer
 from raftudp.wire.codec import decode_answer
+from raftudp.wire.compat.parts import PartReceiver
 from raftudp.wire.replica_states import PEERS_TOO_OLD
 
 ASK_INTERVAL_US: Final = 40_000

@@ -11,7 +11,7 @@ from raftudp.client.calls import run
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.requests import Administer
 from raftudp.client.results import Administered
-from raftudp.compat.replicas import left_behind
+from raftudp.client.session import left_behind
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.wire.client_messages import ForceLevel
 from tests.suites.integration.cluster_status import wait_for_voters

@@ -10,7 +10,7 @@ import re
 
 import raftudp
 from raftudp import AsyncClient, Client
-from raftudp.compat.clients.methods import LowLevelMethods
+from raftudp.client.low_level_methods import LowLevelMethods
 from tests.suites.repository import api_reference
 
 

@@ -121,7 +121,7 @@ def members(kind: type) -> dict[str, tuple[str, str]]:
     found: dict[str, tuple[str, str]] = {}
     for base in reversed(kind.__mro__):
         is_elsewhere = base is not kind and base.__name__ in raftudp.__all__
-        is_for_old_programs = base.__module__.startswith("raftudp.compat.")
+        is_for_old_programs = base.__name__ == "LowLevelMethods"
         if is_elsewhere or is_for_old_programs or not base.__module__.startswith("raftudp."):
             continue
         body = definition(base).body

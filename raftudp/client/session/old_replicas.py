@@ -20,7 +20,6 @@ from raftudp.errors import NotDone
 from raftudp.wire import client_messages as wire
 from raftudp.wire.replica_states import CATCHING_UP
 
-ASK_AGAIN_US: Final = 100_000
 _FOR_FEATURES: Final = (wire.RaiseLevel, wire.ForceLevel, wire.OpenForRestore, wire.StartMachine)
 
 
@@ -33,14 +32,6 @@ class OldReplicas:
             WeakKeyDictionary()
         )
         """The process and the latest status of each server that is too old."""
-        self._ask_us: WeakKeyDictionary[KnownServer, int] = WeakKeyDictionary()
-        """When each server may be asked again."""
-
-    def ask_version(self, server: KnownServer, now_us: int) -> None:
-        """Ask for the status, unless that was just done."""
-        if now_us >= self._ask_us.get(server, 0):
-            self._ask_us[server] = now_us + ASK_AGAIN_US
-            self._requests.send_once(server.address, wire.Status, now_us)
 
     def takes(
         self, server: KnownServer | None, source: AnswerSource, answer: wire.Answer, now_us: int
@@ -55,7 +46,7 @@ class OldReplicas:
             if known is None or known[0] != source.process:
                 self._versions.pop(server, None)
                 if server is requests.search.leader:
-                    self.ask_version(server, now_us)
+                    requests.ask_version(server, now_us)
             else:
                 is_useless = True
                 if known[1].role != "leader" and server is not requests.search.leader:
@@ -83,7 +74,7 @@ class OldReplicas:
             return False
         if leader in self._versions:
             return True
-        self.ask_version(leader, now_us)
+        self._requests.ask_version(leader, now_us)
         return False
 
     def _refuse_all(self, server: KnownServer, version: str) -> None:

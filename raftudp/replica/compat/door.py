@@ -9,10 +9,9 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-from raftudp.compat.clients import answers
-from raftudp.compat.clients import messages as old
-from raftudp.compat.clients.locks import OldLocks
 from raftudp.limits import LOCK_PREFIX
+from raftudp.replica.compat import answers
+from raftudp.replica.compat.locks import OldLocks
 from raftudp.replica.received import AdaptedOrigin, AnswerTo, Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.store.commands import CommandKey, Operation, Outcome, PutWithTtl
@@ -22,6 +21,7 @@ from raftudp.store.keys.intervals import range_after
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire import client_messages as wire
 from raftudp.wire.client_decoders import lease_names
+from raftudp.wire.compat import messages as old
 
 TRANSLATED: Final = frozenset(
     {kind for kind, _ in old.REQUESTS.values()} - {old.PartsReceived}

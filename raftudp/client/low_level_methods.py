@@ -5,9 +5,10 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import islice
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final
 
 from raftudp.client import calls
+from raftudp.client.blocking_base import BlockingBase
 from raftudp.client.calls import run
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.requests import ConditionalChange
@@ -28,13 +29,12 @@ from raftudp.store.keys.items import Item
 
 if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from raftudp.client.steps import AdminSteps
-    from raftudp.client.udp_client import Client
     from raftudp.store.slices import MachineSlice
 
 RESTORED_BYTES_AT_A_TIME: Final = 512 * KIB
 
 
-class LowLevelMethods:
+class LowLevelMethods(BlockingBase):
     """A base class of `Client` only."""
 
     def create_cluster(
@@ -83,7 +83,7 @@ class LowLevelMethods:
         """
         from raftudp.client import many_keys
 
-        return many_keys.change_all(_client(self), changes, timeout=timeout)
+        return many_keys.change_all(self, changes, timeout=timeout)
 
     def restore_machine(self, saved: MachineSlice, expected: bytes, *, timeout: float) -> bool:
         """Replace the state of the user's own state machine by a saved one. Returns False if its
@@ -101,7 +101,7 @@ class LowLevelMethods:
             piece = data[start : start + RESTORED_BYTES_AT_A_TIME]
             last = (version, expected) if number == count - 1 else (0, b"")
             operation = RestoreMachine(name, number, *last, piece)
-            answer = calls.reply(run_blocking(run, _client(self), operation, Replied, timeout))
+            answer = calls.reply(run_blocking(run, self, operation, Replied, timeout))
         return answer == RESTORED
 
     def raise_token(self, latest: int, *, timeout: float) -> None:
@@ -112,7 +112,7 @@ class LowLevelMethods:
         minimum = min(latest + 1, TOKEN_MINIMUM_MAXIMUM)
         run_blocking(
             run,
-            _client(self),
+            self,
             PutWithTtl(key, b"restore", TTL_MS_MINIMUM, 0, minimum),
             Swapped,
             timeout,
@@ -121,30 +121,25 @@ class LowLevelMethods:
     def advance_revision(self, minimum: int, *, timeout: float) -> int:
         """Continue at this revision or above. Returns the new one."""
         advance = AdvanceRevision(min(minimum, REVISION_MINIMUM_MAXIMUM))
-        return run_blocking(run, _client(self), advance, Executed, timeout).receipt.revision
+        return run_blocking(run, self, advance, Executed, timeout).receipt.revision
 
     def finish_restore(self, revision: int, checksum: int, *, timeout: float) -> None:
         """All keys of etcd's snapshot with this revision and checksum are written."""
-        run_blocking(run, _client(self), FinishRestore(revision, checksum), Executed, timeout)
+        run_blocking(run, self, FinishRestore(revision, checksum), Executed, timeout)
 
     def grant_leases(self, ttls_ms: Mapping[int, int], *, timeout: float) -> None:
         """Create leases with these IDs. Those that exist are renewed."""
-        client = _client(self)
         grants = (GrantLease(*lease) for lease in ttls_ms.items())
         while some := [*islice(grants, SESSION_OUTSTANDING_MAXIMUM)]:
-            existing = _try_all(client, some, timeout)
-            expired = _try_all(client, [KeepLease(grant.lease) for grant in existing], timeout)
-            _try_all(
-                client, [GrantLease(one.lease, ttls_ms[one.lease]) for one in expired], timeout
-            )
+            existing = _try_all(self, some, timeout)
+            expired = _try_all(self, [KeepLease(grant.lease) for grant in existing], timeout)
+            _try_all(self, [GrantLease(one.lease, ttls_ms[one.lease]) for one in expired], timeout)
 
     def list_page(self, after: bytes | None, limit: int, *, timeout: float) -> Sequence[Item]:
         """Up to `limit` keys after `after`, in order, with about 16 MiB at most. The read is
         linearizable.
         """
-        page = _client(self).read_page(
-            b"", after, limit=limit, size_bytes=LONG_PAGE_BYTES, timeout=timeout
-        )
+        page = self.read_page(b"", after, limit=limit, size_bytes=LONG_PAGE_BYTES, timeout=timeout)
         return page.items
 
     def create_all(
@@ -159,18 +154,14 @@ class LowLevelMethods:
             yield Item(change.key, change.after, 0), instead and instead.item
 
 
-def _client(methods: LowLevelMethods) -> Client:
-    return cast("Client", methods)
-
-
-def _steps(methods: LowLevelMethods) -> AdminSteps:
+def _steps(client: BlockingBase) -> AdminSteps:
     from raftudp.client.steps import AdminSteps
 
-    return AdminSteps(_client(methods))
+    return AdminSteps(client)
 
 
 def _try_all(
-    client: Client, commands: Sequence[GrantLease | KeepLease], timeout_s: float
+    client: BlockingBase, commands: Sequence[GrantLease | KeepLease], timeout_s: float
 ) -> list[GrantLease | KeepLease]:
     """Execute commands at the same time. Returns those that have changed nothing."""
     begun, failed = [(one, timeout_s, client._begin(one, timeout_s)) for one in commands], []

@@ -10,11 +10,10 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import Any, Final
 
-from raftudp.compat.clients import messages as old
-from raftudp.compat.clients.changes import encode_changes
 from raftudp.compat.limits import KEY_BYTES_OLD, MESSAGE_BYTES_OLD, VALUE_BYTES_OLD
 from raftudp.encoding.changes import decode_page
 from raftudp.limits import INTEGER_MAXIMUM
+from raftudp.replica.compat.changes import encode_changes
 from raftudp.replica.response_batcher import ANSWER_OVERHEAD_BYTES
 from raftudp.store.commands import Outcome
 from raftudp.store.keys.changes import Loss, Place
@@ -24,6 +23,7 @@ from raftudp.store.keys.items import Item
 from raftudp.store.keys.records import head_bytes, index_of, revision_of
 from raftudp.wire import client_messages as wire
 from raftudp.wire.client_messages import RefusalReason
+from raftudp.wire.compat import messages as old
 
 
 def can_read(key: bytes, record: bytes = b"") -> bool:

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from raftudp.compat.data.commands import is_valid_at
-from raftudp.compat.data.formats import format_at
+from raftudp.compat.formats import format_at
 from raftudp.compat.levels import KEYSPACE, ONE_REVISION
 from raftudp.errors import DecodeError
 from raftudp.store.commands import Command
+from raftudp.store.compat.commands import is_valid_at
 from raftudp.store.keys.key_value_store import KeyValueStore
 from raftudp.store.slices import PartsSlice
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.compat.clients import messages as old_wire
 from raftudp.compat.levels import ONE_REVISION
 from raftudp.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
 from raftudp.store.commands import Outcome, Put
 from raftudp.wire import client_messages as w
+from raftudp.wire.compat import messages as old_wire
 from tests.replica.in_memory_cluster import InMemoryCluster, only
 
 LONG = Put(b"b" * (KEY_BYTES_OLD + 1), b"")

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.compat.clients import messages as old
-from raftudp.compat.clients.answers import BY_TYPE
-from raftudp.compat.clients.door import _current
 from raftudp.encoding import cbor
 from raftudp.feature_level import FLOOR, SERVING_LEVEL
+from raftudp.replica.compat.answers import BY_TYPE
+from raftudp.replica.compat.door import _current
 from raftudp.replica.received import UnversionedOrigin
 from raftudp.store.commands import Put
 from raftudp.store.keys.changes import Place
 from raftudp.store.keys.commands import GetRange
 from raftudp.wire import client_messages as w
 from raftudp.wire.codec import decode_answer, decode_request, encode_answer
+from raftudp.wire.compat import messages as old
 from tests.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
 
 

@@ -6,13 +6,13 @@ from collections.abc import Iterable
 from itertools import chain, islice
 from typing import Final
 
-from raftudp.compat.clients.messages import PACED, PartsReceived
 from raftudp.limits import (
     PARTS_MISSING_MAXIMUM,
     TRANSFER_SILENCE_US,
 )
 from raftudp.wire import parts as current
 from raftudp.wire.client_messages import PartsArrived
+from raftudp.wire.compat.messages import PACED, PartsReceived
 from raftudp.wire.parts import PeerT, ranges_in
 
 FIRST_TRANSFER: Final = PACED

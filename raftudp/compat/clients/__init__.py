@@ -1,1 +1,0 @@
-"""The client protocol of versions up to 0.6.0. See README.md."""

@@ -1,1 +1,0 @@
-"""A client of this version at replicas of earlier releases."""

@@ -1,0 +1,1 @@
+"""Translates the requests and answers of clients up to 0.6.0. See README.md."""

@@ -1,0 +1,1 @@
+"""Applies the log entries of earlier releases. See raftudp/compat/README.md#old-data."""
