@@ -42,7 +42,7 @@ class RunningUp(NamedTuple):
 
     connection: ConnectionSettings
     gateway_url: str = ""
-    """Empty if it has no gateway, or its file does not say."""
+    """Empty if it has no gateway, or is of version 0.6.0 or older."""
     token_file: str = ""
 
 

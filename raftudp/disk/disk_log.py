@@ -163,7 +163,7 @@ class DiskLog:
     # ---- segments
 
     def _raise_level(self, level: int) -> None:
-        """Change the manifest before the log has entries of a higher feature level."""
+        """Change the manifest before the log has entries that older versions can't read."""
         self._level = level
         newest = max(self._last_index_before, default=0)
         write_manifest(self._files, Manifest(self._server, newest, level))

@@ -135,7 +135,7 @@ _OPTIONAL_FIELDS: Final[dict[type[Any], tuple[int, object]]] = {
     commands.RestoreKey: (2, 0),
     commands.AdvanceEpoch: (1, None),
 }
-"""So many last fields of these commands are optional. At the end of a command, they are left
+"""So many last fields of these commands came after 0.5.0. At the end of a command, they are left
 out if they have this value.
 """
 _KINDS: Final = (
@@ -165,7 +165,7 @@ def encode_operation(operation: KeyspaceOperation) -> bytes:
 
 
 def _without_defaults(operation: tuple[object, ...]) -> tuple[object, ...]:
-    """The fields of a command, up to the last one that it needs."""
+    """The fields of a command, up to the last one in use, so that older versions can read it."""
     count, default = _OPTIONAL_FIELDS[type(operation)]
     end = len(operation)
     while end > len(operation) - count and operation[end - 1] == default:

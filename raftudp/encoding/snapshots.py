@@ -14,7 +14,7 @@ The kinds come in this order:
                   array with the index of the latest renewal and the time to live of each
     8  leases     an array of the IDs of leases in 8 bytes each, and an array as in 5
     10 restore    if one is pending: the array of its BeginRestore, the index of that, whether the
-                  store is closed, and the keys of revoked tokens
+                  store is closed, and the keys of revoked tokens; from feature level 7 on
     11 block      the fields of one of its blocks (`encoding.restores`), in the order of the log
     9  revisions  an array with `Revisions.numbers`, and the index of the current revision; exactly
                   once

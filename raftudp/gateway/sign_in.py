@@ -104,7 +104,7 @@ class SignIn:
     async def new_cookie(self, identity: ValidToken) -> str:
         """The value of a cookie that all gateways with the same token file accept.
 
-        Its end time is also its ID, because other gateways accept no further field.
+        Its end time is also its ID, because gateways of version 0.6.0 accept no further field.
         """
         identity = await self._authenticator.for_login(identity)
         name, end_s = identity.name, int(time.time()) + SESSION_S

@@ -39,7 +39,8 @@ class MarkerContent(NamedTuple):
     """The first members; after a recovery, only the surviving server."""
     current_members: tuple[tuple[str, str], ...] = ()
     """The name and `host:port` of each member, if they have changed since. The leader writes them,
-    so that a server that joined later is not forgotten after a total loss. The field is optional.
+    so that a server that joined later is not forgotten after a total loss. Older versions ignore
+    them, and remove them when they change the file.
     """
 
     @property

@@ -117,7 +117,7 @@ class Crowd(SimulatedCaller):
             return
         if self._session.cluster_id not in (None, cluster.cluster_id):
             self._start_process()  # a session stays with its cluster
-        # A replica must not rely on clients to send their long commands one at a time.
+        # Like clients of version 0.5.0, it sends all its long commands at once.
         self._session._writes.long = self._session._writes.others
         server = server or self._random.choice((None, self._random.choice(self._servers)))
         long_read = Question(TxnRequest(0, server is not None, encode_operation(LONG_READ)), server)

@@ -255,7 +255,7 @@ class KeyspaceUser(CoroutineCaller):
         await self._expect_life(self._space.grant(ttl_s, self._lease), ttl_s)
 
     async def _renew(self, ttl_s: int, *, in_log: bool = False) -> None:
-        """A lease is renewed at the leader, or by a command of the log."""
+        """Renew a lease at the leader, or in the log as clients of version 0.5.0 do."""
         renew = self._renew_in_log if in_log else self._renew_at_leader
         lease = self._lease
         try:

@@ -13,7 +13,7 @@ from raftudp.store.keys.commands import (
     Txn,
     declared_fields,
 )
-from raftudp.store.keys.items import Item as Item  # noqa: PLC0414  # users' pickles name it here
+from raftudp.store.keys.items import Item as Item  # noqa: PLC0414  # pickles of 0.5.0 name it here
 from raftudp.store.restores.commands import (
     NOTHING_KEPT,
     RESTORE_OPERATIONS,

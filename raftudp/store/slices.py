@@ -63,7 +63,7 @@ class RestoreSlice(NamedTuple):
 
 
 class RevisionsSlice(NamedTuple):
-    """How log indexes become revisions."""
+    """How log indexes become revisions. Only from feature level 5 on."""
 
     revisions: Revisions
     changed_at: int

@@ -96,7 +96,7 @@ class LiveView:
         """Compute the operations per second since the last answer."""
         counts = [figure.value for figure in diagnosis.figures if figure.name in SERVED]
         if not counts:
-            return  # it has not counted yet
+            return  # an older version, or it has not counted yet
         served, before = sum(counts), self._served.get(name)
         self._served[name] = served, self._now_s
         if before is not None and served >= before[0] and self._now_s > before[1]:

@@ -48,8 +48,8 @@ SPREAD_SHARE: Final = 10
 LEADER_CHECK_US: Final = 5_000_000
 """The least time between two attempts that a waiting client makes only to find the leader."""
 KNOWS_QUEUES: Final = 1
-"""The least fencing token that a client asks for. Leaders raise it to their time of day. With 0,
-it would tell a leader that the client does not wait in its queue.
+"""The least fencing token that a client asks for. Leaders raise it to their time of day. Version
+0.3.0 asks for 0, which tells a leader that the client does not wait in its queue.
 """
 
 LockRequest: TypeAlias = PutWithTtl | Get | ReadChanges | RenewTtl

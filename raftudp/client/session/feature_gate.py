@@ -1,7 +1,8 @@
 """Decides whether the cluster supports a write, and asks the leader to make it so.
 
 A write waits until the log has its feature level, or uses the state machine. Once that is so, it is
-so for every later leader of the recovery epoch.
+so for every later leader of the recovery epoch. The level shows that no member runs an older
+version, which could not apply the command.
 
 The leader reports both when it opens a session. So a request is needed only for the cluster's first
 use of a state machine, or after an update.

@@ -95,7 +95,7 @@ class ResponseTimer:
         """Whether to wait on, because the parts that arrive may be those of the answer.
 
         Usually that is not necessary: the request is repeated, and the replica ignores it. But a
-        watch would go to another replica, and one that does not pace would send all parts again.
+        watch would go to another replica, and one up to version 0.4 would send all parts again.
         """
         transport, address = self._shared.transport, self.server.address
         if not transport.is_receiving_from(address, now_us - self._wait_us):

@@ -3,7 +3,7 @@
 Log indexes can fall: a recovery may lose the latest entries, and a new cluster begins at 1. After
 such an event the offset is raised, so that revisions don't fall.
 
-Before `Revisions.since`, commands name log indexes, and clients were told log indexes. Programs may
+Below feature level 6, commands name log indexes, and clients were told log indexes. Programs may
 have stored these, so they stay valid. See raftudp/compat/README.md#revisions.
 """
 
@@ -121,7 +121,7 @@ class Revisions(NamedTuple):
     # ---- in snapshots and digests
 
     def numbers(self) -> tuple[int, ...]:
-        """All fields in a row. Before `since` these are four."""
+        """All fields in a row. Below level 6 these are the four of version 0.5.0."""
         first = (self.epoch, self.offset, self.before_advance, self.compacted)
         last = (self.restored,) if self.restored else ()
         return (*first, self.since, *chain(*self.advances), *last) if self.since else first

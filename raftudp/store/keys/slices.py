@@ -15,7 +15,7 @@ class RecordsSlice(NamedTuple):
 
 
 class TtlsSlice(NamedTuple):
-    """The next keys that have a time to live, in order."""
+    """The next keys that have a time to live, in order. Only from feature level 2 on."""
 
     latest_token: int
     """The latest fencing token. The same in each slice."""
