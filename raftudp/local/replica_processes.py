@@ -12,7 +12,6 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
-import raftudp
 from raftudp import native
 from raftudp.common.clock import monotonic_s
 from raftudp.common.machine_memory import default_data_bytes_maximum, memory_maximum
@@ -314,7 +313,7 @@ def import_path_options() -> tuple[str, ...]:
     the working directory. They are omitted in a checkout that is not installed, which must be
     imported from there.
     """
-    is_checkout = Path(raftudp.__file__).parent.parent == Path.cwd()
+    is_checkout = Path(__file__).parents[2] == Path.cwd()
     return () if is_checkout else ("-P",)
 
 
