@@ -67,20 +67,27 @@ class EtcdFacts(NamedTuple):
     """The error, if it has keys that raftudp can't store."""
 
     @property
-    def warnings(self) -> list[str]:
-        """What to know before it is restored."""
+    def data_warnings(self) -> list[str]:
+        """Why its keys may differ from those that the cluster had."""
         conditions = {
             "This file has no checksum, like a member's own file `db`. That may lack the latest"
             " writes, which etcd had only in its log or on other members. If etcd still runs, use"
             " `etcdctl snapshot save`.": not self.has_checksum,
             "etcd had the alarm CORRUPT: its members had different data. Compare their"
             " files.": "CORRUPT" in self.alarms,
+        }
+        return [text for text, applies in conditions.items() if applies]
+
+    @property
+    def warnings(self) -> list[str]:
+        """What to know before it is restored."""
+        conditions = {
             "etcd's users and roles are not restored. Give your programs access as described in"
             " raftudp/docs/etcd.md#users-and-rights.": bool(self.users),
             f"{self.keys_with_missing_lease} of the keys name a lease that does not exist. They are"
             " restored without one, and never expire, as in etcd.": self.keys_with_missing_lease,
         }
-        return [text for text, applies in conditions.items() if applies]
+        return self.data_warnings + [text for text, applies in conditions.items() if applies]
 
 
 class BackupFacts(NamedTuple):
@@ -118,6 +125,21 @@ class BackupFacts(NamedTuple):
     """The latest fencing token; 0 if there is none."""
     etcd: EtcdFacts | None = None
     """For a snapshot of etcd. It has no `made_at`, `cluster`, `index` and `term`."""
+    from_member: str = ""
+    """The member from whose own copy it was made. Empty if a quorum confirmed the data."""
+
+    @property
+    def data_warnings(self) -> list[str]:
+        """Why its keys may differ from those that the cluster had."""
+        if self.etcd is not None:
+            return self.etcd.data_warnings
+        if not self.from_member:
+            return []
+        text = (
+            f"This backup has the data of {self.from_member} alone, up to revision {self.revision}."
+            " Later writes may be missing, and its last writes may never have been acknowledged."
+        )
+        return [text]
 
     @property
     def size_text(self) -> str:
@@ -191,7 +213,8 @@ def shown_key(key: bytes) -> str:
 class BackupWriter:
     """Writes one backup to its destination; raises OSError if that can't be written."""
 
-    def __init__(self, destination: Destination) -> None:
+    def __init__(self, destination: Destination, from_member: str = "") -> None:
+        self._from_member = from_member
         self._destination = destination
         self._made_at = datetime.now(UTC).isoformat(timespec="seconds")
         self._begin()
@@ -213,6 +236,8 @@ class BackupWriter:
             "made_at": self._made_at,
             "made_by": __version__,
         }
+        if self._from_member:
+            facts["from_member"] = self._from_member
         self._write((json.dumps({**facts, "check": _check(facts)}) + "\n").encode())
 
     def write(self, data: bytes) -> None:
@@ -243,7 +268,7 @@ class BackupWriter:
             self._destination, self._made_at, __version__, self._size_bytes
         )
         self._destination.finish()
-        return facts
+        return facts._replace(from_member=self._from_member)
 
 
 class _Contents:
@@ -311,10 +336,11 @@ def verify(path: BackupSource) -> BackupFacts:
     contents = _Contents()
     try:
         with path.open("rb") as file:
-            made_at, made_by = _read_line(path, file)
+            made_at, made_by, from_member = _read_line(path, file)
             for taken in _slices(path, file, contents.decoder):
                 contents.add(taken)
-            return contents.facts(path, made_at, made_by, file.tell())
+            facts = contents.facts(path, made_at, made_by, file.tell())
+            return facts._replace(from_member=from_member)
     except OSError as error:
         raise BackupError(
             f"{path} can't be read ({error.strerror}). Check the name of the backup."
@@ -326,16 +352,18 @@ def items(path: BackupSource) -> Iterator[Item]:
     return items_of(OwnBackup(path))
 
 
-def items_of(backup: CheckedBackup) -> Iterator[Item]:
-    """All keys, in order, as clients get them."""
-    for taken in backup.slices():
+def items_of(backup: CheckedBackup, prefix: bytes = b"") -> Iterator[Item]:
+    """The keys with this prefix, in order, as clients get them."""
+    for taken in backup.slices():  # to the end, where the digest shows whether the file has changed
         if isinstance(taken, RecordsSlice):
-            for key, value, created, modified, version, lease in map(key_value_of, *taken):
-                yield Item(key, value, modified).with_numbers((created, version, lease))
+            for key, record in zip(*taken, strict=True):
+                if key.startswith(prefix):
+                    _, value, created, modified, version, lease = key_value_of(key, record)
+                    yield Item(key, value, modified).with_numbers((created, version, lease))
 
 
-def _read_line(path: BackupSource, file: BinaryIO) -> tuple[str, str]:
-    """Read the header: when the backup was made, and by which version."""
+def _read_line(path: BackupSource, file: BinaryIO) -> tuple[str, str, str]:
+    """Read the header: when the backup was made, by which version, and from which member."""
     line = file.readline(_LINE_BYTES_MAXIMUM)
     if line.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF8)):
         raise BackupError(
@@ -362,7 +390,7 @@ def _read_line(path: BackupSource, file: BinaryIO) -> tuple[str, str]:
     check = facts.pop("check", None)
     if check != _check(facts) or type(made_at) is not str or type(made_by) is not str:
         raise BackupError(f"{path} is damaged in its first line. Use another backup.")
-    return made_at, made_by
+    return made_at, made_by, str(facts.get("from_member", ""))
 
 
 def _slices(path: BackupSource, file: BinaryIO, decoder: SnapshotDecoder) -> Iterator[Slice]:

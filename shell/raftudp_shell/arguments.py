@@ -330,7 +330,7 @@ def _child(root: Node, node: Node, letters: str, *, has_more_words: bool) -> Nod
     children = [node.children[word] for word in found]
     preferred = [
         child for child in children if child.command is None or not child.command.has_low_priority
-    ]
+    ] or [child for child in children if child.command and child.command.alias_of]  # `d` is `del`
     chosen = preferred if len(preferred) == 1 else _fitting(children, has_more_words=has_more_words)
     if len(chosen) != 1:
         raise WrongUsage(_no_such_word(root, node, letters, found), node.path)
@@ -485,11 +485,16 @@ def _help_wanted(root: Node, words: Sequence[Word]) -> HelpWanted | None:
 
 def typed_revision(text: str | None) -> int | None:
     """The value of `--revision`, if it was given. Raises `WrongUsage`."""
+    return typed_number("--revision", text)
+
+
+def typed_number(option: str, text: str | None) -> int | None:
+    """The positive integer after an option, if it was given. Raises `WrongUsage`."""
     if text is None:
         return None
     if text.isascii() and text.isdecimal() and len(text) < 19 and int(text):
         return int(text)
-    raise WrongUsage(f"--revision needs an integer of at least 1, not '{text}'")
+    raise WrongUsage(f"{option} needs an integer of at least 1, not '{text}'")
 
 
 def takes_value(command: ShellCommand) -> bool:

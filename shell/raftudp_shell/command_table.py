@@ -219,6 +219,7 @@ _MORE = (
             _detail(YES, "replace FILE if it exists"),
             _detail("--strip-prefix", "write the keys without PREFIX: app/HOST becomes HOST"),
             _REVISION,
+            _detail("--from", "read a backup or a snapshot of etcd, not the cluster", "FILE"),
         ),
     ),
     ShellCommand(
@@ -239,6 +240,17 @@ _MORE = (
             _detail("--system", "also import records of tokens, and locks"),
         ),
         changes_state=True,
+    ),
+    ShellCommand(
+        ("du",),
+        (_PREFIX,),
+        "which prefixes use the most space",
+        "prefix_sizes",
+        options=(
+            CommandOption("--count", "show so many prefixes; the default is 20", "N"),
+            _detail("--separators", "each of them ends a prefix; the default is /:", "CHARACTERS"),
+            _detail("--length", "group the keys by the N bytes after PREFIX", "N"),
+        ),
     ),
     ShellCommand(("history",), (_KEY,), "the latest values of a key", "key_history"),
     ShellCommand(

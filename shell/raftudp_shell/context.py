@@ -86,23 +86,27 @@ class CommandContext(NamedTuple):
 
         `is_given`: the user gave --yes, as scripts do. Without `command`, the error says to add it.
         """
-        if is_given:
-            return
-        if self.ask is None:
-            how = (
-                f" with the command:\n{self.to_copy(command)} {YES}"
-                if command
-                else f", add {YES} to the command"
-            )
-            raise WrongUsage(
-                f"{warning}\nNothing was changed: no confirmation can be typed here. To confirm"
-                f" it{how}"
-            )
-        self.say(warning)
-        answer = self.ask(_CONFIRMATION).strip().lower()
-        if answer in ("y", "ye"):
-            answer = self.ask(_WHOLE_WORD).strip().lower()
-        if answer in ("", "n", "no"):
-            raise NotDone("nothing was changed")
-        if answer != "yes":
-            raise NotDone("nothing was changed: only the answer 'yes' confirms it")
+        if not is_given:
+            require_confirmation(warning, self.say, self.ask, command and self.to_copy(command))
+
+
+def require_confirmation(
+    warning: str,
+    say: Callable[[str], None],
+    ask: Callable[[str], str] | None,
+    command: str | None = None,
+) -> None:
+    """Show the warning, and raise an error unless the user types yes."""
+    if ask is None:
+        how = f" with the command:\n{command} {YES}" if command else f", add {YES} to the command"
+        raise WrongUsage(
+            f"{warning}\nNothing was changed: no confirmation can be typed here. To confirm it{how}"
+        )
+    say(warning)
+    answer = ask(_CONFIRMATION).strip().lower()
+    if answer in ("y", "ye"):
+        answer = ask(_WHOLE_WORD).strip().lower()
+    if answer in ("", "n", "no"):
+        raise NotDone("nothing was changed")
+    if answer != "yes":
+        raise NotDone("nothing was changed: only the answer 'yes' confirms it")

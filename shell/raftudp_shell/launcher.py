@@ -70,6 +70,12 @@ def _call_in(words: Sequence[str]) -> CommandCall | None:
 def _run_directly(given: ProgramArguments, name: str) -> ExitStatus | None:
     """Run a single command. Returns None if nothing was run."""
     options = dict(given.options)
+    if given.words and options.keys() <= {*CONNECTION_OPTIONS, JSON.name}:
+        call = _call_in(given.words)
+        if call is not None and call.command.words == ("export",) and "from" in call.options:
+            from raftudp_shell.offline_export import run_export
+
+            return run_export(call, as_json=JSON.name in options)
     is_usual = options.keys() <= {*CONNECTION_OPTIONS, JSON.name} and "" not in options.values()
     if not given.words or not is_usual or given.lacks_value or any(map(os.getenv, _OTHER_SETTINGS)):
         return None

@@ -108,7 +108,7 @@ def run_shell(
         processes,
         places,
         output.note,
-        partial(_ask, output) if can_ask else None,
+        partial(ask_user, output) if can_ask else None,
         input_once() if commands else None,
         output.show,
         partial(_take_screen, output) if has_screen else None,
@@ -139,7 +139,7 @@ def run_shell(
     return runner.status
 
 
-def _ask(output: Output, question: str) -> str:
+def ask_user(output: Output, question: str) -> str:
     """Read the answer to the question of a single command. Empty after Ctrl-C or Ctrl-D."""
     output.end_progress()
     try:

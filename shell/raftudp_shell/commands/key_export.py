@@ -4,91 +4,164 @@ from __future__ import annotations
 
 import os
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final
+from typing import BinaryIO, Final, NamedTuple
 
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.errors import ClientError, NotDone, RaftudpError
 from raftudp.store.keys.items import Item
 from raftudp_shell.arguments import WrongUsage, typed_revision
 from raftudp_shell.command_results import CommandResult, FailedCommand, LongResult
-from raftudp_shell.context import CommandContext
+from raftudp_shell.context import CommandContext, require_confirmation
 from raftudp_shell.key_files.file_warnings import FileWarnings
 from raftudp_shell.key_files.formats import check_format, format_for, lines_in
 from raftudp_shell.key_hints import star_hint
 from raftudp_shell.long_results import KeyPages, joined
 from raftudp_shell.reserved_keys import check_printable, is_protected
 from raftudp_shell.texts import bytes_of, counted, revision_note, text_of
-from raftudp_shell.value_files import STANDARD_INPUT
+from raftudp_shell.value_files import STANDARD_INPUT, ReadInput
 
 _KEYS_STAY: Final = "An export has no leases and no times to live, so imported keys never expire."
 CHECKED_KEYS_MAXIMUM: Final = 100
 """A list has no times to live, and each takes a request. So only the first keys are checked."""
 
 
-def run(
-    context: CommandContext,
-    prefix: str = "",
-    *,
-    format: str | None = None,  # noqa: A002 (the name of the option)
-    file: str = STANDARD_INPUT,
-    yes: str = "",
-    strip_prefix: str = "",
-    revision: str | None = None,
-) -> CommandResult:
-    """`export [PREFIX] [--format FORMAT] [--file FILE] [--revision N] ...`."""
-    check_format(format)
-    if strip_prefix and not prefix:
-        raise WrongUsage("--strip-prefix needs a prefix, for example: export app/ --strip-prefix")
-    start, count = bytes_of(prefix), 0
-    at, warnings = typed_revision(revision), FileWarnings()
-    if file == STANDARD_INPUT:
-        check_printable(start)
-    else:
-        path = _path_to_write(context, file, is_confirmed=bool(yes))
-    pages = KeyPages(context.client, start, at)  # after the question, which may take long
+class Streams(NamedTuple):
+    """The fields of a `CommandContext` that exist without a cluster."""
 
-    without_lease: list[bytes] = []
+    say: Callable[[str], None]
+    ask: Callable[[str], str] | None
+    read_input: ReadInput | None
+    show: Callable[[LongResult], None]
 
-    def items() -> Iterator[Item]:
-        nonlocal count
-        for item in pages:
-            if is_protected(item.key, start):
+
+def run(context: CommandContext, prefix: str = "", **options: str) -> CommandResult:
+    """`export [PREFIX] [--from FILE] [--format FORMAT] [--file FILE] [--revision N] ...`."""
+    streams = Streams(context.say, context.ask, context.read_input, context.show)
+    export = Export(streams, prefix, **options)
+    return export.from_backup() if "from" in options else export.from_cluster(context)
+
+
+class Export:
+    """One run of the command."""
+
+    def __init__(self, streams: Streams, prefix: str = "", /, **options: str) -> None:
+        """Check the options, and ask before an existing file is replaced."""
+        self._streams, self._prefix = streams, bytes_of(prefix)
+        self._format, self._backup = options.get("format"), options.get("from", "")
+        self._file = options.get("file", STANDARD_INPUT)
+        self._strips_prefix = "strip_prefix" in options
+        self._revision = typed_revision(options.get("revision"))
+        self._warnings = FileWarnings()
+        self._count = 0
+        self._without_lease: list[bytes] = []
+        check_format(self._format)
+        if self._strips_prefix and not prefix:
+            raise WrongUsage(
+                "--strip-prefix needs a prefix, for example: export app/ --strip-prefix"
+            )
+        if "from" in options and self._revision:
+            raise WrongUsage("a backup has only one revision; leave out --revision")
+        self._path: Path | None = None
+        if self._file == STANDARD_INPUT:
+            check_printable(self._prefix)
+        else:
+            self._path = self._path_to_write(is_confirmed="yes" in options)
+
+    def from_cluster(self, context: CommandContext) -> CommandResult:
+        """Export the keys of the cluster."""
+        pages = KeyPages(context.client, self._prefix, self._revision)
+        result = self._write(pages, pages.revision)
+        _warn_of_times_to_live(context, self._without_lease, self._warnings)
+        hint = star_hint(context, self._prefix, "export", "export")
+        return self._with_notes(result, pages.revision, hint)
+
+    def from_backup(self) -> CommandResult:
+        """Export the keys of a backup. All of it is checked before the first key is written."""
+        from raftudp.administration.backup_file import items_of
+        from raftudp.administration.backup_formats import open_backup
+        from raftudp.administration.backup_places import source_at
+
+        prefix = self._prefix
+        with open_backup(source_at(self._backup_path(), self._standard_input)) as backup:
+            result = self._write(items_of(backup, prefix), backup.facts.revision)
+            for key in backup.leased_keys():
+                if key.startswith(prefix) and not is_protected(key, prefix):
+                    self._warnings.add(f"the key has a time to live. {_KEYS_STAY}", text_of(key))
+        for warning in backup.facts.data_warnings:
+            self._streams.say(f"Warning: {warning}")
+        has_star = prefix.endswith(b"*") and not self._count
+        hint = "* is no wildcard here. Give the prefix without it." if has_star else None
+        return self._with_notes(result, backup.facts.revision, hint)
+
+    def _backup_path(self) -> Path:
+        try:
+            return Path(self._backup).expanduser()
+        except RuntimeError as error:  # no home directory
+            raise NotDone(f"{self._backup} can't be read ({error})") from None
+
+    def _standard_input(self) -> BinaryIO:
+        if self._streams.read_input is None:
+            raise NotDone("standard input has the commands; name the file of the backup")
+        return self._streams.read_input()
+
+    def _path_to_write(self, *, is_confirmed: bool) -> Path:
+        file, backup = self._file, self._backup_path()
+        with _explaining_errors(file):
+            path = Path(file).expanduser().resolve()
+            if not path.exists():
+                return path
+            if not path.is_file():
+                raise NotDone(
+                    f"{file} is not a regular file; name another one, or leave out --file"
+                )
+            if path == backup.resolve():
+                raise WrongUsage(f"{file} is the backup itself; give --file another name")
+        if not is_confirmed:
+            warning = f"{file} exists, and will be replaced."
+            require_confirmation(warning, self._streams.say, self._streams.ask)
+        return path
+
+    def _exported(self, items: Iterable[Item]) -> Iterator[Item]:
+        prefix, strips, warnings = self._prefix, self._strips_prefix, self._warnings
+        for item in items:
+            if is_protected(item.key, prefix):
                 continue
-            if strip_prefix and item.key == start:
-                warnings.add("left out, because its name is empty without the prefix.", prefix)
+            if strips and item.key == prefix:
+                reason = "left out, because its name is empty without the prefix."
+                warnings.add(reason, text_of(prefix))
                 continue
-            if strip_prefix and item.key.startswith(start + b"/") and not start.endswith(b"/"):
+            if strips and item.key.startswith(prefix + b"/") and not prefix.endswith(b"/"):
                 warnings.add("the names begin with /. To remove it too, end the prefix with /.")
             if item.lease:
                 warnings.add(f"the key has a lease. {_KEYS_STAY}", text_of(item.key))
-            elif len(without_lease) <= CHECKED_KEYS_MAXIMUM:
-                without_lease.append(item.key)
-            count += 1
-            yield item._replace(key=item.key.removeprefix(start)) if strip_prefix else item
+            elif len(self._without_lease) <= CHECKED_KEYS_MAXIMUM:
+                self._without_lease.append(item.key)
+            self._count += 1
+            yield item._replace(key=item.key.removeprefix(prefix)) if strips else item
 
-    texts = joined(
-        lines_in(format or format_for(file, warnings), items(), warnings, pages.revision)
-    )
-    result = CommandResult()
-    if file == STANDARD_INPUT:
-        context.show(LongResult(lambda _: texts, joined(lines_in("jsonl", items())), is_raw=True))
-    else:
+    def _write(self, found: Iterable[Item], revision: int) -> CommandResult:
+        file, items = self._file, self._exported(found)
+        name = self._format or format_for(file, self._warnings)
+        texts = joined(lines_in(name, items, self._warnings, revision))
+        if self._path is None:
+            json_texts = joined(lines_in("jsonl", items))
+            self._streams.show(LongResult(lambda _: texts, json_texts, is_raw=True))
+            return CommandResult()
         with _explaining_errors(file):
-            _save(path, texts)
-        text = f"done: {counted(count)} exported to {file}"
-        result = CommandResult(text, [{"file": file, "keys": count, "revision": pages.revision}])
-    _warn_of_times_to_live(context, without_lease, warnings)
-    for line in warnings.lines():
-        context.say(line)
-    context.say(revision_note(pages.revision))
-    if hint := star_hint(context, start, "export", "export"):
+            _save(self._path, texts)
+        text = f"done: {counted(self._count)} exported to {file}"
+        return CommandResult(text, [{"file": file, "keys": self._count, "revision": revision}])
+
+    def _with_notes(self, result: CommandResult, revision: int, hint: str | None) -> CommandResult:
+        say, warnings = self._streams.say, self._warnings.lines()
+        for line in (*warnings, revision_note(revision)):
+            say(line)
+        if self._prefix and not (hint or self._count or self._path or warnings):
+            say(f"No key begins with '{text_of(self._prefix)}'. To name a file, use --file.")
         return result._replace(hint=hint)
-    if prefix and not count and file == STANDARD_INPUT and not warnings.lines():
-        context.say(f"No key begins with '{prefix}'. To name a file, use --file.")
-    return result
 
 
 def _warn_of_times_to_live(
@@ -101,16 +174,6 @@ def _warn_of_times_to_live(
         if len(keys) <= CHECKED_KEYS_MAXIMUM:
             return
     context.say(f"Not all keys were checked for a time to live. {_KEYS_STAY}")
-
-
-def _path_to_write(context: CommandContext, file: str, *, is_confirmed: bool) -> Path:
-    with _explaining_errors(file):
-        path = Path(file).expanduser().resolve()
-        if path.is_file():
-            context.confirm(f"{file} exists, and will be replaced.", None, is_given=is_confirmed)
-        elif path.exists():
-            raise NotDone(f"{file} is not a regular file; name another one, or leave out --file")
-    return path
 
 
 @contextmanager
