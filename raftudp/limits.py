@@ -385,7 +385,7 @@ WATCH_ANSWER_BYTES = 128 * KIB
 more.
 """
 
-# The server for etcd's API. It also has the limits of the gateway.
+# The etcd gateway. It also has the limits of the HTTP gateway.
 ETCD_MESSAGE_BYTES_MAXIMUM = 2 * MIB
 """As in etcd. A transaction may have `COMMAND_BYTES_MAXIMUM`."""
 ETCD_HEAD_BYTES_MAXIMUM = 16 * KIB
@@ -396,7 +396,7 @@ ETCD_OPERATIONS_MAXIMUM = 128
 """In one list of a transaction, as in etcd."""
 ETCD_CALLS_MAXIMUM = 1_024
 """Calls that run at the same time on one connection. Clients wait with further ones."""
-ETCD_SERVER_CALLS_MAXIMUM = 8_192
+ETCD_GATEWAY_CALLS_MAXIMUM = 8_192
 """Running calls of all connections together, besides the first few of each. Further ones wait."""
 ETCD_WAITING_BYTES_MAXIMUM = 96 * MIB
 """The memory of those calls for one token: enough for over 16,000 small ones. All tokens together
@@ -411,11 +411,11 @@ ETCD_CONNECTION_BYTES = 256 * KIB
 ETCD_EVENT_BYTES_MINIMUM = 16 * MIB
 """The memory for unsent events, if that for answers is small."""
 ETCD_STREAMS_MAXIMUM = 16_384
-"""At one server, for each kind: watches, renewals, and waits for locks."""
-ETCD_SERVER_PREFIX = SYSTEM_PREFIX + b"etcd-servers/"
-"""The keys in which these servers announce their addresses begin with this."""
+"""At one gateway, for each kind: watches, renewals, and waits for locks."""
+ETCD_GATEWAY_PREFIX = SYSTEM_PREFIX + b"etcd-servers/"
+"""The keys in which these gateways announce their addresses begin with this."""
 ETCD_WATCHES_MAXIMUM = 262_144
-"""At one server. One token gets half of them, unless it has a limit of its own."""
+"""At one gateway. One token gets half of them, unless it has a limit of its own."""
 
 # The HTTP gateway.
 HTTP_HEAD_BYTES_MAXIMUM = 2 * 3 * KEY_BYTES_MAXIMUM + 10 * KIB
@@ -451,10 +451,10 @@ USER_MARK_PREFIX = ACCESS_PREFIX + b"users/"
 LOGIN_RECORD_PREFIX = ACCESS_PREFIX + b"logins/"
 SIGN_OUTS_MAXIMUM = 256
 """So many ended browser sessions of one name are stored. All sessions before these have ended."""
-ALL_RIGHTS_REPORT_PREFIX = ETCD_SERVER_PREFIX + b"/all-rights/"
-"""A server that gives all rights to unknown certificates writes this key, with its host's name."""
+ALL_RIGHTS_REPORT_PREFIX = ETCD_GATEWAY_PREFIX + b"/all-rights/"
+"""A gateway that gives all rights to unknown certificates writes this key, with its host's name."""
 RIGHTS_PREFIXES = (TOKEN_RECORD_PREFIX, ACCESS_PREFIX)
-"""Servers read these keys before they renew a lease. So such reads are urgent."""
+"""Gateways read these keys before they renew a lease. So such reads are urgent."""
 CODE_PREFIX = SYSTEM_PREFIX + b"codes/"
 """The keys of sign-in codes begin with this."""
 REQUEST_RECORD_PREFIX = SYSTEM_PREFIX + b"requests/"
@@ -464,18 +464,18 @@ HTTP_REQUEST_RECORD_S = 600
 REVOCATION_LIST_BYTES_MAXIMUM = 32 * MIB
 """The file of `--client-crl-file`. That is room for over half a million certificates."""
 CERTIFICATE_REPORT_PREFIX = SYSTEM_PREFIX + b"certificates/"
-"""The keys in which servers report refused files and certificates that expire begin with this."""
+"""The keys in which gateways report refused files and certificates that expire begin with this."""
 CERTIFICATE_REPORT_S = 60
-"""How long such a report outlasts its server."""
+"""How long such a report outlasts its gateway."""
 CERTIFICATE_REPORTS_MAXIMUM = 100
 """How many of them `why` reads."""
 PROCESS_RECORD_PREFIXES = (
     CODE_PREFIX,
     REQUEST_RECORD_PREFIX,
     CERTIFICATE_REPORT_PREFIX,
-    ETCD_SERVER_PREFIX,
+    ETCD_GATEWAY_PREFIX,
 )
-"""Running servers write these keys for themselves. A restore does not take them for data."""
+"""Running gateways write these keys for themselves. A restore does not take them for data."""
 HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM = 255
 SYSTEM_RESERVE_BYTES = 2 * MIB
 """How far the keys of the system may exceed the limit of a full store."""

@@ -139,7 +139,7 @@ etcd:
   replicaCount: 2
   # The name of a token or user. Callers without user and password get its rights. Default: they are refused.
   anonymousToken: ""
-  # A Secret of the type kubernetes.io/tls. With it, the server uses TLS.
+  # A Secret of the type kubernetes.io/tls. With it, the gateway uses TLS.
   # The pods use a renewed certificate or authority without a restart.
   tlsSecret: ""
   # Accept client certificates that were signed by ca.crt in that Secret. The common name names a token.

@@ -1,4 +1,4 @@
-"""`raftudp etcd`: run a server for etcd's v3 API."""
+"""`raftudp etcd`: run an etcd gateway."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from raftudp.cli.serving_command import FILE, run_server, server_options, server_settings
+from raftudp.cli.serving_command import FILE, gateway_options, gateway_settings, run_gateway
 from raftudp.common.program import examples, option
 from raftudp.common.start import loading
 from raftudp.common.user_text import split_list
@@ -25,7 +25,7 @@ from raftudp_shell.entry import WrongSettings
     short_help="Serve etcd's v3 API, for programs that were written for etcd.",
     epilog=examples("raftudp etcd --servers 10.0.0.1:6000 --key-file key --token-file token"),
 )
-@server_options(PORT)
+@gateway_options(PORT)
 @option(
     "--anonymous-token",
     metavar="NAME",
@@ -63,8 +63,8 @@ from raftudp_shell.entry import WrongSettings
     default="",
     show_default=False,
     metavar="URL,...",
-    help="The addresses of all these servers, for clients that ask for the members."
-    "  [default: the servers find each other; behind a proxy, the address that the client has"
+    help="The addresses of all these gateways, for clients that ask for the members."
+    "  [default: the gateways find each other; behind a proxy, the address that the client has"
     " used]",
 )
 @option(
@@ -86,9 +86,9 @@ def etcd(
 ) -> None:
     """Serve etcd's v3 API as gRPC and JSON, until SIGTERM or Ctrl-C stops it.
 
-    The server keeps no data, and any number of them can run. The name of a token and the token are
+    The gateway keeps no data, and any number of them can run. The name of a token and the token are
     etcd's user and password: `administrator` with the token in --token-file, or one from `raftudp
-    access add`. The server reads its files again when they change.
+    access add`. The gateway reads its files again when they change.
     """
     if tls_client_ca_file is not None and options["tls_certificate_file"] is None:
         raise WrongSettings("--tls-client-ca-file needs --tls-certificate-file and --tls-key-file")
@@ -107,7 +107,7 @@ def etcd(
     try:
         own = parse_etcd_settings(anonymous_token, advertise_urls, answer_bytes_maximum)
         own = replace(own, listen=parse_host_port(options["listen"]))
-        settings = server_settings(options)
+        settings = gateway_settings(options)
         with loading():
             api = etcd_api(replace(own, client_cert_auth=client_cert_auth))
         settings = replace(
@@ -118,6 +118,6 @@ def etcd(
             client_hostnames=tuple(split_list(client_cert_allowed_hostname)),
             warnings=tuple(dropped_restrictions(os.environ, variables)),
         )
-        run_server(settings, api, options)
+        run_gateway(settings, api, options)
     except ConfigurationError as error:
         raise WrongSettings(str(error)) from error

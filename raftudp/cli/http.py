@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from raftudp.cli.serving_command import run_server, server_options, server_settings
+from raftudp.cli.serving_command import gateway_options, gateway_settings, run_gateway
 from raftudp.common.program import examples, option
 from raftudp.errors import ConfigurationError
 from raftudp.gateway.dashboard.live_page import live_page
@@ -20,7 +20,7 @@ from raftudp_shell.entry import WrongSettings
     short_help="Run an HTTP gateway, for browsers and other languages.",
     epilog=examples("raftudp http --servers 10.0.0.1:6000 --key-file key --token-file token"),
 )
-@server_options(PORT)
+@gateway_options(PORT)
 @option(
     "--waiting-locks-per-token",
     default="",
@@ -38,7 +38,7 @@ def http(*, waiting_locks_per_token: str, **options: Any) -> None:
     """
     try:
         limits = parse_token_limits("--waiting-locks-per-token", waiting_locks_per_token)
-        settings = server_settings(options)
-        run_server(settings, gateway_api(live_page(), limits), options)
+        settings = gateway_settings(options)
+        run_gateway(settings, gateway_api(live_page(), limits), options)
     except ConfigurationError as error:
         raise WrongSettings(str(error)) from error

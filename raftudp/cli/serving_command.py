@@ -26,10 +26,10 @@ from raftudp.marker.locations import METAVAR
 from raftudp.network.addresses import HostPort, parse_host_port
 from raftudp.runtime.configuration import LOG_FORMATS, LOG_LEVELS
 from raftudp.serving.access.token_file import HOW_TO_CREATE
-from raftudp.serving.server_log import ServerLog
+from raftudp.serving.gateway_log import GatewayLog
 from raftudp.serving.settings import (
     TIMEOUT_S,
-    ServerSettings,
+    GatewaySettings,
     listen_on,
     parse_networks,
     parse_token_limits,
@@ -38,7 +38,7 @@ from raftudp.serving.settings import (
 from raftudp_shell.entry import WrongSettings, client_addresses
 
 if TYPE_CHECKING:
-    from raftudp.serving.api_server import ApiServer
+    from raftudp.serving.gateway import Gateway
     from raftudp.serving.running import Api
 
 
@@ -66,7 +66,7 @@ _OPTIONS: Final = (
         default="",
         show_default=False,
         metavar="NAME[:PORT],...",
-        help="The names under which callers reach the server through a proxy, with the port"
+        help="The names under which callers reach the gateway through a proxy, with the port"
         " unless it is 80 or 443.",
     ),
     option(
@@ -83,7 +83,7 @@ _OPTIONS: Final = (
         show_default=False,
         metavar="[NAME=]N,...",
         help="How many watches each token, or the named one, may have.  [default: a part of the"
-        " server's limit]",
+        " gateway's limit]",
     ),
     option(
         "--marker", metavar=METAVAR, help="The marker file, for better advice after a data loss."
@@ -104,8 +104,8 @@ _OPTIONS: Final = (
 )
 
 
-def server_options(port: int) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    """The options that `run_server` takes. `port` is the default."""
+def gateway_options(port: int) -> Callable[[Callable[..., None]], Callable[..., None]]:
+    """The options that `run_gateway` takes. `port` is the default."""
     listen = option(
         "--listen",
         default=f"127.0.0.1:{port}",
@@ -121,8 +121,8 @@ def server_options(port: int) -> Callable[[Callable[..., None]], Callable[..., N
     return add_to
 
 
-def server_settings(options: dict[str, Any]) -> ServerSettings:
-    """The settings from `server_options`. Raises ConfigurationError."""
+def gateway_settings(options: dict[str, Any]) -> GatewaySettings:
+    """The settings from `gateway_options`. Raises ConfigurationError."""
     if options["token_file"] is None:
         raise WrongSettings(f"--token-file is missing. {HOW_TO_CREATE}")
     if (options["tls_certificate_file"] is None) != (options["tls_key_file"] is None):
@@ -131,7 +131,7 @@ def server_settings(options: dict[str, Any]) -> ServerSettings:
     if needs_tls_1_3 and options["tls_certificate_file"] is None:
         raise WrongSettings("--tls-min-version needs --tls-certificate-file and --tls-key-file")
     require_cluster_key(options["key_file"])
-    return ServerSettings(
+    return GatewaySettings(
         tuple(client_addresses(options["servers"])),
         options["key_file"],
         options["token_file"],
@@ -147,12 +147,12 @@ def server_settings(options: dict[str, Any]) -> ServerSettings:
     )
 
 
-def run_server(settings: ServerSettings, api: Api, options: dict[str, Any]) -> None:
+def run_gateway(settings: GatewaySettings, api: Api, options: dict[str, Any]) -> None:
     """Serve until SIGTERM or Ctrl-C. Raises ConfigurationError."""
     with loading():
         from raftudp.serving.running import run, serve  # noqa: PLC0415  # it needs the extra
     address = parse_host_port(options["listen"])
-    log = ServerLog(options["log_format"], options["log_level"])
+    log = GatewayLog(options["log_format"], options["log_level"])
     logging.getLogger(key_file.__name__).disabled = True  # the log has `key_file_invalid`
     gc.freeze()  # a collection need not scan the loaded modules
     with _listen(address) as listener:
@@ -164,13 +164,13 @@ def _listen(address: HostPort) -> socket.socket:
         return listen_on(address)
     except OSError as error:
         raise WrongSettings(
-            f"the server can't listen on {address} ({error.strerror or error}): give another"
+            f"the gateway can't listen on {address} ({error.strerror or error}): give another"
             " address with --listen, or start it again when this one is available"
         ) from None
 
 
-def _handle_signals(server: ApiServer) -> None:
+def _handle_signals(gateway: Gateway) -> None:
     loop = asyncio.get_running_loop()
     for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, server.stopping.set)
-    loop.add_signal_handler(signal.SIGHUP, server.reload)
+        loop.add_signal_handler(number, gateway.stopping.set)
+    loop.add_signal_handler(signal.SIGHUP, gateway.reload)

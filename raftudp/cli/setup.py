@@ -31,9 +31,9 @@ from raftudp.systemd.machine_files import (
     COMMANDS,
     ETCD,
     ETCD_PORT,
+    GATEWAY_UNITS,
     KEY,
     MARKER,
-    SERVER_UNITS,
     SETTINGS,
     TOKEN,
     MachineSettings,
@@ -213,11 +213,11 @@ def _is_own_address(address: str) -> bool:
 
 
 def _require_free_port(address: HostPort) -> None:
-    """Often etcd itself still has the port. It would look as if the new server had started."""
+    """Often etcd itself still has the port. It would look as if the new gateway had started."""
     try:
         listen_on(address).close()
     except OSError as error:
-        if error.errno == errno.EADDRINUSE and not installation.is_running(SERVER_UNITS[ETCD]):
+        if error.errno == errno.EADDRINUSE and not installation.is_running(GATEWAY_UNITS[ETCD]):
             raise ConfigurationError(
                 f"another program listens at {address}, perhaps etcd. Stop it, or choose another"
                 " port with --etcd-port"
@@ -225,7 +225,7 @@ def _require_free_port(address: HostPort) -> None:
 
 
 def _wait_for_etcd(address: HostPort) -> None:
-    """The server listens when it has accepted its settings."""
+    """The gateway listens when it has accepted its settings."""
     deadline_s = time.monotonic() + ANSWER_TIMEOUT_S
     while True:
         try:
@@ -233,7 +233,7 @@ def _wait_for_etcd(address: HostPort) -> None:
         except OSError:
             if time.monotonic() >= deadline_s:
                 raise RaftudpError(
-                    f"the server for etcd's API does not listen at {address}. Its settings are in"
+                    f"the etcd gateway does not listen at {address}. Its settings are in"
                     f" /{SETTINGS}/{ETCD}.env, and its log says more:\n"
                     "journalctl -u raftudp-etcd -n 20"
                 ) from None

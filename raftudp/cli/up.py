@@ -37,7 +37,7 @@ from raftudp.machines.loading import find_machine
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.marker.file_marker import FileMarker
 from raftudp.serving.access.tokens import ADMINISTRATOR
-from raftudp.serving.local_server import TOKEN_FILE, LocalServer
+from raftudp.serving.gateway_thread import TOKEN_FILE, GatewayThread
 from raftudp_shell.command_results import ExitStatus
 from raftudp_shell.entry import EXIT_STATUS_HELP, WrongSettings, reading_options
 from raftudp_shell.output import Output
@@ -381,15 +381,15 @@ def _start_gateway(
 def _start_etcd(cluster: LocalCluster, port: int, until_end: ExitStack, output: Output) -> None:
     """Serve etcd's API in the background. Raises ConfigurationError."""
     api = etcd_api(EtcdSettings(ADMINISTRATOR))
-    server = until_end.enter_context(LocalServer(cluster, api, port=port, name="etcd"))
-    if port not in (0, server.port):  # clients would use the other program without noticing it
+    gateway = until_end.enter_context(GatewayThread(cluster, api, port=port, name="etcd"))
+    if port not in (0, gateway.port):  # clients would use the other program without noticing it
         raise ConfigurationError(
             f"etcd's API can't be served: port {port} is not free. Stop the program that uses it,"
             " or give another port with --etcd-port"
         )
-    endpoints = "" if server.port == ETCD_PORT else f" --endpoints {server.url}"
+    endpoints = "" if gateway.port == ETCD_PORT else f" --endpoints {gateway.url}"
     output.note(
-        f"etcd's API: {server.url}, without a token. All users of this machine can read and change"
+        f"etcd's API: {gateway.url}, without a token. All users of this machine can read and change"
         f" the keys:\netcdctl{endpoints} put a 1"
     )
 

@@ -1,6 +1,7 @@
-"""What a server for HTTP or etcd's API reports about expiring certificates and refused files.
+"""What a gateway reports about expiring certificates and refused files.
 
-The replicas don't know these servers. So a server writes its report into a key with a time to live.
+The replicas don't know these gateways. So a gateway writes its report into a key with a time to
+live.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ class CertificateReport(NamedTuple):
     expires: str
     """The time in ISO 8601 and UTC, so that reports sort by it."""
     has_expired: bool
-    """By the clock of the server."""
+    """By the clock of the gateway."""
     is_authority: bool
     subject: str
     path: str
@@ -30,7 +31,7 @@ class CertificateReport(NamedTuple):
 
 
 class RefusedFile(NamedTuple):
-    """A file that a running server can't use."""
+    """A file that a running gateway can't use."""
 
     file: str
     """The label of the metric, such as `users_file`."""

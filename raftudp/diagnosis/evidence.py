@@ -86,7 +86,7 @@ class Evidence:
     has_waited: bool = False
     """Whether an election would have ended by now."""
     certificates: Sequence[CertificateReport] = ()
-    """Of servers for HTTP and etcd's API: those that have expired, or soon will."""
+    """Of gateways: those that have expired, or soon will."""
     refused_files: Sequence[RefusedFile] = ()
     """Of the same servers. Replicas tell theirs as figures."""
 

@@ -1,1 +1,1 @@
-"""A server for etcd's v3 API. It translates each call into a request of the client."""
+"""An etcd gateway. It translates each call into a request of the client."""

@@ -1,5 +1,5 @@
 """What happens around every call: its token, its errors, metrics and log lines. And the paths of
-etcd's JSON gateway.
+etcd's JSON API.
 """
 
 from __future__ import annotations
@@ -33,9 +33,9 @@ from raftudp.etcd.services.cluster_service import CLUSTER_VERSION, VERSION
 from raftudp.etcd.transport.grpc_call import GrpcCall
 from raftudp.etcd.transport.http2_request import Http2Request
 from raftudp.etcd.transport.json_call import JsonCall, error_response
-from raftudp.serving.api_server import ApiServer
 from raftudp.serving.application import Application
 from raftudp.serving.connections import CONNECTION
+from raftudp.serving.gateway import Gateway
 from raftudp.serving.probes import Gauges
 from raftudp.serving.proxies import public_url
 from raftudp.serving.requests import address_of, header
@@ -50,14 +50,14 @@ INTERVAL_S: Final = 1.0
 class EtcdApi(Application):
     """etcd's API in gRPC and in JSON."""
 
-    def __init__(self, server: ApiServer, settings: EtcdSettings) -> None:
-        self.shared = SharedState(server, settings)
-        self._space = server.keyspace
+    def __init__(self, gateway: Gateway, settings: EtcdSettings) -> None:
+        self.shared = SharedState(gateway, settings)
+        self._space = gateway.keyspace
         self.limits = CallLimits()
-        self._submissions = Submissions(server)
+        self._submissions = Submissions(gateway)
         self._batches = Batches(self._submissions)
         self._streams = StreamLimits()
-        self._metrics = EtcdMetrics(server)
+        self._metrics = EtcdMetrics(gateway)
         routes = [Route(path, _JsonEndpoint(self), methods=["POST"]) for path in BY_JSON_PATH]
         routes.append(open_route("/version", GET=self._version))
         routes.append(open_route("/health", GET=self._health_of_cluster))
@@ -68,7 +68,7 @@ class EtcdApi(Application):
             answer_memories=(shared.answer_memory, shared.small_answer_memory),
             others=self._metrics,
         )
-        super().__init__(server, routes, gauges)
+        super().__init__(gateway, routes, gauges)
 
     def is_urgent(self, scope: Scope) -> bool:
         """Renewals are urgent too."""
@@ -78,7 +78,7 @@ class EtcdApi(Application):
         """Start to answer a call. Raises EtcdError."""
         method = grpc_method(call.headers[b":path"])
         call.route, call.request_class = method.path, method.request
-        caller = EtcdCaller(self.server, self.shared, call.origin)
+        caller = EtcdCaller(self.gateway, self.shared, call.origin)
         caller.require_certificate()
         if method.is_lasting:
             call.run_lasting(partial(self._answer_lasting, method, caller))
@@ -134,7 +134,7 @@ class EtcdApi(Application):
     async def _answer_json(
         self, method: Method, call: JsonCall, origin: CallOrigin, earlier_calls: int
     ) -> None:
-        caller = EtcdCaller(self.server, self.shared, origin)
+        caller = EtcdCaller(self.gateway, self.shared, origin)
         caller.require_certificate()
         if method.is_lasting:
             await self._answer_lasting(method, caller, call)
@@ -175,8 +175,8 @@ class EtcdApi(Application):
             failure = error
         else:
             message = "A request failed because of a bug."
-            self.server.log.error("http_failed", message=message, exc_info=error)
-            return EtcdError(Code.INTERNAL, "raftudp: a bug. Report it with the server's log")
+            self.gateway.log.error("http_failed", message=message, exc_info=error)
+            return EtcdError(Code.INTERNAL, "raftudp: a bug. Report it with the gateway's log")
         if failure.is_worth_logging:
             reason = str(error.__cause__ or error)
             refusal = HttpError(failure.http_status, reason)
@@ -186,7 +186,7 @@ class EtcdApi(Application):
         return failure
 
     def response_to(self, request: Request, error: Exception) -> Response:
-        """An error in the form of etcd's JSON gateway."""
+        """An error in the form of etcd's JSON API."""
         if isinstance(error, HTTPException) and error.status_code == 405:
             return super().response_to(request, error)
         if isinstance(error, HTTPException):
@@ -215,7 +215,7 @@ class EtcdApi(Application):
             except ClientError as error:
                 if str(error) != told:
                     message = "The cluster does not serve etcd's API yet."
-                    self.server.log.warning("etcd_waiting", message=message, error=str(error))
+                    self.gateway.log.warning("etcd_waiting", message=message, error=str(error))
                 told = str(error)
                 await asyncio.sleep(INTERVAL_S)
             else:
@@ -223,10 +223,10 @@ class EtcdApi(Application):
 
     def start_tasks(self) -> None:
         """Start the work in the background."""
-        self.server.keep_running(self._wait_for_cluster)
-        self.server.keep_running(self.shared.streams.follow_leader)
-        self.server.keep_running(self.shared.member_urls.follow)
-        self.server.keep_running(self._metrics.follow)
+        self.gateway.keep_running(self._wait_for_cluster)
+        self.gateway.keep_running(self.shared.streams.follow_leader)
+        self.gateway.keep_running(self.shared.member_urls.follow)
+        self.gateway.keep_running(self._metrics.follow)
 
 
 class _JsonEndpoint:

@@ -1,4 +1,4 @@
-"""A connection to the server. Its first bytes show whether it has HTTP/1.1 or HTTP/2."""
+"""A connection to the gateway. Its first bytes show whether it has HTTP/1.1 or HTTP/2."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ from raftudp.etcd.transport.http2_request import Http2Request
 from raftudp.etcd.transport.http2_socket import Http2Socket, StreamCall
 from raftudp.limits import HTTP_TRANSFER_TIMEOUT_S, KIB
 from raftudp.network.addresses import HostPort
-from raftudp.serving.api_server import ApiServer
 from raftudp.serving.connections import Connection, Connections
+from raftudp.serving.gateway import Gateway
 from raftudp.serving.proxies import caller_address
 from raftudp.serving.responses import HttpError
 
@@ -35,10 +35,10 @@ UNSENT_BYTES_MAXIMUM: Final = 128 * KIB
 
 
 class EtcdConnections(Connections):
-    """All connections of one server."""
+    """All connections of one gateway."""
 
-    def __init__(self, settings: EtcdSettings, server: ApiServer) -> None:
-        self.api = EtcdApi(server, settings)
+    def __init__(self, settings: EtcdSettings, gateway: Gateway) -> None:
+        self.api = EtcdApi(gateway, settings)
         super().__init__(self.api)
         self.api.start_tasks()
 
@@ -90,7 +90,7 @@ class _EtcdConnection(Connection):
         with suppress(AttributeError, OSError, ValueError):  # not every system has it; or closed
             tcp = self.transport.get_extra_info("socket")
             tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, UNSENT_BYTES_MAXIMUM)
-        self._body_memory = self._api.server.body_memory.part_of(self.common_scope["client"])
+        self._body_memory = self._api.gateway.body_memory.part_of(self.common_scope["client"])
         # The memory keeps a part only while it is used, and a new one for each call is slow.
         self._answer_memory = self._api.shared.small_answer_memory.part_of(self.share)
         events = self._api.shared.unsent_events.part_of(self.share)
@@ -113,7 +113,7 @@ class _EtcdConnection(Connection):
     def _origin_of(self, head: Head, http2: Http2Socket) -> CallOrigin:
         headers, scope = head.by_name, self.common_scope
         address: str = (scope["client"] or ("",))[0]
-        if trusted := self._api.server.settings.trusted_proxies:
+        if trusted := self._api.gateway.settings.trusted_proxies:
             address = caller_address(Request({**scope, "headers": head.fields}), trusted)
         host = headers.get(b":authority") or headers.get(b"host", b"")
         token = headers.get(b"token") or headers.get(b"authorization") or b""

@@ -11,16 +11,16 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
 from raftudp.client.inspection.data_use import DataUse, data_use
-from raftudp.serving.api_server import ApiServer
+from raftudp.serving.gateway import Gateway
 
 INTERVAL_S: Final = 1.0
 
 
 class EtcdMetrics(Collector):
-    """What a server knows about the cluster. A scrape sends nothing to the replicas."""
+    """What a gateway knows about the cluster. A scrape sends nothing to the replicas."""
 
-    def __init__(self, server: ApiServer) -> None:
-        self._server = server
+    def __init__(self, gateway: Gateway) -> None:
+        self._gateway = gateway
         self._has_leader = False
         self._leader_changes = 0
         self._leader: object = None
@@ -34,7 +34,7 @@ class EtcdMetrics(Collector):
             await asyncio.sleep(INTERVAL_S)
 
     async def _update(self) -> None:
-        statuses = self._server.statuses
+        statuses = self._gateway.statuses
         leaders = [address for address, status in statuses.items() if status.role == "leader"]
         self._has_leader = bool(leaders)
         if not leaders:
@@ -43,17 +43,17 @@ class EtcdMetrics(Collector):
         leader = statuses[address].cluster, statuses[address].term
         self._leader_changes += leader != self._leader
         self._leader = leader
-        diagnoses = await self._server.client.ask_diagnosis([address])
+        diagnoses = await self._gateway.client.ask_diagnosis([address])
         self._use = data_use(diagnoses.get(address)) or self._use
 
     def collect(self) -> Iterator[Metric]:
         """The sizes are missing until a leader has told them."""
         yield GaugeMetricFamily(
-            "etcd_server_has_leader", "1 if this server reaches a leader.", self._has_leader
+            "etcd_server_has_leader", "1 if this gateway reaches a leader.", self._has_leader
         )
         yield CounterMetricFamily(
             "etcd_server_leader_changes_seen",
-            "Leaders that this server has seen.",
+            "Leaders that this gateway has seen.",
             self._leader_changes,
         )
         if (use := self._use) is not None:

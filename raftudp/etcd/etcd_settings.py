@@ -1,4 +1,4 @@
-"""The settings that only the server for etcd's API has."""
+"""The settings that only the etcd gateway has."""
 
 from __future__ import annotations
 
@@ -30,16 +30,16 @@ def default_answer_bytes(memory_bytes: int | None = None) -> int:
 
 @dataclass(frozen=True, slots=True)
 class EtcdSettings:
-    """The settings of one server."""
+    """The settings of one gateway."""
 
     anonymous_token: str | None = None
     """The name of the token whose rights callers without credentials have."""
     advertise_urls: tuple[str, ...] = ()
-    """For the list of members, in place of the addresses that the servers announce."""
+    """For the list of members, in place of the addresses that the gateways announce."""
     answer_bytes_maximum: int = field(default_factory=default_answer_bytes)
     """For all large answers that are being built or sent."""
     listen: HostPort | None = None
-    """Where the server listens, if it is to announce that to the others."""
+    """Where the gateway listens, if it is to announce that to the others."""
     client_cert_auth: bool = False
     """Whether each call needs a client certificate."""
 

@@ -1,4 +1,4 @@
-"""Finds restrictions in etcd's own environment variables that this server would not have."""
+"""Finds restrictions in etcd's own environment variables that this gateway would not have."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Imports the server only when it is used. This module works without the extra `etcd`."""
+"""Imports the gateway only when it is used. This module works without the extra `etcd`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def etcd_api(settings: EtcdSettings) -> Api:
-    """What a server serves to take the place of etcd. Raises ConfigurationError."""
+    """The API of the etcd gateway. Raises ConfigurationError."""
     try:
         from raftudp.etcd.etcd_connection import EtcdConnections  # noqa: PLC0415  # see above
     except ModuleNotFoundError as error:

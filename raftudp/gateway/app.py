@@ -22,7 +22,7 @@ from raftudp.gateway.routes import (
     transaction,
     watch,
 )
-from raftudp.gateway.shared_state import Gateway
+from raftudp.gateway.shared_state import HttpState
 from raftudp.serving.application import Application
 from raftudp.serving.probes import Gauges
 from raftudp.serving.requests import address_of
@@ -38,14 +38,14 @@ ROUTES: Final = [
 class GatewayApi(Application):
     """The requests below `/v1`."""
 
-    def __init__(self, gateway: Gateway, more_routes: Iterable[Route]) -> None:
-        self.gateway = gateway
+    def __init__(self, shared: HttpState, more_routes: Iterable[Route]) -> None:
+        self.shared = shared
         gauges = Gauges(
-            watches=lambda: gateway.watch_quota.used,
-            shared_watches=lambda: gateway.watches.feed_count,
-            waiting_locks=lambda: gateway.lock_quota.used,
+            watches=lambda: shared.watch_quota.used,
+            shared_watches=lambda: shared.watches.feed_count,
+            waiting_locks=lambda: shared.lock_quota.used,
         )
-        super().__init__(gateway.server, [*ROUTES, *more_routes], gauges)
+        super().__init__(shared.gateway, [*ROUTES, *more_routes], gauges)
 
     def is_urgent(self, scope: Scope) -> bool:
         """Renewals are urgent too."""
@@ -57,7 +57,7 @@ class GatewayApi(Application):
         """The answer to a request that has failed."""
         if isinstance(error, HttpError):
             if error.status == 507:
-                error.naming_top_token(self.server.written_bytes)
+                error.naming_top_token(self.gateway.written_bytes)
             if error.status in (401, 403, 429) or error.status >= 500:
                 self.log_refusal(request.scope["state"], address_of(request), error)
             if error.status in TEMPORARY and _is_event_source(request):

@@ -16,7 +16,7 @@ from raftudp.client.locks.lock_progress import LOCK_PREFIX, holder_of, key_of
 from raftudp.common.clock import boot_us
 from raftudp.errors import ClientError, LockHeld, NoAnswer
 from raftudp.gateway.responses import http_error, quoted
-from raftudp.gateway.shared_state import Gateway
+from raftudp.gateway.shared_state import HttpState
 from raftudp.gateway.versioned_keys import Expectation, Lifetime, Versioned, VersionedPage
 from raftudp.gateway.watches import INCOMPLETE, LOST, SendEvents, Start, position_event
 from raftudp.limits import HTTP_SMALL_BYTES, KEY_BYTES_MAXIMUM, SHORT_READ_KEYS
@@ -64,14 +64,14 @@ class Caller(KnownCaller):
 
     def __init__(
         self,
-        gateway: Gateway,
+        shared: HttpState,
         identity: ValidToken,
         address: str,
         connection: Connection,
     ) -> None:
-        super().__init__(gateway.server, identity, address, connection)
-        self._gateway = gateway
-        self._keys = gateway.keys
+        super().__init__(shared.gateway, identity, address, connection)
+        self._shared = shared
+        self._keys = shared.keys
         self._rights = identity.rights
 
     # -- rights -----------------------------------------------------------------------------------
@@ -84,7 +84,7 @@ class Caller(KnownCaller):
     def client_for(self, right: Literal[Right.STATUS, Right.WHY, Right.ADMINISTER]) -> AsyncClient:
         """The client, for questions about servers."""
         self.require(right)
-        return self._server.client
+        return self._gateway.client
 
     def translate(self, error: ClientError) -> HttpError:
         """What this token may learn of an error."""
@@ -119,7 +119,7 @@ class Caller(KnownCaller):
         return keys
 
     def _kind_and_remedy(self) -> tuple[str, str]:
-        if self.identity.name in self._server.authenticator.users.by_name:
+        if self.identity.name in self._gateway.authenticator.users.by_name:
             return "user", "to add it in the users file"
         return "token", "for a token that has it"
 
@@ -156,11 +156,11 @@ class Caller(KnownCaller):
         self, keys: KeySet, after: bytes | None, limit: int, revision: int | None
     ) -> VersionedPage:
         """Read a page. Only a few long ones are read at a time, and a short one does not wait."""
-        long_lists = self._gateway.long_lists
+        long_lists = self._shared.long_lists
         if limit < SHORT_READ_KEYS:
             return await self._read_page(keys, after, limit, revision)
         if long_lists.is_full:
-            async with self._gateway.list_slots:
+            async with self._shared.list_slots:
                 page = await self._keys.page(keys, after, SHORT_READ_KEYS - 1, revision)
                 if not page.more:
                     await self._wait_to_encode(page.items)
@@ -172,7 +172,7 @@ class Caller(KnownCaller):
     async def _read_page(
         self, keys: KeySet, after: bytes | None, limit: int, revision: int | None
     ) -> VersionedPage:
-        async with self._gateway.list_slots:
+        async with self._shared.list_slots:
             page = await self._keys.page(keys, after, limit, revision)
             await self._wait_to_encode(page.items)
         return page
@@ -200,7 +200,7 @@ class Caller(KnownCaller):
         """Delete a key. Returns the revision, and if the token may read it, whether it existed."""
         await self._permit(write=[key])
         with self.audited("delete", key):
-            deleted = await self._server.client.delete(key)
+            deleted = await self._gateway.client.delete(key)
         return deleted.revision, deleted.found if key in self._rights.read else None
 
     async def delete_if(self, key: bytes, expected: Expectation) -> tuple[int, bool]:
@@ -245,7 +245,7 @@ class Caller(KnownCaller):
                 await self.confirm()
                 await send(part)
 
-        with self._gateway.watch_quota.use(1, self.identity.name):
+        with self._shared.watch_quota.use(1, self.identity.name):
             if after == INCOMPLETE:
                 await send(LOST)
                 after = None
@@ -254,7 +254,7 @@ class Caller(KnownCaller):
                 await send(position_event("ready", after))
             elif after is not None:
                 await send(b"")  # the headers do not wait for the first change
-            await self._gateway.watches.stream(keys, after, send_while_valid, self.identity.name)
+            await self._shared.watches.stream(keys, after, send_while_valid, self.identity.name)
 
     # -- leases -----------------------------------------------------------------------------------
 
@@ -262,11 +262,11 @@ class Caller(KnownCaller):
         """Create a lease."""
         await self._permit_leases()
         with self.audited("grant"):
-            return await self._server.client.grant_lease(ttl_s)
+            return await self._gateway.client.grant_lease(ttl_s)
 
     async def renew_lease(self, lease: int) -> LeaseInfo:
         """Start the time to live of a lease again. This has no audit line."""
-        within, keys = await self._permit_leases(), self._server.keyspace
+        within, keys = await self._permit_leases(), self._gateway.keyspace
         if b"" not in within:
             await keys.check_lease(lease, within, is_urgent=True)
         return await keys.keep_alive(lease)
@@ -275,7 +275,7 @@ class Caller(KnownCaller):
         """End a lease and delete its keys. Returns the revision."""
         within = await self._permit_leases()
         with self.audited("revoke", b"%x" % lease):
-            return await self._server.keyspace.revoke(lease, within=within)
+            return await self._gateway.keyspace.revoke(lease, within=within)
 
     async def _permit_leases(self) -> Prefixes:
         """The prefixes that must cover all keys of a lease that the token changes."""
@@ -286,11 +286,11 @@ class Caller(KnownCaller):
 
     async def lease(self, lease: int, keys_after: bytes | None) -> tuple[LeaseInfo, bool]:
         """A lease, and whether more of its keys follow. Without `keys_after`, it has no keys."""
-        keys, readable = self._server.keyspace, self._rights.read
+        keys, readable = self._gateway.keyspace, self._rights.read
         if keys_after is None:
             return await keys.lease_page(lease, None)
         _check_length(keys_after)
-        async with self._gateway.list_slots:
+        async with self._shared.list_slots:
             info, more = await keys.lease_page(lease, keys_after and keys_after + b"\0")
             try:
                 # All keys count. Otherwise the refusals for several pages would show their names.
@@ -306,14 +306,14 @@ class Caller(KnownCaller):
 
     async def list_leases(self, after: int | None) -> tuple[LeaseList, bool]:
         """The next IDs of leases, and whether more follow."""
-        async with self._gateway.list_slots:
-            found, more = await self._server.keyspace.leases_page(after)
+        async with self._shared.list_slots:
+            found, more = await self._gateway.keyspace.leases_page(after)
             await self._connection.share.take(len(found.leases))
         return found, more
 
     async def require_same_leases(self, since: int | None) -> None:
         """Leases have no history. So a page is checked against the revision of the previous one."""
-        if since and await self._server.keyspace.was_replaced(since):
+        if since and await self._gateway.keyspace.was_replaced(since):
             text = "the cluster was restored or recovered during the list"
             raise HttpError(410, f"{text}: discard its pages and begin again")
 
@@ -349,7 +349,7 @@ class Caller(KnownCaller):
         claims: list[AsyncLock] = []
         try:
             with (
-                self._gateway.lock_quota.use(wait_s > 0, self.identity.name),
+                self._shared.lock_quota.use(wait_s > 0, self.identity.name),
                 self.audited("lock", name),
             ):
                 return await self._take_lock(name, owner, ttl_s, wait_s, claims)
@@ -360,11 +360,11 @@ class Caller(KnownCaller):
         self, name: bytes, owner: str, ttl_s: float, wait_s: float, claims: list[AsyncLock]
     ) -> tuple[int, float]:
         """Each attempt is added to `claims`, so that its outcome is known after a cancellation."""
-        new_lock = partial(self._server.client.lock, _text(name), ttl=ttl_s, owner=owner)
+        new_lock = partial(self._gateway.client.lock, _text(name), ttl=ttl_s, owner=owner)
         end_us = boot_us() + wait_s * 1_000_000
         # A short wait could end before a slow cluster answers. So the first attempt does not wait,
         # and has the gateway's whole timeout.
-        timeout_s = wait_s if wait_s >= self._server.settings.timeout_s else 0
+        timeout_s = wait_s if wait_s >= self._gateway.settings.timeout_s else 0
         while True:
             claims.append(lock := new_lock(timeout=timeout_s))
             try:
@@ -419,13 +419,13 @@ class Caller(KnownCaller):
         self.require(Right.CALL)
         await self.confirm()
         with self.audited("call"):
-            return await self._server.client.call(command)
+            return await self._gateway.client.call(command)
 
     async def ask(self, query: bytes, *, stale: bool) -> bytes:
         """Answer a query."""
         self.require(Right.ASK)
         await self.confirm()
-        return await self._server.client.ask(query, stale=stale)
+        return await self._gateway.client.ask(query, stale=stale)
 
 
 def _check_length(key: bytes) -> None:

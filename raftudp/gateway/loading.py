@@ -10,26 +10,26 @@ from raftudp.serving.settings import NO_LIMITS, TokenLimits, require_extra
 if TYPE_CHECKING:
     from starlette.routing import Route
 
-    from raftudp.gateway.shared_state import Gateway
-    from raftudp.serving.api_server import ApiServer
+    from raftudp.gateway.shared_state import HttpState
     from raftudp.serving.connections import Connections
+    from raftudp.serving.gateway import Gateway
     from raftudp.serving.running import Api
 
-MoreRoutes: TypeAlias = "Callable[[Gateway], Iterable[Route]]"
+MoreRoutes: TypeAlias = "Callable[[HttpState], Iterable[Route]]"
 
 
 def gateway_api(
     more_routes: MoreRoutes | None = None, waiting_locks_per_token: TokenLimits = NO_LIMITS
 ) -> Api:
-    """What a server serves to be an HTTP gateway. Raises ConfigurationError."""
+    """The API of the HTTP gateway. Raises ConfigurationError."""
     require_extra()
 
-    def load(server: ApiServer) -> Connections:
-        from raftudp.gateway.app import GatewayApi  # noqa: PLC0415  # in the thread of the server
-        from raftudp.gateway.shared_state import Gateway  # noqa: PLC0415  # likewise
+    def load(gateway: Gateway) -> Connections:
+        from raftudp.gateway.app import GatewayApi  # noqa: PLC0415  # in the thread of the gateway
+        from raftudp.gateway.shared_state import HttpState  # noqa: PLC0415  # likewise
         from raftudp.serving.connections import Connections  # noqa: PLC0415  # likewise
 
-        gateway = Gateway(server, waiting_locks_per_token)
-        return Connections(GatewayApi(gateway, more_routes(gateway) if more_routes else ()))
+        shared = HttpState(gateway, waiting_locks_per_token)
+        return Connections(GatewayApi(shared, more_routes(shared) if more_routes else ()))
 
     return load

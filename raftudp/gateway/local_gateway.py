@@ -9,19 +9,19 @@ from typing import TYPE_CHECKING, Final
 from raftudp.gateway.gateway_settings import PORT, sign_in_url
 from raftudp.gateway.loading import MoreRoutes, gateway_api
 from raftudp.local.local_cluster import LocalCluster
-from raftudp.serving.local_server import LocalServer
+from raftudp.serving.gateway_thread import GatewayThread
 
 if TYPE_CHECKING:
     from starlette.routing import Route
 
-    from raftudp.gateway.shared_state import Gateway
-    from raftudp.serving.api_server import ApiServer
+    from raftudp.gateway.shared_state import HttpState
+    from raftudp.serving.gateway import Gateway
 
 CODE_S: Final = 7 * 24 * 3_600
 """The link that `raftudp up` prints may be needed much later."""
 
 
-class LocalGateway(LocalServer):
+class LocalGateway(GatewayThread):
     """A gateway on 127.0.0.1 during a `with` block."""
 
     def __init__(
@@ -29,9 +29,9 @@ class LocalGateway(LocalServer):
     ) -> None:
         """Uses a free port if `port` is 0 or taken. Raises ConfigurationError or OSError."""
 
-        def on_load(gateway: Gateway) -> Iterable[Route]:
-            self._sign_in = gateway.sign_in
-            return more_routes(gateway) if more_routes else ()
+        def on_load(shared: HttpState) -> Iterable[Route]:
+            self._sign_in = shared.sign_in
+            return more_routes(shared) if more_routes else ()
 
         super().__init__(cluster, gateway_api(on_load), port=port, name="gateway")
 
@@ -39,8 +39,8 @@ class LocalGateway(LocalServer):
         """A new link that signs one browser in as the administrator."""
         code = secrets.token_hex(16)
 
-        def accept(server: ApiServer) -> None:
-            self._sign_in.accept_code(code, server.authenticator.administrator, CODE_S)
+        def accept(gateway: Gateway) -> None:
+            self._sign_in.accept_code(code, gateway.authenticator.administrator, CODE_S)
 
         self._call(accept)
         return sign_in_url(self.url, code)

@@ -16,7 +16,7 @@ from starlette.routing import Route
 from raftudp.errors import ClientError
 from raftudp.gateway.caller import Caller
 from raftudp.gateway.idempotency import raise_for_all_attempts
-from raftudp.gateway.shared_state import Gateway
+from raftudp.gateway.shared_state import HttpState
 from raftudp.gateway.unsupported_headers import refuse_unsupported_headers
 from raftudp.serving.authentication import ValidToken
 from raftudp.serving.connections import CONNECTION
@@ -85,18 +85,18 @@ async def _answer(handler: Handler | WithoutToken, has_etag: bool, request: Requ
         raise caller.translate(error) from error
 
 
-def gateway_of(request: Request) -> Gateway:
-    """The gateway that got this request."""
-    gateway: Gateway = request.scope["app"].gateway
-    return gateway
+def shared_of(request: Request) -> HttpState:
+    """The state of the gateway that got this request."""
+    shared: HttpState = request.scope["app"].shared
+    return shared
 
 
 def caller_of(request: Request, identity: ValidToken) -> Caller:
     """The caller of a request whose token was checked."""
     request.scope["state"]["token_name"] = identity.name
-    gateway = gateway_of(request)
-    address = caller_address(request, gateway.server.settings.trusted_proxies)
-    return Caller(gateway, identity, address, request.scope[CONNECTION])
+    shared = shared_of(request)
+    address = caller_address(request, shared.gateway.settings.trusted_proxies)
+    return Caller(shared, identity, address, request.scope[CONNECTION])
 
 
 def cookie_name(request: Request) -> str:
@@ -107,13 +107,13 @@ def cookie_name(request: Request) -> str:
     """
     port = (header(request, b"host") or "").rpartition(":")[2]
     start = f"raftudp_{port}" if port.isascii() and port.isdecimal() else "raftudp"
-    return f"{start}_{gateway_of(request).sign_in.cookie_suffix}"
+    return f"{start}_{shared_of(request).sign_in.cookie_suffix}"
 
 
 async def identify(request: Request) -> ValidToken:
     """Check the token or password of a request, or else its cookie. Raises HttpError."""
-    gateway = gateway_of(request)
-    authenticator = gateway.server.authenticator
+    shared = shared_of(request)
+    authenticator = shared.gateway.authenticator
     scheme, _, text = (header(request, b"authorization") or "").partition(" ")
     if scheme.lower() == "bearer":
         return await authenticator.identify(text.strip())
@@ -121,7 +121,7 @@ async def identify(request: Request) -> ValidToken:
         source = request.scope[CONNECTION].source(address_of(request))
         return await authenticator.log_in(*_user_and_password(text), source)
     if cookie := request.cookies.get(cookie_name(request)):
-        return await gateway.sign_in.identify(cookie)
+        return await shared.sign_in.identify(cookie)
     advice = "add the header 'Authorization: Bearer TOKEN'"
     if authenticator.has_users_file:
         advice += ", or send a user and password, as with `curl --user NAME`"

@@ -17,7 +17,7 @@ from raftudp.limits import (
     LONG_CALLS_AT_A_TIME,
 )
 from raftudp.serving.access_upkeep import start_upkeep
-from raftudp.serving.api_server import ApiServer
+from raftudp.serving.gateway import Gateway
 from raftudp.serving.quota import Quota
 from raftudp.serving.settings import TokenLimits
 
@@ -25,17 +25,17 @@ LISTS_MAXIMUM: Final = 32
 """So many pages of lists are read at a time. Each may have a MiB."""
 
 
-class Gateway:
-    """One running gateway. Routes reach the cluster through a `Caller`, not through this class."""
+class HttpState:
+    """What the requests of one HTTP gateway share. Routes reach the cluster through a `Caller`."""
 
-    def __init__(self, server: ApiServer, waiting_locks_per_token: TokenLimits) -> None:
-        client, settings = server.client, server.settings
-        self.server = server
-        self.request_records = RequestRecords(client, settings.timeout_s, server.start_task)
-        self.sign_in = SignIn(client, server.authenticator)
-        start_upkeep(server, is_etcd=False)
+    def __init__(self, gateway: Gateway, waiting_locks_per_token: TokenLimits) -> None:
+        client, settings = gateway.client, gateway.settings
+        self.gateway = gateway
+        self.request_records = RequestRecords(client, settings.timeout_s, gateway.start_task)
+        self.sign_in = SignIn(client, gateway.authenticator)
+        start_upkeep(gateway, is_etcd=False)
         self.keys = VersionedKeys(client)
-        self.watches = SharedWatches(client, server.turns)
+        self.watches = SharedWatches(client, gateway.turns)
         self.list_slots = Slots(LISTS_MAXIMUM)
         self.long_lists = Slots(LONG_CALLS_AT_A_TIME)
         self.watch_quota = Quota(

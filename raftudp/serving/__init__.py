@@ -1,1 +1,1 @@
-"""What the HTTP gateway and the server for etcd's API share. See raftudp/serving/README.md."""
+"""What the HTTP gateway and the etcd gateway share. See raftudp/serving/README.md."""

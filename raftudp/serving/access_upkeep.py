@@ -9,89 +9,89 @@ from typing import Final
 from raftudp.errors import ClientError, StoreFull
 from raftudp.limits import TOKEN_RECORD_PREFIX
 from raftudp.serving.access.tokens import decode_record
-from raftudp.serving.api_server import ApiServer
 from raftudp.serving.authentication import name_conflict
+from raftudp.serving.gateway import Gateway
 
 INTERVAL_S: Final = 0.5
 FULL_PAUSE_S: Final = 30.0
 
 
-def start_upkeep(server: ApiServer, *, is_etcd: bool) -> None:
+def start_upkeep(gateway: Gateway, *, is_etcd: bool) -> None:
     """Call this before the first request. Only etcd's API has default rights, and needs marks."""
-    server.authenticator.users.name_file("etcd" if is_etcd else "http")
-    server.keep_running(partial(_keep_logins, server))
-    server.keep_running(partial(_keep_marks, server, is_etcd=is_etcd))
+    gateway.authenticator.users.name_file("etcd" if is_etcd else "http")
+    gateway.keep_running(partial(_keep_logins, gateway))
+    gateway.keep_running(partial(_keep_marks, gateway, is_etcd=is_etcd))
 
 
-async def _keep_logins(server: ApiServer) -> None:
-    authenticator, cluster = server.authenticator, server.cluster
+async def _keep_logins(gateway: Gateway) -> None:
+    authenticator, cluster = gateway.authenticator, gateway.cluster
     while True:
-        if cluster != server.cluster:
-            cluster = server.cluster
+        if cluster != gateway.cluster:
+            cluster = gateway.cluster
             authenticator.login_records.save_again()
         try:
             await authenticator.users.end_old_logins()
             await authenticator.login_records.save()
         except ClientError as error:
-            await _after_failure(server, error)
+            await _after_failure(gateway, error)
         await asyncio.sleep(INTERVAL_S)
 
 
-async def _keep_marks(server: ApiServer, *, is_etcd: bool) -> None:
-    authenticator, cluster, checked = server.authenticator, server.cluster, None
+async def _keep_marks(gateway: Gateway, *, is_etcd: bool) -> None:
+    authenticator, cluster, checked = gateway.authenticator, gateway.cluster, None
     needs_tokens = authenticator.has_users_file or authenticator.takes_certificates
     revision = 0
     while True:
-        if cluster != server.cluster:
-            cluster = server.cluster
+        if cluster != gateway.cluster:
+            cluster = gateway.cluster
             authenticator.limited.save_again()
         try:
             if is_etcd or authenticator.has_users_file:
-                before, revision = revision, await _follow_restores(server, revision)
+                before, revision = revision, await _follow_restores(gateway, revision)
                 checked = checked if revision == before else None
             if is_etcd:
                 await authenticator.limited.load()
             if needs_tokens and (users := authenticator.users.by_name) is not checked:
-                await _check_tokens(server)
+                await _check_tokens(gateway)
                 checked = users
             if is_etcd:
                 await authenticator.limited.save()
         except ClientError as error:
-            await _after_failure(server, error)
+            await _after_failure(gateway, error)
         await asyncio.sleep(INTERVAL_S)
 
 
-async def _follow_restores(server: ApiServer, since: int) -> int:
-    """A backup brings marks and logins, which a server otherwise reads only at its start. Takes and
-    returns a revision after the latest known restore, which is 0 at first.
+async def _follow_restores(gateway: Gateway, since: int) -> int:
+    """A backup brings marks and logins, which a gateway otherwise reads only at its start. Takes
+    and returns a revision after the latest known restore, which is 0 at first.
     """
     if since:
-        if not await server.keyspace.was_replaced(since):
+        if not await gateway.keyspace.was_replaced(since):
             return since
-        server.authenticator.limited.is_loaded = False
-        server.authenticator.users.compare_again()
-    return await server.keyspace.revision()
+        gateway.authenticator.limited.is_loaded = False
+        gateway.authenticator.users.compare_again()
+    return await gateway.keyspace.revision()
 
 
-async def _check_tokens(server: ApiServer) -> None:
+async def _check_tokens(gateway: Gateway) -> None:
     """Mark the tokens, and warn of those that a user hides. The users file can't be refused for
     this: it must hold without a cluster, and after a restore has brought back old tokens.
     """
-    authenticator = server.authenticator
-    for item in await server.client.list(TOKEN_RECORD_PREFIX):
+    authenticator = gateway.authenticator
+    for item in await gateway.client.list(TOKEN_RECORD_PREFIX):
         name = item.key.removeprefix(TOKEN_RECORD_PREFIX).decode(errors="replace")
         if authenticator.takes_certificates:
             authenticator.limited.add_token(name)
         if name in authenticator.users.by_name:
             message = "A user has the name of a token."
-            server.log.warning("user_hides_token", message=message, error=name_conflict(name))
+            gateway.log.warning("user_hides_token", message=message, error=name_conflict(name))
             if (record := decode_record(name, item.value)) is not None:
                 authenticator.limited.add_hidden(record)
 
 
-async def _after_failure(server: ApiServer, error: ClientError) -> None:
+async def _after_failure(gateway: Gateway, error: ClientError) -> None:
     """Other failures are those of the whole cluster, and have their own reports."""
     if isinstance(error, StoreFull):
-        message = "The store is full, so other servers don't learn of ended logins and rights."
-        server.log.warning("access_not_saved", message=message, error=str(error))
+        message = "The store is full, so other gateways don't learn of ended logins and rights."
+        gateway.log.warning("access_not_saved", message=message, error=str(error))
         await asyncio.sleep(FULL_PAUSE_S)

@@ -14,8 +14,8 @@ from starlette.routing import Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from raftudp.runtime.log.telemetry import LINES_PER_SECOND
-from raftudp.serving.api_server import ApiServer
 from raftudp.serving.foreign_pages import refuse_foreign_pages
+from raftudp.serving.gateway import Gateway
 from raftudp.serving.probes import Gauges, Probes
 from raftudp.serving.responses import UNKNOWN, BytesResponse, HttpError
 from raftudp.serving.routes import Endpoint, RouteTable
@@ -36,9 +36,9 @@ SendWhole: TypeAlias = Callable[[int, list[tuple[bytes, bytes]], bytes], None]
 class Application:
     """Checks where a request comes from, runs its route, and turns errors into answers."""
 
-    def __init__(self, server: ApiServer, routes: Iterable[Route], gauges: Gauges) -> None:
-        self.server = server
-        self._health = Probes(server, gauges)
+    def __init__(self, gateway: Gateway, routes: Iterable[Route], gauges: Gauges) -> None:
+        self.gateway = gateway
+        self._health = Probes(gateway, gauges)
         self._routes = RouteTable([*routes, *self._health.routes()])
         self._second = 0
         self._lines_in_second = 0
@@ -49,7 +49,7 @@ class Application:
         """Answer one request. `send_whole` saves ASGI's messages if the answer is no stream."""
         scope["app"] = self
         state: dict[str, Any] = {
-            "server": self.server,
+            "gateway": self.gateway,
             "headers": dict(scope["headers"]),
             "route": "other",
             "token_name": None,
@@ -58,7 +58,7 @@ class Application:
         scope["state"] = state
         request, began_s = Request(scope, receive), time.monotonic()
         try:
-            refuse_foreign_pages(request, self.server.settings.allowed_hosts)
+            refuse_foreign_pages(request, self.gateway.settings.allowed_hosts)
             found = self._routes.find(scope)
             answer: ASGIApp = await found(request) if isinstance(found, Endpoint) else found
             if send_whole is not None and isinstance(answer, BytesResponse):
@@ -103,8 +103,8 @@ class Application:
             response.headers.update(headers)
             return response
         message = "A request failed because of a bug."
-        self.server.log.error("http_failed", message=message, exc_info=error)
-        text = "the request failed because of a bug in raftudp: report it with the server's log"
+        self.gateway.log.error("http_failed", message=message, exc_info=error)
+        text = "the request failed because of a bug in raftudp: report it with the gateway's log"
         return HttpError(500, text, outcome=UNKNOWN).response()
 
     def count(
@@ -114,8 +114,8 @@ class Application:
         route, duration_s = state["route"], time.monotonic() - began_s
         method = method if method in _METHODS else "other"
         self._health.answers.count(route, method, status_code, duration_s)
-        if self.server.log.has_debug:
-            self.server.log.debug(
+        if self.gateway.log.has_debug:
+            self.gateway.log.debug(
                 "http_request",
                 message=f"{method} {route}: {status_code}.",
                 token_name=state["token_name"],
@@ -128,7 +128,7 @@ class Application:
         self._lines_in_second = self._lines_in_second + 1 if second == self._second else 1
         self._second = second
         if self._lines_in_second <= LINES_PER_SECOND:
-            self.server.log.warning(
+            self.gateway.log.warning(
                 "http_refused",
                 message=f"A request ended with status {error.status}.",
                 route=state["route"],

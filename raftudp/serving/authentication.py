@@ -29,7 +29,7 @@ from raftudp.serving.limited_names import LimitedNames
 from raftudp.serving.login_records import LoginRecords, StartTask
 from raftudp.serving.password_checks import AttemptSource
 from raftudp.serving.responses import HttpError
-from raftudp.serving.settings import ServerSettings
+from raftudp.serving.settings import GatewaySettings
 from raftudp.serving.users import LoginKeys, Users, name_in_login
 
 RECORD_AGE_US_MAXIMUM: Final = 500_000
@@ -100,7 +100,7 @@ class Authenticator:
     """
 
     def __init__(
-        self, client: AsyncClient, settings: ServerSettings, start_task: StartTask
+        self, client: AsyncClient, settings: GatewaySettings, start_task: StartTask
     ) -> None:
         """The administrator has no token before `read_token_file`."""
         self._client = client
@@ -196,7 +196,7 @@ class Authenticator:
         raise refusal
 
     async def for_login(self, identity: ValidToken) -> ValidToken:
-        """The caller for a new login or cookie, with the endings that other servers have recorded.
+        """The caller for a new login or cookie, with the endings that other gateways have recorded.
         Raises HttpError.
         """
         name, before = identity.name, self.users.by_name.get(identity.name)
@@ -227,7 +227,7 @@ class Authenticator:
                 break
             if matches(found[1]):
                 return ValidToken(name, found[0].rights, found[1])
-            if is_first:  # the login may be newer than this server's record
+            if is_first:  # the login may be newer than this gateway's record
                 await self.login_records.refresh(name)
         raise HttpError(401, _LOGIN_ENDED)
 

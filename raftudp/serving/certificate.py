@@ -1,4 +1,4 @@
-"""The files for TLS, which can be replaced while the server runs."""
+"""The files for TLS, which can be replaced while the gateway runs."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 
 from raftudp.errors import ConfigurationError
 from raftudp.serving.client_rules import Revoked, first_revoked, has_allowed_name, read_revoked
-from raftudp.serving.settings import ServerSettings
+from raftudp.serving.settings import GatewaySettings
 from raftudp.serving.tls_refusals import TlsReason, TlsRefusal
 
 WARNING_TIME_MAXIMUM: Final = timedelta(days=30)
@@ -47,7 +47,7 @@ class _Context(ssl.SSLContext):
 class Certificate:
     """A certificate, its key, and the authorities for clients, from files in PEM format."""
 
-    def __init__(self, certificate_file: Path, settings: ServerSettings) -> None:
+    def __init__(self, certificate_file: Path, settings: GatewaySettings) -> None:
         """It can't be used before `load`."""
         self._certificate_file = certificate_file
         self._settings = settings
@@ -131,7 +131,7 @@ class Certificate:
             if isinstance(error, ssl.SSLError) and error.reason in _OTHER_KEY:
                 advice = (
                     "the key does not belong to the first certificate in the file. Give the"
-                    " server's certificate, followed by its intermediate ones, and its own key"
+                    " gateway's certificate, followed by its intermediate ones, and its own key"
                 )
             raise ConfigurationError(
                 f"{self._certificate_file} and {key_file} can't be used for HTTPS"

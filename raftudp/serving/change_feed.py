@@ -1,4 +1,4 @@
-"""Reads changes once for many watches of a server.
+"""Reads changes once for many watches of a gateway.
 
 A watch reads by itself until it has caught up, and then joins a feed. If its caller reads too
 slowly, it leaves the feed. So a feed never waits for a caller, and keeps no changes.

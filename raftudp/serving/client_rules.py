@@ -51,7 +51,7 @@ def first_revoked(
     """Describes the revoked certificate on which a client depends, if there is one.
 
     As in etcd, only the serial number counts for the certificates that the client has sent. It can
-    leave out an intermediate one that is among the server's authorities, so those are checked too.
+    leave out an intermediate one that is among the gateway's authorities, so those are checked too.
     """
     with warnings.catch_warnings(action="ignore"):  # about serial numbers below 1
         found = [one for one in sent if any(one.serial_number in each for each in revoked.values())]

@@ -1,4 +1,4 @@
-"""The log line and the metric for connections that the server ends for a limit or an error."""
+"""The log line and the metric for connections that the gateway ends for a limit or an error."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from prometheus_client import Metric
 from prometheus_client.core import CounterMetricFamily
 from prometheus_client.registry import Collector
 
-from raftudp.serving.server_log import ServerLog
+from raftudp.serving.gateway_log import GatewayLog
 
 CloseReason: TypeAlias = Literal["protocol", "flood", "stalled", "memory", "connections"]
 
@@ -18,7 +18,7 @@ CloseReason: TypeAlias = Literal["protocol", "flood", "stalled", "memory", "conn
 class ClosedConnections(Collector):
     """Anybody can cause these lines, so each reason gets one per second. The metric counts all."""
 
-    def __init__(self, log: ServerLog) -> None:
+    def __init__(self, log: GatewayLog) -> None:
         self._log = log
         self._counts: dict[CloseReason, int] = dict.fromkeys(get_args(CloseReason), 0)
         self._next_line_s: dict[CloseReason, float] = {}
@@ -29,7 +29,7 @@ class ClosedConnections(Collector):
         now_s = asyncio.get_running_loop().time()
         if now_s >= self._next_line_s.get(reason, now_s):
             self._next_line_s[reason] = now_s + 1
-            message = "The server has closed a connection."
+            message = "The gateway has closed a connection."
             self._log.warning(
                 "connection_closed", message=message, reason=reason, address=address, error=error
             )

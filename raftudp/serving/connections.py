@@ -59,7 +59,7 @@ _TCP_INFO: Final = struct.Struct("120xQ16xI")
 
 
 class Connections:
-    """All connections of one server."""
+    """All connections of one gateway."""
 
     def __init__(self, application: Application) -> None:
         self.application = application
@@ -88,19 +88,19 @@ class Connections:
 
     async def close_untrusted(self, certificate: Certificate) -> None:
         """Close those whose client certificate was revoked, or whose authority was removed."""
-        server, count = self.application.server, 0
-        share = Share(server.urgent_turns)
+        gateway, count = self.application.gateway, 0
+        share = Share(gateway.urgent_turns)
         for connection in [*self.open]:
             await share.take(CALL_WORK)  # each may need the check of a signature
             tls = connection.tls
             if tls and connection in self.open and (refusal := certificate.check_open(tls)):
                 connection.transport.abort()
                 address = (connection.common_scope["client"] or ("",))[0]
-                server.tls_refusals.note(refusal, address, time.monotonic())
+                gateway.tls_refusals.note(refusal, address, time.monotonic())
                 count += refusal.reason is TlsReason.UNKNOWN_AUTHORITY
         if count:
             message = "An authority was removed. The connections of its clients were closed."
-            server.log.info("authority_removed", message=message, closed=count)
+            gateway.log.info("authority_removed", message=message, closed=count)
 
     def make_room(self, new: Connection) -> bool:
         """At the limit, close the connection that has been idle longest. False if none is idle."""
@@ -108,7 +108,7 @@ class Connections:
             return True
         idle = [each for each in self.open if each.is_idle and each is not new]
         if idle:
-            text = f"it was idle, and the server has {HTTP_CONNECTIONS_MAXIMUM:,} connections"
+            text = f"it was idle, and the gateway has {HTTP_CONNECTIONS_MAXIMUM:,} connections"
             min(idle, key=lambda each: each.idle_since_s).abort("connections", text)
         return bool(idle)
 
@@ -131,8 +131,8 @@ class Connection(asyncio.Protocol):
         self._connections = connections
         self._loop = asyncio.get_running_loop()
         self.closed: asyncio.Future[None] = self._loop.create_future()
-        self.share = Share(connections.application.server.turns)
-        self.urgent_share = Share(connections.application.server.urgent_turns)
+        self.share = Share(connections.application.gateway.turns)
+        self.urgent_share = Share(connections.application.gateway.urgent_turns)
         self._parser: httptools.HttpRequestParser | None = self._new_parser()
         """None if no further request is accepted. Then all that arrives is discarded."""
         self._arrived = bytearray()
@@ -182,8 +182,8 @@ class Connection(asyncio.Protocol):
             transport.close()
         elif not self._connections.make_room(self):
             text = (
-                f"this server has reached its limit of {HTTP_CONNECTIONS_MAXIMUM:,} connections:"
-                " try again later, or run more servers"
+                f"this gateway has reached its limit of {HTTP_CONNECTIONS_MAXIMUM:,} connections:"
+                " try again later, or run more gateways"
             )
             self._refuse(HttpError(429, text))
 
@@ -254,7 +254,7 @@ class Connection(asyncio.Protocol):
 
     def _parse(self, parser: httptools.HttpRequestParser, part: bytearray) -> None:
         """Java and `curl --http2` offer another protocol with `Upgrade`. The parser then stops
-        before the body. The server declines the offer, so a new parser gets the head without it.
+        before the body. The gateway declines the offer, so a new parser gets the head without it.
         """
         try:
             parser.feed_data(part)
@@ -409,7 +409,7 @@ class Connection(asyncio.Protocol):
         """Discard what the caller still sends, within limits, until it closes the connection.
 
         To close a socket with unread data resets the connection. The caller would lose the answer,
-        and a proxy would take the server for failed.
+        and a proxy would take the gateway for failed.
         """
         self._parser = self._receiving = None
         self._arrived.clear()
@@ -422,11 +422,11 @@ class Connection(asyncio.Protocol):
                 self.transport.abort()
 
     def report_end(self, reason: CloseReason, error: str) -> None:
-        """Tell the log and the metrics why the server ends this connection."""
+        """Tell the log and the metrics why the gateway ends this connection."""
         if not self._is_reported:
             self._is_reported = True
             address = (self.common_scope["client"] or ("",))[0]
-            self._connections.application.server.closed_connections.report(reason, address, error)
+            self._connections.application.gateway.closed_connections.report(reason, address, error)
 
     def abort(self, reason: CloseReason, error: str) -> None:
         """Close the connection at once, and report why."""
@@ -460,7 +460,7 @@ class Connection(asyncio.Protocol):
         from the event loop only when a large part of that is free.
         """
         now_s = self._loop.time()
-        if now_s - due_s >= PAUSE_S:  # the server's own pause does not count
+        if now_s - due_s >= PAUSE_S:  # the gateway's own pause does not count
             paused_s = now_s - due_s + HTTP_TRANSFER_TIMEOUT_S / CHECKS_PER_TIMEOUT
             self.idle_since_s = min(self.idle_since_s + paused_s, now_s)
             self.last_read_s = min(self.last_read_s + paused_s, now_s)

@@ -36,7 +36,7 @@ def _check(
         raise HttpError(
             403,
             f"the host name {_PORT.sub('', host)!r} is not allowed: use localhost or an IP address,"
-            f" or start the server with --allow-host {_site_of(origin or '') or host}",
+            f" or start the gateway with --allow-host {_site_of(origin or '') or host}",
         )
     if origin is not None:
         site = _site_of(origin)
@@ -45,10 +45,10 @@ def _check(
     else:  # images and scripts are loaded without Origin. A link to the start page is harmless.
         is_foreign = (relation or "none") not in ("none", "same-origin") and not is_start_page
     if is_foreign:
-        text = "pages of other sites can't use the server"
+        text = "pages of other sites can't use the gateway"
         if site := _site_of(origin or ""):
             text += (
-                ". If this is its own page behind a proxy, start the server with --allow-host"
+                ". If this is its own page behind a proxy, start the gateway with --allow-host"
                 f" {site}"
             )
         raise HttpError(403, text)

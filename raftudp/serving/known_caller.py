@@ -9,9 +9,9 @@ from starlette.requests import ClientDisconnect
 
 from raftudp.common.clock import boot_us
 from raftudp.errors import ClientError, OutcomeUnknown
-from raftudp.serving.api_server import ApiServer
 from raftudp.serving.authentication import CHECK_AGE_US_MAXIMUM, CHECK_INTERVAL_S, ValidToken
 from raftudp.serving.connections import Connection
+from raftudp.serving.gateway import Gateway
 from raftudp.serving.responses import DONE, NOT_DONE, UNKNOWN, HttpError
 from raftudp.serving.turns import MESSAGE_WORK
 
@@ -20,10 +20,10 @@ class KnownCaller:
     """The caller of one request. This class checks no rights. Methods raise HttpError."""
 
     def __init__(
-        self, server: ApiServer, identity: ValidToken, address: str, connection: Connection
+        self, gateway: Gateway, identity: ValidToken, address: str, connection: Connection
     ) -> None:
         """The token was checked just now. No change begins after `connection` has ended."""
-        self._server = server
+        self._gateway = gateway
         self.identity = identity
         self.address = address
         self._connection = connection
@@ -34,23 +34,23 @@ class KnownCaller:
         """Whether a change that has begun goes on after the connection has ended."""
 
     async def wait_for_end(self) -> None:
-        """Raise HttpError when a waiting request must end: its token has, or the server stops."""
+        """Raise HttpError when a waiting request must end: its token has, or the gateway stops."""
         clock = asyncio.get_running_loop().time
-        while not self._server.stopping.is_set():
+        while not self._gateway.stopping.is_set():
             await self._connection.urgent_share.take(MESSAGE_WORK)
             await self.confirm()
             await asyncio.sleep(CHECK_INTERVAL_S - clock() % CHECK_INTERVAL_S)  # all wake together
-        raise HttpError(503, "this server is stopping: send the request again")
+        raise HttpError(503, "this gateway is stopping: send the request again")
 
     async def confirm(self) -> None:
         """Refuse the request if its token has ended since it was checked."""
         if boot_us() - self._confirmed_us >= CHECK_AGE_US_MAXIMUM:
-            await self._server.authenticator.confirm(self.identity)
+            await self._gateway.authenticator.confirm(self.identity)
             self._confirmed_us = boot_us()
 
     def audit(self, operation: str, outcome: str = DONE, **fields: object) -> None:
         """Log a change. `fields` must not contain values or secrets."""
-        self._server.log.audit(self.identity.name, self.address, operation, outcome, **fields)
+        self._gateway.log.audit(self.identity.name, self.address, operation, outcome, **fields)
 
     def audited(
         self, operation: str, *keys: bytes, size_bytes: int = 0
@@ -62,12 +62,12 @@ class KnownCaller:
         self, operation: str, keys: tuple[bytes, ...], size_bytes: int, error: BaseException | None
     ) -> None:
         """Log a change that has ended, perhaps with an error."""
-        server, name = self._server, self.identity.name
+        gateway, name = self._gateway, self.identity.name
         outcome = DONE if error is None else _outcome_after(error)
         self.may_have_changed |= outcome != NOT_DONE
         if outcome == DONE:
-            server.written_bytes[name] += size_bytes
-        server.log.audit_change((name, self.address, operation, outcome), keys, size_bytes)
+            gateway.written_bytes[name] += size_bytes
+        gateway.log.audit_change((name, self.address, operation, outcome), keys, size_bytes)
 
 
 class _Change:

@@ -13,7 +13,7 @@ from raftudp.serving.access.tokens import TokenRecord, hash_of
 
 
 class LimitedNames:
-    """The marks that one server knows. Its coroutines raise ClientError."""
+    """The marks that one gateway knows. Its coroutines raise ClientError."""
 
     def __init__(self, client: AsyncClient) -> None:
         self._client = client
@@ -22,7 +22,7 @@ class LimitedNames:
         self.is_loaded = False
 
     async def load(self) -> None:
-        """Read the marks of users, but only at the start and after a restore. While servers get a
+        """Read the marks of users, but only at the start and after a restore. While gateways get a
         users file one after the other, those without it must not take its users for removed ones.
         """
         if not self.is_loaded:
@@ -35,7 +35,7 @@ class LimitedNames:
             self._add(_user_mark(name))
 
     def was_user(self, name: str) -> bool:
-        """Whether this server has had such a user, or another one before this one started."""
+        """Whether this gateway has had such a user, or another one before this one started."""
         return _user_mark(name) in self._marks
 
     def add_hidden(self, record: TokenRecord) -> None:

@@ -1,4 +1,4 @@
-"""Keeps a server's copies of login records equal to those in the cluster.
+"""Keeps a gateway's copies of login records equal to those in the cluster.
 
 Users and the administrator need no quorum. So no request fails here: if the cluster does not
 answer in time, the copy decides.

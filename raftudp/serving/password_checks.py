@@ -103,7 +103,7 @@ class _Queue:
 
 
 class PasswordChecks:
-    """All attempts at one server."""
+    """All attempts at one gateway."""
 
     def __init__(self) -> None:
         self._queues: dict[Hashable, _Queue] = {}

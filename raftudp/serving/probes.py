@@ -26,8 +26,8 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 
-from raftudp.serving.api_server import ApiServer
 from raftudp.serving.certificate import Certificate
+from raftudp.serving.gateway import Gateway
 from raftudp.serving.quota import Memory
 from raftudp.serving.routes import open_route
 
@@ -112,43 +112,43 @@ class _Expiries(Collector):
 
 
 class _Refusals(Collector):
-    """The files and the clients that the server has refused."""
+    """The files and the clients that the gateway has refused."""
 
-    def __init__(self, server: ApiServer) -> None:
-        self._server = server
+    def __init__(self, gateway: Gateway) -> None:
+        self._gateway = gateway
 
     def collect(self) -> Iterator[Metric]:
         text = "1 while the file can't be used, and its earlier contents stay in force."
         files = GaugeMetricFamily("raftudp_http_file_refused", text, labels=("file",))
-        for each in self._server.watched:
+        for each in self._gateway.watched:
             files.add_metric((each.name,), bool(each.error))
         yield files
         text = "Clients that were refused because of TLS or their certificate."
         clients = CounterMetricFamily("raftudp_http_tls_refusals", text, labels=("reason",))
-        if self._server.certificate is not None:
-            for reason, count in self._server.tls_refusals.counts.items():
+        if self._gateway.certificate is not None:
+            for reason, count in self._gateway.tls_refusals.counts.items():
                 clients.add_metric((reason.value,), count)
         yield clients
 
 
 class Probes:
-    """The probes and metrics of one server."""
+    """The probes and metrics of one gateway."""
 
-    def __init__(self, server: ApiServer, gauges: Gauges) -> None:
-        self._server = server
+    def __init__(self, gateway: Gateway, gauges: Gauges) -> None:
+        self._gateway = gateway
         registry = self._registry = CollectorRegistry()
         ProcessCollector(registry=registry)
         self.answers = Answers()
         registry.register(self.answers)
-        registry.register(server.closed_connections)
-        registry.register(_Refusals(server))
-        if server.certificate is not None:
-            registry.register(_Expiries(server.certificate))
+        registry.register(gateway.closed_connections)
+        registry.register(_Refusals(gateway))
+        if gateway.certificate is not None:
+            registry.register(_Expiries(gateway.certificate))
         if gauges.others is not None:
             registry.register(gauges.others)
-        pools = [server.body_memory, *gauges.answer_memories]
+        pools = [gateway.body_memory, *gauges.answer_memories]
         for name, text, read in (
-            ("ready", "1 if a replica answers.", lambda: server.is_ready),
+            ("ready", "1 if a replica answers.", lambda: gateway.is_ready),
             ("watches", "Open watches of callers.", gauges.watches),
             ("shared_watches", "Watches at the replicas.", gauges.shared_watches),
             ("waiting_locks", "Requests that wait for a lock.", gauges.waiting_locks),
@@ -177,9 +177,9 @@ class Probes:
         return PlainTextResponse("live\n")
 
     async def _ready(self, _request: Request) -> Response:
-        if self._server.is_ready:
+        if self._gateway.is_ready:
             return PlainTextResponse("ready\n")
-        if self._server.version_problem:  # its text names servers
+        if self._gateway.version_problem:  # its text names gateways
             return PlainTextResponse(
                 "the replicas are too old: the log says what to install\n", 503
             )

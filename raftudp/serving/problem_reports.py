@@ -13,8 +13,8 @@ from raftudp.diagnosis.certificate_reports import CertificateReport, RefusedFile
 from raftudp.diagnosis.judgement import expiring_certificate
 from raftudp.errors import ClientError
 from raftudp.limits import CERTIFICATE_REPORT_PREFIX, CERTIFICATE_REPORT_S
-from raftudp.serving.api_server import MONITOR_INTERVAL_S, ApiServer
 from raftudp.serving.certificate import Expiry
+from raftudp.serving.gateway import MONITOR_INTERVAL_S, Gateway
 
 LOG_INTERVAL_S: Final = 3_600
 WRITE_INTERVAL_S: Final = CERTIFICATE_REPORT_S / 3
@@ -23,12 +23,12 @@ ERROR_LENGTH_MAXIMUM: Final = 500
 
 
 class ProblemReports:
-    """The reports of one server. While it has no problem, it writes nothing."""
+    """The reports of one gateway. While it has no problem, it writes nothing."""
 
-    def __init__(self, name: str, server: ApiServer) -> None:
-        """`name` is this one's among all servers of the cluster."""
+    def __init__(self, name: str, gateway: Gateway) -> None:
+        """`name` is this one's among all gateways of the cluster."""
         self._name = name
-        self._server = server
+        self._gateway = gateway
         self._prefix = CERTIFICATE_REPORT_PREFIX + f"{name}/".encode()
         self._expiring: dict[str, CertificateReport] = {}
         self._written: dict[bytes, bytes | None] | None = None
@@ -37,7 +37,7 @@ class ProblemReports:
 
     async def follow(self) -> None:
         """Report until this is cancelled. Then take the reports back."""
-        certificate = self._server.certificate
+        certificate = self._gateway.certificate
         try:
             while True:
                 await self.update(certificate.expiries if certificate else {}, time.time())
@@ -63,7 +63,7 @@ class ProblemReports:
         elif abs(now_s - self._renewed_s) >= WRITE_INTERVAL_S:
             self._renewed_s, self._written = now_s, dict.fromkeys(self._written)
         values = {file: report.encode() for file, report in self._expiring.items()}
-        for files in self._server.watched:
+        for files in self._gateway.watched:
             if files.error:
                 report = RefusedFile(files.name, files.error[:ERROR_LENGTH_MAXIMUM], self._name)
                 values[f"refused/{files.name}"] = report.encode()
@@ -85,12 +85,12 @@ class ProblemReports:
             message = expiring_certificate([report]).text
             fields = {"file": file, "path": report.path, "expires": report.expires}
             if report.has_expired:
-                self._server.log.error("certificate_expired", message=message, **fields)
+                self._gateway.log.error("certificate_expired", message=message, **fields)
             else:
-                self._server.log.warning("certificate_expiring", message=message, **fields)
+                self._gateway.log.warning("certificate_expiring", message=message, **fields)
 
     async def _write(self, wanted: Mapping[bytes, bytes]) -> None:
-        client = self._server.client
+        client = self._gateway.client
         if self._written is None:  # a process that was killed may have left reports
             left = await client.list(self._prefix, stale=True, timeout=WRITE_TIMEOUT_S)
             self._written = dict.fromkeys(item.key for item in left)

@@ -48,7 +48,7 @@ def ip_address_in(text: str) -> IPv4Address | IPv6Address | None:
 
 
 def public_url(request: Request) -> str:
-    """The URL under which the caller reaches the server, without a slash at the end."""
+    """The URL under which the caller reaches the gateway, without a slash at the end."""
     scheme = "https" if is_https(request) else "http"
     host = _forwarded(request, b"x-forwarded-host", _HOST) or _first(request, b"host")
     if not _HOST.fullmatch(host):
@@ -61,7 +61,7 @@ def public_url(request: Request) -> str:
 
 
 def public_path(request: Request) -> str:
-    """The path below which a proxy serves this server, such as `/store`; otherwise empty."""
+    """The path below which a proxy serves this gateway, such as `/store`; otherwise empty."""
     return _forwarded(request, b"x-forwarded-prefix", _PATH).rstrip("/")
 
 

@@ -1,4 +1,4 @@
-"""Limits what all requests of a server use together, and what those of one token use."""
+"""Limits what all requests of a gateway use together, and what those of one token use."""
 
 from __future__ import annotations
 
@@ -57,14 +57,14 @@ class Quota:
             raise HttpError(
                 429,
                 f"the {self._holder} {token_name!r} has reached its limit of {own_maximum:,}"
-                f" {self._what} at this server: end some of them, or ask the administrator for a"
+                f" {self._what} at this gateway: end some of them, or ask the administrator for a"
                 " higher limit",
             )
         if self.used >= self._maximum:
             error = HttpError(
                 429,
-                f"this server has reached its limit of {self._maximum:,} {self._what}: try again"
-                " later, or run more servers",
+                f"this gateway has reached its limit of {self._maximum:,} {self._what}: try again"
+                " later, or run more gateways",
             )
             raise error.naming_top_token(self._by_token)
         self.used += amount

@@ -28,7 +28,7 @@ def with_cr_lf(part: bytearray) -> bytearray:
     """A part of a head, in which each line ends in CR LF (section 2.2). A bare CR stays an error.
 
     The parser's own option for a bare LF would also apply to chunks. There, a proxy could see
-    another end of the body than the server.
+    another end of the body than the gateway.
     """
     return part.replace(b"\r\n", b"\n").replace(b"\n", b"\r\n")
 
@@ -45,7 +45,7 @@ def check_head(
 ) -> tuple[bytes, int]:
     """Returns the path with its query, and the size of a body without chunks. Raises HttpError.
 
-    A caller that takes the server for a proxy sends `http://HOST/PATH`. That host replaces the one
+    A caller that takes the gateway for a proxy sends `http://HOST/PATH`. That host replaces the one
     in `headers` (section 3.2.2).
     """
     head_bytes, body_bytes, hosts = len(url), 0, []
@@ -67,7 +67,7 @@ def check_head(
     if len(hosts) > 1 or (not hosts and version == "1.1"):
         raise HttpError(400, f"the request has {len(hosts)} headers Host: send exactly one")
     if method == "CONNECT":
-        raise HttpError(400, "this server is not a proxy: send the request itself, not CONNECT")
+        raise HttpError(400, "this gateway is not a proxy: send the request itself, not CONNECT")
     if not url.startswith(b"/") and (method, url) != ("OPTIONS", b"*"):
         if not (whole := _WHOLE_URL.fullmatch(url)):
             raise HttpError(400, "the URL is not valid: send a path that begins with /")
@@ -91,7 +91,7 @@ def invalid_request(error: httptools.HttpParserError, *, is_in_body: bool) -> Ht
     if is_in_body:
         advice = "check the size of each chunk, and end its lines with CR LF"
     elif isinstance(error, httptools.HttpParserInvalidMethodError):
-        advice = "begin it with a method such as GET, and use https:// only if the server has TLS"
+        advice = "begin it with a method such as GET, and use https:// only if the gateway has TLS"
     elif isinstance(error, httptools.HttpParserInvalidURLError) or "HTTP/" in str(error):
         advice = _URL_ADVICE
     else:

@@ -8,7 +8,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.types import Message
 
 from raftudp.limits import HTTP_PROGRESS_BYTES, HTTP_SMALL_BYTES, HTTP_TRANSFER_TIMEOUT_S
-from raftudp.serving.api_server import ApiServer
+from raftudp.serving.gateway import Gateway
 from raftudp.serving.proxies import caller_address
 from raftudp.serving.quota import Reservation
 from raftudp.serving.responses import HttpError
@@ -18,15 +18,15 @@ BODY: Final = "raftudp.body"
 """The key of the whole body in a scope. A connection may set it if the body is small."""
 
 
-def server_of(request: Request) -> ApiServer:
-    """The server that got this request."""
-    server: ApiServer = request.scope["state"]["server"]
-    return server
+def gateway_of(request: Request) -> Gateway:
+    """The gateway that got this request."""
+    gateway: Gateway = request.scope["state"]["gateway"]
+    return gateway
 
 
 def address_of(request: Request) -> str:
     """The IP address from which the request came."""
-    return caller_address(request, server_of(request).settings.trusted_proxies)
+    return caller_address(request, gateway_of(request).settings.trusted_proxies)
 
 
 def header(request: Request, name: bytes) -> str | None:
@@ -78,7 +78,7 @@ async def _receive_body(request: Request, bytes_maximum: int) -> bytes:
 
 
 async def _wait_for_memory(request: Request, size_bytes: int) -> None:
-    state, memory = request.scope["state"], server_of(request).body_memory
+    state, memory = request.scope["state"], gateway_of(request).body_memory
     part = memory.part_of(request.scope["client"])
     reservation = state["body_memory"] = Reservation(part, state["token_name"] or "")
     try:
@@ -87,9 +87,9 @@ async def _wait_for_memory(request: Request, size_bytes: int) -> None:
     except TimeoutError:
         error = HttpError(
             429,
-            f"this server has reached its limit of {memory.maximum:,} bytes of large bodies, and"
+            f"this gateway has reached its limit of {memory.maximum:,} bytes of large bodies, and"
             f" this one has waited for {HTTP_TRANSFER_TIMEOUT_S} s: try again later, or run more"
-            " servers",
+            " gateways",
         )
         raise error.naming_top_token(memory.by_token()) from None
 

@@ -28,7 +28,7 @@ class HttpError(RaftudpError):
         self.status = status
         self.fields = {"error": message, "outcome": NOT_DONE, **fields}
         self.log_fields: dict[str, object] = {}
-        """For the server's log. The caller must not learn them."""
+        """For the gateway's log. The caller must not learn them."""
 
     @property
     def is_unknown(self) -> bool:

@@ -1,4 +1,4 @@
-"""Runs a server, from its start to its graceful stop."""
+"""Runs a gateway, from its start to its graceful stop."""
 
 from __future__ import annotations
 
@@ -15,38 +15,38 @@ import uvloop
 from raftudp.client.async_client import AsyncClient
 from raftudp.limits import HTTP_CONNECTIONS_MAXIMUM
 from raftudp.network.addresses import HostPort
-from raftudp.serving.api_server import ApiServer
 from raftudp.serving.certificate import Certificate
 from raftudp.serving.connections import Connections
+from raftudp.serving.gateway import Gateway
+from raftudp.serving.gateway_log import GatewayLog
 from raftudp.serving.problem_reports import ProblemReports
-from raftudp.serving.server_log import ServerLog
-from raftudp.serving.settings import ServerSettings
+from raftudp.serving.settings import GatewaySettings
 from raftudp.serving.tls_listener import TlsListener
 from raftudp.serving.watched_files import CHECK_INTERVAL_S
 from raftudp.version import __version__
 
-Api: TypeAlias = Callable[[ApiServer], Connections]
-"""Makes a server the HTTP gateway, or the server for etcd's API."""
+Api: TypeAlias = Callable[[Gateway], Connections]
+"""Creates the handler of connections for a gateway: that for HTTP, or that for etcd."""
 _BACKLOG: Final = 2_048
 YOUNG_OBJECTS_MAXIMUM: Final = 10_000
 """The garbage collector runs after so many new objects."""
 
 
 def run(serving: Coroutine[Any, Any, None]) -> None:
-    """Run a call of `serve` in a new event loop. Every command starts its servers this way."""
+    """Run a call of `serve` in a new event loop. Every command starts its gateways this way."""
     # Thousands of waiting requests are no garbage. Scans of them would delay all others.
     gc.set_threshold(YOUNG_OBJECTS_MAXIMUM)
     uvloop.run(serving)
 
 
 async def serve(
-    settings: ServerSettings,
+    settings: GatewaySettings,
     api: Api,
     listener: socket.socket,
-    log: ServerLog,
-    on_start: Callable[[ApiServer], None],
+    log: GatewayLog,
+    on_start: Callable[[Gateway], None],
 ) -> None:
-    """Serve until `ApiServer.stopping` is set. Then finish the requests that are running.
+    """Serve until `Gateway.stopping` is set. Then finish the requests that are running.
 
     `on_start` is called in the event loop before the first request. Raises ConfigurationError.
     """
@@ -59,36 +59,36 @@ async def serve(
         marker=settings.marker,
         timeout=settings.timeout_s,
     ) as client:
-        server = ApiServer(settings, client, log)
+        gateway = Gateway(settings, client, log)
         try:
-            connections = api(server)
-            on_start(server)
-            scheme = "https" if server.certificate else "http"
+            connections = api(gateway)
+            on_start(gateway)
+            scheme = "https" if gateway.certificate else "http"
             url = f"{scheme}://{HostPort(*listener.getsockname()[:2])}"
-            accepting = await _accept(server, connections, listener)
-            message = f"The server listens at {url}."
+            accepting = await _accept(gateway, connections, listener)
+            message = f"The gateway listens at {url}."
             log.info("started", message=message, url=url, version=__version__)
             for warning in settings.warnings:
                 log.warning("doubtful_setting", message=warning)
-            reports = ProblemReports(f"{socket.gethostname()}:{listener.getsockname()[1]}", server)
-            server.keep_running(reports.follow)
-            await server.stopping.wait()
+            reports = ProblemReports(f"{socket.gethostname()}:{listener.getsockname()[1]}", gateway)
+            gateway.keep_running(reports.follow)
+            await gateway.stopping.wait()
             accepting.close()
             await connections.close(settings.timeout_s + 1)
         finally:
-            await server.close()
-    log.info("stopped", message="The server has stopped.")
+            await gateway.close()
+    log.info("stopped", message="The gateway has stopped.")
 
 
 async def _accept(
-    server: ApiServer, connections: Connections, listener: socket.socket
+    gateway: Gateway, connections: Connections, listener: socket.socket
 ) -> asyncio.Server | TlsListener:
-    if (certificate := server.certificate) is None:
+    if (certificate := gateway.certificate) is None:
         loop = asyncio.get_running_loop()
         return await loop.create_server(connections.new, sock=listener, backlog=_BACKLOG)
-    server.keep_running(partial(_follow_trust, certificate, connections))
+    gateway.keep_running(partial(_follow_trust, certificate, connections))
     listener.listen(_BACKLOG)
-    return TlsListener(listener, connections.new, certificate, server.tls_refusals, server.log)
+    return TlsListener(listener, connections.new, certificate, gateway.tls_refusals, gateway.log)
 
 
 async def _follow_trust(certificate: Certificate, connections: Connections) -> None:
@@ -100,8 +100,10 @@ async def _follow_trust(certificate: Certificate, connections: Connections) -> N
         await asyncio.sleep(CHECK_INTERVAL_S)
 
 
-def _log_failure(log: ServerLog, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-    """Write an error that the event loop has caught as a line of the server's log."""
+def _log_failure(
+    log: GatewayLog, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]
+) -> None:
+    """Write an error that the event loop has caught as a line of the gateway's log."""
     log.error("http_failed", message=context["message"], exc_info=context.get("exception"))
 
 

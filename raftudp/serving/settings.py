@@ -1,4 +1,4 @@
-"""What a server needs before it starts. This module works without the extra `http`."""
+"""What a gateway needs before it starts. This module works without the extra `http`."""
 
 from __future__ import annotations
 
@@ -38,8 +38,8 @@ NO_LIMITS: Final = TokenLimits(None, {})
 
 
 @dataclass(frozen=True, slots=True)
-class ServerSettings:
-    """The settings that both kinds of server have."""
+class GatewaySettings:
+    """The settings that both kinds of gateway have."""
 
     servers: tuple[str, ...]
     key_file: Path | None
@@ -48,7 +48,7 @@ class ServerSettings:
     timeout_s: float = TIMEOUT_S
     """How long a request waits for the cluster."""
     allowed_hosts: frozenset[str] = frozenset()
-    """More names under which callers reach the server, in lower case."""
+    """More names under which callers reach the gateway, in lower case."""
     tls_certificate_file: Path | None = None
     tls_key_file: Path | None = None
     trusted_proxies: tuple[Network, ...] = ()
@@ -93,7 +93,7 @@ def parse_networks(option: str, text: str) -> tuple[Network, ...]:
 
 
 def require_cluster_key(key_file: Path | None) -> None:
-    """Raise ConfigurationError unless a server can use the keys in this file."""
+    """Raise ConfigurationError unless a gateway can use the keys in this file."""
     keys = key_ring(None, key_file)
     if keys is not None and keys.is_for_applications:
         raise ConfigurationError(
@@ -112,7 +112,7 @@ def require_extra() -> None:
 
 
 def listen_on(address: HostPort) -> socket.socket:
-    """A socket on which connections wait until the server runs. Raises OSError."""
+    """A socket on which connections wait until the gateway runs. Raises OSError."""
     listener = bind(address.host, address.port, socket.SOCK_STREAM)
     try:
         # Connections inherit this. Without it, a body waits 40 ms behind its headers.

@@ -1,4 +1,6 @@
-"""A time limit for a caller. It does not count the time in which the server itself stands still."""
+"""A time limit for a caller. It does not count the time in which the gateway itself stands
+still.
+"""
 
 from __future__ import annotations
 

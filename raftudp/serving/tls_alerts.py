@@ -1,4 +1,4 @@
-"""The alert for a client that OpenSSL has accepted, and that this server refuses.
+"""The alert for a client that OpenSSL has accepted, and that this gateway refuses.
 
 Python has no callback to check a certificate, and no call to send an alert. So the record is made
 here. It only explains the refusal: without it, the client is refused all the same.

@@ -17,7 +17,7 @@ from contextvars import ContextVar
 from typing import Any, Final
 
 from raftudp.serving.certificate import Certificate
-from raftudp.serving.server_log import ServerLog
+from raftudp.serving.gateway_log import GatewayLog
 from raftudp.serving.tls_alerts import AlertWriter
 from raftudp.serving.tls_refusals import WITHOUT_TLS, TlsRefusal, TlsRefusals, refusal_of
 
@@ -111,7 +111,7 @@ class TlsListener:
         new_protocol: Callable[[], asyncio.Protocol],
         certificate: Certificate,
         refusals: TlsRefusals,
-        log: ServerLog,
+        log: GatewayLog,
     ) -> None:
         self._listener = listener
         self._new_protocol = new_protocol
@@ -143,7 +143,7 @@ class TlsListener:
         except (BlockingIOError, ConnectionError):
             return
         except OSError as error:  # such as too many open files
-            message = "The server can't accept connections. It tries again."
+            message = "The gateway can't accept connections. It tries again."
             self._log.warning("accept_failed", message=message, error=str(error))
             self._loop.remove_reader(self._listener)
             self._listen_after(ACCEPT_PAUSE_S)

@@ -7,7 +7,7 @@ from collections import defaultdict
 from enum import StrEnum, auto
 from typing import Final, NamedTuple
 
-from raftudp.serving.server_log import ServerLog
+from raftudp.serving.gateway_log import GatewayLog
 
 LOG_INTERVAL_S: Final = 60
 LOGGED_ADDRESSES_MAXIMUM: Final = 10
@@ -58,7 +58,7 @@ def refusal_of(error: ssl.SSLError) -> TlsRefusal:
         return TlsRefusal(reason, f"its certificate is not valid ({error.verify_message})")
     words = (error.reason or "unknown error").lower().replace("_", " ")
     if " alert " in words:
-        text = f"it has ended the handshake ({words}). Check that it trusts this server"
+        text = f"it has ended the handshake ({words}). Check that it trusts this gateway"
         return TlsRefusal(TlsReason.CLIENT_ALERT, text)
     if words in ("http request", "https proxy request", "wrong version number"):
         return WITHOUT_TLS
@@ -68,7 +68,7 @@ def refusal_of(error: ssl.SSLError) -> TlsRefusal:
 class TlsRefusals:
     """Counts all refusals, and logs the first of each address and reason in an interval."""
 
-    def __init__(self, log: ServerLog) -> None:
+    def __init__(self, log: GatewayLog) -> None:
         self._log = log
         self.counts = dict.fromkeys(TlsReason, 0)
         self._logged: defaultdict[TlsReason, set[str]] = defaultdict(set)

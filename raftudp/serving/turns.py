@@ -1,4 +1,4 @@
-"""Shares a server's event loop between its callers, so that none waits behind another's long work.
+"""Shares a gateway's event loop between its callers, so that none waits behind another's long work.
 
 Work is counted in keys, not by a clock. Who is about to do some asks for it first, and divides long
 work into pieces. An event-loop iteration has one budget for new work, and others for urgent work.

@@ -1,4 +1,4 @@
-"""The declared users of a running server, and the signed texts that prove a login."""
+"""The declared users of a running gateway, and the signed texts that prove a login."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ from raftudp.store.login_record import LoginRecord
 _LOGIN: Final = re.compile(r"raftudp-login\.([\w.~%-]+)\.([0-9a-f]{64})", re.ASCII)
 _PURPOSE: Final = b"raftudp logins of users"
 REFRESH_S: Final = 5.0
-"""How often the record of an active user is read. A server can miss a short change of its file."""
+"""How often the record of an active user is read. A gateway can miss a short change of its file."""
 
 
 class LoginKeys:
-    """The keys that sign logins. They are derived from the cluster keys, so all servers have them,
+    """The keys that sign logins. They are derived from the cluster keys, so all gateways have them,
     and what they sign is of no use for guessing a password.
     """
 
@@ -53,7 +53,7 @@ class LoginKeys:
         return [_id_of(key) + _mac(key, b"password " + digest)[:16] for key in self.present()]
 
     def ids(self) -> tuple[str, ...]:
-        """The IDs of passwords begin with these. A server can't judge those of other keys."""
+        """The IDs of passwords begin with these. A gateway can't judge those of other keys."""
         return tuple(map(_id_of, self.present()))
 
 
@@ -93,7 +93,7 @@ class Users:
         """Whether the records were searched for passwords that left before the start."""
 
     def name_file(self, api: str) -> None:
-        """Servers with the same API and path are taken to have the same users."""
+        """Gateways with the same API and path are taken to have the same users."""
         self._file_id = hash_of(f"{api} {self._path}")[:4].hex()
 
     def read(self) -> None:
@@ -167,7 +167,7 @@ class Users:
             await self._records.exchange(name)
             await self._end_retired(name)
         if not self._is_compared:
-            # All records are taken now: later ones may be about a newer file than this server's.
+            # All records are taken now: later ones may be about a newer file than this gateway's.
             for name, record in [
                 (one, self._records[one]) for one in await self._records.read_all()
             ]:

@@ -1,4 +1,4 @@
-"""Notices when files that a server has read get new contents."""
+"""Notices when files that a gateway has read get new contents."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from raftudp.errors import ConfigurationError
-from raftudp.serving.server_log import ServerLog
+from raftudp.serving.gateway_log import GatewayLog
 
 CHECK_INTERVAL_S: Final = 0.4
 """A change is used at the second check that sees it, so within a second."""
@@ -22,7 +22,7 @@ class WatchedFiles:
     """
 
     def __init__(
-        self, name: str, paths: Sequence[Path], load: Callable[[], None], log: ServerLog
+        self, name: str, paths: Sequence[Path], load: Callable[[], None], log: GatewayLog
     ) -> None:
         """Calls `load`, which reads the files and uses them, or raises ConfigurationError and
         changes nothing. The events in the log are `NAME_changed` and `NAME_invalid`.
@@ -69,7 +69,7 @@ class WatchedFiles:
         return True
 
     def _load_again(self) -> None:
-        """To open a pipe again could block the server."""
+        """To open a pipe again could block the gateway."""
         pipes = [*filter(_is_pipe, self._paths)]
         if not pipes:
             self._load()
@@ -78,7 +78,7 @@ class WatchedFiles:
             if seen != used and path not in pipes:
                 raise ConfigurationError(
                     f"{path} has changed, but the pipe {pipes[0]} can't be read again: restart the"
-                    " server"
+                    " gateway"
                 )
         self._used = self._seen
 

@@ -16,7 +16,7 @@ from typing import Final
 
 from raftudp.disk.durability import sync
 from raftudp.errors import ConfigurationError, RaftudpError
-from raftudp.systemd.machine_files import SERVER_UNITS, UNITS, USER, MachineFile, MachineSettings
+from raftudp.systemd.machine_files import GATEWAY_UNITS, UNITS, USER, MachineFile, MachineSettings
 
 HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108  # nothing is put there
 """The units hide these directories from the services."""
@@ -82,7 +82,7 @@ def write_files(root: Path, files: Mapping[str, MachineFile], group: int = -1) -
 def start_services(wanted: MachineSettings, files: Mapping[str, MachineFile]) -> list[str]:
     """Start them now and at each boot, and return their names. Those that run are restarted."""
     services = [f"raftudp@{wanted.name}.service"]
-    services += [SERVER_UNITS[name] for name, is_wanted in wanted.api_servers.items() if is_wanted]
+    services += [GATEWAY_UNITS[name] for name, is_wanted in wanted.gateways.items() if is_wanted]
     services += ["raftudp-backup.timer"] if wanted.has_backups else []
     _run("systemctl", "daemon-reload")
     _run("systemctl", "enable", *services)
@@ -90,7 +90,7 @@ def start_services(wanted: MachineSettings, files: Mapping[str, MachineFile]) ->
     # not loaded yet, which needs no reset.
     _run("systemctl", "reset-failed", *services, may_fail=True)
     _run("systemctl", "restart", *services)
-    for unit in SERVER_UNITS.values():
+    for unit in GATEWAY_UNITS.values():
         if f"{UNITS}/{unit}" in files and unit not in services:
             _run("systemctl", "try-restart", unit)
     return services

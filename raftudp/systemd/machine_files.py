@@ -28,8 +28,8 @@ PROGRAMS_IN_UNITS: Final = "/opt/raftudp/bin"
 ETCD: Final = "etcd-api"
 OTHER_SETTINGS: Final = ("http", ETCD, "backup")
 """The names of the files of settings that are not those of a replica."""
-SERVER_UNITS: Final = {"http": "raftudp-http.service", ETCD: "raftudp-etcd.service"}
-"""The gateway and the server for etcd's API, by the name of their settings."""
+GATEWAY_UNITS: Final = {"http": "raftudp-http.service", ETCD: "raftudp-etcd.service"}
+"""The gateways, by the name of their settings."""
 ETCD_PORT: Final = 2379
 TOKEN_BYTES: Final = 32
 SECRET_MODE: Final = 0o640
@@ -37,7 +37,7 @@ SECRET_MODE: Final = 0o640
 _EVERYWHERE: Final = "::"
 _ETCD_HINTS: Final = f"""\
 # After a change of this file: systemctl restart raftudp-etcd
-# The group raftudp must be able to read the files below. The server notices when they change.
+# The group raftudp must be able to read the files below. The gateway notices when they change.
 #RAFTUDP_TLS_CERTIFICATE_FILE=/{SETTINGS}/tls/server.crt
 #RAFTUDP_TLS_KEY_FILE=/{SETTINGS}/tls/server.key
 #RAFTUDP_TLS_CLIENT_CA_FILE=/{SETTINGS}/tls/ca.crt
@@ -71,8 +71,8 @@ class MachineSettings(NamedTuple):
     """None: the one that the machine has."""
 
     @property
-    def api_servers(self) -> dict[str, bool]:
-        """Whether each of `SERVER_UNITS` is asked for."""
+    def gateways(self) -> dict[str, bool]:
+        """Whether each of `GATEWAY_UNITS` is asked for."""
         return {"http": self.has_gateway, ETCD: self.has_etcd}
 
     @property
@@ -103,11 +103,11 @@ def machine_files(root: Path, wanted: MachineSettings) -> dict[str, MachineFile]
     files = {KEY: MachineFile(_key(root, wanted), SECRET_MODE)}
     settings = {wanted.name: replica}
     units = ["raftudp@.service", "raftudp-retry@.service"]
-    for name, is_wanted in wanted.api_servers.items():
+    for name, is_wanted in wanted.gateways.items():
         if has_part(root, name, is_wanted=is_wanted):
             settings[name] = servers
-            units += [SERVER_UNITS[name]]
-    if settings.keys() & SERVER_UNITS:
+            units += [GATEWAY_UNITS[name]]
+    if settings.keys() & GATEWAY_UNITS:
         token = wanted.token or _existing(root, TOKEN) or secrets.token_hex(TOKEN_BYTES) + "\n"
         files[TOKEN] = MachineFile(token, SECRET_MODE)
     if has_part(root, "backup", is_wanted=wanted.has_backups):
@@ -133,7 +133,7 @@ def machine_files(root: Path, wanted: MachineSettings) -> dict[str, MachineFile]
 
 
 def has_part(root: Path, name: str, *, is_wanted: bool) -> bool:
-    """A server or a timer that was set up before gets the new list of servers too."""
+    """A gateway or a timer that was set up before gets the new list of servers too."""
     return is_wanted or (root / SETTINGS / f"{name}.env").exists()
 
 
@@ -201,7 +201,7 @@ def _with_listening_port(text: str, port: int) -> str:
 
 
 def _with_etcd_address(text: str, wanted: MachineSettings) -> str:
-    """The server listens only in the network of the replicas, unless the administrator has chosen
+    """The gateway listens only in the network of the replicas, unless the administrator has chosen
     another address. A host name may stand for a loopback address on its own machine, so it means
     all addresses.
     """

@@ -1,4 +1,4 @@
-"""A server with its store in memory, and a raw connection to it."""
+"""A gateway with its store in memory, and a raw connection to it."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from tests.gateway.world import Served, World
 
 
 @pytest.fixture
-def server(world: World) -> Served:
+def served(world: World) -> Served:
     return serve(world)
 
 
 @pytest.fixture
-def client(world: World, server: Served) -> RawClient:
-    return RawClient(world, server)
+def client(world: World, served: Served) -> RawClient:
+    return RawClient(world, served)
 
 
 @pytest.fixture(scope="module")
@@ -31,7 +31,9 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[World, Se
 
 @pytest.fixture
 def peer(shared: tuple[World, Served]) -> Iterator[RawClient]:
-    """A connection to a server that the cases of the tables share, because its start takes long."""
+    """A connection to a gateway that the cases of the tables share, because its start takes
+    long.
+    """
     peer = RawClient(*shared)
     yield peer
     peer.socket.close()

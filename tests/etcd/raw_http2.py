@@ -1,6 +1,6 @@
-"""A client of HTTP/2 that sends any frames, and checks each frame of the server (RFC 9113).
+"""A client of HTTP/2 that sends any frames, and checks each frame of the gateway (RFC 9113).
 
-It shares no code with the server's HTTP/2. It opens no window by itself.
+It shares no code with the gateway's HTTP/2. It opens no window by itself.
 """
 
 from __future__ import annotations
@@ -164,7 +164,7 @@ class Response:
         """Those that are complete."""
         found, at = [], 0
         while (end := at + 5 + int.from_bytes(self.body[at + 1 : at + 5])) <= len(self.body):
-            assert self.body[at] == 0, "the server does not compress"
+            assert self.body[at] == 0, "the gateway does not compress"
             found.append(kind.FromString(bytes(self.body[at + 5 : end])))
             at = end
         return found
@@ -177,15 +177,15 @@ class Response:
 class RawClient:
     """One connection. It reads only while a test waits for it."""
 
-    def __init__(self, world: World, server: Served, start: bytes | None = None) -> None:
+    def __init__(self, world: World, served: Served, start: bytes | None = None) -> None:
         """Without `start`, the two sides exchange and acknowledge their settings."""
         self.world = world
-        self.socket = server.new_socket()
+        self.socket = served.new_socket()
         self.socket.setblocking(False)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.responses: dict[int, Response] = defaultdict(Response)
         self.settings: dict[int, int] = {}
-        """Those of the server."""
+        """Those of the gateway."""
         self.acknowledgements = 0
         self.pongs: list[bytes] = []
         self.goaways: list[tuple[int, int]] = []
@@ -193,7 +193,7 @@ class RawClient:
         self.is_closed = False
         self.next_stream = 1
         self.credit: dict[int, int] = defaultdict(int)
-        """By stream: the server's updates of the window, less what `send_data` has sent."""
+        """By stream: the gateway's updates of the window, less what `send_data` has sent."""
         self._granted: dict[int, int] = defaultdict(int)
         """The same for the other direction."""
         self._own = {INITIAL_WINDOW: DEFAULT_WINDOW, MAX_FRAME: FRAME_BYTES}
@@ -208,7 +208,7 @@ class RawClient:
             self.send(frame(SETTINGS, ACK, 0))
 
     def send(self, *frames: bytes) -> None:
-        """Send bytes, unless the server closes the connection meanwhile."""
+        """Send bytes, unless the gateway closes the connection meanwhile."""
         rest = memoryview(b"".join(frames))
 
         def is_sent() -> bool:
@@ -224,7 +224,7 @@ class RawClient:
         self.world.until(is_sent)
 
     def send_data(self, stream: int, data: bytes, *, ends: bool = True) -> None:
-        """Send as the windows allow, until the server ends the stream."""
+        """Send as the windows allow, until the gateway ends the stream."""
         initial = self.settings.get(INITIAL_WINDOW, DEFAULT_WINDOW)
 
         def room() -> int:
@@ -242,12 +242,12 @@ class RawClient:
             self.send(frame(DATA, ends and at == len(data), stream, part))
 
     def grant(self, stream: int, count: int) -> None:
-        """Let the server send more."""
+        """Let the gateway send more."""
         self._granted[stream] += count
         self.send(window_update(stream, count))
 
     def change(self, setting: int, value: int) -> None:
-        """The server must keep to the new value from its acknowledgement on."""
+        """The gateway must keep to the new value from its acknowledgement on."""
         self._unacknowledged.append({setting: value})
         self.send(settings((setting, value)))
         self.until(lambda: not self._unacknowledged)
@@ -302,7 +302,7 @@ class RawClient:
         assert self._has_settings or (kind, flags) == (SETTINGS, 0), "3.4: SETTINGS come first"
         assert (kind == CONTINUATION) == (self._block is not None), "6.10: a block is contiguous"
         assert kind == WINDOW_UPDATE or (stream == 0) == (kind in (SETTINGS, PING, GOAWAY))
-        assert stream == 0 or stream % 2, "5.1.1: the server opens no stream"
+        assert stream == 0 or stream % 2, "5.1.1: the gateway opens no stream"
         if kind == SETTINGS:
             self._handle_settings(flags, body)
         elif kind == PING:

@@ -18,7 +18,7 @@ from raftudp.etcd.calls.unary_call import UnaryCall
 from raftudp.etcd.protocol.messages import pb
 from raftudp.etcd.services import kv_service
 from raftudp.etcd.transport import http2_socket
-from raftudp.limits import ETCD_SERVER_CALLS_MAXIMUM
+from raftudp.limits import ETCD_GATEWAY_CALLS_MAXIMUM
 from raftudp.serving import authentication, known_caller
 from raftudp.serving.access.tokens import record_key
 from raftudp.serving.turns import ITERATION_WORK, SMALL_CALL_WORK
@@ -36,7 +36,7 @@ GET: Call = raw.grpc_fields(), raw.READ
 
 
 @pytest.fixture
-def server(world: World) -> Iterator[Served]:
+def served(world: World) -> Iterator[Served]:
     """Afterwards, no call counts for any limit."""
     served = raw.serve(world)
     world.run(served.client.keys.enable())
@@ -44,7 +44,7 @@ def server(world: World) -> Iterator[Served]:
     yield served
     limits = served.connections.api.limits
     assert limits.work == limits.open_calls == 0
-    assert limits._slots._free == ETCD_SERVER_CALLS_MAXIMUM
+    assert limits._slots._free == ETCD_GATEWAY_CALLS_MAXIMUM
     assert not any(pace.running for pace in limits.paces.values())
 
 
@@ -76,14 +76,14 @@ def is_put_of(key: bytes) -> Any:
     return lambda operation: isinstance(operation, PlainPut) and operation.key == key
 
 
-def test_a_batch_has_one_check_and_its_calls_no_tasks(server: Served, client: RawClient) -> None:
+def test_a_batch_has_one_check_and_its_calls_no_tasks(served: Served, client: RawClient) -> None:
     """That includes both branches of Kubernetes' transaction."""
     create = txn(
         compare=[{"key": b"k", "target": 2, "mod_revision": 0}],
         success=[{"request_put": {"key": b"k", "value": bytes(2_000)}}],
         failure=[{"request_range": {"key": b"k"}}],
     )
-    checks = server.server.authenticator
+    checks = served.gateway.authenticator
     with (
         mock.patch.object(checks, "identify", wraps=checks.identify) as identify,
         mock.patch.object(UnaryCall, "_wait", side_effect=AssertionError),
@@ -96,10 +96,10 @@ def test_a_batch_has_one_check_and_its_calls_no_tasks(server: Served, client: Ra
     assert second.responses[0].response_range.kvs[0].mod_revision == first.header.revision
 
 
-def test_each_call_fails_by_itself(world: World, server: Served, client: RawClient) -> None:
+def test_each_call_fails_by_itself(world: World, served: Served, client: RawClient) -> None:
     """Only changes that have begun have an audit line, each with its own outcome and token."""
     token = world.add_token("app", write=["a"])
-    server.client.after = failing(OutcomeUnknown("lost", ""), is_put_of(b"a2"))
+    served.client.after = failing(OutcomeUnknown("lost", ""), is_put_of(b"a2"))
     calls = [put(key, token=token) for key in (b"a1", b"b", b"", b"a2", b"a3")]
     calls += [(raw.PUT, raw.prefixed(b"\xff")), put(b"raftudp/a"), put(b"c")]
     calls += [put(b"d", token="wrong"), put(b"e", token=None)]
@@ -111,7 +111,7 @@ def test_each_call_fails_by_itself(world: World, server: Served, client: RawClie
         ("c", "done"),
         ("raftudp/a", "not done"),
     ]
-    assert server.server.written_bytes == {"app": 6, "administrator": 2}
+    assert served.gateway.written_bytes == {"app": 6, "administrator": 2}
     assert not any(map(world.store.value, (b"b", b"d", b"e")))
 
 
@@ -135,10 +135,10 @@ def test_rights_end_on_an_open_connection(
 ) -> None:
     """The next batch is refused, also its call in JSON. Another token beside it still works."""
     monkeypatch.setattr(authentication, "RECORD_AGE_US_MAXIMUM", 0)
-    server = raw.serve(world, users_file=users)
-    tokens = {"token": world.add_token("job", write=["a"]), "user": log_in(server)}
-    client, token = RawClient(world, server), tokens.get(kind)
-    for connection in server.connections.open:
+    served = raw.serve(world, users_file=users)
+    tokens = {"token": world.add_token("job", write=["a"]), "user": log_in(served)}
+    client, token = RawClient(world, served), tokens.get(kind)
+    for connection in served.connections.open:
         monkeypatch.setattr(connection, "certificate_name", None if token else "app")
     in_json = raw.json_fields("POST /v3/kv/put", {"authorization": token}), b'{"key": "YQ=="}'
     calls = put(b"a", token=token), put(b"b"), put(b"a", token=token), in_json
@@ -148,13 +148,13 @@ def test_rights_end_on_an_open_connection(
         assert client.response(streams[3]).headers[":status"] == status
         world.store.write(Delete(record_key("job")))
         users.write_text('[users.other]\nread = ["a"]\n')
-        server.server.reload()
+        served.gateway.reload()
 
 
-def test_calls_that_end_during_the_check(world: World, server: Served, client: RawClient) -> None:
+def test_calls_that_end_during_the_check(world: World, served: Served, client: RawClient) -> None:
     """They never begin. The check delays no other token, and goes on for the rest of its batch."""
     token = world.add_token("app", write=[""])
-    server.client.before = pause = Pause(
+    served.client.before = pause = Pause(
         lambda operation: operation == Get(record_key("app"), False)
     )
     hurried = put(b"b", **{"token": token, "grpc-timeout": "1H"})
@@ -172,10 +172,10 @@ def test_calls_that_end_during_the_check(world: World, server: Served, client: R
 
 @pytest.mark.parametrize("end", ["reset", "deadline", "close"])
 def test_a_call_that_ends_at_the_cluster(
-    world: World, server: Served, client: RawClient, end: str
+    world: World, served: Served, client: RawClient, end: str
 ) -> None:
     """Its outcome is unknown, and it is not sent afterwards."""
-    server.client.before = pause = Pause(is_put_of(b"b"))
+    served.client.before = pause = Pause(is_put_of(b"b"))
     a, b, c = together(client, put(b"a"), put(b"b", **{"grpc-timeout": "1H"}), put(b"c"))
     assert statuses(client, [a, c]) == [0, 0]
     if end == "reset":
@@ -187,14 +187,14 @@ def test_a_call_that_ends_at_the_cluster(
         assert statuses(client, [b]) == [4]
     world.until(lambda: ("b", "unknown") in audited(world))
     pause.resume()
-    assert RawClient(world, server).works() and world.store.value(b"b") is None
+    assert RawClient(world, served).works() and world.store.value(b"b") is None
 
 
 def test_only_reads_that_arrive_together_share_a_request(
-    world: World, server: Served, client: RawClient
+    world: World, served: Served, client: RawClient
 ) -> None:
     """A later one sees a later write. The shared request outlasts a call that is cancelled."""
-    server.client.after = pause = Pause(lambda operation: operation == Get(b"a", False))
+    served.client.after = pause = Pause(lambda operation: operation == Get(b"a", False))
     first, second = together(client, GET, GET)
     world.until(lambda: pause.is_reached)
     world.store.write(Put(b"a", b"new"))
@@ -209,13 +209,13 @@ def test_a_call_that_waits_for_a_slot_is_checked_again(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The limits count each call of a batch: one runs, one waits, and one is refused."""
-    monkeypatch.setattr(call_limits, "ETCD_SERVER_CALLS_MAXIMUM", 1)
+    monkeypatch.setattr(call_limits, "ETCD_GATEWAY_CALLS_MAXIMUM", 1)
     monkeypatch.setattr(call_limits, "ETCD_WAITING_BYTES_MAXIMUM", 1)
     monkeypatch.setattr(call_limits, "FEW_CALLS", 0)
     monkeypatch.setattr(authentication, "RECORD_AGE_US_MAXIMUM", 0)
     monkeypatch.setattr(known_caller, "CHECK_AGE_US_MAXIMUM", 0)
-    token, client = world.add_token("app", write=[""]), RawClient(world, server := raw.serve(world))
-    server.client.before = pause = Pause(is_put_of(b"a"))
+    token, client = world.add_token("app", write=[""]), RawClient(world, served := raw.serve(world))
+    served.client.before = pause = Pause(is_put_of(b"a"))
     streams = together(client, *(put(key, token=token) for key in (b"a", b"b", b"c")))
     assert statuses(client, streams[2:]) == [8]
     world.store.write(Delete(record_key("app")))
@@ -224,10 +224,10 @@ def test_a_call_that_waits_for_a_slot_is_checked_again(
 
 
 def test_a_quiet_connection_passes_a_crowd_in_its_batch(
-    world: World, server: Served, client: RawClient
+    world: World, served: Served, client: RawClient
 ) -> None:
     """Its call is the last one of the batch, but runs in the next event-loop iteration."""
-    quiet, batches = RawClient(world, server), server.connections.api._batches
+    quiet, batches = RawClient(world, served), served.connections.api._batches
     opened = asyncio.Event()
 
     def count() -> int:
@@ -247,7 +247,7 @@ def test_a_quiet_connection_passes_a_crowd_in_its_batch(
 @pytest.mark.parametrize("is_answered", [True, False])
 def test_puts_collect_while_the_cluster_is_busy_with_puts(
     world: World,
-    server: Served,
+    served: Served,
     client: RawClient,
     monkeypatch: pytest.MonkeyPatch,
     is_answered: bool,
@@ -255,7 +255,7 @@ def test_puts_collect_while_the_cluster_is_busy_with_puts(
     """Until the next answer or the time limit. Reads don't wait for them."""
     monkeypatch.setattr(pacing, "BUSY_CALLS", 1)
     monkeypatch.setattr(pacing, "WAIT_S_MAXIMUM", 3_600)
-    server.client.after = pause = Pause(is_put_of(b"a"))
+    served.client.after = pause = Pause(is_put_of(b"a"))
     first = together(client, put(b"a"))
     world.until(lambda: pause.is_reached)
     second = together(client, put(b"b"))
@@ -270,9 +270,9 @@ def test_puts_collect_while_the_cluster_is_busy_with_puts(
 
 
 @pytest.mark.parametrize("end", ["cancel", "begin_anew", "close"])
-def test_an_operation_without_a_task_ends_once(world: World, server: Served, end: str) -> None:
+def test_an_operation_without_a_task_ends_once(world: World, served: Served, end: str) -> None:
     """It is not sent afterwards, and a late cancellation does not end another one."""
-    client, outcomes = server.client, list[object]()
+    client, outcomes = served.client, list[object]()
     cancel = AsyncClient._begin_for(client, PlainPut(b"a", b""), 5, outcomes.append)
     if end == "close":
         world.run(client.close())
@@ -286,16 +286,16 @@ def test_an_operation_without_a_task_ends_once(world: World, server: Served, end
 
 
 def test_the_calls_of_a_crowd_wait_in_their_sockets(
-    world: World, server: Served, monkeypatch: pytest.MonkeyPatch
+    world: World, served: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """No single connection has very many. In the server, most calls would need a task to wait."""
+    """No single connection has very many. In the gateway, most calls would need a task to wait."""
     monkeypatch.setattr(http2_socket, "CROWD_CALLS", 0)
-    crowd = [RawClient(world, server) for _ in range(12)]
+    crowd = [RawClient(world, served) for _ in range(12)]
     assert all(client.works() for client in crowd)
-    # All arrive before the server reads.
+    # All arrive before the gateway reads.
     with mock.patch.object(RawClient, "send", lambda own, *data: own.socket.sendmsg(data)):
         streams = [together(client, *[GET] * 100) for client in crowd]
-    batches = server.connections.api._batches
+    batches = served.connections.api._batches
 
     async def parsed_in_each_iteration() -> list[int]:
         counts: list[int] = []
@@ -314,12 +314,12 @@ def test_the_calls_of_a_crowd_wait_in_their_sockets(
     ("idle_s", "lasting_calls", "pays"), [(0, 0, True), (3, 0, False), (0, 1, False)]
 )
 def test_earlier_calls_delay_neither_renewals_nor_a_quiet_connection(
-    world: World, server: Served, idle_s: int, lasting_calls: int, pays: bool
+    world: World, served: Served, idle_s: int, lasting_calls: int, pays: bool
 ) -> None:
     """Among a thousand busy connections, a turn for much work comes only after seconds."""
-    others, client = {*server.connections.open}, RawClient(world, server)
+    others, client = {*served.connections.open}, RawClient(world, served)
     assert client.works()
-    (connection,) = server.connections.open - others
+    (connection,) = served.connections.open - others
     turns = connection.urgent_share.turns
     with (
         mock.patch.object(http2_socket, "CROWD_CALLS", 0),

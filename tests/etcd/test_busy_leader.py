@@ -1,4 +1,4 @@
-"""Renewals in both servers, while the leader does not get on with its committed commands."""
+"""Renewals in both gateways, while the leader does not get on with its committed commands."""
 
 from __future__ import annotations
 
@@ -47,8 +47,8 @@ def unapplied(world: World, operation: Operation) -> Iterator[None]:
 class Renewing:
     """One stream."""
 
-    def __init__(self, world: World, server: Served, **headers: str) -> None:
-        self.caller = Http2(world, server)
+    def __init__(self, world: World, served: Served, **headers: str) -> None:
+        self.caller = Http2(world, served)
         self.call = self.caller.begin("Lease/LeaseKeepAlive", b"", ends=False, headers=headers)
 
     def send(self, *leases: int) -> None:
@@ -66,9 +66,9 @@ class Renewing:
 
 def test_only_the_lease_that_ends_waits(world: World, token: str) -> None:
     """Its holder is not told the whole time to live. Rights are still checked."""
-    server = world.gateway(api=etcd_api(EtcdSettings()))
+    served = world.gateway(api=etcd_api(EtcdSettings()))
     with unapplied(world, k.RevokeLease(ENDING)):
-        stream, denied = (Renewing(world, server, token=token) for _ in range(2))
+        stream, denied = (Renewing(world, served, token=token) for _ in range(2))
         stream.send(ENDING, ABSENT, OWN)
         assert [stream.receive(), stream.receive()] == [(ABSENT, 0), (OWN, 60)]
         stream.send(OWN)
@@ -80,10 +80,10 @@ def test_only_the_lease_that_ends_waits(world: World, token: str) -> None:
 
 def test_a_renewal_over_http_does_not_wait(world: World, token: str) -> None:
     """The gateway checks the rights on the lease each time."""
-    gateway = world.gateway()
+    http = world.gateway()
     with unapplied(world, Put(b"long", b"")):
-        assert gateway(f"PUT /v1/leases/{OWN:016x}", token=token).status == 200
-        assert gateway(f"PUT /v1/leases/{FOREIGN:016x}", token=token).status == 403
+        assert http(f"PUT /v1/leases/{OWN:016x}", token=token).status == 200
+        assert http(f"PUT /v1/leases/{FOREIGN:016x}", token=token).status == 403
 
 
 def test_a_busy_leader_is_still_a_leader(
@@ -91,15 +91,15 @@ def test_a_busy_leader_is_still_a_leader(
 ) -> None:
     """Go's client requires one for its renewals. Reads that time out must not end its stream."""
     monkeypatch.setattr(open_streams, "LEADER_INTERVAL_S", 0.01)
-    server, late = world.gateway(api=etcd_api(EtcdSettings())), []
+    served, late = world.gateway(api=etcd_api(EtcdSettings())), []
 
     async def time_out(operation: Any) -> None:
         if isinstance(operation, ReadRange) and not operation.stale:
             late.append(operation)
             raise NoAnswer("no answer", "silent")
 
-    server.client.before = time_out
-    stream = Renewing(world, server, token=token, hasleader="true")
+    served.client.before = time_out
+    stream = Renewing(world, served, token=token, hasleader="true")
     while len(late) < 2:
         stream.send(OWN)
         assert stream.receive() == (OWN, 60)

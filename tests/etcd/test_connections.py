@@ -41,9 +41,9 @@ MEMBERS = "Cluster/MemberList"
 def serve(world: World, url: str = "http://one.test:2379", **settings: Any) -> Served:
     serving = etcd_api(EtcdSettings(advertise_urls=(url,)))
 
-    def without_cluster(server: Any) -> connections.Connections:
-        server.client.before = failing(NoAnswer("no answer", "silent"), lambda _: True)
-        return serving(server)
+    def without_cluster(served: Any) -> connections.Connections:
+        served.client.before = failing(NoAnswer("no answer", "silent"), lambda _: True)
+        return serving(served)
 
     return world.gateway(api=without_cluster, **settings)
 
@@ -55,9 +55,9 @@ def framed(message: Any) -> bytes:
 class Http2:
     """A caller that reads only while a test waits for it. HTTP/2's windows are never full."""
 
-    def __init__(self, world: World, server: Served) -> None:
+    def __init__(self, world: World, served: Served) -> None:
         self._world = world
-        self.socket = server.new_socket(is_narrow=True)
+        self.socket = served.new_socket(is_narrow=True)
         self.socket.setblocking(False)
         self.http2: Any = H2Connection()
         self.http2.initiate_connection()
@@ -91,7 +91,7 @@ class Http2:
                         self.headers[event.stream_id] |= dict(event.headers)
                     elif isinstance(event, events.DataReceived):
                         self.bodies[event.stream_id] += event.data
-            assert condition() or not self.is_closed, "the server has closed the connection"
+            assert condition() or not self.is_closed, "the gateway has closed the connection"
             return condition()
 
         self._world.until(is_met)
@@ -108,13 +108,13 @@ class Http2:
 
 def test_a_slow_reader_gets_all_answers(world: World) -> None:
     """Meanwhile they don't pile up, its next calls wait, and other callers are served."""
-    server = serve(world, LARGE_URL)
-    slow = Http2(world, server)
+    served = serve(world, LARGE_URL)
+    slow = Http2(world, served)
     calls = [slow.begin(MEMBERS) for _ in range(3)]
-    world.until(server.has_full_socket)
-    (connection,) = server.connections.open
+    world.until(served.has_full_socket)
+    (connection,) = served.connections.open
     refused = slow.begin("KV/Put")
-    fast = Http2(world, server)
+    fast = Http2(world, served)
     assert fast.urls(fast.begin(MEMBERS)) == [LARGE_URL]
     assert connection.transport.get_write_buffer_size() < 2 * HTTP_SMALL_BYTES
     assert not world.lines("http_refused")
@@ -124,32 +124,32 @@ def test_a_slow_reader_gets_all_answers(world: World) -> None:
 
 
 def test_a_slow_reader_that_goes_away_leaves_nothing(world: World) -> None:
-    """The server does not read from its socket at that time, but notices it."""
-    server = serve(world, LARGE_URL)
-    server("GET /livez", headers={"Connection": "close"})
-    tasks, slow = asyncio.all_tasks(world.loop), Http2(world, server)
+    """The gateway does not read from its socket at that time, but notices it."""
+    served = serve(world, LARGE_URL)
+    served("GET /livez", headers={"Connection": "close"})
+    tasks, slow = asyncio.all_tasks(world.loop), Http2(world, served)
     slow.begin(MEMBERS)
-    world.until(server.has_full_socket)
+    world.until(served.has_full_socket)
     slow.socket.close()
-    world.until(lambda: not server.connections.open and asyncio.all_tasks(world.loop) <= tasks)
+    world.until(lambda: not served.connections.open and asyncio.all_tasks(world.loop) <= tasks)
 
 
 def test_a_slow_reader_of_json(world: World) -> None:
     """It gets both of its answers."""
-    server = serve(world, LARGE_URL)
+    served = serve(world, LARGE_URL)
     request = b"POST /v3/cluster/member/list HTTP/1.1\r\nHost: localhost\r\n\r\n"
-    slow = server.connect(2 * request, is_narrow=True)
-    world.until(server.has_full_socket)
+    slow = served.connect(2 * request, is_narrow=True)
+    world.until(served.has_full_socket)
     assert [slow.answer()["members"][0]["clientURLs"] for _ in range(2)] == [[LARGE_URL]] * 2
 
 
 def test_bytes_may_arrive_one_by_one(world: World) -> None:
     """The first byte of HTTP/2 is also that of POST."""
-    server = serve(world)
-    caller, call = Http2(world, server), server.connect(b"P")
+    served = serve(world)
+    caller, call = Http2(world, served), served.connect(b"P")
     for byte in caller.http2.data_to_send()[:30]:
         caller.socket.send(bytes([byte]))
-        server("GET /livez")
+        served("GET /livez")
     call.send(b"OST /v3/cluster/member/list HTTP/1.1\r\nHost: localhost\r\n\r\n")
     assert call.answer().status == 200
     caller.until(lambda: caller.http2.remote_settings.max_concurrent_streams < 2**30)
@@ -207,7 +207,7 @@ def test_a_wrong_method_of_http(world: World) -> None:
 
 
 def test_a_caller_that_says_goodbye(world: World) -> None:
-    """The server closes the connection."""
+    """The gateway closes the connection."""
     caller = Http2(world, serve(world))
     caller.urls(caller.begin(MEMBERS))
     caller.http2.close_connection()
@@ -224,12 +224,12 @@ def test_a_caller_that_says_goodbye(world: World) -> None:
 def test_only_an_idle_connection_makes_room(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """One with a running call stays, although it is older."""
     monkeypatch.setattr(connections, "HTTP_CONNECTIONS_MAXIMUM", 2)
-    server = serve(world)
-    busy, idle = Http2(world, server), Http2(world, server)
+    served = serve(world)
+    busy, idle = Http2(world, served), Http2(world, served)
     call = busy.begin(MEMBERS, b"", ends=False)
     for caller in (busy, idle):
         caller.urls(caller.begin(MEMBERS))
-    assert server("GET /livez").status == 200
+    assert served("GET /livez").status == 200
     idle.until(lambda: idle.is_closed)
     busy.send(call, EMPTY)
     assert busy.urls(call)
@@ -251,13 +251,13 @@ def test_a_password_is_not_called_wrong_without_a_cluster(world: World) -> None:
     assert caller.status(call) == (14, "etcdserver: no leader")
 
 
-def test_the_log_says_once_why_the_server_waits(
+def test_the_log_says_once_why_the_gateway_waits(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The server keeps asking the cluster."""
+    """The gateway keeps asking the cluster."""
     monkeypatch.setattr(api, "INTERVAL_S", 0)
-    server, attempts = serve(world), []
-    server.client.before = failing(
+    served, attempts = serve(world), []
+    served.client.before = failing(
         NoAnswer("no answer", "silent"), lambda _: not attempts.append(1)
     )
     world.until(lambda: len(attempts) > 3)
@@ -266,19 +266,19 @@ def test_the_log_says_once_why_the_server_waits(
 
 def test_a_bug_ends_only_its_call(world: World) -> None:
     """Only the log has the exception."""
-    server = serve(world)
-    caller = Http2(world, server)
+    served = serve(world)
+    caller = Http2(world, served)
     caller.urls(caller.begin(MEMBERS))
-    silent = server.client.before
+    silent = served.client.before
 
     async def fail_for_the_key(operation: Any) -> None:
         await failing(KeyError("detail"), lambda each: "unlucky" in repr(each))(operation)
         await silent(operation)
 
-    server.client.before = fail_for_the_key
+    served.client.before = fail_for_the_key
     request, token = framed(pb.PutRequest(key=b"unlucky")), {"token": ADMINISTRATOR_TOKEN}
     status = caller.status(caller.begin("KV/Put", request, headers=token))
-    assert status == (13, "raftudp: a bug. Report it with the server's log")
+    assert status == (13, "raftudp: a bug. Report it with the gateway's log")
     assert "detail" in world.take_failure()
     assert caller.urls(caller.begin(MEMBERS))
 

@@ -151,9 +151,9 @@ def test_calls_beyond_the_limit_wait(world: World, monkeypatch: pytest.MonkeyPat
     """But not the first ones of a connection. If too many wait, further ones are refused.
     Cancelled calls make room.
     """
-    monkeypatch.setattr(call_limits, "ETCD_SERVER_CALLS_MAXIMUM", 10 - call_limits.FEW_CALLS)
+    monkeypatch.setattr(call_limits, "ETCD_GATEWAY_CALLS_MAXIMUM", 10 - call_limits.FEW_CALLS)
     monkeypatch.setattr(call_limits, "ETCD_WAITING_BYTES_MAXIMUM", 2 * call_limits.CALL_BYTES)
-    server, begun = serve(world), []
+    served, begun = serve(world), []
 
     async def hold_puts(operation: object) -> None:
         if isinstance(operation, PlainPut):
@@ -161,8 +161,8 @@ def test_calls_beyond_the_limit_wait(world: World, monkeypatch: pytest.MonkeyPat
             await asyncio.Event().wait()
         raise NoAnswer("no answer", "silent")
 
-    server.client.before = hold_puts
-    crowd, other = Http2(world, server), Http2(world, server)
+    served.client.before = hold_puts
+    crowd, other = Http2(world, served), Http2(world, served)
     puts = [framed(pb.PutRequest(key=b"%d" % number)) for number in range(13)]
     calls = [crowd.begin("KV/Put", put, headers={"token": ADMINISTRATOR_TOKEN}) for put in puts]
     assert crowd.status(calls[12]) == (8, "etcdserver: too many requests")

@@ -46,7 +46,7 @@ def count_requests_and_cache_none(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def settle(world: World) -> None:
-    """Let the servers do their work in the background."""
+    """Let the gateways do their work in the background."""
     for _ in range(3):
         world.skip(1)
         for _ in range(10):  # a task needs some iterations to begin its first request
@@ -56,16 +56,16 @@ def settle(world: World) -> None:
 
 def with_certificates(world: World, anonymous: str | None = None, **settings: Any) -> Served:
     api = etcd_api(EtcdSettings(anonymous, client_cert_auth=True))
-    server = world.gateway(api=api, tls_client_ca_file=Path("ca"), **settings)
+    served = world.gateway(api=api, tls_client_ca_file=Path("ca"), **settings)
     settle(world)
-    return server
+    return served
 
 
-def writable(world: World, server: Served, name: str) -> tuple[bytes, ...] | None:
-    """The prefixes of a certificate, at a server where unknown names get all rights."""
+def writable(world: World, served: Served, name: str) -> tuple[bytes, ...] | None:
+    """The prefixes of a certificate, at a gateway where unknown names get all rights."""
     try:
         found = world.run(
-            server.server.authenticator.identify_by_name(CallerNames(name, ADMINISTRATOR))
+            served.gateway.authenticator.identify_by_name(CallerNames(name, ADMINISTRATOR))
         )
     except HttpError as error:
         if error.status != 401:
@@ -74,10 +74,10 @@ def writable(world: World, server: Served, name: str) -> tuple[bytes, ...] | Non
     return tuple(found.rights.write.prefixes)
 
 
-def rewrite(path: Path, text: str, *servers: Served) -> None:
+def rewrite(path: Path, text: str, *gateways: Served) -> None:
     path.write_text(text)
-    for each in servers:
-        each.server.reload()
+    for each in gateways:
+        each.gateway.reload()
 
 
 def browser(http: Served, headers: dict[str, str] | None = None) -> dict[str, Any]:
@@ -93,23 +93,23 @@ def test_a_certificate_whose_token_is_gone_is_refused(world: World) -> None:
     assert writable(world, first, "app") == (b"a",)
     for name in ("unused", "app"):
         world.store.write(Delete(record_key(name)))
-    for server in (first, with_certificates(world)):
-        found = [writable(world, server, name) for name in ("unused", "app", "other", "")]
+    for served in (first, with_certificates(world)):
+        found = [writable(world, served, name) for name in ("unused", "app", "other", "")]
         assert found == [REFUSED, REFUSED, ALL, ALL]
     world.add_token("app", write=["b"])
     assert writable(world, first, "app") == (b"b",)
 
 
 def test_a_certificate_whose_user_is_gone_is_refused(world: World, users: Path) -> None:
-    """Also after a start without the file. A server that has not got the file yet goes on."""
+    """Also after a start without the file. A gateway that has not got the file yet goes on."""
     earlier = with_certificates(world)
     users.write_text('[users."some one"]\nwrite = ["a"]')
-    server = with_certificates(world, ADMINISTRATOR, users_file=users)
+    served = with_certificates(world, ADMINISTRATOR, users_file=users)
     assert writable(world, earlier, "some one") == ALL
-    rewrite(users, "", server)
-    assert writable(world, server, "some one") == (b"a",)
-    rewrite(users, "[users]", server)
-    for each in (server, with_certificates(world)):
+    rewrite(users, "", served)
+    assert writable(world, served, "some one") == (b"a",)
+    rewrite(users, "[users]", served)
+    for each in (served, with_certificates(world)):
         assert [writable(world, each, name) for name in ("some one", "other")] == [REFUSED, ALL]
 
 
@@ -123,19 +123,19 @@ def test_the_users_of_a_gateway_limit_no_certificate(world: World, users: Path) 
 def test_a_certificate_does_not_get_the_token_that_its_user_hid(world: World, users: Path) -> None:
     """That token may allow more. A new one applies."""
     world.add_token("app", write=[""])
-    server = with_certificates(world, users_file=users)
-    rewrite(users, "[users]", server)
-    for each in (server, with_certificates(world, users_file=users)):
+    served = with_certificates(world, users_file=users)
+    rewrite(users, "[users]", served)
+    for each in (served, with_certificates(world, users_file=users)):
         assert writable(world, each, "app") is REFUSED
     world.add_token("app", write=["b"])
-    assert writable(world, server, "app") == (b"b",)
+    assert writable(world, served, "app") == (b"b",)
 
 
 def test_the_password_of_a_removed_user_is_wrong(world: World, users: Path) -> None:
     """After `authentication is not enabled`, its program would go on with all rights."""
-    server = world.gateway(api=etcd_api(EtcdSettings(ADMINISTRATOR)), users_file=users)
-    rewrite(users, "[users]", server)
-    assert log_in(server) == WRONG
+    served = world.gateway(api=etcd_api(EtcdSettings(ADMINISTRATOR)), users_file=users)
+    rewrite(users, "[users]", served)
+    assert log_in(served) == WRONG
 
 
 def test_a_password_that_a_user_has_lost_is_wrong(world: World, users: Path) -> None:
@@ -146,17 +146,17 @@ def test_a_password_that_a_user_has_lost_is_wrong(world: World, users: Path) -> 
 
     without = '[users.app]\nread = ["a"]'
     users.write_text(without)
-    server = start(ADMINISTRATOR)
-    assert "not enabled" in log_in(server)
-    rewrite(users, APP, server)
-    rewrite(users, without, server)
-    assert log_in(server) == WRONG
+    served = start(ADMINISTRATOR)
+    assert "not enabled" in log_in(served)
+    rewrite(users, APP, served)
+    rewrite(users, without, served)
+    assert log_in(served) == WRONG
     settle(world)
     assert log_in(start(ADMINISTRATOR)) == WRONG
     assert "not enabled" in log_in(start("app"))
 
 
-def test_a_server_warns_if_certificates_get_all_rights(world: World, users: Path) -> None:
+def test_a_gateway_warns_if_certificates_get_all_rights(world: World, users: Path) -> None:
     """With a users file, they don't."""
     with_certificates(world, users_file=users)
     assert not world.lines("certificates_have_all_rights")
@@ -167,22 +167,22 @@ def test_a_server_warns_if_certificates_get_all_rights(world: World, users: Path
 
 @pytest.mark.parametrize("between", ["[users]", APP.replace("password_file", "password")])
 def test_a_login_does_not_return_with_its_password(world: World, users: Path, between: str) -> None:
-    """At no server, and neither does a cookie. A new login works at all."""
-    servers = [serve(world, users_file=users) for _ in range(2)]
+    """At no gateway, and neither does a cookie. A new login works at all."""
+    gateways = [serve(world, users_file=users) for _ in range(2)]
     http = world.gateway(users_file=users)
     for _ in range(2):
-        login, cookie = log_in(servers[0]), browser(http, basic("app:hunter2"))
-        assert {error_of_put(each, login) for each in servers} == {None}
-        rewrite(users, between, *servers, http)
-        rewrite(users, APP, *servers, http)
+        login, cookie = log_in(gateways[0]), browser(http, basic("app:hunter2"))
+        assert {error_of_put(each, login) for each in gateways} == {None}
+        rewrite(users, between, *gateways, http)
+        rewrite(users, APP, *gateways, http)
         settle(world)
-        servers.append(serve(world, users_file=users))
-        assert {error_of_put(each, login) for each in servers} == {INVALID}
+        gateways.append(serve(world, users_file=users))
+        assert {error_of_put(each, login) for each in gateways} == {INVALID}
         assert http("GET /v1/session", b"", cookie).status == 401
 
 
-def test_a_user_that_was_removed_while_no_server_ran(world: World, users: Path) -> None:
-    """The next server ends its login. A gateway with another file does not."""
+def test_a_user_that_was_removed_while_no_gateway_ran(world: World, users: Path) -> None:
+    """The next gateway ends its login. A gateway with another file does not."""
     first = serve(world, users_file=users)
     login = log_in(first)
     for start, error in ((World.gateway, None), (serve, INVALID)):
@@ -197,8 +197,10 @@ def test_a_user_that_was_removed_while_no_server_ran(world: World, users: Path) 
         assert error_of_put(first, login) == error
 
 
-def test_a_late_server_does_not_end_the_logins_of_a_new_password(world: World, users: Path) -> None:
-    """Servers get a changed file at different times."""
+def test_a_late_gateway_does_not_end_the_logins_of_a_new_password(
+    world: World, users: Path
+) -> None:
+    """Gateways get a changed file at different times."""
     copy, changed = users.with_name("copy"), APP.replace("password_file", "password")
     copy.write_text(APP)
     early, late = serve(world, users_file=users), serve(world, users_file=copy)
@@ -213,30 +215,30 @@ def test_a_late_server_does_not_end_the_logins_of_a_new_password(world: World, u
 
 def test_logins_begin_and_end_without_a_cluster(world: World, users: Path) -> None:
     """The cluster learns of it later."""
-    server = serve(world, users_file=users)
-    server.client.before = SILENT
-    old = log_in(server)
-    rewrite(users, "[users]", server)
-    rewrite(users, APP, server)
-    new = log_in(server)
-    assert error_of_put(server, old) == INVALID
-    server.client.before = no_fault
+    served = serve(world, users_file=users)
+    served.client.before = SILENT
+    old = log_in(served)
+    rewrite(users, "[users]", served)
+    rewrite(users, APP, served)
+    new = log_in(served)
+    assert error_of_put(served, old) == INVALID
+    served.client.before = no_fault
     settle(world)
     later = serve(world, users_file=users)
     assert (error_of_put(later, old), error_of_put(later, new)) == (INVALID, None)
 
 
-def test_running_servers_write_back_what_the_cluster_has_lost(world: World, users: Path) -> None:
+def test_running_gateways_write_back_what_the_cluster_has_lost(world: World, users: Path) -> None:
     """As after a recovery or a total loss."""
     world.add_token("limited", write=["a"])
-    servers = with_certificates(world), serve(world, users_file=users)
-    login = log_in(servers[1])
-    rewrite(users, "[users]", *servers)
+    gateways = with_certificates(world), serve(world, users_file=users)
+    login = log_in(gateways[1])
+    rewrite(users, "[users]", *gateways)
     settle(world)
     world.store.write(DeletePrefix(SYSTEM_PREFIX))
     world.store.recover()
-    for each in servers:
-        each.server.cluster = world.store.cluster
+    for each in gateways:
+        each.gateway.cluster = world.store.cluster
     settle(world)
     rewrite(users, APP)
     assert writable(world, with_certificates(world), "limited") is REFUSED

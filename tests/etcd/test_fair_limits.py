@@ -15,7 +15,7 @@ from raftudp.store.commands import Put
 from raftudp.store.keys.commands import PlainPut
 from tests.etcd import raw_http2 as raw
 from tests.etcd.raw_http2 import CREATE, WATCH, RawClient, message
-from tests.etcd.test_large_answers import ALL, Server
+from tests.etcd.test_large_answers import ALL, Gateway
 from tests.etcd.test_locks import begin
 from tests.gateway.memory_store import Pause
 from tests.gateway.world import Served, World
@@ -24,18 +24,18 @@ KEY = {"key": b"k000"}
 CANCEL = message(pb.WatchRequest(cancel_request={"watch_id": 0}))
 
 
-def with_window(world: World, server: Served, size_bytes: int) -> RawClient:
-    client = RawClient(world, server)
+def with_window(world: World, served: Served, size_bytes: int) -> RawClient:
+    client = RawClient(world, served)
     client.change(raw.INITIAL_WINDOW, size_bytes)
     client.grant(0, 1_024 * MIB)
     return client
 
 
-def unsent_bytes(server: Served) -> int:
-    """What waits in all streams, when the server has done what it can."""
+def unsent_bytes(served: Served) -> int:
+    """What waits in all streams, when the gateway has done what it can."""
     for _ in range(100):
-        server.read_what_has_arrived()
-    sockets = [each._http2 for each in server.connections.open if each._http2]
+        served.read_what_has_arrived()
+    sockets = [each._http2 for each in served.connections.open if each._http2]
     return sum(stream.unsent_bytes for each in sockets for stream in each.calls)
 
 
@@ -52,40 +52,40 @@ def test_small_answers_count(
     world: World, monkeypatch: pytest.MonkeyPatch, call: str, fields: Any
 ) -> None:
     """Those that wait hold no slots. A reader gets its answers meanwhile, the others later."""
-    monkeypatch.setattr(call_limits, "ETCD_SERVER_CALLS_MAXIMUM", 4)
-    server = Server(world, 2 * MIB, [60_000]).served
+    monkeypatch.setattr(call_limits, "ETCD_GATEWAY_CALLS_MAXIMUM", 4)
+    served = Gateway(world, 2 * MIB, [60_000]).served
     world.store.write(Put(b"n/1", bytes(60_000)))
-    stalled = [with_window(world, server, 0) for _ in range(2)]
+    stalled = [with_window(world, served, 0) for _ in range(2)]
     for client in stalled:
         streams = [begin(client, call, **fields) for _ in range(25)]
-    assert unsent_bytes(server) < MIB
-    reader = with_window(world, server, MIB)
+    assert unsent_bytes(served) < MIB
+    reader = with_window(world, served, MIB)
     assert streams == [begin(reader, call, **fields) for _ in streams]
     for client in (reader, *stalled):
         client.change(raw.INITIAL_WINDOW, MIB)
         assert all(len(client.response(stream).body) > 60_000 for stream in streams)
-    world.until(lambda: not server.connections.api.shared.small_answer_memory.used)
+    world.until(lambda: not served.connections.api.shared.small_answer_memory.used)
 
 
 def test_several_stalled_connections_leave_room_for_large_answers(world: World) -> None:
     """Their calls all end together, so they don't take the memory again and again."""
-    server = Server(world, 2 * MIB, [100 * KIB])
+    served = Gateway(world, 2 * MIB, [100 * KIB])
     for _ in range(3):
-        client = with_window(world, server.served, 0)
+        client = with_window(world, served.served, 0)
         streams = [begin(client, "Range", **KEY) for _ in range(12)]
-    assert unsent_bytes(server.served) < 2 * MIB - 100 * KIB
-    assert server.range()().count == 1
+    assert unsent_bytes(served.served) < 2 * MIB - 100 * KIB
+    assert served.range()().count == 1
     world.skip(HTTP_TRANSFER_TIMEOUT_S + 5)
     assert all(client.response(stream).reset == raw.Error.CANCEL for stream in streams)
     assert "read nothing" in world.lines("http_refused")[0]["error"]
 
 
 def test_unread_answers_count_as_open_calls(
-    world: World, server: Served, client: RawClient, monkeypatch: pytest.MonkeyPatch
+    world: World, served: Served, client: RawClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """However small they are. Only a connection with many is refused."""
     monkeypatch.setattr(call_limits, "ETCD_OPEN_CALLS_MAXIMUM", 40)
-    stalled = with_window(world, server, 0)
+    stalled = with_window(world, served, 0)
     streams = [stalled.begin() for _ in range(41)]
     assert stalled.response(streams[-1]).status == 8
     assert client.works()
@@ -93,14 +93,14 @@ def test_unread_answers_count_as_open_calls(
 
 def test_which_calls_need_a_slot(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Watches don't use up the first calls of a connection. JSON in HTTP/2 counts as gRPC does."""
-    monkeypatch.setattr(call_limits, "ETCD_SERVER_CALLS_MAXIMUM", 0)
+    monkeypatch.setattr(call_limits, "ETCD_GATEWAY_CALLS_MAXIMUM", 0)
     monkeypatch.setattr(call_limits, "ETCD_WAITING_BYTES_MAXIMUM", 0)
     monkeypatch.setattr(call_limits, "FEW_CALLS", 1)
-    client = RawClient(world, server := raw.serve(world))
+    client = RawClient(world, served := raw.serve(world))
     watch = client.begin(WATCH, CREATE)
     client.until(lambda: client.responses[watch].body)
     assert client.works()
-    server.client.before = Pause(lambda operation: isinstance(operation, PlainPut))
+    served.client.before = Pause(lambda operation: isinstance(operation, PlainPut))
     client.begin(raw.PUT, raw.put(b"b"))
     response = client.call(raw.json_fields("POST /v3/kv/range"), b'{"key": "YQ=="}')
     assert response.headers[":status"] == "429"
@@ -113,8 +113,8 @@ def test_unread_events_count(
 ) -> None:
     """Others get theirs. The slow caller misses none, or loses its stream in the end."""
     monkeypatch.setattr(shared_state, "ETCD_EVENT_BYTES_MINIMUM", 0)
-    server = Server(world, MIB, []).served
-    slow, reader = with_window(world, server, 100), with_window(world, server, MIB)
+    served = Gateway(world, MIB, []).served
+    slow, reader = with_window(world, served, 100), with_window(world, served, MIB)
     names, streams = [b"%d" % number for number in range(12)], range(1, 24, 2)
     for name, stream in zip(names, streams, strict=True):
         key = name + b"/1"
@@ -124,7 +124,7 @@ def test_unread_events_count(
             client.until(lambda one=client.responses[stream]: call != "Watch" or one.body)
         world.store.write(Put(key, bytes(100_000)))
         reader.until(lambda one=reader.responses[stream]: len(one.body) > 100_000)
-    assert unsent_bytes(server) < 500_000
+    assert unsent_bytes(served) < 500_000
     if reads_later:
         slow.change(raw.INITIAL_WINDOW, MIB)
         slow.until(lambda: all(len(slow.responses[one].body) > 100_000 for one in streams))
@@ -132,7 +132,7 @@ def test_unread_events_count(
         world.skip(3 * HTTP_TRANSFER_TIMEOUT_S)
         slow.until(lambda: raw.Error.INTERNAL in [one.reset for one in slow.responses.values()])
         slow.socket.close()
-    world.until(lambda: not server.connections.api.shared.unsent_events.tally.by_reading)
+    world.until(lambda: not served.connections.api.shared.unsent_events.tally.by_reading)
 
 
 @pytest.mark.parametrize("body", [b"", CREATE + CANCEL])
@@ -145,7 +145,7 @@ def test_a_half_closed_stream_without_watches_ends(client: RawClient, body: byte
     )
 
 
-def test_a_half_closed_stream_ends_when_the_server_cancels_its_watch(client: RawClient) -> None:
+def test_a_half_closed_stream_ends_when_the_gateway_cancels_its_watch(client: RawClient) -> None:
     """Here because of a compaction."""
     for _ in range(3):
         (put,) = client.call(raw.PUT, raw.put(b"a")).messages(pb.PutResponse)
@@ -156,9 +156,9 @@ def test_a_half_closed_stream_ends_when_the_server_cancels_its_watch(client: Raw
     assert response.status == 0 and response.messages(pb.WatchResponse)[-1].compact_revision
 
 
-def test_a_half_closed_stream_with_a_watch_goes_on(world: World, server: Served) -> None:
+def test_a_half_closed_stream_with_a_watch_goes_on(world: World, served: Served) -> None:
     """Also if its caller reads nothing for a long time."""
-    client = with_window(world, server, 100)
+    client = with_window(world, served, 100)
     response = client.responses[client.begin(WATCH, CREATE + CREATE + CANCEL)]
     client.until(lambda: response.body)
     world.store.write(Put(b"a", bytes(1_000)))
@@ -198,22 +198,22 @@ def test_watches_in_http_1_cannot_have_all_connections(
 ) -> None:
     """Each takes one."""
     monkeypatch.setattr(stream_limits, "HTTP_CONNECTIONS_MAXIMUM", 4)
-    server, headers = raw.serve(world), {"Authorization": raw.ADMINISTRATOR_TOKEN}
+    served, headers = raw.serve(world), {"Authorization": raw.ADMINISTRATOR_TOKEN}
     for status in (200, 200, 200, 429):
-        call = server.begin("POST /v3/watch", {"create_request": {"key": "YQ=="}}, headers)
+        call = served.begin("POST /v3/watch", {"create_request": {"key": "YQ=="}}, headers)
         call.until(lambda call=call: call.answers and call.answers[0].status)
         assert call.answers[0].status == status
-    assert server("POST /v3/lease/keepalive", {"ID": "1"}, headers).status == 200
+    assert served("POST /v3/lease/keepalive", {"ID": "1"}, headers).status == 200
 
 
 @pytest.mark.parametrize("name", ["lock waits", "starting watches", "waiting calls"])
-def test_one_token_cannot_use_up_a_quota(world: World, server: Served, name: str) -> None:
-    """In both servers."""
-    gateway = world.gateway().gateway
+def test_one_token_cannot_use_up_a_quota(world: World, served: Served, name: str) -> None:
+    """In both gateways."""
+    http = world.gateway().shared
     quota, amount = {
-        "lock waits": (gateway.lock_quota, 16),
-        "starting watches": (gateway.watches._contents, MIB),
-        "waiting calls": (server.connections.api.limits._waiting, MIB),
+        "lock waits": (http.lock_quota, 16),
+        "starting watches": (http.watches._contents, MIB),
+        "waiting calls": (served.connections.api.limits._waiting, MIB),
     }[name]
     with pytest.raises(HttpError, match="the token 'app' has reached"):
         [quota.take(amount, "app") for _ in range(1_000)]
@@ -223,7 +223,7 @@ def test_one_token_cannot_use_up_a_quota(world: World, server: Served, name: str
 def test_one_token_gets_nearly_all_that_is_shared(world: World) -> None:
     """Many installations have only one."""
     for quota, amount, count in (
-        (world.gateway().gateway.watches._contents, MIB, 64),
+        (world.gateway().shared.watches._contents, MIB, 64),
         (stream_limits.StreamLimits()._open, 1, 4_096),
         (stream_limits.StreamLimits()._connections, 1, 7_680),
     ):

@@ -105,10 +105,10 @@ def test_invalid_headers(peer: RawClient, changes: dict[str, str | None]) -> Non
 @pytest.mark.parametrize("timeout", ["0S", "1n", "1000u", "5m"])
 @pytest.mark.parametrize("phase", ["request", "cluster", "watch"])
 def test_a_call_ends_at_its_deadline(
-    server: Served, client: RawClient, timeout: str, phase: str
+    served: Served, client: RawClient, timeout: str, phase: str
 ) -> None:
     """Whatever it waits for."""
-    server.client.before = Pause(lambda operation: "held" in repr(operation))
+    served.client.before = Pause(lambda operation: "held" in repr(operation))
     name, body = {
         "request": ("KV/Put", put(b"a")[:6]),
         "cluster": ("KV/Put", put(b"held")),
@@ -165,7 +165,7 @@ def test_each_message_of_a_stream_is_compressed_by_itself(client: RawClient) -> 
     ],
 )
 def test_invalid_compression(peer: RawClient, encoding: str | None, body: bytes, code: int) -> None:
-    """The answer to an unknown encoding names those that the server has."""
+    """The answer to an unknown encoding names those that the gateway has."""
     response = peer.call(grpc_fields("KV/Put", {"grpc-encoding": encoding}), body)
     assert response.status == code and peer.world.store.value(b"a") is None
     assert code != 12 or "gzip" in response.headers["grpc-accept-encoding"].split(",")
@@ -185,7 +185,7 @@ def test_a_compression_bomb(client: RawClient, name: str) -> None:
 
 
 def test_a_message_beyond_the_limit_is_refused_by_its_prefix(client: RawClient) -> None:
-    """The server then asks the client to stop sending (RFC 9113, 8.1)."""
+    """The gateway then asks the client to stop sending (RFC 9113, 8.1)."""
     response = client.response(client.begin(PUT, b"\0\xff\xff\xff\xff", ends=False))
     client.until(lambda: response.reset is not None)
     assert (response.status, response.reset) == (8, Error.NONE)
@@ -238,10 +238,10 @@ def test_a_cancelled_call_leaves_no_task(
     "request_line", ["GET /version", "GET /health", "GET /livez?a=b", "GET /v3/kv/put", "GET /a"]
 )
 def test_other_paths_answer_as_with_http_1(
-    server: Served, client: RawClient, request_line: str
+    served: Served, client: RawClient, request_line: str
 ) -> None:
     """Also with an error."""
-    response, wanted = client.call(json_fields(request_line), b""), server(request_line)
+    response, wanted = client.call(json_fields(request_line), b""), served(request_line)
     assert (int(response.headers[":status"]), response.body) == (wanted.status, wanted.body)
     assert response.headers["content-type"] == wanted.headers["content-type"]
     assert int(response.headers.get("content-length", len(wanted.body))) == len(wanted.body)
@@ -272,7 +272,7 @@ def test_a_large_request_in_json(world: World, client: RawClient) -> None:
 
 @pytest.mark.parametrize("is_sent", [True, False])
 def test_an_early_error_in_json_waits_for_the_body(client: RawClient, is_sent: bool) -> None:
-    """curl shows no answer that is followed by a reset. The server does not wait for long."""
+    """curl shows no answer that is followed by a reset. The gateway does not wait for long."""
     fields = json_fields("POST /v3/kv/put", {"authorization": "wrong", "content-length": "200000"})
     stream = client.begin(fields, bytes(200_000 if is_sent else 1), ends=is_sent)
     assert client.works()

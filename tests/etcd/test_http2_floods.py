@@ -1,4 +1,4 @@
-"""Frames that cost the server work and serve no call (RFC 9113, 10.5), and their ordinary use."""
+"""Frames that cost the gateway work and serve no call (RFC 9113, 10.5), and their ordinary use."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ from tests.gateway.world import Served, World
 
 pytestmark = pytest.mark.thorough
 FLOOD = 5_000
-"""The server must have refused a flood after so many rounds."""
+"""The gateway must have refused a flood after so many rounds."""
 A_PING = frame(PING, 0, 0, bytes(8))
 SHORT = b"\x83\x86\x84"
 """The shortest valid headers."""
@@ -59,7 +59,7 @@ def opening(stream: int) -> bytes:
 FLOODS: dict[str, tuple[bytes, Callable[[int], bytes]]] = {
     "resets": (b"", lambda stream: opening(stream) + reset(stream)),
     "resets of a closed stream": (opening(1), lambda _: reset(1)),
-    "resets by the server": (b"", lambda stream: opening(stream) + window_update(stream, 0)),
+    "resets by the gateway": (b"", lambda stream: opening(stream) + window_update(stream, 0)),
     "malformed requests": (
         b"",
         lambda stream: frame(HEADERS, END_HEADERS | END_STREAM, stream, b"\x83"),
@@ -83,14 +83,14 @@ FLOODS: dict[str, tuple[bytes, Callable[[int], bytes]]] = {
 
 @pytest.mark.parametrize("name", FLOODS)
 def test_a_flood_ends_its_connection(
-    world: World, server: Served, client: RawClient, name: str
+    world: World, served: Served, client: RawClient, name: str
 ) -> None:
     """The client learns why, and other clients are served."""
     start, each = FLOODS[name]
     client.send(start, *map(each, range(1, 2 * FLOOD, 2)))
-    is_wrong_anyway = name in ("resets by the server", "acknowledgements")
+    is_wrong_anyway = name in ("resets by the gateway", "acknowledgements")
     assert client.error() in (Error.ENHANCE_YOUR_CALM, *[Error.PROTOCOL] * is_wrong_anyway)
-    assert RawClient(world, server).works()
+    assert RawClient(world, served).works()
 
 
 def answered(client: RawClient, count: int) -> range:

@@ -66,7 +66,7 @@ OPEN = headers(1)
 BODY = frame(DATA, END_STREAM, 1, READ)
 UNFINISHED = frame(HEADERS, 0, 1, BLOCK)
 HALF_CLOSED = request(1, WATCH, CREATE)
-"""The client has ended stream 1, and the server never does."""
+"""The client has ended stream 1, and the gateway never does."""
 UNKNOWN = 0xEE
 RESERVED_BIT = 2**31
 
@@ -223,7 +223,7 @@ CONNECTION_ERRORS = {
     ("code", "name"), [(code, name) for code, cases in CONNECTION_ERRORS.items() for name in cases]
 )
 def test_errors_of_the_connection(peer: RawClient, code: Error, name: str) -> None:
-    """The server names the error, and closes the connection."""
+    """The gateway names the error, and closes the connection."""
     peer.send(CONNECTION_ERRORS[code][name])
     assert peer.error() == code
 
@@ -251,7 +251,7 @@ STREAM_ERRORS = {
 
 @pytest.mark.parametrize("name", STREAM_ERRORS)
 def test_errors_of_a_stream(peer: RawClient, name: str) -> None:
-    """The server ends the stream, or the whole connection (5.4)."""
+    """The gateway ends the stream, or the whole connection (5.4)."""
     frames, codes = STREAM_ERRORS[name]
     peer.send(frames)
     peer.until(lambda: peer.goaways or peer.responses[1].reset is not None)
@@ -332,14 +332,14 @@ def test_a_malformed_request_is_not_executed(peer: RawClient, name: str) -> None
     ],
     ids=["text", "PING", "HEADERS", "acknowledgement"],
 )
-def test_an_invalid_preface(world: World, server: Served, start: bytes) -> None:
+def test_an_invalid_preface(world: World, served: Served, start: bytes) -> None:
     """3.4: the connection ends, and GOAWAY may be left out."""
-    assert RawClient(world, server, start).error() in (Error.PROTOCOL, None)
+    assert RawClient(world, served, start).error() in (Error.PROTOCOL, None)
 
 
-def test_frames_may_be_cut_at_every_byte(world: World, server: Served) -> None:
-    """The server reads each byte by itself."""
-    client = RawClient(world, server, b"")
+def test_frames_may_be_cut_at_every_byte(world: World, served: Served) -> None:
+    """The gateway reads each byte by itself."""
+    client = RawClient(world, served, b"")
     start = PREFACE + settings((MAX_STREAMS, 1)) + frame(PING, 0, 0, b"12345678")
     frames = VALID["6.10 a block in parts"].removesuffix(BODY)
     frames += frame(DATA, END_STREAM | PADDED, 1, b"\2" + READ + bytes(2))
@@ -379,7 +379,7 @@ def test_late_frames_on_closed_streams(client: RawClient) -> None:
 
 
 def test_a_stream_is_not_used_twice(world: World, client: RawClient) -> None:
-    """5.1.1: the server ignores the second request, or ends the connection."""
+    """5.1.1: the gateway ignores the second request, or ends the connection."""
     assert client.call().status == 0
     client.send(put_with(), request(3))
     client.until(lambda: client.goaways or client.responses[3].has_ended)
@@ -419,12 +419,12 @@ def test_headers_beyond_the_limit(world: World, client: RawClient, extra: bytes)
     assert client.responses[1].status != 0 and world.store.value(b"malformed") is None
 
 
-def test_more_streams_than_allowed_before_the_settings(world: World, server: Served) -> None:
+def test_more_streams_than_allowed_before_the_settings(world: World, served: Served) -> None:
     """5.1.2 and 8.7: each is answered, or refused and not executed. The connection goes on."""
     streams = range(1, 2 * 1_100, 2)
     start = [PREFACE, settings(), *(headers(one, PUT) for one in streams)]
     start += [frame(DATA, END_STREAM, one, put(b"%d" % one)) for one in streams]
-    client = RawClient(world, server, b"".join(start))
+    client = RawClient(world, served, b"".join(start))
     for stream in streams:
         response, is_stored = client.response(stream), world.store.value(b"%d" % stream) == b""
         assert response.status == 0 if is_stored else response.reset == Error.REFUSED_STREAM
@@ -450,10 +450,10 @@ def test_the_last_stream_of_a_connection(client: RawClient) -> None:
 
 
 def test_running_calls_are_answered_after_the_client_says_goaway(
-    server: Served, client: RawClient
+    served: Served, client: RawClient
 ) -> None:
     """6.8: a client would repeat them otherwise, and its puts would run twice."""
-    pause = server.client.after = Pause(lambda operation: "counted" in repr(operation))
+    pause = served.client.after = Pause(lambda operation: "counted" in repr(operation))
     streams = [client.begin(PUT, put(b"counted")) for _ in range(20)]
     unfinished = client.begin(PUT, put(b"counted")[:7], ends=False)
     client.until(lambda: pause.is_reached)
@@ -462,12 +462,12 @@ def test_running_calls_are_answered_after_the_client_says_goaway(
     pause.resume()
     client.send_data(unfinished, put(b"counted")[7:])
     assert [client.response(one).status for one in (*streams, unfinished)] == [0] * 21
-    stored = RawClient(client.world, server).call(body=message(pb.RangeRequest(key=b"counted")))
+    stored = RawClient(client.world, served).call(body=message(pb.RangeRequest(key=b"counted")))
     assert stored.messages(pb.RangeResponse)[0].kvs[0].version == 21
 
 
 def test_goaway_in_one_packet_with_its_calls(client: RawClient) -> None:
-    """They have not begun when the server reads it. It may have any text at its end."""
+    """They have not begun when the gateway reads it. It may have any text at its end."""
     client.send(request(1), request(3), frame(GOAWAY, 0, 0, bytes(8) + b"\xffbye"))
     assert [client.response(stream).status for stream in (1, 3)] == [0, 0]
 
@@ -480,14 +480,14 @@ def test_an_error_names_the_last_stream(client: RawClient) -> None:
     assert client.error() == Error.PROTOCOL and client.goaways[-1][0] >= 7
 
 
-def test_a_server_that_stops_answers_its_running_calls(
-    world: World, server: Served, client: RawClient
+def test_a_gateway_that_stops_answers_its_running_calls(
+    world: World, served: Served, client: RawClient
 ) -> None:
     """6.8: a call that crosses GOAWAY is answered, or the client learns that it may repeat it."""
-    pause = server.client.after = Pause(lambda operation: "running" in repr(operation))
-    idle, running = RawClient(world, server), client.begin(PUT, put(b"running"))
+    pause = served.client.after = Pause(lambda operation: "running" in repr(operation))
+    idle, running = RawClient(world, served), client.begin(PUT, put(b"running"))
     client.until(lambda: pause.is_reached)
-    stopping = world.loop.create_task(server.connections.close(600))
+    stopping = world.loop.create_task(served.connections.close(600))
     assert idle.error() == Error.NONE
     client.until(lambda: client.goaways)
     crossing = client.responses[client.begin(PUT, put(b"crossing"))]

@@ -45,7 +45,7 @@ def stored(world: World) -> None:
 
 
 def stops_at(client: RawClient, stream: int, count: int) -> bool:
-    """Whether the server sends so many bytes, and no more while it answers another call."""
+    """Whether the gateway sends so many bytes, and no more while it answers another call."""
     response = client.responses[stream]
     client.until(lambda: len(response.body) >= count)
     assert client.call(grpc_fields("KV/Missing")).status == 12
@@ -162,7 +162,7 @@ def test_json_keeps_to_the_windows(client: RawClient) -> None:
 
 
 def test_requests_larger_than_the_windows(world: World, client: RawClient) -> None:
-    """The server opens them as it reads."""
+    """The gateway opens them as it reads."""
     for number in range(6):
         value = bytes([number]) * MIB
         assert client.call(PUT, put(b"a", value)).status == 0 and world.store.value(b"a") == value
@@ -194,11 +194,11 @@ def test_bytes_that_nobody_reads_are_given_back(client: RawClient, kind: str) ->
     assert client.works()
 
 
-def test_a_client_that_ignores_the_window(server: Served, client: RawClient) -> None:
-    """6.9.1: the server does not collect the bytes of a call that is not reading."""
-    server.client.before = Pause(lambda operation: "held" in repr(operation))
+def test_a_client_that_ignores_the_window(served: Served, client: RawClient) -> None:
+    """6.9.1: the gateway does not collect the bytes of a call that is not reading."""
+    served.client.before = Pause(lambda operation: "held" in repr(operation))
     client.send(headers(1, PUT), frame(DATA, 0, 1, put(b"held")))
-    client.until(lambda: server.client.before.is_reached)
+    client.until(lambda: served.client.before.is_reached)
     client.send(frame(DATA, 0, 1, READ * (FRAME_BYTES // len(READ))) * 400)
     client.until(lambda: client.goaways or client.responses[1].has_ended)
     assert Error.FLOW_CONTROL in (client.responses[1].reset, *(code for _, code in client.goaways))

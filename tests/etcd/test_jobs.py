@@ -60,11 +60,11 @@ def names(monkeypatch: pytest.MonkeyPatch) -> None:
         ("http://one.test:99999", []),
     ],
 )
-def test_the_list_has_all_servers_unless_the_caller_uses_a_proxy(
-    world: World, server: Served, used: str, others: list[str]
+def test_the_list_has_all_gateways_unless_the_caller_uses_a_proxy(
+    world: World, served: Served, used: str, others: list[str]
 ) -> None:
     """It never has another scheme, or a loopback address of another machine."""
-    urls = server.connections.api.shared.member_urls
+    urls = served.connections.api.shared.member_urls
     urls._announced = [
         Announcement(ONE, "10.0.0.1", 2379, "here", ""),
         Announcement(LOCAL, "127.0.0.1", 2380, "here", ""),
@@ -87,10 +87,10 @@ def test_the_list_has_all_servers_unless_the_caller_uses_a_proxy(
         (["localhost", "service.test", "10.0.0.2"], None),
     ],
 )
-def test_a_server_announces_only_what_its_certificate_names(
+def test_a_gateway_announces_only_what_its_certificate_names(
     tmp_path: Path, certified: list[str], host: str | None
 ) -> None:
-    """Callers could use no other address. A name that the servers share is the last choice."""
+    """Callers could use no other address. A name that the gateways share is the last choice."""
     key, now, nobody = Ed25519PrivateKey.generate(), datetime(2030, 1, 1, tzinfo=UTC), x509.Name([])
     alternatives = x509.SubjectAlternativeName(
         x509.IPAddress(ip_address(one)) if one[0].isdigit() else x509.DNSName(one)
@@ -102,7 +102,7 @@ def test_a_server_announces_only_what_its_certificate_names(
     assert certified_host(tmp_path / "certificate", "10.0.0.1") == host
 
 
-def test_a_server_on_all_addresses_announces_the_one_that_reaches_the_replicas() -> None:
+def test_a_gateway_on_all_addresses_announces_the_one_that_reaches_the_replicas() -> None:
     """Otherwise it is the one on which it listens."""
     assert own_ip("0.0.0.0", ["unknown.test:6000", "127.0.0.1:6000"]) == "127.0.0.1"
     assert own_ip("0.0.0.0", []) is None
@@ -123,9 +123,9 @@ def test_a_hash_depends_on_the_keys_and_not_on_the_pages() -> None:
     assert whole != hash_of({b"a": b"1", b"bc": b"2"})
 
 
-def test_callers_share_a_hash(world: World, server: Served) -> None:
+def test_callers_share_a_hash(world: World, served: Served) -> None:
     """The store is read once for them all, and again after a change."""
-    hashes, reads = server.connections.api.shared.key_hashes, []
+    hashes, reads = served.connections.api.shared.key_hashes, []
 
     async def record(operation: Any) -> None:
         if operation.fetch.end:
@@ -134,16 +134,16 @@ def test_callers_share_a_hash(world: World, server: Served) -> None:
     async def many() -> set[int]:
         return {one.value for one, _ in await asyncio.gather(*(hashes.at(0) for _ in range(20)))}
 
-    server.client.before = lambda one: record(one) if hasattr(one, "fetch") else asyncio.sleep(0)
-    world.run(server.client.keys.enable())
+    served.client.before = lambda one: record(one) if hasattr(one, "fetch") else asyncio.sleep(0)
+    world.run(served.client.keys.enable())
     (before,) = world.run(many())
     world.store.write(Put(b"a", b"1"))
     (after,) = world.run(many())
     assert before != after and len(reads) == 2
 
 
-def test_health_follows_readiness_without_a_token(server: Served, client: RawClient) -> None:
-    """A stream gets each change, and ends when the server stops."""
+def test_health_follows_readiness_without_a_token(served: Served, client: RawClient) -> None:
+    """A stream gets each change, and ends when the gateway stops."""
 
     def begin(name: str, service: str = "") -> int:
         fields = grpc_fields("", {":path": f"/grpc.health.v1.Health/{name}", "token": None})
@@ -158,11 +158,11 @@ def test_health_follows_readiness_without_a_token(server: Served, client: RawCli
     assert statuses(begin("Check"), 1) == statuses(watch, 1) == [known.NOT_SERVING]
     assert client.response(begin("Check", "other")).status == 5
     assert statuses(begin("Watch", "other"), 1) == [known.SERVICE_UNKNOWN]
-    server.client.status = partial(AsyncClient.status, server.client)
+    served.client.status = partial(AsyncClient.status, served.client)
     client.world.skip(1)
     assert statuses(watch, 2) == [known.NOT_SERVING, known.SERVING]
     assert statuses(begin("Check"), 1) == [known.SERVING]
     (listed,) = client.response(begin("List")).messages(pb.HealthListResponse)
     assert [(one.key, one.value.status) for one in listed.statuses] == [("", known.SERVING)]
-    server.server.stopping.set()
+    served.gateway.stopping.set()
     assert client.response(watch).status == 14

@@ -107,7 +107,7 @@ def test_an_invalid_message_ends_an_open_stream(world: World, rest: bytes) -> No
 )
 @pytest.mark.parametrize("path", ["kv/put", "watch"])
 def test_grpc_timeout(world: World, path: str, timeout: str, status: int, code: int) -> None:
-    """etcd's gateway takes it too."""
+    """etcd takes it too."""
     http = serve(world)
     http.client.before = lambda _: asyncio.Event().wait()
     body = {"create_request": {"key": "YQ=="}} if path == "watch" else {"key": "YQ=="}

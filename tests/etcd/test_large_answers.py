@@ -1,4 +1,6 @@
-"""Large answers: their bytes, and how they share a server's memory. The store is a real replica."""
+"""Large answers: their bytes, and how they share a gateway's memory. The store is a real
+replica.
+"""
 
 from __future__ import annotations
 
@@ -97,8 +99,8 @@ def test_ranges_that_arrive_while_an_equal_one_runs_share_the_next_request() -> 
     assert asyncio.run(main()) == [1, 3, 3, 2]
 
 
-class Server:
-    """A server with little memory for answers. Its store has values of these sizes."""
+class Gateway:
+    """A gateway with little memory for answers. Its store has values of these sizes."""
 
     def __init__(self, world: World, maximum: int, sizes: list[int]) -> None:
         self._world = world
@@ -135,57 +137,57 @@ def keys_of(items: Any) -> list[bytes]:
 
 def test_a_crowd_of_slow_readers_waits_in_order(world: World) -> None:
     """All of them get their keys. Small answers never wait."""
-    server, results = Server(world, 2 * MIB, [100 * KIB] * 8), []
+    served, results = Gateway(world, 2 * MIB, [100 * KIB] * 8), []
     for count in range(1, 7):
-        results.append(server.range())
-        world.until(lambda n=count: server.memory.used // (800 * KIB) == min(n, 2))
-        world.until(lambda n=count: server.memory.waiting_count == max(n - 2, 0))
-    assert keys_of(server.range(keys_only=True)().kvs) == server.keys
+        results.append(served.range())
+        world.until(lambda n=count: served.memory.used // (800 * KIB) == min(n, 2))
+        world.until(lambda n=count: served.memory.waiting_count == max(n - 2, 0))
+    assert keys_of(served.range(keys_only=True)().kvs) == served.keys
     for result in results:
-        assert keys_of(result().kvs) == server.keys
-    world.until(lambda: not server.memory.used)
+        assert keys_of(result().kvs) == served.keys
+    world.until(lambda: not served.memory.used)
 
 
 def test_a_caller_that_never_reads_blocks_nobody_for_ever(world: World) -> None:
     """It loses its call."""
-    server = Server(world, MIB, [100 * KIB] * 8)
-    server.range()
-    world.until(server.served.has_full_socket)
-    waiting = server.range()
-    world.until(lambda: server.memory.waiting_count)
+    served = Gateway(world, MIB, [100 * KIB] * 8)
+    served.range()
+    world.until(served.served.has_full_socket)
+    waiting = served.range()
+    world.until(lambda: served.memory.waiting_count)
     for _ in range(4):
-        if server.memory.waiting_count:
+        if served.memory.waiting_count:
             world.skip(HTTP_TRANSFER_TIMEOUT_S)
-            server.served.read_what_has_arrived()
-    assert keys_of(waiting().kvs) == server.keys
+            served.served.read_what_has_arrived()
+    assert keys_of(waiting().kvs) == served.keys
 
 
 @pytest.mark.parametrize("options", [{}, {"sort_target": "MOD"}, {"serializable": True}])
 def test_an_answer_that_can_never_fit_is_refused(world: World, options: Any) -> None:
     """It waits for no memory and takes none. Pages of it can be read."""
-    server = Server(world, 2 * MIB, [300 * KIB] * 9)
-    other = Reservation(server.memory)
+    served = Gateway(world, 2 * MIB, [300 * KIB] * 9)
+    other = Reservation(served.memory)
     assert other.resize(2 * MIB)
-    code, text = server.range(**options)()
+    code, text = served.range(**options)()
     assert code == 8 and "more than 2.00 MiB" in text and "`limit`" in text
-    assert server.in_json(**options).status == 429
+    assert served.in_json(**options).status == 429
     other.release()
-    page = server.range(limit=2, **options)()
-    assert (keys_of(page.kvs), page.more, page.count) == (server.keys[:2], True, 9)
+    page = served.range(limit=2, **options)()
+    assert (keys_of(page.kvs), page.more, page.count) == (served.keys[:2], True, 9)
 
 
 @pytest.mark.parametrize("sizes", [[MIB, *[0] * 20], [*[0] * 20, MIB, MIB]], ids=["high", "low"])
 def test_a_wrong_estimate_only_costs_time(world: World, sizes: list[int]) -> None:
     """The first page is not like the others."""
-    server = Server(world, 3 * MIB, sizes)
-    other = Reservation(server.memory)
+    served = Gateway(world, 3 * MIB, sizes)
+    other = Reservation(served.memory)
     assert other.resize(2 * MIB)
-    result = server.range()
-    world.until(lambda: server.memory.waiting_count)
-    assert server.memory.used == other.size
+    result = served.range()
+    world.until(lambda: served.memory.waiting_count)
+    assert served.memory.used == other.size
     other.release()
     assert [len(item.value) for item in result().kvs] == sizes
-    found = ParseDict(json.loads(server.in_json().body), pb.RangeResponse())
+    found = ParseDict(json.loads(served.in_json().body), pb.RangeResponse())
     assert [len(item.value) for item in found.kvs] == sizes
 
 
@@ -201,50 +203,50 @@ def test_a_wrong_estimate_only_costs_time(world: World, sizes: list[int]) -> Non
 )
 def test_each_kind_of_large_answer_waits(world: World, name: str, request_: Proto) -> None:
     """A write is executed once, and its answer has the values from before."""
-    server = Server(world, 2 * MIB, [100 * KIB] * 3)
-    other = Reservation(server.memory)
+    served = Gateway(world, 2 * MIB, [100 * KIB] * 3)
+    other = Reservation(served.memory)
     assert other.resize(2 * MIB)
-    result = server.begin(name, request_)
-    world.until(lambda: server.memory.waiting_count)
+    result = served.begin(name, request_)
+    world.until(lambda: served.memory.waiting_count)
     other.release()
     assert b64encode(bytes(100 * KIB)).decode() in str(MessageToDict(result()))
-    world.until(lambda: not server.memory.used)
+    world.until(lambda: not served.memory.used)
 
 
 def test_a_write_whose_answer_can_never_fit_is_not_reported_as_refused(world: World) -> None:
     """The log has the reason."""
-    server = Server(world, MIB, [300 * KIB] * 5)
-    result = server.begin("KV/DeleteRange", pb.DeleteRangeRequest(**ALL, prev_kv=True))
+    served = Gateway(world, MIB, [300 * KIB] * 5)
+    result = served.begin("KV/DeleteRange", pb.DeleteRangeRequest(**ALL, prev_kv=True))
     assert result() == (14, "etcdserver: request timed out")
-    assert world.store.value(server.keys[0]) is None
+    assert world.store.value(served.keys[0]) is None
     assert "--answer-bytes-maximum" in world.lines("http_refused")[-1]["error"]
 
 
 def test_a_range_that_loses_its_revision_begins_again(world: World) -> None:
     """It has each key once."""
-    server, lost = Server(world, 8 * MIB, [600 * KIB] * 3), []
+    served, lost = Gateway(world, 8 * MIB, [600 * KIB] * 3), []
 
     async def lose_revision(operation: object) -> None:
         if isinstance(operation, ReadRange) and operation.revision:
             lost.append(operation)
             raise Compacted("not done: compacted")
 
-    server.served.client.after = lose_revision
-    assert keys_of(server.range()().kvs) == server.keys and len(lost) == 1
+    served.served.client.after = lose_revision
+    assert keys_of(served.range()().kvs) == served.keys and len(lost) == 1
 
 
 def test_a_connection_that_stalls_leaves_half_of_the_memory(world: World) -> None:
     """However many calls it has. Others don't wait for their 30 s, and the metrics show it."""
-    server = Server(world, 4 * MIB, [100 * KIB] * 8)
-    stalled = RawClient(world, server.served)
+    served = Gateway(world, 4 * MIB, [100 * KIB] * 8)
+    stalled = RawClient(world, served.served)
     for _ in range(8):
         stalled.begin(grpc_fields("KV/Range"), message(pb.RangeRequest(**ALL)))
-    world.until(lambda: server.memory.waiting_count >= 3)
-    assert server.memory.used <= 2 * MIB
-    assert keys_of(server.range()().kvs) == server.keys
-    assert b"raftudp_http_waiting_for_memory 6.0" in server.served("GET /metrics").body
+    world.until(lambda: served.memory.waiting_count >= 3)
+    assert served.memory.used <= 2 * MIB
+    assert keys_of(served.range()().kvs) == served.keys
+    assert b"raftudp_http_waiting_for_memory 6.0" in served.served("GET /metrics").body
 
     for _ in range(100):
         stalled.begin(grpc_fields("KV/Put"), put(b"a", bytes(MIB))[:100], ends=False)
     assert stalled.call(grpc_fields("KV/Missing")).status == 12
-    assert RawClient(world, server.served).call(PUT, put(b"a", bytes(MIB))).status == 0
+    assert RawClient(world, served.served).call(PUT, put(b"a", bytes(MIB))).status == 0

@@ -24,10 +24,10 @@ def test_a_watch_starts_with_the_known_revision_only_in_the_same_cluster(
     async def start_after_an_outage() -> tuple[int, int]:
         client = SimpleNamespace(cluster_id=b"old")
         keyspace = SimpleNamespace(revision=revision)
-        server: Any = SimpleNamespace(
+        served: Any = SimpleNamespace(
             client=client, keyspace=keyspace, start_task=asyncio.create_task
         )
-        latest = LatestRevision(server, lambda: news.append(client.cluster_id))
+        latest = LatestRevision(served, lambda: news.append(client.cluster_id))
         await latest.refresh(requires_leader=False)
         latest.is_late, client.cluster_id = True, cluster_id
         await latest.refresh(requires_leader=False)

@@ -54,14 +54,14 @@ def hold(client: RawClient, lease: int) -> None:
     assert error(client, begin(client, "Lock", name=b"n", lease=lease)) is None
 
 
-def waiting(server: Served) -> int:
-    return server.connections.api.shared.lock_queues.waiting_count
+def waiting(served: Served) -> int:
+    return served.connections.api.shared.lock_queues.waiting_count
 
 
-def wait(client: RawClient, server: Served, lease: int) -> int:
-    count = waiting(server)
+def wait(client: RawClient, served: Served, lease: int) -> int:
+    count = waiting(served)
     stream = begin(client, "Lock", name=b"n", lease=lease)
-    client.until(lambda: waiting(server) > count)
+    client.until(lambda: waiting(served) > count)
     return stream
 
 
@@ -89,10 +89,10 @@ def observed(client: RawClient, stream: int, count: int) -> list[bytes]:
 
 @pytest.mark.parametrize("way", ["before", "after"])
 def test_a_call_that_is_cancelled_during_its_write_leaves_no_key(
-    world: World, server: Served, client: RawClient, way: str
+    world: World, served: Served, client: RawClient, way: str
 ) -> None:
     """The write is on its way to the replica, or its result is on the way back."""
-    setattr(server.client, way, pause := Pause(has_step(PutKey)))
+    setattr(served.client, way, pause := Pause(has_step(PutKey)))
     stream = begin(client, "Lock", name=b"n", lease=1)
     client.until(lambda: pause.is_reached)
     client.send(reset(stream))
@@ -103,13 +103,13 @@ def test_a_call_that_is_cancelled_during_its_write_leaves_no_key(
 
 
 def test_a_late_cleanup_keeps_the_key_of_a_repeated_call(
-    world: World, server: Served, client: RawClient
+    world: World, served: Served, client: RawClient
 ) -> None:
-    """The caller has got the lock through another server meanwhile."""
+    """The caller has got the lock through another gateway meanwhile."""
     hold(client, 1)
-    stream = wait(client, server, 2)
-    server.client.before = pause = Pause(has_step(DeleteRange))
-    server.client.after = done = Pause(has_step(DeleteRange))
+    stream = wait(client, served, 2)
+    served.client.before = pause = Pause(has_step(DeleteRange))
+    served.client.after = done = Pause(has_step(DeleteRange))
     client.send(reset(stream))
     client.until(lambda: pause.is_reached)
     world.store.write(RevokeLease(1))
@@ -120,13 +120,13 @@ def test_a_late_cleanup_keeps_the_key_of_a_repeated_call(
 
 
 def test_a_cancelled_call_of_the_holder_keeps_its_lock(
-    world: World, server: Served, client: RawClient
+    world: World, served: Served, client: RawClient
 ) -> None:
     """It has asked for the lock that it has. A waiter's repeated call takes its key along."""
     hold(client, 1)
     world.store.write(Txn((), (PutKey(b"n/2", b"", 2),)))
     for lease in (1, 2):
-        server.client.after = pause = Pause(has_step(PutKey))
+        served.client.after = pause = Pause(has_step(PutKey))
         stream = begin(client, "Lock", name=b"n", lease=lease)
         client.until(lambda pause=pause: pause.is_reached)
         client.send(reset(stream))
@@ -137,13 +137,13 @@ def test_a_cancelled_call_of_the_holder_keeps_its_lock(
 
 
 def test_a_late_cleanup_keeps_the_key_of_an_earlier_call_that_has_won(
-    world: World, server: Served, client: RawClient
+    world: World, served: Served, client: RawClient
 ) -> None:
     """Two calls wait with one lease. The later one gives up just before the holder leaves."""
     hold(client, 1)
-    earlier, later = wait(client, server, 2), wait(client, server, 2)
-    server.client.before = pause = Pause(has_step(DeleteRange))
-    server.client.after = done = Pause(has_step(DeleteRange))
+    earlier, later = wait(client, served, 2), wait(client, served, 2)
+    served.client.before = pause = Pause(has_step(DeleteRange))
+    served.client.after = done = Pause(has_step(DeleteRange))
     client.send(reset(later))
     client.until(lambda: pause.is_reached)
     world.store.write(RevokeLease(1))
@@ -154,7 +154,7 @@ def test_a_late_cleanup_keeps_the_key_of_an_earlier_call_that_has_won(
 
 
 def test_a_cleanup_that_is_too_large_is_not_repeated(
-    world: World, server: Served, client: RawClient
+    world: World, served: Served, client: RawClient
 ) -> None:
     """The name has more keys than a transaction may compare. The key ends with its lease."""
     attempts: list[object] = []
@@ -164,37 +164,37 @@ def test_a_cleanup_that_is_too_large_is_not_repeated(
         return operation in attempts and len(attempts) == 1
 
     hold(client, 1)
-    stream = wait(client, server, 2)
-    server.client.before = failing(InvalidRequest("too many keys"), is_first_attempt)
-    server.connections.api.server.stopping.set()
+    stream = wait(client, served, 2)
+    served.client.before = failing(InvalidRequest("too many keys"), is_first_attempt)
+    served.connections.api.gateway.stopping.set()
     assert error(client, stream) is not None  # it comes after the cleanup
     assert len(attempts) == 1 and has_key(world, 2)
 
 
 def test_waits_and_cleanups_outlast_a_lost_quorum(
-    world: World, server: Served, client: RawClient
+    world: World, served: Served, client: RawClient
 ) -> None:
     """One caller gives up meanwhile, and the other one gets the lock afterwards."""
     hold(client, 1)
-    second, third = wait(client, server, 2), wait(client, server, 3)
-    server.client.before = failing(NoAnswer("no answer", "silent"), lambda _: True)
+    second, third = wait(client, served, 2), wait(client, served, 3)
+    served.client.before = failing(NoAnswer("no answer", "silent"), lambda _: True)
     client.send(reset(second))
-    client.until(lambda: waiting(server) == 1)
+    client.until(lambda: waiting(served) == 1)
     world.store.write(RevokeLease(1))
     assert error(client, begin(client, "Leader", name=b"n")) == "etcdserver: no leader"
     assert has_key(world, 2) and not client.responses[third].has_ended
-    server.client.before = no_fault
+    served.client.before = no_fault
     assert error(client, third) is None
     assert not has_key(world, 2)
 
 
 def test_a_waiter_whose_key_is_gone_does_not_get_the_lock(
-    world: World, server: Served, client: RawClient
+    world: World, served: Served, client: RawClient
 ) -> None:
-    """The server has seen only that the holder has left. Another key has the waiter's name."""
+    """The gateway has seen only that the holder has left. Another key has the waiter's name."""
     hold(client, 1)
-    stream = wait(client, server, 2)
-    server.client.before = pause = Pause(lambda one: getattr(one, "key", None) == b"n/2")
+    stream = wait(client, served, 2)
+    served.client.before = pause = Pause(lambda one: getattr(one, "key", None) == b"n/2")
     world.store.write(RevokeLease(1))
     client.until(lambda: pause.is_reached)
     world.store.write(Delete(b"n/2"))
@@ -205,13 +205,13 @@ def test_a_waiter_whose_key_is_gone_does_not_get_the_lock(
 
 
 def test_a_queue_is_read_again_if_its_changes_are_lost(
-    world: World, server: Served, client: RawClient
+    world: World, served: Served, client: RawClient
 ) -> None:
     """The holder has left meanwhile."""
     hold(client, 1)
-    stream = wait(client, server, 2)
-    client.until(lambda: server.connections.api.shared.feed.reader_count)
-    server.client.after = failing(Compacted("compacted"), lambda one: isinstance(one, ReadChanges))
+    stream = wait(client, served, 2)
+    client.until(lambda: served.connections.api.shared.feed.reader_count)
+    served.client.after = failing(Compacted("compacted"), lambda one: isinstance(one, ReadChanges))
     world.store.write(RevokeLease(1))
     assert error(client, stream) is None
 
@@ -219,12 +219,12 @@ def test_a_queue_is_read_again_if_its_changes_are_lost(
 def test_many_waiters_cost_little_and_keep_nobody_out(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """They are more than the server's slots and the connection's calls. The keys are read once, and
-    each waiter makes one more read, when it is its turn.
+    """They are more than the gateway's slots and the connection's calls. The keys are read once,
+    and each waiter makes one more read, when it is its turn.
     """
-    monkeypatch.setattr(call_limits, "ETCD_SERVER_CALLS_MAXIMUM", 4)
+    monkeypatch.setattr(call_limits, "ETCD_GATEWAY_CALLS_MAXIMUM", 4)
     monkeypatch.setattr(http2_socket, "ETCD_CALLS_MAXIMUM", 8)
-    client = RawClient(world, server := serve(world))
+    client = RawClient(world, served := serve(world))
     requests: list[Any] = []
 
     async def record(operation: Any) -> None:
@@ -232,11 +232,11 @@ def test_many_waiters_cost_little_and_keep_nobody_out(
             requests.append(operation)
 
     hold(client, 1)
-    server.client.before = record
+    served.client.before = record
     streams = {}
     for lease in range(40, 10, -1):
         world.store.write(GrantLease(lease, 60_000))
-        streams[lease] = wait(client, server, lease)
+        streams[lease] = wait(client, served, lease)
     assert client.settings[MAX_STREAMS] > len(streams)
     holder = 1
     for lease, stream in streams.items():
@@ -246,36 +246,36 @@ def test_many_waiters_cost_little_and_keep_nobody_out(
         holder = lease
     assert sum(isinstance(one, ReadRange) and one.fetch.key == b"n/" for one in requests) == 1
     assert sum(getattr(one, "key", b"").startswith(b"n/") for one in requests) == len(streams)
-    assert not server.connections.api.shared.feed.reader_count
+    assert not served.connections.api.shared.feed.reader_count
 
 
 def test_a_wait_in_json_ends_with_its_caller(
-    world: World, server: Served, client: RawClient
+    world: World, served: Served, client: RawClient
 ) -> None:
     """With HTTP/2 and with HTTP/1.1."""
     hold(client, 1)
     stream = client.begin(json_fields("POST /v3/lock/lock"), b'{"name": "bg==", "lease": 2}')
     headers = {"Authorization": ADMINISTRATOR_TOKEN}
-    call = server.begin("POST /v3/lock/lock", {"name": "bg==", "lease": 3}, headers)
-    client.until(lambda: waiting(server) == 2)
+    call = served.begin("POST /v3/lock/lock", {"name": "bg==", "lease": 3}, headers)
+    client.until(lambda: waiting(served) == 2)
     client.send(reset(stream))
     call.socket.close()
     client.until(lambda: not (has_key(world, 2) or has_key(world, 3)))
 
 
-def test_a_server_that_stops_takes_its_waiters_out_of_the_queue(
-    world: World, server: Served, client: RawClient
+def test_a_gateway_that_stops_takes_its_waiters_out_of_the_queue(
+    world: World, served: Served, client: RawClient
 ) -> None:
     """The key is gone when the caller gets the error."""
     hold(client, 1)
-    stream = wait(client, server, 2)
-    server.server.stopping.set()
+    stream = wait(client, served, 2)
+    served.gateway.stopping.set()
     assert error(client, stream) == "etcdserver: server stopped"
     assert not has_key(world, 2)
 
 
 def test_an_observer_gets_each_value_of_each_leader(world: World, client: RawClient) -> None:
-    """Also those that the server reads together. It gets no value of a key that only waits."""
+    """Also those that the gateway reads together. It gets no value of a key that only waits."""
     stream = begin(client, "Observe", name=b"n")
     world.store.write(Txn((), (PutKey(b"n/z", b"a"),)))
     assert observed(client, stream, 1) == [b"a"]

@@ -1,4 +1,6 @@
-"""A server's pause costs its callers nothing. The log tells of closed connections, not of stops."""
+"""A gateway's pause costs its callers nothing. The log tells of closed connections, not of
+stops.
+"""
 
 from __future__ import annotations
 
@@ -23,11 +25,11 @@ from tests.gateway.world import Served, World
 LIVE = b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n"
 
 
-def long_pause(world: World, server: Served) -> None:
+def long_pause(world: World, served: Served) -> None:
     for _ in range(5):
-        server.read_what_has_arrived()
+        served.read_what_has_arrived()
     world.pause(2 * HTTP_IDLE_TIMEOUT_S)
-    server.read_what_has_arrived()
+    served.read_what_has_arrived()
 
 
 def test_calls_that_were_cancelled_during_a_pause(world: World, client: RawClient) -> None:
@@ -38,7 +40,7 @@ def test_calls_that_were_cancelled_during_a_pause(world: World, client: RawClien
 
 
 def test_a_steady_flood_of_resets_is_no_pause() -> None:
-    """If many connections flood, the server reads only some thousand per second from each."""
+    """If many connections flood, the gateway reads only some thousand per second from each."""
     credit = Credit()
     credit.begin(0)
     with pytest.raises(ProtocolViolation):  # noqa: PT012  # any round may raise it
@@ -46,20 +48,20 @@ def test_a_steady_flood_of_resets_is_no_pause() -> None:
             credit.spend_on_cancel(number / 2_000)
 
 
-def test_a_pause_during_a_request(world: World, server: Served, client: RawClient) -> None:
+def test_a_pause_during_a_request(world: World, served: Served, client: RawClient) -> None:
     """The request has not stalled."""
     stream = client.begin(body=raw.READ[:-1], ends=False)
-    long_pause(world, server)
+    long_pause(world, served)
     client.send_data(stream, raw.READ[-1:])
     assert client.response(stream).status == 0
 
 
-def test_a_pause_during_an_answer(world: World, server: Served, client: RawClient) -> None:
+def test_a_pause_during_an_answer(world: World, served: Served, client: RawClient) -> None:
     """The caller has not stopped reading."""
     client.change(raw.INITIAL_WINDOW, 0)
     stream = client.begin()
     client.until(lambda: client.responses[stream].headers)
-    long_pause(world, server)
+    long_pause(world, served)
     client.grant(stream, MIB)
     assert client.response(stream).status == 0
 
@@ -77,21 +79,21 @@ def test_a_pause_during_a_request_in_http_1(world: World, part: str) -> None:
     assert call.answer().status == 200
 
 
-def assert_reported(world: World, server: Served, reason: str, count: int = 1) -> None:
+def assert_reported(world: World, served: Served, reason: str, count: int = 1) -> None:
     line = world.lines("connection_closed")[0]
     assert (line["reason"], line["address"]) == (reason, "127.0.0.1") and line["error"]
     series = f'raftudp_http_closed_connections_total{{reason="{reason}"}} {count}.0'
-    assert series.encode() in server("GET /metrics").body
+    assert series.encode() in served("GET /metrics").body
 
 
 @pytest.mark.parametrize("reason", ["protocol", "flood"])
-def test_closed_connections_of_http_2(world: World, server: Served, reason: str) -> None:
+def test_closed_connections_of_http_2(world: World, served: Served, reason: str) -> None:
     """The metric counts all, and the log has only some."""
     for _ in range(10):
-        client = RawClient(world, server)
+        client = RawClient(world, served)
         client.send(raw.settings() * 1_000 if reason == "flood" else raw.reset(1))
         assert client.error()
-    assert_reported(world, server, reason, 10)
+    assert_reported(world, served, reason, 10)
     assert len(world.lines("connection_closed")) < 10
 
 
@@ -128,7 +130,7 @@ def test_connections_that_are_closed_for_a_limit(
     assert_reported(world, http, reason)
 
 
-def test_a_stop_during_the_write_of_a_lock(world: World, server: Served, client: RawClient) -> None:
+def test_a_stop_during_the_write_of_a_lock(world: World, served: Served, client: RawClient) -> None:
     """No task stays behind whose error nobody reads."""
     pause = Pause(lambda operation: isinstance(operation, Txn))
 
@@ -137,22 +139,22 @@ def test_a_stop_during_the_write_of_a_lock(world: World, server: Served, client:
         if pause.is_reached:
             raise NoAnswer("no answer", "silent")
 
-    server.client.before = fail_later
+    served.client.before = fail_later
     begin(client, "Lock", name=b"n")
     client.until(lambda: pause.is_reached)
-    world.run(server.stop())
+    world.run(served.stop())
     pause.resume()
     world.until(lambda: not asyncio.all_tasks(world.loop))
     gc.collect()
     assert not world.lines("http_failed")
 
 
-def test_no_task_starts_after_the_stop(world: World, server: Served) -> None:
+def test_no_task_starts_after_the_stop(world: World, served: Served) -> None:
     """It would use a client that is closed."""
 
     async def start_late() -> bool:
-        await server.stop()
-        await asyncio.wait([task := server.server.start_task(asyncio.sleep(0))])
+        await served.stop()
+        await asyncio.wait([task := served.gateway.start_task(asyncio.sleep(0))])
         return task.cancelled()
 
     assert world.run(start_late())

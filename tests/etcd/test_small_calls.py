@@ -21,28 +21,28 @@ PUT = {"request_put": {"key": b"app/a", "value": b"1"}}
 
 
 @pytest.fixture
-def server(world: World) -> Served:
+def served(world: World) -> Served:
     served = world.gateway(api=etcd_api(EtcdSettings()))
     world.run(served.client.keys.enable())
     return served
 
 
-def transact(server: Served, token: str = ADMINISTRATOR_TOKEN, **fields: Any) -> Any:
+def transact(served: Served, token: str = ADMINISTRATOR_TOKEN, **fields: Any) -> Any:
     body = MessageToDict(pb.TxnRequest(**fields))
-    answer = server("POST /v3/kv/txn", body, {"Authorization": token})
+    answer = served("POST /v3/kv/txn", body, {"Authorization": token})
     return Parse(answer.body, pb.TxnResponse()) if answer.status == 200 else answer.status
 
 
-def test_a_transaction_of_one_put_is_like_any_other(world: World, server: Served) -> None:
+def test_a_transaction_of_one_put_is_like_any_other(world: World, served: Served) -> None:
     """Its command, its answer and its audit line are those of a transaction."""
     writes = []
 
     async def record(operation: object) -> None:
         writes.append(type(operation))
 
-    server.client.before = record
-    whole = transact(server, success=[PUT], failure=[{"request_range": {"key": b"a"}}])
-    plain = transact(server, success=[PUT])
+    served.client.before = record
+    whole = transact(served, success=[PUT], failure=[{"request_range": {"key": b"a"}}])
+    plain = transact(served, success=[PUT])
     assert writes[-2:] == [Txn, Txn]
     whole.header.revision += 1
     whole.responses[0].response_put.header.revision += 1
@@ -51,26 +51,26 @@ def test_a_transaction_of_one_put_is_like_any_other(world: World, server: Served
     assert first == second
 
 
-def test_a_transaction_of_one_put_has_all_checks(world: World, server: Served) -> None:
+def test_a_transaction_of_one_put_has_all_checks(world: World, served: Served) -> None:
     """Rights, reserved and empty keys, comparisons and options."""
     token = world.add_token("app", write=["app/"])
-    assert transact(server, token, success=[PUT]).succeeded
-    assert transact(server, token, success=[{"request_put": {"key": b"other"}}]) == 403
-    assert transact(server, success=[{"request_put": {"key": b"raftudp/locks/a"}}]) == 403
-    assert transact(server, success=[{"request_put": {}}]) == 400
-    assert transact(server, success=[{"request_put": {"key": b"a", "lease": 7}}]) == 404
-    assert not transact(server, compare=[{"key": b"a", "version": 1}], success=[PUT]).succeeded
-    answer = transact(server, success=[{"request_put": {"key": b"app/a", "prev_kv": True}}])
+    assert transact(served, token, success=[PUT]).succeeded
+    assert transact(served, token, success=[{"request_put": {"key": b"other"}}]) == 403
+    assert transact(served, success=[{"request_put": {"key": b"raftudp/locks/a"}}]) == 403
+    assert transact(served, success=[{"request_put": {}}]) == 400
+    assert transact(served, success=[{"request_put": {"key": b"a", "lease": 7}}]) == 404
+    assert not transact(served, compare=[{"key": b"a", "version": 1}], success=[PUT]).succeeded
+    answer = transact(served, success=[{"request_put": {"key": b"app/a", "prev_kv": True}}])
     assert answer.responses[0].response_put.prev_kv.value == b"1"
 
 
-def test_a_nested_transaction_has_the_same_answers(server: Served) -> None:
+def test_a_nested_transaction_has_the_same_answers(served: Served) -> None:
     """Each step has the revision that it would have in a flat one."""
     deletes = [{"request_delete_range": {"key": key}} for key in (b"absent", b"b")]
     answers = []
     for steps in ([*deletes, PUT], [{"request_txn": {"success": [*deletes, PUT]}}]):
-        before = transact(server, success=[{"request_put": {"key": b"b"}}]).header.revision
-        answer = transact(server, success=steps)
+        before = transact(served, success=[{"request_put": {"key": b"b"}}]).header.revision
+        answer = transact(served, success=steps)
         inner = answer.responses[0].response_txn.responses or answer.responses
         for each in inner:
             getattr(each, each.WhichOneof("choice")).header.revision -= before
@@ -81,7 +81,7 @@ def test_a_nested_transaction_has_the_same_answers(server: Served) -> None:
 @pytest.mark.parametrize(("parts", "takes_turns"), [(1, False), (16, True)])
 def test_hundreds_of_small_calls_need_no_turns(
     world: World,
-    server: Served,
+    served: Served,
     monkeypatch: pytest.MonkeyPatch,
     parts: int,
     takes_turns: bool,
@@ -99,9 +99,9 @@ def test_hundreds_of_small_calls_need_no_turns(
         return queue(share, work)
 
     monkeypatch.setattr(Share, "queue", record)
-    server.client.before, caller = hold, Http2(world, server)
+    served.client.before, caller = hold, Http2(world, served)
     txn = framed(pb.TxnRequest(success=[{"request_delete_range": {"key": b"a"}}] * parts))
     for _ in range(200):
         caller.begin("KV/Txn", txn, headers={"token": ADMINISTRATOR_TOKEN})
     world.until(lambda: len(held) == 200)
-    assert any(share.turns is server.server.turns for share in shares) == takes_turns
+    assert any(share.turns is served.gateway.turns for share in shares) == takes_turns

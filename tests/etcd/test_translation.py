@@ -1,4 +1,4 @@
-"""The parts of the server for etcd's API that need no cluster."""
+"""The parts of the etcd gateway that need no cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Declared users at both servers, and passwords at a server that needs none."""
+"""Declared users at both gateways, and passwords at a gateway that needs none."""
 
 from __future__ import annotations
 
@@ -39,18 +39,18 @@ def users(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / "users"
 
 
-def call(server: Served, path: str, body: dict[str, str], token: str | None = None) -> Any:
-    return server(f"POST /v3/{path}", body, {"Authorization": token})
+def call(served: Served, path: str, body: dict[str, str], token: str | None = None) -> Any:
+    return served(f"POST /v3/{path}", body, {"Authorization": token})
 
 
-def log_in(server: Served, name: str = "app", password: str = "hunter2") -> str:
+def log_in(served: Served, name: str = "app", password: str = "hunter2") -> str:
     """The login, or the error."""
-    answer = call(server, "auth/authenticate", {"name": name, "password": password})
+    answer = call(served, "auth/authenticate", {"name": name, "password": password})
     return str(answer["token" if answer.status == 200 else "error"])
 
 
-def error_of_put(server: Served, token: str | None, key: str = "YQ==") -> str | None:
-    answer = call(server, "kv/put", {"key": key}, token)
+def error_of_put(served: Served, token: str | None, key: str = "YQ==") -> str | None:
+    answer = call(served, "kv/put", {"key": key}, token)
     return None if answer.status == 200 else answer["error"]
 
 
@@ -67,33 +67,33 @@ def basic(pair: str) -> dict[str, str]:
 def test_a_user_logs_in_and_has_its_rights(world: World, users: Path) -> None:
     """The log names the user, and has no password, also not one in the place of a name."""
     users.write_text(f'{APP}[users.peer]\nread = [""]')
-    server = serve(world, users_file=users)
-    login = log_in(server)
-    assert error_of_put(server, login) is None
-    assert error_of_put(server, login, "Yg==") == "etcdserver: permission denied"
+    served = serve(world, users_file=users)
+    login = log_in(served)
+    assert error_of_put(served, login) is None
+    assert error_of_put(served, login, "Yg==") == "etcdserver: permission denied"
     for forged in (login.replace("app", "peer"), login[:-64] + "0" * 64, "hunter2"):
-        assert error_of_put(server, forged) == INVALID
+        assert error_of_put(served, forged) == INVALID
     for name, password in (("app", "hunter3"), ("hunter2", "app"), ("peer", ""), ("app", login)):
-        assert log_in(server, name, password) == WRONG
+        assert log_in(served, name, password) == WRONG
     assert [line["token_name"] for line in world.lines("audit")] == ["app", "app"]
     assert "app" in [line.get("user") for line in world.lines("http_refused")]
     assert "hunter" not in world.log_file.read_text() and login not in world.log_file.read_text()
-    assert call(server, "auth/status", {})["enabled"]
-    assert "--users-file" in call(server, "auth/user/add", {})["error"]
-    assert log_in(server, "administrator", ADMINISTRATOR_TOKEN) == ADMINISTRATOR_TOKEN
+    assert call(served, "auth/status", {})["enabled"]
+    assert "--users-file" in call(served, "auth/user/add", {})["error"]
+    assert log_in(served, "administrator", ADMINISTRATOR_TOKEN) == ADMINISTRATOR_TOKEN
 
 
 def test_a_login_in_json_over_http2(world: World, users: Path) -> None:
     """curl and Go's client for HTTP choose that version with TLS."""
-    server = serve(world, users_file=users)
-    client, fields = RawClient(world, server), json_fields("POST /v3/auth/authenticate")
+    served = serve(world, users_file=users)
+    client, fields = RawClient(world, served), json_fields("POST /v3/auth/authenticate")
     for name, password in (("app", "hunter2"), ("administrator", ADMINISTRATOR_TOKEN)):
         answer = client.call(fields, json.dumps({"name": name, "password": password}).encode())
-        assert error_of_put(server, json.loads(answer.body)["token"]) is None
+        assert error_of_put(served, json.loads(answer.body)["token"]) is None
     assert json.loads(client.call(fields, b'{"name": "app"}').body)["error"] == WRONG
 
 
-def test_a_login_holds_at_other_servers_until_the_password_changes(
+def test_a_login_holds_at_other_gateways_until_the_password_changes(
     world: World, users: Path
 ) -> None:
     """A broken file changes nothing. Another signing key gives another login."""
@@ -130,15 +130,15 @@ def test_logins_follow_a_change_of_the_cluster_key(
 @pytest.mark.parametrize("last", [APP, "[users]"], ids=["fewer rights", "no user"])
 def test_open_streams_follow_the_file(world: World, users: Path, last: str) -> None:
     """They stay open when the user gets more rights, and can use them. Limits apply to users."""
-    server = serve(world, users_file=users, watches_per_token=TokenLimits(None, {"app": 2}))
-    stream = Watches(world, server, token=log_in(server))
+    served = serve(world, users_file=users, watches_per_token=TokenLimits(None, {"app": 2}))
+    stream = Watches(world, served, token=log_in(served))
     stream.create(b"a")
     assert stream.ask(create_request={"key": b"b"}).canceled
     change(world, users, APP.replace('read = ["a"]', 'read = ["a", "b"]'))
     stream.create(b"b")
     assert "too many" in stream.ask(create_request={"key": b"b"}).cancel_reason
     change(world, users, last)
-    assert error_of_put(server, ADMINISTRATOR_TOKEN, "Yg==") is None
+    assert error_of_put(served, ADMINISTRATOR_TOKEN, "Yg==") is None
     assert stream.caller.status(stream.call) == (16, INVALID)
     assert not stream.caller.bodies[stream.call]
 
@@ -146,46 +146,46 @@ def test_open_streams_follow_the_file(world: World, users: Path, last: str) -> N
 def test_a_user_hides_a_token_with_its_name(world: World, users: Path) -> None:
     """Other tokens keep working."""
     hidden, other = world.add_token("app", write=[""]), world.add_token("other", write=[""])
-    server = serve(world, users_file=users)
+    served = serve(world, users_file=users)
     world.until(lambda: world.lines("user_hides_token"))
-    assert (error_of_put(server, hidden), log_in(server, "app", hidden)) == (INVALID, WRONG)
+    assert (error_of_put(served, hidden), log_in(served, "app", hidden)) == (INVALID, WRONG)
     assert "raftudp access remove app" in world.lines("http_refused")[0]["error"]
-    assert error_of_put(server, log_in(server, "other", other)) is None
+    assert error_of_put(served, log_in(served, "other", other)) is None
 
 
-def test_a_leftover_password_at_an_open_server(world: World, users: Path) -> None:
+def test_a_leftover_password_at_an_open_gateway(world: World, users: Path) -> None:
     """A token that etcd gave out is ignored too. Real users and tokens are still checked."""
     token = world.add_token("other", write=["b"])
-    server = world.gateway(api=etcd_api(EtcdSettings(anonymous_token="app")), users_file=users)
-    assert log_in(server, "root", "leftover") == "etcdserver: authentication is not enabled"
-    assert error_of_put(server, None) is error_of_put(server, "AbCdEfGhIjKlMnOp.12") is None
-    assert b"enabled" not in call(server, "auth/status", {}).body
-    assert log_in(server, "app", "wrong") == log_in(server, "other", new_token("other")) == WRONG
-    assert error_of_put(server, log_in(server, "other", token), "Yg==") is None
+    served = world.gateway(api=etcd_api(EtcdSettings(anonymous_token="app")), users_file=users)
+    assert log_in(served, "root", "leftover") == "etcdserver: authentication is not enabled"
+    assert error_of_put(served, None) is error_of_put(served, "AbCdEfGhIjKlMnOp.12") is None
+    assert b"enabled" not in call(served, "auth/status", {}).body
+    assert log_in(served, "app", "wrong") == log_in(served, "other", new_token("other")) == WRONG
+    assert error_of_put(served, log_in(served, "other", token), "Yg==") is None
     assert error_of_put(serve(world), "AbCdEfGhIjKlMnOp.12") == INVALID
 
 
 @pytest.mark.parametrize("foreign", ["Bearer eyJa.b.c", "Basic YTpi", "x"])
-def test_an_open_server_ignores_foreign_credentials(
+def test_an_open_gateway_ignores_foreign_credentials(
     world: World, users: Path, foreign: str
 ) -> None:
     """As etcd does. They give no further rights, and do not hide a token in the other header."""
-    server = world.gateway(api=etcd_api(EtcdSettings(anonymous_token="app")), users_file=users)
-    assert error_of_put(server, foreign) is None
-    assert error_of_put(server, foreign, "Yg==") == "etcdserver: permission denied"
+    served = world.gateway(api=etcd_api(EtcdSettings(anonymous_token="app")), users_file=users)
+    assert error_of_put(served, foreign) is None
+    assert error_of_put(served, foreign, "Yg==") == "etcdserver: permission denied"
     fields = grpc_fields("KV/Put", {"token": None, "authorization": foreign})
-    assert RawClient(world, server).call(fields, message(pb.PutRequest(key=b"a"))).status == 0
+    assert RawClient(world, served).call(fields, message(pb.PutRequest(key=b"a"))).status == 0
     both = {"Authorization": foreign, "Grpc-Metadata-Token": ADMINISTRATOR_TOKEN}
-    assert server("POST /v3/kv/put", {"key": "Yg=="}, both).status == 200
+    assert served("POST /v3/kv/put", {"key": "Yg=="}, both).status == 200
     assert error_of_put(serve(world), foreign) == INVALID
 
 
-def test_an_open_server_refuses_our_own_invalid_tokens(world: World, users: Path) -> None:
+def test_an_open_gateway_refuses_our_own_invalid_tokens(world: World, users: Path) -> None:
     """Otherwise a program could get more rights when its token is removed or damaged."""
     token = world.add_token("other", write=["b"])
-    server = world.gateway(api=etcd_api(EtcdSettings("administrator")), users_file=users)
-    for invalid in (new_token("other"), token[:-1], f"Bearer {token}", log_in(server)[:-1]):
-        assert error_of_put(server, invalid) == INVALID
+    served = world.gateway(api=etcd_api(EtcdSettings("administrator")), users_file=users)
+    for invalid in (new_token("other"), token[:-1], f"Bearer {token}", log_in(served)[:-1]):
+        assert error_of_put(served, invalid) == INVALID
 
 
 def test_the_gateway_does_not_advise_a_token_to_a_user(world: World, users: Path) -> None:

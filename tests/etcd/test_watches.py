@@ -32,7 +32,7 @@ NO_LEADER = (14, "etcdserver: no leader")
 
 
 @pytest.fixture
-def server(world: World, monkeypatch: pytest.MonkeyPatch) -> Served:
+def served(world: World, monkeypatch: pytest.MonkeyPatch) -> Served:
     monkeypatch.setattr(latest_revision, "PATIENCE_S", 0.02)
     monkeypatch.setattr(watch_sources, "RETRY_S", 0.01)
     return world.gateway(api=etcd_api(EtcdSettings()))
@@ -41,8 +41,8 @@ def server(world: World, monkeypatch: pytest.MonkeyPatch) -> Served:
 class Watches:
     """One stream, on a connection of its own."""
 
-    def __init__(self, world: World, server: Served, **headers: str) -> None:
-        self.caller = Http2(world, server)
+    def __init__(self, world: World, served: Served, **headers: str) -> None:
+        self.caller = Http2(world, served)
         headers = {"token": ADMINISTRATOR_TOKEN, **headers}
         self.call = self.caller.begin("Watch/Watch", b"", ends=False, headers=headers)
 
@@ -71,14 +71,14 @@ class Watches:
         return b"grpc-status" in self.caller.headers[self.call]
 
 
-def recorded(server: Served) -> list[Any]:
-    """The requests that the server sends to the replica from now on."""
+def recorded(served: Served) -> list[Any]:
+    """The requests that the gateway sends to the replica from now on."""
     requests: list[Any] = []
 
     async def record(operation: Any) -> None:
         requests.append(operation)
 
-    server.client.before = record
+    served.client.before = record
     return requests
 
 
@@ -94,7 +94,7 @@ async def without_quorum(operation: Any) -> None:
 
 
 def test_an_event_is_encoded_once_for_each_form(
-    world: World, server: Served, monkeypatch: pytest.MonkeyPatch
+    world: World, served: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Streams, ranges, filters and fragments make no difference. JSON and `prev_kv` do."""
     encode, calls = watch_events.encode_event, Counter[tuple[bool, bool, bool]]()
@@ -106,13 +106,13 @@ def test_an_event_is_encoded_once_for_each_form(
     monkeypatch.setattr(watch_events, "encode_event", counting)
     world.store.write(Put(b"a", b"old"))
     kinds = [{}, {"range_end": b"b"}, {"fragment": True}, {"prev_kv": True}, {"filters": [1]}]
-    streams = [Watches(world, server) for _ in range(2)]
+    streams = [Watches(world, served) for _ in range(2)]
     for stream in streams:
         for kind in kinds:
             stream.create(b"a", **kind)
     body, token = {"create_request": {"key": "YQ=="}}, {"Authorization": ADMINISTRATOR_TOKEN}
-    in_json = [server.begin("POST /v3/watch", body, token) for _ in range(2)]
-    world.until(lambda: server.connections.api.shared.watch_quota.used == 12)
+    in_json = [served.begin("POST /v3/watch", body, token) for _ in range(2)]
+    world.until(lambda: served.connections.api.shared.watch_quota.used == 12)
 
     world.store.write(Put(b"a", b"new"))
     for stream in streams:
@@ -133,13 +133,13 @@ def test_an_event_is_encoded_once_for_each_form(
     assert [*calls.values()] == [1] * 6
 
 
-def test_a_watch_starts_after_a_write_through_another_server(
-    world: World, server: Served, monkeypatch: pytest.MonkeyPatch
+def test_a_watch_starts_after_a_write_through_another_gateway(
+    world: World, served: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Although the feed does not have that write yet."""
     monkeypatch.setattr(watch_service, "BURST_S", 0)
-    stream = Watches(world, server)
-    server.client.after = late_feed = Pause(lambda each: isinstance(each, ReadChanges))
+    stream = Watches(world, served)
+    served.client.after = late_feed = Pause(lambda each: isinstance(each, ReadChanges))
     first = stream.create(b"other").header.revision
     world.store.write(Put(b"a", b"before"))
     assert stream.create(b"a").header.revision > first
@@ -148,10 +148,10 @@ def test_a_watch_starts_after_a_write_through_another_server(
     assert [event.kv.value for event in stream.receive().events] == [b"after"]
 
 
-def test_a_watch_from_a_negative_revision_is_refused(world: World, server: Served) -> None:
+def test_a_watch_from_a_negative_revision_is_refused(world: World, served: Served) -> None:
     """As in etcd. It must not get the whole history."""
     world.store.write(Put(b"a", b"old"))
-    stream = Watches(world, server)
+    stream = Watches(world, served)
     refusal = stream.ask(create_request={"key": b"a", "start_revision": -5})
     assert (refusal.created, refusal.canceled, refusal.watch_id) == (True, True, -1)
     assert refusal.cancel_reason == "etcdserver: mvcc: required revision has been compacted"
@@ -159,18 +159,18 @@ def test_a_watch_from_a_negative_revision_is_refused(world: World, server: Serve
 
 
 def test_a_burst_of_watches_asks_the_cluster_once(
-    world: World, server: Served, monkeypatch: pytest.MonkeyPatch
+    world: World, served: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """They still start after each write that this server has answered, and miss no later one."""
+    """They still start after each write that this gateway has answered, and miss no later one."""
     monkeypatch.setattr(watch_service, "BURST_S", 1_000)
-    stream = Watches(world, server)
-    server.client.after = late_feed = Pause(lambda each: isinstance(each, ReadChanges))
+    stream = Watches(world, served)
+    served.client.after = late_feed = Pause(lambda each: isinstance(each, ReadChanges))
     stream.create(b"other")
-    requests = recorded(server)
+    requests = recorded(served)
     for number in range(50):
         stream.create(b"%d" % number)
     assert sum(isinstance(each, ReadRange) for each in requests) < 10  # one each second
-    put = server("POST /v3/kv/put", {"key": "YQ=="}, {"Authorization": ADMINISTRATOR_TOKEN})
+    put = served("POST /v3/kv/put", {"key": "YQ=="}, {"Authorization": ADMINISTRATOR_TOKEN})
     assert stream.create(b"a").header.revision == int(put["header"]["revision"])
     world.store.write(Put(b"a", b"after"))
     late_feed.resume()
@@ -179,48 +179,48 @@ def test_a_burst_of_watches_asks_the_cluster_once(
 
 @pytest.mark.parametrize("name", ["administrator", "app"])
 def test_a_stream_outlasts_a_lost_quorum(
-    world: World, server: Served, monkeypatch: pytest.MonkeyPatch, name: str
+    world: World, served: Served, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:
     """It can cancel, create and ask for progress, as in etcd."""
     monkeypatch.setattr(watch_service, "BURST_S", 0)
     monkeypatch.setattr(open_streams, "CHECK_INTERVAL_S", 0.001)
     monkeypatch.setattr(authentication, "RECORD_AGE_US_MAXIMUM", 0)
     token = world.add_token(name, [""]) if name == "app" else ADMINISTRATOR_TOKEN
-    stream = Watches(world, server, token=token)
+    stream = Watches(world, served, token=token)
     revision = stream.create(b"a").header.revision
     stream.create(b"b")
-    server.client.before = without_quorum
+    served.client.before = without_quorum
     assert stream.ask(cancel_request={"watch_id": 0}).canceled
     assert stream.create(b"c").header.revision == revision
     progress = stream.ask(progress_request={})
     assert (progress.watch_id, progress.header.revision) == (-1, revision)
-    server.client.before = no_fault
+    served.client.before = no_fault
     world.store.write(Put(b"c", b""))
     assert stream.receive().watch_id == 2
 
 
 def test_events_wait_while_the_token_cannot_be_checked(
-    world: World, server: Served, monkeypatch: pytest.MonkeyPatch
+    world: World, served: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It may have been removed meanwhile. Then they are never sent."""
     monkeypatch.setattr(authentication, "RECORD_AGE_US_MAXIMUM", 0)
-    kept, removed = (Watches(world, server, token=world.add_token(name, [""])) for name in "ab")
+    kept, removed = (Watches(world, served, token=world.add_token(name, [""])) for name in "ab")
     for stream in (kept, removed):
         revision = stream.create(b"a").header.revision
-    server.client.before = without_quorum
+    served.client.before = without_quorum
     world.store.write(Delete(authentication.record_key("b")))
     world.store.write(Put(b"a", b"secret"))
-    world.until(lambda: server.connections.api.shared.feed.revision > revision)
+    world.until(lambda: served.connections.api.shared.feed.revision > revision)
     world.run(asyncio.sleep(0))
-    server.client.before = no_fault
+    served.client.before = no_fault
     assert kept.receive().events[0].kv.value == b"secret"
     assert removed.caller.status(removed.call) == (16, "etcdserver: invalid auth token")
     assert not removed.caller.bodies[removed.call]
 
 
-def test_only_streams_that_require_a_leader_end_without_one(world: World, server: Served) -> None:
+def test_only_streams_that_require_a_leader_end_without_one(world: World, served: Served) -> None:
     """That holds for quiet streams of renewals too."""
-    strict, caller = Watches(world, server, hasleader="true"), Http2(world, server)
+    strict, caller = Watches(world, served, hasleader="true"), Http2(world, served)
     strict.create(b"a")
     headers = {"token": world.add_token("app", [""], [""])}
     request = framed(pb.LeaseKeepAliveRequest(ID=5))
@@ -229,38 +229,38 @@ def test_only_streams_that_require_a_leader_end_without_one(world: World, server
         for more in ({}, {"hasleader": "true"})
     )
     caller.until(lambda: caller.bodies[patient] and caller.bodies[renewals])
-    server.client.before = without_quorum
+    served.client.before = without_quorum
     assert strict.caller.status(strict.call) == caller.status(renewals) == NO_LEADER
-    server.client.before = no_fault
+    served.client.before = no_fault
     caller.send(patient, request)
     assert caller.status(patient) == (0, "")
 
 
-def test_a_first_watch_fails_if_no_replica_answers(world: World, server: Served) -> None:
-    """The server knows no revision, so its caller should try another one."""
+def test_a_first_watch_fails_if_no_replica_answers(world: World, served: Served) -> None:
+    """The gateway knows no revision, so its caller should try another one."""
 
     async def silent(_operation: Any) -> None:
         raise NoAnswer("no answer", "silent")
 
-    server.client.before = silent
-    stream = Watches(world, server)
+    served.client.before = silent
+    stream = Watches(world, served)
     stream.caller.send(stream.call, framed(pb.WatchRequest(create_request={})), ends=False)
     assert stream.caller.status(stream.call) == NO_LEADER
 
 
-def test_watches_stay_in_the_feed_while_the_cluster_fails(world: World, server: Served) -> None:
+def test_watches_stay_in_the_feed_while_the_cluster_fails(world: World, served: Served) -> None:
     """Otherwise each would read by itself afterwards."""
-    stream, failed = Watches(world, server), []
+    stream, failed = Watches(world, served), []
     stream.create(b"a")
 
     async def fail(operation: Any) -> None:
         failed.append(operation)
         raise NoAnswer("no answer", "silent")
 
-    server.client.before = fail
+    served.client.before = fail
     world.store.write(Put(b"other", b""))
     world.until(lambda: sum(isinstance(each, ReadChanges) for each in failed) > 1)
-    requests = recorded(server)
+    requests = recorded(served)
     world.store.write(Put(b"a", b""))
     assert stream.receive().events and not own_reads(failed + requests)
 
@@ -270,12 +270,12 @@ def unsent_bytes() -> int:
     return sum(each.size_bytes for each in gc.get_objects() if isinstance(each, Batch))
 
 
-def test_a_slow_caller_misses_nothing_and_takes_little_memory(world: World, server: Served) -> None:
+def test_a_slow_caller_misses_nothing_and_takes_little_memory(world: World, served: Served) -> None:
     """Its watches have different ranges, so each reads by itself when it is behind."""
-    slow, count, values = Watches(world, server), 8, [bytes([n]) * 100_000 for n in range(40)]
+    slow, count, values = Watches(world, served), 8, [bytes([n]) * 100_000 for n in range(40)]
     for number in range(count):
         slow.create(b"a", range_end=b"b%d" % number)
-    feed = server.connections.api.shared.feed
+    feed = served.connections.api.shared.feed
     for number, value in enumerate(values):
         world.store.write(Put(b"a%d" % number, value))
         world.run(asyncio.sleep(0))
@@ -291,18 +291,18 @@ def test_a_slow_caller_misses_nothing_and_takes_little_memory(world: World, serv
     assert got == [values] * count
 
 
-def test_many_watches_far_behind_take_little_memory(world: World, server: Served) -> None:
+def test_many_watches_far_behind_take_little_memory(world: World, served: Served) -> None:
     """Their reads begin together, while the stream still has room. Most of them don't fit."""
-    slow, count = Watches(world, server), 30
+    slow, count = Watches(world, served), 30
     start = slow.create(b"other").header.revision + 1
     world.store.write(Put(b"a", bytes(300_000)))
-    shared, answered = server.connections.api.shared, []
+    shared, answered = served.connections.api.shared, []
     world.until(lambda: shared.feed.revision >= start)
 
     async def record(operation: Any) -> None:
         answered.append(operation)
 
-    server.client.after = record
+    served.client.after = record
     ranges = ({"key": b"a", "range_end": b"b%d" % n, "start_revision": start} for n in range(count))
     requests = (pb.WatchRequest(create_request=each) for each in ranges)
     slow.caller.send(slow.call, b"".join(map(framed, requests)), ends=False)
@@ -312,13 +312,13 @@ def test_many_watches_far_behind_take_little_memory(world: World, server: Served
     assert sorted(each.watch_id for each in responses if each.events) == [*range(1, count + 1)]
 
 
-def test_watches_that_are_behind_together_share_their_reads(world: World, server: Served) -> None:
+def test_watches_that_are_behind_together_share_their_reads(world: World, served: Served) -> None:
     """As when a program with many watches of one key connects again."""
-    stream = Watches(world, server)
+    stream = Watches(world, served)
     start = stream.create(b"other").header.revision + 1
     world.store.write(Put(b"a", b""))
-    world.until(lambda: server.connections.api.shared.feed.revision >= start)
-    requests = recorded(server)
+    world.until(lambda: served.connections.api.shared.feed.revision >= start)
+    requests = recorded(served)
     request = pb.WatchRequest(create_request={"key": b"a", "start_revision": start})
     stream.caller.send(stream.call, framed(request) * 50, ends=False)
     assert sum(len(stream.receive().events) for _ in range(100)) == 50

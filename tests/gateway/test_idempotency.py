@@ -114,9 +114,9 @@ def test_a_retry_whose_body_has_no_room(http: Served, world: World) -> None:
     """The gateway can't find out whether it is a retry."""
     other, large = world.gateway(), bytes(HTTP_SMALL_BYTES + 1)
     assert http("PUT /v1/keys/a", large, NAMED).status == 200
-    assert Reservation(other.server.body_memory, "greedy").resize(HTTP_BUFFER_BYTES_MAXIMUM)
+    assert Reservation(other.gateway.body_memory, "greedy").resize(HTTP_BUFFER_BYTES_MAXIMUM)
     retry = other.begin("PUT /v1/keys/a", large, NAMED)
-    world.until(lambda: other.server.body_memory.waiting_count)
+    world.until(lambda: other.gateway.body_memory.waiting_count)
     world.skip(HTTP_TRANSFER_TIMEOUT_S)
     assert retry.answer()["outcome"] == "unknown"
     assert world.lines("http_refused")[-1]["top_token_name"] == "greedy"

@@ -89,7 +89,7 @@ def test_a_stop_during_the_write_is_unknown(http: Served, world: World) -> None:
     pause = http.client.after = Pause(sets_a_ttl)
     taking = http.begin("POST /v1/locks/job?wait=100")
     world.until(lambda: pause.is_reached)
-    http.server.stopping.set()
+    http.gateway.stopping.set()
     assert taking.answer().status == 504
 
 
@@ -126,7 +126,7 @@ def test_a_renewal_that_others_always_overtake(http: Served, world: World) -> No
 
     async def renew_first(operation: Any) -> None:
         if sets_a_ttl(operation):
-            await other.gateway.keys.extend(await other.gateway.keys.get(KEY), 5)
+            await other.shared.keys.extend(await other.shared.keys.get(KEY), 5)
 
     http.client.before = renew_first
     answer = http(f"PUT /v1/locks/job?token={token}&ttl=600")

@@ -106,7 +106,7 @@ def test_a_token_that_was_just_accepted_can_end(
     if cause == "expiry":
         monkeypatch.setattr(authentication.TokenHash, "has_expired", lambda *_: True)
     elif cause == "user":
-        monkeypatch.setitem(http.server.authenticator.users.by_name, "reports", None)
+        monkeypatch.setitem(http.gateway.authenticator.users.by_name, "reports", None)
     else:
         world.store.write(Delete(record_key("reports")))
         assert http("GET /v1/keys", token=new_token("reports")).status == 401
@@ -125,11 +125,11 @@ def test_limits_for_each_token(world: World, token: str) -> None:
         refused = http("GET /v1/watch", token=each)
         assert refused.status == 429 and repr(name) in refused["error"]
     watches[0].socket.close()
-    world.until(lambda: http.gateway.watch_quota.used == 4)
+    world.until(lambda: http.shared.watch_quota.used == 4)
     http.begin("GET /v1/watch", token=token).events(b"ready")
     http("POST /v1/locks/reports/1")
     http.begin("POST /v1/locks/reports/1?wait=100", token=token)
-    world.until(lambda: http.gateway.lock_quota.used)
+    world.until(lambda: http.shared.lock_quota.used)
     assert http("POST /v1/locks/reports/1?wait=100", token=token).status == 429
 
 
@@ -148,9 +148,9 @@ def test_the_log_names_who_has_all_watches(
 def test_one_token_cannot_have_all_watches(world: World, token: str) -> None:
     """A program with 2,000 keys has room, and one with more does not lock the others out."""
     http = world.gateway()
-    http.gateway.watch_quota.take(2_000, "reports")
+    http.shared.watch_quota.take(2_000, "reports")
     http.begin("GET /v1/watch", token=token).events(b"ready")
-    http.gateway.watch_quota.take(shared_state.HTTP_TOKEN_WATCHES_MAXIMUM - 2_001, "reports")
+    http.shared.watch_quota.take(shared_state.HTTP_TOKEN_WATCHES_MAXIMUM - 2_001, "reports")
     assert http("GET /v1/watch", token=token).status == 429
     http.begin("GET /v1/watch").events(b"ready")
 
@@ -192,12 +192,12 @@ def test_wrong_prefixes(prefixes: list[str], text: str) -> None:
 
 def test_the_last_valid_token_file_stays_in_use(http: Served, world: World) -> None:
     """The log says so once. A valid file then replaces it."""
-    file = http.server.settings.token_file
+    file = http.gateway.settings.token_file
     file.write_text("short")
     for _ in range(2):
-        http.server.reload()
+        http.gateway.reload()
     assert http("GET /v1/keys").status == 200
     assert len(world.lines("token_file_invalid")) == 1
     file.write_text("b" * 16)
-    http.server.reload()
+    http.gateway.reload()
     assert [http("GET /v1/keys", token=each).status for each in ("", "b" * 16)] == [401, 200]

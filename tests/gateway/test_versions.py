@@ -30,7 +30,7 @@ def test_readiness(
         for report, change in zip(FakeCluster().status(), changes, strict=True)
     ]
     http.client.status = AsyncMock(return_value=reports)
-    world.run(http.server._check_servers())
+    world.run(http.gateway._check_servers())
     answer = http("GET /readyz")
     assert (answer.status, b"too old" in answer.body) == (status, status == 503)
-    assert ("Install 0.7.0" in http.server.version_problem) == (status == 503)
+    assert ("Install 0.7.0" in http.gateway.version_problem) == (status == 503)

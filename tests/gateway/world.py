@@ -13,7 +13,7 @@ from typing import Any
 import httptools
 
 from raftudp.gateway.loading import gateway_api
-from raftudp.gateway.shared_state import Gateway
+from raftudp.gateway.shared_state import HttpState
 from raftudp.serving.access.management import rights_from
 from raftudp.serving.access.rights import Right
 from raftudp.serving.access.tokens import (
@@ -24,10 +24,10 @@ from raftudp.serving.access.tokens import (
     new_token,
     record_key,
 )
-from raftudp.serving.api_server import ApiServer
+from raftudp.serving.gateway import Gateway
+from raftudp.serving.gateway_log import GatewayLog
 from raftudp.serving.running import Api
-from raftudp.serving.server_log import ServerLog
-from raftudp.serving.settings import ServerSettings
+from raftudp.serving.settings import GatewaySettings
 from raftudp.store.commands import Put
 from tests.gateway.memory_store import MemoryClient, MemoryStore
 
@@ -51,7 +51,7 @@ class World:
         self.loop.time = lambda: clock() + self.skipped_s
         self.store = MemoryStore()
         self.log_file = directory / "log"
-        self.log = ServerLog("json", "info", stack.enter_context(self.log_file.open("a")).fileno())
+        self.log = GatewayLog("json", "info", stack.enter_context(self.log_file.open("a")).fileno())
         self.loop.set_exception_handler(lambda _, told: self.log.error("http_failed", told=told))
 
     def run(self, work: Coroutine[Any, Any, Any]) -> Any:
@@ -103,7 +103,7 @@ class World:
         token_file = self.directory / f"token-{token}"
         token_file.write_text(token)
         served = Served(self, token)
-        self.run(served.start(ServerSettings((), None, token_file, **settings), api))
+        self.run(served.start(GatewaySettings((), None, token_file, **settings), api))
         self.stack.callback(lambda: self.run(served.stop()))
         return served
 
@@ -115,26 +115,26 @@ class Served:
         self._world = world
         self._token = token
 
-    async def start(self, settings: ServerSettings, api: Api) -> None:
+    async def start(self, settings: GatewaySettings, api: Api) -> None:
         self.client = MemoryClient(self._world.store, settings.timeout_s)
         await self.client.get("a")  # then it knows the cluster
-        self.server = ApiServer(settings, self.client, self._world.log)
-        self.connections = api(self.server)
-        self._server = await self._world.loop.create_server(self.connections.new, "127.0.0.1", 0)
+        self.gateway = Gateway(settings, self.client, self._world.log)
+        self.connections = api(self.gateway)
+        self._listener = await self._world.loop.create_server(self.connections.new, "127.0.0.1", 0)
 
     @property
-    def gateway(self) -> Gateway:
-        return self.connections.application.gateway
+    def shared(self) -> HttpState:
+        return self.connections.application.shared
 
     async def stop(self) -> None:
-        self._server.close()
+        self._listener.close()
         await self.connections.close(0)
-        await self.server.close()
+        await self.gateway.close()
         await self.client.close()
 
     def new_socket(self, *, is_narrow: bool = False) -> socket.socket:
         """A connection. A narrow one has small buffers at both ends, so that it is soon full."""
-        listener = self._server.sockets[0]
+        listener = self._listener.sockets[0]
         connection = self._world.stack.enter_context(socket.socket())
         if is_narrow:
             listener.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, NARROW_BYTES)

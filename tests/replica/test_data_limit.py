@@ -11,7 +11,7 @@ from raftudp.encoding.records import decode_command
 from raftudp.limits import (
     CERTIFICATE_REPORT_PREFIX,
     CODE_PREFIX,
-    ETCD_SERVER_PREFIX,
+    ETCD_GATEWAY_PREFIX,
     KEY_MEMORY_BYTES,
     LOGIN_RECORD_PREFIX,
     REQUEST_RECORD_PREFIX,
@@ -105,7 +105,7 @@ def test_the_records_of_servers_have_a_reserve() -> None:
     """A server that starts while the store is full must get into the list of members."""
     writer = Writer()
     writer.fill()
-    for prefix in (ETCD_SERVER_PREFIX, CERTIFICATE_REPORT_PREFIX):
+    for prefix in (ETCD_GATEWAY_PREFIX, CERTIFICATE_REPORT_PREFIX):
         assert writer.write(Put(prefix + b"a", bytes(200))) is Outcome.DONE
     assert writer.write(Put(b"new", b"")) is RefusalReason.STORE_FULL
 

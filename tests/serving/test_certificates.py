@@ -1,4 +1,4 @@
-"""What a server does with new files for TLS, and before they expire. TLS runs in memory here."""
+"""What a gateway does with new files for TLS, and before they expire. TLS runs in memory here."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from raftudp.diagnosis.certificate_reports import CertificateReport, decode_repo
 from raftudp.errors import ClientError, ConfigurationError
 from raftudp.etcd.etcd_variables import dropped_restrictions
 from raftudp.limits import CERTIFICATE_REPORT_PREFIX, CERTIFICATE_REPORT_S
-from raftudp.serving import api_server, tls_refusals
+from raftudp.serving import tls_refusals
 from raftudp.serving.certificate import Certificate, Expiry
 from raftudp.serving.client_rules import has_allowed_name
 from raftudp.serving.problem_reports import LOG_INTERVAL_S, ProblemReports
-from raftudp.serving.settings import ServerSettings
+from raftudp.serving.settings import GatewaySettings
 from tests.gateway.world import Served, World
 from tests.serving.authority import Authority, write_bundle
 
@@ -29,13 +29,13 @@ DAY_S = 86_400
 VERSIONS = (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3)
 
 
-class Server:
-    """The files of a server that trusts the authority `old`."""
+class Gateway:
+    """The files of a gateway that trusts the authority `old`."""
 
     def __init__(self, directory: Path, **options: Any) -> None:
         self.old, self.new = Authority(directory, "old"), Authority(directory, "new")
         self.pair, self.bundle = self.old.issue("server"), directory / "bundle"
-        settings = ServerSettings(
+        settings = GatewaySettings(
             (),
             None,
             directory,
@@ -81,11 +81,11 @@ class Caller:
             self._context.load_cert_chain(*pair)
         self.end: ssl.SSLObject | None = None
 
-    def connect(self, server: Server) -> ssl.SSLObject:
-        """Returns the server's end. Raises SSLError."""
+    def connect(self, gateway: Gateway) -> ssl.SSLObject:
+        """Returns the gateway's end. Raises SSLError."""
         up, down, session = ssl.MemoryBIO(), ssl.MemoryBIO(), self.end and self.end.session
         self.end = self._context.wrap_bio(down, up, session=session)
-        theirs = server.certificate.context.wrap_bio(up, down, server_side=True)
+        theirs = gateway.certificate.context.wrap_bio(up, down, server_side=True)
         for end in (self.end, theirs) * 3:
             with suppress(ssl.SSLWantReadError):
                 end.read()
@@ -94,103 +94,103 @@ class Caller:
 
 
 @pytest.fixture
-def server(tmp_path: Path) -> Server:
-    return Server(tmp_path)
+def gateway(tmp_path: Path) -> Gateway:
+    return Gateway(tmp_path)
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_a_new_pair_is_used_when_it_is_complete(server: Server, version: ssl.TLSVersion) -> None:
+def test_a_new_pair_is_used_when_it_is_complete(gateway: Gateway, version: ssl.TLSVersion) -> None:
     """Until then, the old one is served, and its expiry is shown."""
-    caller, before = Caller(None, version), [file.read_text() for file in server.pair]
-    server.old.issue("server", (-10, 80))
-    after = [file.read_text() for file in server.pair]
+    caller, before = Caller(None, version), [file.read_text() for file in gateway.pair]
+    gateway.old.issue("server", (-10, 80))
+    after = [file.read_text() for file in gateway.pair]
 
     def served() -> str:
-        caller.connect(server)
+        caller.connect(gateway)
         assert caller.end is not None
         return ssl.DER_cert_to_PEM_cert(caller.end.getpeercert(binary_form=True) or b"")
 
     for texts in ((after[0], before[1]), (after[0][:200], after[1]), (after[0], ""), after):
-        assert (served(), server.days_left("certificate")) == (before[0], (1, 1))
-        for file, text in zip(server.pair, texts, strict=True):
+        assert (served(), gateway.days_left("certificate")) == (before[0], (1, 1))
+        for file, text in zip(gateway.pair, texts, strict=True):
             file.write_text(text)
         with suppress(ConfigurationError):
-            server.certificate.load()
-    assert (served(), server.days_left("certificate")) == (after[0], (71, 80))
+            gateway.certificate.load()
+    assert (served(), gateway.days_left("certificate")) == (after[0], (71, 80))
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-def test_an_authority_is_replaced(server: Server, version: ssl.TLSVersion) -> None:
+def test_an_authority_is_replaced(gateway: Gateway, version: ssl.TLSVersion) -> None:
     """No session and no connection of the old one outlasts its removal. All others do."""
-    old, new = (Caller(each.issue("app"), version) for each in (server.old, server.new))
-    connections = [old.connect(server), Caller(None, version).connect(server)]
+    old, new = (Caller(each.issue("app"), version) for each in (gateway.old, gateway.new))
+    connections = [old.connect(gateway), Caller(None, version).connect(gateway)]
     with pytest.raises(ssl.SSLCertVerificationError):
-        Caller(server.new.issue("app"), version).connect(server)
-    server.trust(server.old.file, server.new.file)
-    connections += [new.connect(server), new.connect(server), old.connect(server)]
-    assert all(map(server.still_trusts, connections))
-    server.trust(server.new.file)
-    for check in (server.still_trusts, server.accepts):
+        Caller(gateway.new.issue("app"), version).connect(gateway)
+    gateway.trust(gateway.old.file, gateway.new.file)
+    connections += [new.connect(gateway), new.connect(gateway), old.connect(gateway)]
+    assert all(map(gateway.still_trusts, connections))
+    gateway.trust(gateway.new.file)
+    for check in (gateway.still_trusts, gateway.accepts):
         assert [*map(check, connections)] == [False, True, True, True, False]
     with pytest.raises(ssl.SSLCertVerificationError):
-        old.connect(server)
-    assert server.accepts(new.connect(server))
+        old.connect(gateway)
+    assert gateway.accepts(new.connect(gateway))
 
 
-def test_an_authority_is_known_by_its_key(server: Server, tmp_path: Path) -> None:
+def test_an_authority_is_known_by_its_key(gateway: Gateway, tmp_path: Path) -> None:
     """A renewed one is the same. One that only has the same name is not."""
-    connection = Caller(server.old.issue("app")).connect(server)
-    server.trust(server.old.issue("old", (-1, 9))[0])
-    assert server.still_trusts(connection)
-    server.trust(Authority(tmp_path, "old").file)
-    assert not server.still_trusts(connection)
+    connection = Caller(gateway.old.issue("app")).connect(gateway)
+    gateway.trust(gateway.old.issue("old", (-1, 9))[0])
+    assert gateway.still_trusts(connection)
+    gateway.trust(Authority(tmp_path, "old").file)
+    assert not gateway.still_trusts(connection)
 
 
-def test_an_intermediate_authority(server: Server, tmp_path: Path) -> None:
+def test_an_intermediate_authority(gateway: Gateway, tmp_path: Path) -> None:
     """The file may have it, or its root."""
-    middle = Authority(tmp_path, "middle", server.new)
+    middle = Authority(tmp_path, "middle", gateway.new)
     caller = Caller(middle.issue("app"))
-    server.trust(server.old.file, server.new.file)
-    connection = caller.connect(server)
-    server.trust(server.new.file)
-    assert server.still_trusts(connection)
-    server.trust(middle.file)
-    assert server.still_trusts(connection)
-    assert caller.connect(server).getpeercert()
+    gateway.trust(gateway.old.file, gateway.new.file)
+    connection = caller.connect(gateway)
+    gateway.trust(gateway.new.file)
+    assert gateway.still_trusts(connection)
+    gateway.trust(middle.file)
+    assert gateway.still_trusts(connection)
+    assert caller.connect(gateway).getpeercert()
     with pytest.raises(ssl.SSLCertVerificationError):
-        Caller(server.new.issue("app")).connect(server)
+        Caller(gateway.new.issue("app")).connect(gateway)
 
 
-def test_an_expired_client_can_not_resume(server: Server) -> None:
+def test_an_expired_client_can_not_resume(gateway: Gateway) -> None:
     """Only TLS 1.2 has sessions without tickets."""
-    old, new = (Caller(server.old.issue("app"), version) for version in VERSIONS)
-    connections = [old.connect(server), old.connect(server), new.connect(server)]
+    old, new = (Caller(gateway.old.issue("app"), version) for version in VERSIONS)
+    connections = [old.connect(gateway), old.connect(gateway), new.connect(gateway)]
     assert connections[1].session_reused
-    assert not new.connect(server).session_reused
-    assert server.accepts(connections[1])
-    assert not server.accepts(connections[1], days_later=2)
+    assert not new.connect(gateway).session_reused
+    assert gateway.accepts(connections[1])
+    assert not gateway.accepts(connections[1], days_later=2)
 
 
-def test_which_expiry_counts(server: Server, tmp_path: Path) -> None:
+def test_which_expiry_counts(gateway: Gateway, tmp_path: Path) -> None:
     """The first of a chain, and of the authorities that were not renewed."""
-    middle = Authority(tmp_path, "middle", server.old)
+    middle = Authority(tmp_path, "middle", gateway.old)
     middle.issue("middle", (-50, 50))
     middle.issue("server", (-1, 60))
     outdated = tmp_path / "outdated"
-    write_bundle(outdated, server.old.issue("old", (-9, -1))[0])
-    server.old.issue("old", (-1, 3_000))
-    server.trust(server.old.file, outdated, server.new.issue("new", (-1, 4_000))[0])
-    assert server.days_left("certificate") == (40, 50)
-    assert server.days_left("authority") == (2_970, 3_000)
+    write_bundle(outdated, gateway.old.issue("old", (-9, -1))[0])
+    gateway.old.issue("old", (-1, 3_000))
+    gateway.trust(gateway.old.file, outdated, gateway.new.issue("new", (-1, 4_000))[0])
+    assert gateway.days_left("certificate") == (40, 50)
+    assert gateway.days_left("authority") == (2_970, 3_000)
 
 
-def test_a_certificate_from_a_pipe(server: Server) -> None:
+def test_a_certificate_from_a_pipe(gateway: Gateway) -> None:
     """It can be read only once, so its expiry is not known."""
     read, write = os.pipe()
     with os.fdopen(read, "rb"), os.fdopen(write, "wb") as pipe:
-        pipe.write(server.pair[0].read_bytes())
+        pipe.write(gateway.pair[0].read_bytes())
         pipe.close()
-        settings = ServerSettings((), None, Path(), tls_key_file=server.pair[1])
+        settings = GatewaySettings((), None, Path(), tls_key_file=gateway.pair[1])
         certificate = Certificate(Path(f"/dev/fd/{read}"), settings)
         certificate.load()
     assert certificate.expiries == {}
@@ -198,7 +198,7 @@ def test_a_certificate_from_a_pipe(server: Server) -> None:
 
 def test_warnings_before_and_after_the_expiry(world: World, http: Served) -> None:
     """The log repeats them each hour. The key for `why` exists only while there is a reason."""
-    warnings = ProblemReports("host:1", http.server)
+    warnings = ProblemReports("host:1", http.gateway)
     key = CERTIFICATE_REPORT_PREFIX + b"host:1/certificate"
 
     def after(*times_s: float, end_s: float = 2 * DAY_S) -> tuple[int, int, list[bool]]:
@@ -212,7 +212,7 @@ def test_warnings_before_and_after_the_expiry(world: World, http: Served) -> Non
     assert after(0, DAY_S - 1) == (0, 0, [])
     assert after(DAY_S, DAY_S + 1) == (1, 0, [False])
     assert world.store.ttl_s(key) == CERTIFICATE_REPORT_S
-    world.run(http.server.client.delete(key))
+    world.run(http.gateway.client.delete(key))
     assert after(DAY_S + 2) == (1, 0, [])
     assert after(DAY_S + CERTIFICATE_REPORT_S / 2) == (1, 0, [False])
     assert after(DAY_S + LOG_INTERVAL_S) == (2, 0, [False])
@@ -227,59 +227,59 @@ def test_reports_of_other_versions() -> None:
     assert decode_reports([b"\xff", b"[]", b'{"expires": 1}', later]) == [report]
 
 
-def test_the_key_of_another_certificate_is_explained(server: Server) -> None:
+def test_the_key_of_another_certificate_is_explained(gateway: Gateway) -> None:
     """A chain that begins with its authority is the same mistake."""
-    write_bundle(server.pair[0], server.old.file, server.pair[0])
+    write_bundle(gateway.pair[0], gateway.old.file, gateway.pair[0])
     with pytest.raises(ConfigurationError, match="the key does not belong to the first cert"):
-        server.certificate.load()
+        gateway.certificate.load()
 
 
 @pytest.mark.parametrize("version", VERSIONS)
 @pytest.mark.parametrize("is_der", [False, True])
-def test_a_revoked_certificate(server: Server, version: ssl.TLSVersion, is_der: bool) -> None:
+def test_a_revoked_certificate(gateway: Gateway, version: ssl.TLSVersion, is_der: bool) -> None:
     """Its connections and sessions end. Others go on, also if their authority has no list."""
-    server.trust(server.old.file, server.new.file)
-    pair = server.old.issue("a")
-    pairs = pair, server.old.issue("b"), server.new.issue("c"), None
+    gateway.trust(gateway.old.file, gateway.new.file)
+    pair = gateway.old.issue("a")
+    pairs = pair, gateway.old.issue("b"), gateway.new.issue("c"), None
     callers = [Caller(each, version) for each in pairs]
-    connections = [caller.connect(server) for caller in callers * 2]
-    server.revoke(server.old.revoke(pair[0], is_der=is_der))
-    connections += [caller.connect(server) for caller in callers]
-    for check in (server.still_trusts, server.accepts):
+    connections = [caller.connect(gateway) for caller in callers * 2]
+    gateway.revoke(gateway.old.revoke(pair[0], is_der=is_der))
+    connections += [caller.connect(gateway) for caller in callers]
+    for check in (gateway.still_trusts, gateway.accepts):
         assert [*map(check, connections)] == [False, True, True, True] * 3
 
 
 @pytest.mark.parametrize("is_sent", [True, False])
-def test_a_revoked_intermediate_authority(server: Server, tmp_path: Path, is_sent: bool) -> None:
+def test_a_revoked_intermediate_authority(gateway: Gateway, tmp_path: Path, is_sent: bool) -> None:
     """Its clients don't get in by resuming a session, or by leaving it out."""
-    middle = Authority(tmp_path, "middle", server.old)
+    middle = Authority(tmp_path, "middle", gateway.old)
     pair = middle.issue("app")
     if not is_sent:
         pair[0].write_text(pair[0].read_text().removesuffix(middle.file.read_text()))
-        server.trust(server.old.file, middle.file)
+        gateway.trust(gateway.old.file, middle.file)
     caller = Caller(pair, VERSIONS[0])
-    connections = [caller.connect(server), caller.connect(server)]
-    assert connections[1].session_reused and all(map(server.accepts, connections))
-    server.revoke(server.old.revoke(middle.file))
-    assert not any(map(server.accepts, connections))
+    connections = [caller.connect(gateway), caller.connect(gateway)]
+    assert connections[1].session_reused and all(map(gateway.accepts, connections))
+    gateway.revoke(gateway.old.revoke(middle.file))
+    assert not any(map(gateway.accepts, connections))
 
 
-def test_each_list_of_a_file_counts(server: Server) -> None:
+def test_each_list_of_a_file_counts(gateway: Gateway) -> None:
     """Also with a byte-order mark and CRLF. After a damaged file, the last lists stay."""
-    pair = server.old.issue("app")
-    lists = server.new.revoke() + server.old.revoke(pair[0])
-    server.revoke(b"\xef\xbb\xbf" + lists.replace(b"\n", b"\r\n"))
-    for damaged in (b"", lists[:-40], server.old.file.read_bytes()):
+    pair = gateway.old.issue("app")
+    lists = gateway.new.revoke() + gateway.old.revoke(pair[0])
+    gateway.revoke(b"\xef\xbb\xbf" + lists.replace(b"\n", b"\r\n"))
+    for damaged in (b"", lists[:-40], gateway.old.file.read_bytes()):
         with pytest.raises(ConfigurationError, match="can't be used as a revocation list"):
-            server.revoke(damaged)
-    assert not server.accepts(Caller(pair).connect(server))
+            gateway.revoke(damaged)
+    assert not gateway.accepts(Caller(pair).connect(gateway))
 
 
 def test_allowed_names(tmp_path: Path) -> None:
     """The common name does not count, and a wildcard stands for one label."""
     for hosts, is_allowed in ((("a", "127.0.0.1"), True), (("app", "127.0.0.2"), False)):
-        server = Server(tmp_path, client_hostnames=hosts)
-        assert server.accepts(Caller(server.old.issue("app")).connect(server)) == is_allowed
+        gateway = Gateway(tmp_path, client_hostnames=hosts)
+        assert gateway.accepts(Caller(gateway.old.issue("app")).connect(gateway)) == is_allowed
     names = [("DNS", "*.A.b"), ("DNS", "*"), ("DNS", "10.0.0.1"), ("email", "c")]
     tried = "X.a.b.", "a.b", "x.y.a.b", "c", "10.0.0.1"
     assert [host for host in tried if has_allowed_name(names, [host])] == ["X.a.b."]
@@ -287,10 +287,10 @@ def test_allowed_names(tmp_path: Path) -> None:
 
 def test_the_oldest_version(tmp_path: Path) -> None:
     """`--tls-min-version TLS1.3`."""
-    server = Server(tmp_path, needs_tls_1_3=True)
-    assert server.accepts(Caller(None).connect(server))
+    gateway = Gateway(tmp_path, needs_tls_1_3=True)
+    assert gateway.accepts(Caller(None).connect(gateway))
     with pytest.raises(ssl.SSLError, match="UNSUPPORTED_PROTOCOL"):
-        Caller(None, VERSIONS[0]).connect(server)
+        Caller(None, VERSIONS[0]).connect(gateway)
 
 
 def test_restrictions_in_the_variables_of_etcd() -> None:
@@ -316,9 +316,9 @@ def test_no_report_outlasts_its_reason(
     world: World, http: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Not that of an earlier process either, even if the first attempt to delete it fails."""
-    key, client = CERTIFICATE_REPORT_PREFIX + b"host:1/refused/users_file", http.server.client
+    key, client = CERTIFICATE_REPORT_PREFIX + b"host:1/refused/users_file", http.gateway.client
     world.run(client.put(key, b"{}"))
-    reports = ProblemReports("host:1", http.server)
+    reports = ProblemReports("host:1", http.gateway)
     with monkeypatch.context() as patch:
         patch.setattr(client, "delete", AsyncMock(side_effect=ClientError("no leader")))
         world.run(reports.update({}, 0))
@@ -330,9 +330,9 @@ def test_no_report_outlasts_its_reason(
 def test_background_work_starts_again(
     world: World, http: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Otherwise a server would look healthy, and never read a file again."""
-    monkeypatch.setattr(api_server, "RESTART_PAUSE_S", 0)
-    monkeypatch.setattr(http.server.log, "exception", logged := Mock())
+    """Otherwise a gateway would look healthy, and never read a file again."""
+    monkeypatch.setattr("raftudp.serving.gateway.RESTART_PAUSE_S", 0)
+    monkeypatch.setattr(http.gateway.log, "exception", logged := Mock())
     restarted = asyncio.Event()
 
     async def work() -> None:
@@ -340,7 +340,7 @@ def test_background_work_starts_again(
         restarted.set()
 
     async def start() -> None:
-        http.server.keep_running(work)
+        http.gateway.keep_running(work)
         await restarted.wait()
 
     world.run(start())

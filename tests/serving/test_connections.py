@@ -19,7 +19,7 @@ from raftudp.limits import (
     HTTP_SMALL_BYTES,
     HTTP_TRANSFER_TIMEOUT_S,
 )
-from raftudp.serving import api_server, connections
+from raftudp.serving import connections
 from raftudp.store.commands import Put
 from tests.gateway.memory_store import Pause
 from tests.gateway.world import ADMINISTRATOR_TOKEN, NARROW_BYTES, Served, World
@@ -52,7 +52,7 @@ def test_the_discarded_rest_has_a_limit(http: Served, monkeypatch: pytest.Monkey
 
 def test_a_body_counts_with_its_real_size(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Small chunked bodies pass while a large one has used up the memory. Large ones wait."""
-    monkeypatch.setattr(api_server, "HTTP_BUFFER_BYTES_MAXIMUM", 1)
+    monkeypatch.setattr("raftudp.serving.gateway.HTTP_BUFFER_BYTES_MAXIMUM", 1)
     http, large = world.gateway(), bytes(HTTP_SMALL_BYTES + 1)
     pause = http.client.before = Pause(lambda _: True)
     first = http.begin("PUT /v1/keys/large", large)
@@ -62,10 +62,10 @@ def test_a_body_counts_with_its_real_size(world: World, monkeypatch: pytest.Monk
         call.send(b"0\r\n\r\n")
     assert {call.answer().status for call in calls} == {200}
     second = http.begin("PUT /v1/keys/large", large)
-    world.until(lambda: http.server.body_memory.waiting_count)
+    world.until(lambda: http.gateway.body_memory.waiting_count)
     pause.resume()
     assert first.answer().status == second.answer().status == 200
-    world.until(lambda: not http.server.body_memory.used)
+    world.until(lambda: not http.gateway.body_memory.used)
 
 
 @pytest.mark.parametrize(("framing", "body"), [({}, b"abc"), (CHUNKED, b"3\r\nabc\r\n0\r\n\r\n")])
@@ -250,7 +250,7 @@ def test_a_gateway_without_a_replica_is_live_but_not_ready(http: Served) -> None
     ],
 )
 def test_a_request_names_exactly_one_host(http: Served, head: bytes) -> None:
-    """RFC 9112, section 3.2. A proxy could check another one than the server."""
+    """RFC 9112, section 3.2. A proxy could check another one than the gateway."""
     answer = http.connect(head + b"\r\n").answer()
     assert answer.status == 400 and b"Host" in answer.body
 
@@ -375,7 +375,7 @@ def test_nothing_runs_after_connection_close(http: Served, world: World) -> None
 
 
 def test_many_requests_that_do_not_wait(http: Served) -> None:
-    """The server stops reading while they wait, and goes on afterwards."""
+    """The gateway stops reading while they wait, and goes on afterwards."""
     request = b"GET /livez HTTP/1.1\nHost: localhost\nX: %b\n\n" % (b"x" * 1_000)
     call = http.connect(request * 400)
     assert {call.answer().status for _ in range(400)} == {200}

@@ -171,7 +171,7 @@ def test_callers_that_give_up_leave_the_queue_free(callers: Callers) -> None:
 
 
 def test_a_flood_on_one_connection_is_refused(callers: Callers) -> None:
-    """Otherwise it would keep the server's places for calls."""
+    """Otherwise it would keep the gateway's places for calls."""
     tasks = callers.guess([0] * 50)
     callers.settle()
     refused = [task for task in tasks if isinstance(task.exception(), HttpError)]

@@ -85,7 +85,7 @@ def test_pieces_have_all_items_in_order() -> None:
 def test_a_renewal_does_not_wait_for_new_work(http: Served, world: World) -> None:
     """Nor does a probe. A request whose caller leaves meanwhile never starts."""
     token = http("POST /v1/locks/a")["token"]
-    turns = http.server.turns
+    turns = http.gateway.turns
 
     async def keep_busy() -> None:
         while True:

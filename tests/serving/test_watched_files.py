@@ -1,4 +1,4 @@
-"""A server notices new contents of its files, however they got there."""
+"""A gateway notices new contents of its files, however they got there."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from unittest.mock import Mock
 import pytest
 
 from raftudp.errors import ConfigurationError
-from raftudp.serving.server_log import ServerLog
+from raftudp.serving.gateway_log import GatewayLog
 from raftudp.serving.watched_files import WatchedFiles
 
 
 class Reader:
     """Uses a file as Kubernetes mounts it. Only texts that end with a full stop are valid."""
 
-    def __init__(self, folder: Path, log: ServerLog) -> None:
+    def __init__(self, folder: Path, log: GatewayLog) -> None:
         self.path = folder / "file"
         self.path.symlink_to("..data/file")
         swap_link(self.path, "one.")
@@ -43,7 +43,7 @@ class Reader:
 def reader(tmp_path: Path) -> Iterator[Reader]:
     """It has read `one.`"""
     with (tmp_path / "log").open("wb") as log:
-        yield Reader(tmp_path, ServerLog("json", "info", log.fileno()))
+        yield Reader(tmp_path, GatewayLog("json", "info", log.fileno()))
 
 
 def overwrite(path: Path, text: str) -> None:
@@ -96,7 +96,7 @@ def test_each_error_is_logged_once(reader: Reader) -> None:
 
 
 def test_a_pipe_is_not_read_again(reader: Reader) -> None:
-    """Nobody writes to it, so the server would wait for ever."""
+    """Nobody writes to it, so the gateway would wait for ever."""
     reader.path.unlink()
     os.mkfifo(reader.path)
     reader.check(3)

@@ -1,6 +1,6 @@
 # Alerts for Prometheus: add this file to `rule_files`, or set prometheusRule.enabled in the chart.
 # The replicas of one cluster must have the same label `job`, and the same `namespace` if they have one.
-# Its gateways need another `job`, and its servers for etcd's API a third one.
+# Its HTTP gateways need another `job`, and its etcd gateways a third one.
 groups:
   - name: raftudp
     rules:
@@ -160,7 +160,7 @@ groups:
           summary: "{{ or $labels.pod $labels.instance }} can't use its {{ $labels.file }}, so changes in it are not in force."
           description: Run `raftudp why`, and repair the file before the next restart. Users and keys that you removed from it still work.
 
-      # The rest is about gateways and servers for etcd's API.
+      # The rest is about gateways.
       - alert: RaftudpNoServerReady
         expr: |
           group by (namespace, job) (last_over_time(raftudp_http_ready{job=~".+"}[1d]))
@@ -169,8 +169,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "No server of {{ $labels.job }} is ready, so its callers can't use the store."
-          description: Start the servers, or read their logs. If they run, they reach no replica. Run `raftudp why` then.
+          summary: "No gateway of {{ $labels.job }} is ready, so its callers can't use the store."
+          description: Start the gateways, or read their logs. If they run, they reach no replica. Run `raftudp why` then.
 
       - alert: RaftudpServerDown
         expr: |
@@ -196,9 +196,9 @@ groups:
           severity: warning
         annotations:
           summary: "More than 5 % of the requests to {{ $labels.job }} fail because of a limit or the cluster."
-          description: The event `http_refused` in the servers' logs has the reason.
+          description: The event `http_refused` in the gateways' logs has the reason.
 
-      # A server uses one processor at most.
+      # A gateway uses one processor at most.
       - alert: RaftudpServerOverloaded
         expr: |
           group by (namespace, job, instance, pod) (
@@ -210,9 +210,9 @@ groups:
           severity: warning
         annotations:
           summary: "{{ or $labels.pod $labels.instance }} uses a whole processor, or its requests wait for memory."
-          description: Run more servers. If large answers wait, give the servers more memory, or read in pages.
+          description: Run more gateways. If large answers wait, give the gateways more memory, or read in pages.
 
-      # Servers report the files that they use. So this also fires if a renewal has not reached one.
+      # Gateways report the files that they use. So this also fires if a renewal has not reached one.
       - alert: RaftudpCertificateExpiresSoon
         expr: min by (namespace, job, file) (raftudp_http_certificate_expiry_timestamp_seconds{job=~".+"}) - time() < 14 * 86400
         for: 15m
@@ -220,7 +220,7 @@ groups:
           severity: warning
         annotations:
           summary: "The {{ $labels.file }} of {{ $labels.job }} expires within 14 days."
-          description: Renew it. The servers use new files by themselves. If they don't, look for `certificate_invalid` in their logs.
+          description: Renew it. The gateways use new files by themselves. If they don't, look for `certificate_invalid` in their logs.
 
       # A certificate for one day is usually renewed eight hours before its end.
       - alert: RaftudpCertificateExpiresNow
@@ -230,4 +230,4 @@ groups:
           severity: critical
         annotations:
           summary: "The {{ $labels.file }} of {{ $labels.job }} expires within 6 hours, or has expired. Callers can't connect then."
-          description: Renew it now. The servers use new files by themselves. If they don't, look for `certificate_invalid` in their logs.
+          description: Renew it now. The gateways use new files by themselves. If they don't, look for `certificate_invalid` in their logs.

@@ -51,7 +51,7 @@ securityContext:
 {{/*
 The resources of a container that may hold all data. Takes a list: the context, and its `resources`.
 The memory limit `auto` becomes that of the replicas, from which the data limit follows. It is at
-least 512Mi, which the servers' buffers need with little data too, and at least the request.
+least 512Mi, which the gateways' buffers need with little data too, and at least the request.
 */}}
 {{- define "raftudp.resourcesForData" -}}
 {{- $resources := deepCopy (last . | default dict) }}

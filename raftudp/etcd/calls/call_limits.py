@@ -1,4 +1,4 @@
-"""Limits the calls of a server that are not lasting: how many are open, and how many run."""
+"""Limits the calls of a gateway that are not lasting: how many are open, and how many run."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from raftudp.client.slots import Slots
 from raftudp.etcd.calls.pacing import Pace
 from raftudp.etcd.context.etcd_caller import EtcdCaller
 from raftudp.limits import (
+    ETCD_GATEWAY_CALLS_MAXIMUM,
     ETCD_OPEN_CALLS_MAXIMUM,
-    ETCD_SERVER_CALLS_MAXIMUM,
     ETCD_WAITING_BYTES_MAXIMUM,
     KIB,
 )
@@ -40,7 +40,7 @@ class CallLimits:
         """Calls that are done have a budget of their own, so that new ones never delay them."""
         self.paces: defaultdict[str, Pace] = defaultdict(Pace)
         """By the name of the method."""
-        self._slots = Slots(ETCD_SERVER_CALLS_MAXIMUM)
+        self._slots = Slots(ETCD_GATEWAY_CALLS_MAXIMUM)
         self._waiting = Quota(
             ETCD_WAITING_BYTES_MAXIMUM * 4 // 3,
             "bytes of waiting calls",
@@ -50,7 +50,7 @@ class CallLimits:
     def open(self, earlier_calls: int) -> None:
         """Count a call in `open_calls`. Raises HttpError."""
         if self.open_calls >= ETCD_OPEN_CALLS_MAXIMUM and earlier_calls >= SOME_CALLS:
-            text = f"this server has reached its limit of {ETCD_OPEN_CALLS_MAXIMUM:,} open calls"
+            text = f"this gateway has reached its limit of {ETCD_OPEN_CALLS_MAXIMUM:,} open calls"
             raise HttpError(429, f"{text}: read the answers to earlier calls first")
         self.open_calls += 1
 

@@ -147,7 +147,7 @@ BY_JSON_PATH: Final = {
 }
 
 _ADVICE: Final = (
-    ("auth", "declare users in the server's --users-file, or create tokens with `raftudp access`"),
+    ("auth", "declare users in the gateway's --users-file, or create tokens with `raftudp access`"),
     ("member", "use `raftudp member add` and `raftudp member remove`"),
     ("snapshot", "use `raftudp backup`"),
     ("leader", "use `raftudp leader transfer`"),

@@ -11,8 +11,8 @@ from starlette.requests import ClientDisconnect
 from raftudp.client.requests import Operation
 from raftudp.client.results import Value
 from raftudp.etcd.services.plans import Plan
-from raftudp.serving.api_server import ApiServer
 from raftudp.serving.connections import Connection
+from raftudp.serving.gateway import Gateway
 
 
 class Waiter(Protocol):
@@ -48,9 +48,9 @@ class SharedRequest:
 class Submissions:
     """A read joins only a request that the client does not have yet. So it stays linearizable."""
 
-    def __init__(self, server: ApiServer) -> None:
-        self._space = server.keyspace
-        self._log = server.log
+    def __init__(self, gateway: Gateway) -> None:
+        self._space = gateway.keyspace
+        self._log = gateway.log
         self._loop = asyncio.get_running_loop()
         self._reads: dict[Operation, SharedRequest] = {}
         self._writes: list[tuple[Operation, SharedRequest, Connection]] = []

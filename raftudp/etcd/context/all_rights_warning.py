@@ -13,23 +13,23 @@ from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.limits import ALL_RIGHTS_REPORT_PREFIX
 from raftudp.serving.access.management import ALL_RIGHTS_ADVICE
 from raftudp.serving.access.tokens import ADMINISTRATOR
-from raftudp.serving.api_server import ApiServer
+from raftudp.serving.gateway import Gateway
 
 _MESSAGE: Final = f"A certificate with an unknown name has all rights. {ALL_RIGHTS_ADVICE}"
 
 
-async def warn_of_all_rights(server: ApiServer, settings: EtcdSettings) -> None:
+async def warn_of_all_rights(gateway: Gateway, settings: EtcdSettings) -> None:
     """Ends at once if they don't. Otherwise it runs until it is cancelled."""
-    authenticator, clock = server.authenticator, asyncio.get_running_loop().time
+    authenticator, clock = gateway.authenticator, asyncio.get_running_loop().time
     default = settings.default_name(has_users_file=authenticator.has_users_file)
     if default != ADMINISTRATOR or not authenticator.takes_certificates:
         return
-    server.log.warning("certificates_have_all_rights", message=_MESSAGE)
+    gateway.log.warning("certificates_have_all_rights", message=_MESSAGE)
     key = ALL_RIGHTS_REPORT_PREFIX + socket.gethostname().encode(errors="replace")
     reported_in, renewal_s = None, 0.0
     while True:
-        if (cluster := server.cluster) != reported_in or clock() >= renewal_s:
+        if (cluster := gateway.cluster) != reported_in or clock() >= renewal_s:
             with suppress(ClientError):
-                await server.client.put(key, b"", ttl=ANNOUNCED_S)
+                await gateway.client.put(key, b"", ttl=ANNOUNCED_S)
                 reported_in, renewal_s = cluster, clock() + RENEWAL_S
         await asyncio.sleep(INTERVAL_S)

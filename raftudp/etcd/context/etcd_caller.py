@@ -19,9 +19,9 @@ from raftudp.etcd.protocol.failures import EtcdError
 from raftudp.etcd.protocol.key_ranges import covers
 from raftudp.etcd.protocol.messages import Proto, pb
 from raftudp.limits import ETCD_UNCOUNTED_BYTES, HTTP_SMALL_BYTES
-from raftudp.serving.api_server import ApiServer
 from raftudp.serving.authentication import CallerNames, ValidToken
 from raftudp.serving.connections import Connection
+from raftudp.serving.gateway import Gateway
 from raftudp.serving.known_caller import KnownCaller
 from raftudp.serving.quota import Memory, Reservation
 from raftudp.serving.responses import HttpError
@@ -32,9 +32,9 @@ from raftudp.store.keys.commands import Prefixes
 MEMBER_ID: Final = 1
 """Callers see the cluster as one member, which is always the leader."""
 _OWN_TOKEN: Final = re.compile(r"raftudp_|raftudp-login\.")
-"""Marks our tokens and logins, also damaged ones. An open server ignores other credentials, as etcd
-does: those of a proxy, or a token from before the move. It refuses ours if they are not valid, so
-that a program does not get more rights when its token is removed.
+"""Marks our tokens and logins, also damaged ones. An open gateway ignores other credentials, as
+etcd does: those of a proxy, or a token from before the move. It refuses ours if they are not valid,
+so that a program does not get more rights when its token is removed.
 """
 
 
@@ -43,7 +43,7 @@ class CallOrigin(NamedTuple):
 
     address: str
     url: str
-    """Where the caller has reached this server."""
+    """Where the caller has reached this gateway."""
     token: str | None
     certificate_name: str | None
     """The common name of a verified client certificate, or '' if it has none. None without one."""
@@ -59,13 +59,13 @@ class CallOrigin(NamedTuple):
 class EtcdCaller:
     """The cluster as one call sees it. Methods raise EtcdError, HttpError or ClientError."""
 
-    def __init__(self, server: ApiServer, shared: SharedState, origin: CallOrigin) -> None:
-        self.server = server
-        self.space = server.keyspace
+    def __init__(self, gateway: Gateway, shared: SharedState, origin: CallOrigin) -> None:
+        self.gateway = gateway
+        self.space = gateway.keyspace
         self.shared = shared
         self.origin = origin
         self.slots: Slots | None = None
-        """The server's slots for running calls, while it has one."""
+        """The gateway's slots for running calls, while it has one."""
         self._known: KnownCaller | None = None
         self._reservation: Reservation | None = None
 
@@ -146,18 +146,18 @@ class EtcdCaller:
     @property
     def default_name(self) -> str | None:
         """Whose rights a caller gets that has no others. None if each caller needs its own."""
-        has_users_file = self.server.authenticator.has_users_file
+        has_users_file = self.gateway.authenticator.has_users_file
         return self.shared.settings.default_name(has_users_file=has_users_file)
 
     def require_certificate(self) -> None:
-        """Refuse the call if the server needs a certificate. TLS can't: probes have none."""
+        """Refuse the call if the gateway needs a certificate. TLS can't: probes have none."""
         if self.origin.certificate_name is None and self.shared.settings.client_cert_auth:
-            self.server.tls_refusals.note(WITHOUT_CERTIFICATE, self.origin.address, monotonic())
+            self.gateway.tls_refusals.note(WITHOUT_CERTIFICATE, self.origin.address, monotonic())
             raise EtcdError(*failures.NO_CERTIFICATE)
 
     async def identify(self) -> ValidToken:
         """Find the token: the one that was sent, the certificate's, or the one for all others."""
-        authenticator, token = self.server.authenticator, self.origin.token
+        authenticator, token = self.gateway.authenticator, self.origin.token
         common_name = self.origin.certificate_name or ""
         default = self.shared.settings.default_name(has_users_file=authenticator.has_users_file)
         if token:
@@ -180,7 +180,7 @@ class EtcdCaller:
     def accept(self, token: ValidToken) -> None:
         """Make the call with this token, which was checked just now."""
         origin = self.origin
-        self._known = KnownCaller(self.server, token, origin.address, origin.connection)
+        self._known = KnownCaller(self.gateway, token, origin.address, origin.connection)
         self._known.finishes_changes = origin.is_grpc  # such a connection cancels its calls itself
 
     def accept_like(self, other: EtcdCaller) -> None:
@@ -189,11 +189,11 @@ class EtcdCaller:
 
     async def confirm(self) -> None:
         """Refuse the call if its token has ended since it began. New rights apply from now on."""
-        self.known.identity = await self.server.authenticator.confirm(self.token)
+        self.known.identity = await self.gateway.authenticator.confirm(self.token)
 
     async def take_new_rights(self) -> None:
         """A user can get further rights while its stream is open. This needs no quorum."""
-        if self.token.name in self.server.authenticator.users.by_name:
+        if self.token.name in self.gateway.authenticator.users.by_name:
             await self.confirm()
 
     async def confirm_with_patience(self) -> None:
@@ -234,9 +234,9 @@ class EtcdCaller:
     def response(self, kind: Proto, revision: int) -> Proto:
         """A new message of this class, with its header."""
         self.shared.streams.latest.saw(revision)
-        cluster_id, term = cluster_and_term(self.server.client)
+        cluster_id, term = cluster_and_term(self.gateway.client)
         # Without a revision no replica was asked, so the term may be old. Patroni would then leave
-        # this server, but it ignores a term of 0.
+        # this gateway, but it ignores a term of 0.
         response = kind.FromString(_with_header(cluster_id, term if revision else 0))
         response.header.revision = revision
         return response

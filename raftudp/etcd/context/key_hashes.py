@@ -46,7 +46,7 @@ class _Checksum:
 
 
 class KeyHashes:
-    """A hash reads the whole store, and keeps none of it. A server computes one at a time, and
+    """A hash reads the whole store, and keeps none of it. A gateway computes one at a time, and
     callers that wait meanwhile share the next one.
     """
 

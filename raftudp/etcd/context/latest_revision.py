@@ -1,4 +1,4 @@
-"""The latest revision that a server knows. New watches start after it."""
+"""The latest revision that a gateway knows. New watches start after it."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Final
 
 from raftudp.errors import ClientError
-from raftudp.serving.api_server import ApiServer
+from raftudp.serving.gateway import Gateway
 
 PATIENCE_S: Final = 1.0
 """If the leader has not answered after this time, any replica's revision will do."""
@@ -17,12 +17,12 @@ PATIENCE_S: Final = 1.0
 class LatestRevision:
     """All streams share its reads, of which one runs at a time."""
 
-    def __init__(self, server: ApiServer, on_new_cluster: Callable[[], None]) -> None:
-        self._server = server
+    def __init__(self, gateway: Gateway, on_new_cluster: Callable[[], None]) -> None:
+        self._gateway = gateway
         self._on_new_cluster = on_new_cluster
         self._cluster_id: bytes | None = None
         self.revision = 0
-        """It is committed, and this server has told no caller a later one."""
+        """It is committed, and this gateway has told no caller a later one."""
         self.is_late = False
         """Whether the leader does not answer."""
         self._is_recent = False
@@ -41,7 +41,8 @@ class LatestRevision:
         self.is_late = self._is_recent = False
 
     async def refresh(self, *, requires_leader: bool) -> None:
-        """Afterwards, `revision` includes every write that any server has answered before the call.
+        """Afterwards, `revision` includes every write that any gateway has answered before the
+        call.
 
         Without a quorum, this raises ClientError if it requires a leader, or if no revision is
         known. Otherwise it returns with what is known.
@@ -52,20 +53,20 @@ class LatestRevision:
                 return
             if self._begun == self._ended:
                 self._begun += 1
-                self._server.start_task(self._read())
+                self._gateway.start_task(self._read())
             await self._changed.wait()
             if self._failure is not None and (requires_leader or not self._is_recent):
                 raise self._failure.with_traceback(None)
 
     def _knows_this_cluster(self) -> bool:
         """The first read from a new cluster cancels all watches. A new watch must wait for it."""
-        return self._is_recent and self._cluster_id == self._server.client.cluster_id
+        return self._is_recent and self._cluster_id == self._gateway.client.cluster_id
 
     async def _read(self) -> None:
         self._failure, before = None, self.revision
         fallback = asyncio.create_task(self._read_without_leader())
         try:
-            found = await self._server.keyspace.revision()
+            found = await self._gateway.keyspace.revision()
         except ClientError as error:
             await fallback
             self._failure = error
@@ -82,14 +83,14 @@ class LatestRevision:
     async def _read_without_leader(self) -> None:
         await asyncio.sleep(PATIENCE_S)
         with suppress(ClientError):
-            self._take(await self._server.keyspace.revision(stale=True, timeout=PATIENCE_S))
+            self._take(await self._gateway.keyspace.revision(stale=True, timeout=PATIENCE_S))
         self.is_late = True
         self._wake()
 
     def _take(self, revision: int) -> None:
         self._is_recent = True
         self.saw(revision)
-        known, self._cluster_id = self._cluster_id, self._server.client.cluster_id
+        known, self._cluster_id = self._cluster_id, self._gateway.client.cluster_id
         if known not in (None, self._cluster_id):
             self.revision = revision  # the revisions of a new cluster may be lower
             self._on_new_cluster()

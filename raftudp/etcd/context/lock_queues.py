@@ -17,8 +17,8 @@ from raftudp.client.requests import ReadRange
 from raftudp.errors import ClientError
 from raftudp.etcd.context.watch_sources import JOIN_RETRY_S, RETRY_S, CatchUps, Missing
 from raftudp.etcd.protocol.key_ranges import prefix_end
-from raftudp.serving.api_server import ApiServer
 from raftudp.serving.change_feed import Batch, ChangeFeed, FeedReader
+from raftudp.serving.gateway import Gateway
 from raftudp.store.keys.commands import GetRange, Page
 from raftudp.store.keys.records import key_value_of
 
@@ -102,7 +102,7 @@ class FirstKeyObserver:
 
 
 class LockQueue(FeedReader):
-    """Follows the keys below one name, for all callers of a server. It outlasts the failures of
+    """Follows the keys below one name, for all callers of a gateway. It outlasts the failures of
     the cluster.
     """
 
@@ -115,7 +115,7 @@ class LockQueue(FeedReader):
         self._places = QueuePlaces()
         self._waiters: dict[bytes, set[asyncio.Event]] = {}
         self._observers: set[FirstKeyObserver] = set()
-        self._reader = queues.server.start_task(self._read(has_keys=False))
+        self._reader = queues.gateway.start_task(self._read(has_keys=False))
 
     async def wait_for_turn(self, place: QueuePlace) -> None:
         """Wait until this place is the first one, or its key was deleted."""
@@ -178,7 +178,7 @@ class LockQueue(FeedReader):
 
     def catch_up(self) -> None:
         """Read the changes without the feed."""
-        self._reader = self._queues.server.start_task(self._read(has_keys=True))
+        self._reader = self._queues.gateway.start_task(self._read(has_keys=True))
 
     async def _read(self, *, has_keys: bool) -> None:
         pause_s = 0.0
@@ -201,7 +201,7 @@ class LockQueue(FeedReader):
 
     async def _read_keys(self) -> float:
         places = QueuePlaces()
-        self.revision = await places.read(self._queues.server.keyspace, self.key_range[0])
+        self.revision = await places.read(self._queues.gateway.keyspace, self.key_range[0])
         self._places = places
         for key in self._waiters:
             self._wake(key)
@@ -217,10 +217,10 @@ class LockQueue(FeedReader):
 
 
 class KeyQueues:
-    """The queues that the callers of one server use."""
+    """The queues that the callers of one gateway use."""
 
-    def __init__(self, server: ApiServer, feed: ChangeFeed, catch_ups: CatchUps) -> None:
-        self.server: Final = server
+    def __init__(self, gateway: Gateway, feed: ChangeFeed, catch_ups: CatchUps) -> None:
+        self.gateway: Final = gateway
         self.feed: Final = feed
         self.catch_ups: Final = catch_ups
         self.waiting_count = 0
@@ -230,7 +230,7 @@ class KeyQueues:
     @contextmanager
     def use(self, prefix: bytes) -> Iterator[LockQueue]:
         """The queue of the keys with this prefix, during a block."""
-        name = self.server.client.cluster_id, prefix
+        name = self.gateway.client.cluster_id, prefix
         if (queue := self._queues.get(name)) is None:
             queue = self._queues[name] = LockQueue(self, prefix)
         queue.user_count += 1

@@ -18,14 +18,16 @@ from cryptography import x509
 
 from raftudp.errors import ClientError
 from raftudp.etcd.etcd_settings import EtcdSettings
-from raftudp.limits import ETCD_SERVER_PREFIX
+from raftudp.limits import ETCD_GATEWAY_PREFIX
 from raftudp.network.addresses import HostPort, is_loopback
-from raftudp.serving.api_server import ApiServer
+from raftudp.serving.gateway import Gateway
 from raftudp.serving.proxies import ip_address_in
 
 INTERVAL_S: Final = 1.0
 ANNOUNCED_S: Final = 600
-"""A server stays in the list for so long at most after its end. So a restart does not remove it."""
+"""A gateway stays in the list for so long at most after its end. So a restart does not remove
+it.
+"""
 RENEWAL_S: Final = ANNOUNCED_S / 3
 PATIENCE_S: Final = 0.5
 """A caller waits for so long for the first list, and for the addresses of its host name."""
@@ -33,13 +35,13 @@ NAMES_MAXIMUM: Final = 16
 NAMES_S: Final = 60.0
 """Callers need no token. So only `NAMES_MAXIMUM` of their host names are looked up in this time."""
 _NOT_ANNOUNCED: Final = (
-    "Other servers can't list this one as a member: its address is not known, or not in its"
+    "Other gateways can't list this one as a member: its address is not known, or not in its"
     " certificate. Set --advertise-urls, unless callers use a proxy or a Service."
 )
 
 
 class Announcement(NamedTuple):
-    """Where a server listens. The store has these fields as JSON."""
+    """Where a gateway listens. The store has these fields as JSON."""
 
     url: str
     ip: str
@@ -51,10 +53,10 @@ class Announcement(NamedTuple):
 
 
 class MemberUrls:
-    """Announces this server in the store, and knows the announcements of all."""
+    """Announces this gateway in the store, and knows the announcements of all."""
 
-    def __init__(self, server: ApiServer, settings: EtcdSettings) -> None:
-        self._server = server
+    def __init__(self, gateway: Gateway, settings: EtcdSettings) -> None:
+        self._gateway = gateway
         self._settings = settings
         self._machine = socket.gethostname()
         self._announced: list[Announcement] = []
@@ -64,7 +66,7 @@ class MemberUrls:
         self._look_ups_end_s = 0.0
 
     async def for_caller(self, used_url: str) -> list[str]:
-        """The list for a caller that has reached this server under a URL."""
+        """The list for a caller that has reached this gateway under a URL."""
         if self._settings.advertise_urls:
             return [*self._settings.advertise_urls]
         if not self._has_begun.is_set():
@@ -88,7 +90,7 @@ class MemberUrls:
         if is_local and not named:
             named = [one for one in announced if (one.machine, one.port) == (self._machine, port)]
         if ips and not named:
-            return [used_url]  # it is a proxy, which stands for all servers
+            return [used_url]  # it is a proxy, which stands for all gateways
         others = [
             one.url
             for one in announced
@@ -111,16 +113,16 @@ class MemberUrls:
         return done.pop().result() if done else []
 
     async def follow(self) -> None:
-        """Announce this server and read the announcements, until this is cancelled."""
+        """Announce this gateway and read the announcements, until this is cancelled."""
         listen, clock = self._settings.listen, asyncio.get_running_loop().time
         if listen is None or self._settings.advertise_urls:
             self._has_begun.set()
             return
         announced_in, renewal_s = None, 0.0
-        if not self._server.is_ready:
-            await self._server.readiness_changed.wait()
+        if not self._gateway.is_ready:
+            await self._gateway.readiness_changed.wait()
         while True:
-            statuses = [one for one in self._server.statuses.values() if one.cluster]
+            statuses = [one for one in self._gateway.statuses.values() if one.cluster]
             led = next((one.cluster for one in statuses if one.role == "leader"), None)
             if led is not None and (led != announced_in or clock() >= renewal_s):
                 with suppress(ClientError):
@@ -133,22 +135,22 @@ class MemberUrls:
             await asyncio.sleep(INTERVAL_S)
 
     async def _announce(self, listen: HostPort, cluster: str) -> None:
-        server, file = self._server, self._server.settings.tls_certificate_file
-        ip = await asyncio.to_thread(own_ip, listen.host, [*server.statuses])
+        gateway, file = self._gateway, self._gateway.settings.tls_certificate_file
+        ip = await asyncio.to_thread(own_ip, listen.host, [*gateway.statuses])
         host = await asyncio.to_thread(certified_host, file, ip) if ip and file else ip
         if not (ip and host):
             if not self._was_told:
-                server.log.info("etcd_not_announced", message=_NOT_ANNOUNCED, address=ip)
+                gateway.log.info("etcd_not_announced", message=_NOT_ANNOUNCED, address=ip)
             self._was_told = True
             return
         url = f"{'https' if file else 'http'}://{HostPort(host, listen.port)}"
         own = Announcement(url, ip, listen.port, self._machine, cluster)
-        key = ETCD_SERVER_PREFIX + f"{self._machine}/{HostPort(ip, listen.port)}".encode()
-        await server.client.put(key, json.dumps(own._asdict()), ttl=ANNOUNCED_S)
+        key = ETCD_GATEWAY_PREFIX + f"{self._machine}/{HostPort(ip, listen.port)}".encode()
+        await gateway.client.put(key, json.dumps(own._asdict()), ttl=ANNOUNCED_S)
 
     async def _read(self, *, stale: bool) -> None:
-        client, announced = self._server.client, []
-        for item in await client.list(ETCD_SERVER_PREFIX, stale=stale):
+        client, announced = self._gateway.client, []
+        for item in await client.list(ETCD_GATEWAY_PREFIX, stale=stale):
             with suppress(ValueError, LookupError, TypeError):  # of a later version
                 fields = json.loads(item.value)
                 announced.append(Announcement(*(fields[name] for name in Announcement._fields)))
@@ -166,7 +168,7 @@ def look_up(host: str) -> list[str]:
 
 
 def own_ip(listen_host: str, replicas: Iterable[str]) -> str | None:
-    """The address on which a server listens. If it listens on all, the one from which it reaches
+    """The address on which a gateway listens. If it listens on all, the one from which it reaches
     the replicas. This blocks, and sends nothing to them.
     """
     if listen_host not in ("0.0.0.0", "::"):  # noqa: S104  # it binds nothing
@@ -185,7 +187,7 @@ def own_ip(listen_host: str, replicas: Iterable[str]) -> str | None:
 def certified_host(certificate_file: Path, ip: str) -> str | None:
     """An IP address or a name of it, for which the certificate is valid. This blocks.
 
-    It takes the name with the fewest addresses, because one with more may stand for all servers.
+    It takes the name with the fewest addresses, because one with more may stand for all gateways.
     """
     try:
         extensions = x509.load_pem_x509_certificate(certificate_file.read_bytes()).extensions

@@ -1,5 +1,5 @@
 """Ends watches, renewals and waits for locks when their token ends, the leader is lost, or the
-server stops. The checks are made once for all, so a quiet stream takes no processor time.
+gateway stops. The checks are made once for all, so a quiet stream takes no processor time.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from raftudp.etcd.context.latest_revision import LatestRevision
 from raftudp.etcd.protocol import failures
 from raftudp.etcd.protocol.failures import EtcdError
 from raftudp.limits import TOKEN_RECORD_PREFIX
-from raftudp.serving.api_server import ApiServer
 from raftudp.serving.authentication import CHECK_INTERVAL_S, ValidToken
+from raftudp.serving.gateway import Gateway
 from raftudp.serving.responses import HttpError
 
 LEADER_INTERVAL_S: Final = 1.0
@@ -29,7 +29,7 @@ class OpenStream:
         self.token: Final = token
         self.requires_leader: Final = requires_leader
         self.on_new_cluster: Callable[[], None] | None = None
-        """Called when the server has gone on with another cluster."""
+        """Called when the gateway has gone on with another cluster."""
         self._tasks: set[asyncio.Task[None]] = set()
         self._ended: asyncio.Future[BaseException | None] = asyncio.Future()
 
@@ -66,21 +66,21 @@ class OpenStream:
 
 
 class OpenStreams:
-    """All streams of one server."""
+    """All streams of one gateway."""
 
-    def __init__(self, server: ApiServer) -> None:
-        self._server = server
-        self.latest: Final = LatestRevision(server, self._tell_of_new_cluster)
+    def __init__(self, gateway: Gateway) -> None:
+        self._gateway = gateway
+        self.latest: Final = LatestRevision(gateway, self._tell_of_new_cluster)
         self._by_token: dict[ValidToken, set[OpenStream]] = {}
-        server.start_task(self._end_at_stop())
+        gateway.start_task(self._end_at_stop())
 
     async def serve(self, stream: OpenStream) -> None:
         """Wait until a stream ends. Raises the error with which it does."""
         token = stream.token
         if (streams := self._by_token.get(token)) is None:
             streams = self._by_token[token] = set()
-            self._server.start_task(self._check_token(token, streams))
-        if self._server.stopping.is_set():
+            self._gateway.start_task(self._check_token(token, streams))
+        if self._gateway.stopping.is_set():
             stream.end(EtcdError(*failures.STOPPED))
         streams.add(stream)
         try:
@@ -99,7 +99,7 @@ class OpenStreams:
             while streams:
                 await asyncio.sleep(CHECK_INTERVAL_S)
                 try:
-                    await self._server.authenticator.confirm(token)
+                    await self._gateway.authenticator.confirm(token)
                 except HttpError as error:
                     if not is_unchecked(error):
                         _end(streams, partial(HttpError, error.status, str(error)))
@@ -107,7 +107,7 @@ class OpenStreams:
             del self._by_token[token]
 
     async def _end_at_stop(self) -> None:
-        await self._server.stopping.wait()
+        await self._gateway.stopping.wait()
         _end(self._all(), partial(EtcdError, *failures.STOPPED))
 
     async def follow_leader(self) -> None:
@@ -132,7 +132,7 @@ class OpenStreams:
     async def _is_leader_busy(self) -> bool:
         """A read also times out behind a long command, but the read of a token does not."""
         try:
-            await self._server.client.get(TOKEN_RECORD_PREFIX, timeout=BUSY_LEADER_TIMEOUT_S)
+            await self._gateway.client.get(TOKEN_RECORD_PREFIX, timeout=BUSY_LEADER_TIMEOUT_S)
         except ClientError:
             return False
         return True

@@ -1,4 +1,4 @@
-"""What all calls of one server for etcd's API share."""
+"""What all calls of one etcd gateway share."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from raftudp.etcd.context.watch_sources import AllChanges, CatchUps
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.limits import ETCD_CONNECTION_BYTES, ETCD_EVENT_BYTES_MINIMUM, ETCD_WATCHES_MAXIMUM
 from raftudp.serving.access_upkeep import start_upkeep
-from raftudp.serving.api_server import ApiServer
 from raftudp.serving.change_feed import ChangeFeed
+from raftudp.serving.gateway import Gateway
 from raftudp.serving.quota import Memory, Quota
 from raftudp.serving.shared_reads import SharedReads
 from raftudp.serving.turns import Share, Turns
@@ -32,12 +32,12 @@ JOIN_S: Final = 0.005
 class SharedState:
     """Services reach it through their `EtcdCaller`."""
 
-    def __init__(self, server: ApiServer, settings: EtcdSettings) -> None:
-        space = server.keyspace
+    def __init__(self, gateway: Gateway, settings: EtcdSettings) -> None:
+        space = gateway.keyspace
         self.settings = settings
-        follow_terms(server.client)
-        start_upkeep(server, is_etcd=True)
-        server.start_task(warn_of_all_rights(server, settings))
+        follow_terms(gateway.client)
+        start_upkeep(gateway, is_etcd=True)
+        gateway.start_task(warn_of_all_rights(gateway, settings))
         self.reads: SharedReads[tuple[Range, bool], RangeResult] = SharedReads(
             lambda read: space.range(read[0], stale=read[1])
         )
@@ -51,18 +51,18 @@ class SharedState:
         self.lease_rights = LeaseRights(space)
         self.lease_turns = Turns()
         """For renewals. One connection may need more than an equal part of the others."""
-        self.streams = OpenStreams(server)
+        self.streams = OpenStreams(gateway)
         self.feed = ChangeFeed(
-            partial(AllChanges, space, self.streams.latest), Share(server.urgent_turns)
+            partial(AllChanges, space, self.streams.latest), Share(gateway.urgent_turns)
         )
         """The changes of all keys, for all watches."""
-        self.catch_ups = CatchUps(server.client)
-        self.lock_queues = KeyQueues(server, self.feed, self.catch_ups)
-        self.key_hashes = KeyHashes(server.client)
-        self.member_urls = MemberUrls(server, settings)
+        self.catch_ups = CatchUps(gateway.client)
+        self.lock_queues = KeyQueues(gateway, self.feed, self.catch_ups)
+        self.key_hashes = KeyHashes(gateway.client)
+        self.member_urls = MemberUrls(gateway, settings)
         self.watch_quota = Quota(
             ETCD_WATCHES_MAXIMUM,
             "watches",
-            server.settings.watches_per_token,
+            gateway.settings.watches_per_token,
             ETCD_WATCHES_MAXIMUM // 2,
         )

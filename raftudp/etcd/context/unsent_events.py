@@ -33,7 +33,7 @@ class _Tally:
 
 
 class UnsentEvents:
-    """Those of one server."""
+    """Those of one gateway."""
 
     def __init__(self, maximum: int) -> None:
         self.maximum = maximum
@@ -57,7 +57,7 @@ class UnsentEvents:
 
 
 class ConnectionEvents:
-    """A connection gets half of the server's memory at most, and a little in any case."""
+    """A connection gets half of the gateway's memory at most, and a little in any case."""
 
     def __init__(self, whole: UnsentEvents) -> None:
         self._whole = whole

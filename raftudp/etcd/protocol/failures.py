@@ -75,7 +75,7 @@ class EtcdError(RaftudpError):
     @property
     def counted_status(self) -> int:
         """The status for metrics and the log. etcd's code `Unknown` is for ordinary answers, such
-        as that an election has no leader. They must not look like failures of the server.
+        as that an election has no leader. They must not look like failures of the gateway.
         """
         return 409 if self.code is Code.UNKNOWN else self.http_status
 
@@ -93,7 +93,7 @@ class EtcdError(RaftudpError):
 
 
 class AnswerTooLarge(NotDone):
-    """An answer can never fit into the server's memory."""
+    """An answer can never fit into the gateway's memory."""
 
 
 EMPTY_KEY: Final = Code.INVALID_ARGUMENT, "etcdserver: key is not provided"
@@ -120,8 +120,8 @@ NOT_ENABLED: Final = Code.FAILED_PRECONDITION, "etcdserver: authentication is no
 NO_CERTIFICATE: Final = (
     Code.UNAUTHENTICATED,
     (
-        "raftudp: this server needs a client certificate (--client-cert-auth), and the caller has"
-        " shown none. Give the client a certificate of the server's authority, and its key"
+        "raftudp: this gateway needs a client certificate (--client-cert-auth), and the caller has"
+        " shown none. Give the client a certificate of the gateway's authority, and its key"
     ),
 )
 """etcd has no such error, because it ends the handshake."""

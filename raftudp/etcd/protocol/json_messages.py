@@ -1,4 +1,4 @@
-"""Converts between messages and protobuf's JSON form, as etcd's gateway does.
+"""Converts between messages and protobuf's JSON form, as etcd's own JSON API does.
 
 protobuf's own converter for Python is slow, and it guesses: it skips characters that are not
 base64, takes `true` or 1.5 for an enum, rounds large numbers, and keeps the last of two values.

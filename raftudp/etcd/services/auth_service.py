@@ -11,10 +11,10 @@ from raftudp.serving.responses import HttpError
 
 
 async def authenticate(caller: EtcdCaller, request: Proto) -> Proto:
-    """Auth.Authenticate. Every server accepts the answer: it is a signed login of a
+    """Auth.Authenticate. Every gateway accepts the answer: it is a signed login of a
     user, or the token that was given as the password.
     """
-    authenticator, origin = caller.server.authenticator, caller.origin
+    authenticator, origin = caller.gateway.authenticator, caller.origin
     name, password = request.name, request.password
     is_user = authenticator.users.has_password(name)
     if caller.default_name and not (is_user or name == ADMINISTRATOR or name_in(password)):

@@ -32,7 +32,7 @@ async def status(caller: EtcdCaller, _request: Proto) -> Proto:
     """Maintenance.Status. The figures of the cluster need the right `status`."""
     response = caller.response(pb.StatusResponse, await caller.space.revision(stale=True))
     response.version = VERSION
-    client = caller.server.client
+    client = caller.gateway.client
     answers = {report.server: report.answer for report in await client.status() if report.answer}
     address = next((each for each, answer in answers.items() if answer.role == "leader"), None)
     if address is None:
@@ -54,7 +54,7 @@ async def alarm(caller: EtcdCaller, request: Proto) -> Proto:
         raise EtcdError(Code.UNIMPLEMENTED, "raftudp: alarms begin and end by themselves")
     response = caller.response(pb.AlarmResponse, await caller.space.revision())
     if request.action == pb.AlarmAction.GET:
-        if (await caller.server.client.explain()).cause == STORE_FULL.cause:
+        if (await caller.gateway.client.explain()).cause == STORE_FULL.cause:
             response.alarms.add(memberID=MEMBER_ID, alarm=pb.AlarmType.NOSPACE)
     return response
 

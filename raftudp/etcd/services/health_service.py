@@ -10,7 +10,7 @@ from raftudp.etcd.protocol.streams import MessageStream, until_first_ends
 
 
 async def check(caller: EtcdCaller, request: Proto) -> Proto:
-    """Health.Check. As in etcd, only the whole server has a status. Its name is empty."""
+    """Health.Check. As in etcd, only the whole gateway has a status. Its name is empty."""
     if request.service:
         raise EtcdError(Code.NOT_FOUND, "unknown service")
     return pb.HealthCheckResponse(status=_status(caller))
@@ -30,12 +30,12 @@ async def watch(caller: EtcdCaller, stream: MessageStream) -> None:
         while True:
             status = _status(caller) if is_known else pb.ServingStatus.SERVICE_UNKNOWN
             if status == sent:
-                await caller.server.readiness_changed.wait()
+                await caller.gateway.readiness_changed.wait()
             else:
                 await stream.send(pb.HealthCheckResponse(status=(sent := status)))
 
     async def end_at_stop() -> None:
-        await caller.server.stopping.wait()
+        await caller.gateway.stopping.wait()
         raise EtcdError(*failures.STOPPED)
 
     await until_first_ends(send_changes(), end_at_stop())
@@ -43,5 +43,5 @@ async def watch(caller: EtcdCaller, stream: MessageStream) -> None:
 
 def _status(caller: EtcdCaller) -> int:
     statuses = pb.ServingStatus
-    status: int = statuses.SERVING if caller.server.is_ready else statuses.NOT_SERVING
+    status: int = statuses.SERVING if caller.gateway.is_ready else statuses.NOT_SERVING
     return status

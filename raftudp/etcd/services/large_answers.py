@@ -1,4 +1,4 @@
-"""Builds answers of any size within the server's memory.
+"""Builds answers of any size within the gateway's memory.
 
 See raftudp/etcd/README.md#large-answers.
 """
@@ -56,7 +56,8 @@ class Answer:
                 self._needed_bytes, self._was_measured = self.size_bytes, True
             if self.size_bytes > self._maximum:
                 raise AnswerTooLarge(
-                    f"the answer needs more than {size_text(self._maximum)} of the server's memory."
+                    f"the answer needs more than {size_text(self._maximum)} of the gateway's"
+                    " memory."
                     " Read the keys in pages with `limit`, or ask the administrator for a higher"
                     " --answer-bytes-maximum"
                 )

@@ -95,7 +95,7 @@ class _KeepAlive:
         renewed = await caller.shared.renewals.renew(leases)
         if not renewed:
             return leases
-        # A new leader renews leases before it has applied all that this server has seen.
+        # A new leader renews leases before it has applied all that this gateway has seen.
         seen = caller.shared.streams.latest.revision
         header = caller.response(
             kind, max(seen, *[one.revision for one in renewed.values()])

@@ -180,8 +180,8 @@ async def _acquire(
         caller.may_write(put.key, b"")
         item, revision = await _read(caller, entry.place)  # the queue may be behind
     except BaseException:
-        leaving = caller.server.start_task(_leave(caller, prefix, entering))
-        leaving.add_done_callback(lambda _: entering.cancel())  # it still runs if the server stops
+        leaving = caller.gateway.start_task(_leave(caller, prefix, entering))
+        leaving.add_done_callback(lambda _: entering.cancel())  # it still runs if the gateway stops
         await asyncio.wait([leaving], timeout=LEAVE_S)
         raise
     if item is None:
@@ -207,15 +207,15 @@ async def _leave(caller: EtcdCaller, prefix: bytes, entering: asyncio.Task[_Entr
     await asyncio.wait([entering])
     if entering.cancelled() or entering.exception() is not None:
         return
-    entry, server = entering.result(), caller.server
-    key, cluster_id = entry.item.key, server.client.cluster_id
+    entry, gateway = entering.result(), caller.gateway
+    key, cluster_id = entry.item.key, gateway.client.cluster_id
     is_unchanged = Compare(key, b"", Target.MOD, Relation.EQUAL, entry.item.mod_revision)
     delete: DeleteRange | Txn = DeleteRange(key)
     if entry.item.version > 1:
         before = entry.item.create_revision - 1
         is_first = Compare(prefix, prefix_end(prefix), Target.CREATE, Relation.GREATER, before)
         delete = Txn((is_first,), (), (delete,))
-    while server.client.cluster_id == cluster_id:
+    while gateway.client.cluster_id == cluster_id:
         try:
             result = await caller.space.txn(Txn((is_unchanged,), (delete,)))
         except InvalidRequest:  # the name has too many keys to compare, so the lease must end it
@@ -225,12 +225,12 @@ async def _leave(caller: EtcdCaller, prefix: bytes, entering: asyncio.Task[_Entr
         else:
             if result.steps:
                 change = (caller.token.name, caller.origin.address, "delete", DONE)
-                server.log.audit_change(change, [key], 0)
+                gateway.log.audit_change(change, [key], 0)
             return
 
 
 async def _as_stream(caller: EtcdCaller, work: Coroutine[Any, Any, None]) -> None:
-    """Do the work, unless the token ends, the server stops, or the cluster is replaced."""
+    """Do the work, unless the token ends, the gateway stops, or the cluster is replaced."""
     running = OpenStream(caller.token, requires_leader=caller.origin.requires_leader)
     running.on_new_cluster = partial(running.end, EtcdError(*failures.STOPPED))
     running.start(work, is_last=True)

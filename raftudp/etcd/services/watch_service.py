@@ -1,4 +1,4 @@
-"""The service Watch: many watches on one stream. Each is a reader of the server's feed."""
+"""The service Watch: many watches on one stream. Each is a reader of the gateway's feed."""
 
 from __future__ import annotations
 
@@ -306,7 +306,7 @@ class _Watches:
         return response
 
     def _refusal(self, request: Proto, key: bytes, end: bytes) -> str | None:
-        """Why a watch is not created. Otherwise it takes its part of the server's limit."""
+        """Why a watch is not created. Otherwise it takes its part of the gateway's limit."""
         if request.start_revision < 0:
             return failures.COMPACTED[1]
         try:

@@ -36,7 +36,7 @@ from raftudp.serving.stall_timer import StallTimer
 from raftudp.serving.turns import work_of
 
 TIMER_ERROR_S: Final = 0.002
-"""Timers round to milliseconds. A client must see its own deadline pass before the server's."""
+"""Timers round to milliseconds. A client must see its own deadline pass before the gateway's."""
 _TXN_PATH: Final = b"/etcdserverpb.KV/Txn"
 _PACKAGES: Final = (b"/etcdserverpb.", b"/v3lockpb.", b"/v3electionpb.", b"/grpc.health.")
 _PREFIX: Final = struct.Struct(">BI")

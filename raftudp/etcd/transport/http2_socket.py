@@ -29,7 +29,7 @@ LINGER_S: Final = 1.0
 """To close a socket with unread data resets it, and the caller could lose the last frames."""
 MANY_CALLS: Final = 128
 CROWD_CALLS: Final = 1_024
-"""While the server has so many open calls, `SOME_CALLS` are many for a connection."""
+"""While the gateway has so many open calls, `SOME_CALLS` are many for a connection."""
 UNPAID_S: Final = 2.0
 """After this time, a connection no longer pays for its latest turn."""
 LARGE_CALLS_MAXIMUM: Final = 16
@@ -229,7 +229,7 @@ class Http2Socket:
 
     def keep(self, call: StreamCall) -> None:
         """A lasting call does not count for the connection's limit. Java's client has one for each
-        watch. The server's limit of streams counts them instead.
+        watch. The gateway's limit of streams counts them instead.
         """
         call.is_lasting = True
         self.lasting_calls += 1

@@ -1,4 +1,4 @@
-"""A call in the form of etcd's JSON gateway. A stream is one JSON object after the other."""
+"""A call in the form of etcd's JSON API. A stream is one JSON object after the other."""
 
 from __future__ import annotations
 

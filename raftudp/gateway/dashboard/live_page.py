@@ -8,16 +8,16 @@ if TYPE_CHECKING:
     from starlette.routing import Route
 
     from raftudp.gateway.loading import MoreRoutes
-    from raftudp.gateway.shared_state import Gateway
+    from raftudp.gateway.shared_state import HttpState
     from raftudp.local.local_cluster import LocalCluster
 
 
 def live_page(cluster: LocalCluster | None = None) -> MoreRoutes:
     """The `more_routes` of a gateway. With a `cluster`, the page has buttons for its replicas."""
 
-    def load(gateway: Gateway) -> list[Route]:
+    def load(shared: HttpState) -> list[Route]:
         from raftudp.gateway.dashboard.routes import page_routes  # noqa: PLC0415  # it needs the extra
 
-        return page_routes(gateway, cluster)
+        return page_routes(shared, cluster)
 
     return load

@@ -17,7 +17,7 @@ from raftudp.gateway.dashboard.controls import Controls
 from raftudp.gateway.dashboard.monitor import Monitor
 from raftudp.gateway.request_input import Query, json_body, require_known
 from raftudp.gateway.routing import WithoutToken, route
-from raftudp.gateway.shared_state import Gateway
+from raftudp.gateway.shared_state import HttpState
 from raftudp.limits import KIB, TTL_MS_MINIMUM
 from raftudp.local.local_cluster import LocalCluster
 from raftudp.replica.expiry.ttl_expiry import MARGIN_DIVISOR
@@ -34,16 +34,16 @@ POLICY: Final = (
 )
 
 
-def page_routes(gateway: Gateway, cluster: LocalCluster | None) -> list[Route]:
+def page_routes(shared: HttpState, cluster: LocalCluster | None) -> list[Route]:
     """Start to record, and return the routes."""
     controls = None if cluster is None else Controls(cluster)
-    places = places_of(gateway.server.settings.marker, gateway.server.settings.key_file)
-    monitor = Monitor(gateway.server.client, places, controls)
-    gateway.server.keep_running(monitor.run)
+    places = places_of(shared.gateway.settings.marker, shared.gateway.settings.key_file)
+    monitor = Monitor(shared.gateway.client, places, controls)
+    shared.gateway.keep_running(monitor.run)
     routes = [
         route("/", GET=WithoutToken(partial(_page, bundle(__package__, FILES)))),
         route("/page/cluster", GET=partial(_cluster, monitor)),
-        route("/page/time-to-live", GET=partial(_time_to_live, gateway)),
+        route("/page/time-to-live", GET=partial(_time_to_live, shared)),
     ]
     if controls is not None:
         routes.append(route("/page/actions", POST=partial(_act, controls)))
@@ -62,13 +62,13 @@ async def _cluster(monitor: Monitor, _request: Request, caller: Caller) -> Respo
     return json_response(view if may_know_why else {**view, "why": None})
 
 
-async def _time_to_live(gateway: Gateway, request: Request, caller: Caller) -> Response:
+async def _time_to_live(shared: HttpState, request: Request, caller: Caller) -> Response:
     """The `ttl` with which a write lets the key end when it would end now."""
     key = Query(request, "key").get("key")
     if not key:
         raise HttpError(400, "name one key: /page/time-to-live?key=KEY")
     is_present = await caller.get(key) is not None  # this checks the right to read it
-    left_s = await gateway.server.client.lifetime(key) if is_present else None
+    left_s = await shared.gateway.client.lifetime(key) if is_present else None
     if left_s is None:
         return json_response({"ttl_s": None})
     # The leader adds a margin to each time to live. Without this, each save would prolong the key.

@@ -11,7 +11,7 @@ from starlette.responses import Response
 from raftudp.errors import ClientError
 from raftudp.gateway.caller import Caller
 from raftudp.gateway.idempotency import new_attempt, raise_for_all_attempts
-from raftudp.gateway.routing import Handler, RunsOnce, gateway_of
+from raftudp.gateway.routing import Handler, RunsOnce, shared_of
 from raftudp.limits import HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM
 from raftudp.serving.requests import read_body
 from raftudp.serving.responses import UNKNOWN, HttpError
@@ -33,7 +33,7 @@ def once(handler: Handler, body_bytes_maximum: int, refresh: Refresh | None = No
                 f"an Idempotency-Key has 1 to {HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM} characters: use"
                 " a random UUID, for example",
             )
-        records = gateway_of(request).request_records
+        records = shared_of(request).request_records
         try:
             body = await read_body(request, body_bytes_maximum)
             attempt = new_attempt(caller.identity.name, name.encode(), *_meaning(request), body)

@@ -14,9 +14,9 @@ from raftudp.gateway.routing import (
     WithoutToken,
     caller_of,
     cookie_name,
-    gateway_of,
     identify,
     route,
+    shared_of,
 )
 from raftudp.gateway.sign_in import CODE_S, SESSION_S
 from raftudp.limits import KIB
@@ -34,7 +34,7 @@ _COPIES_STAY: Final = (
 async def _new_code(request: Request, caller: Caller) -> Response:
     Query(request)
     _require_token(request)
-    code = await gateway_of(request).sign_in.new_code(caller.identity)
+    code = await shared_of(request).sign_in.new_code(caller.identity)
     caller.audit("code")
     url = sign_in_url(public_url(request), code)
     return json_response({"code": code, "url": url, "left_s": CODE_S})
@@ -42,7 +42,7 @@ async def _new_code(request: Request, caller: Caller) -> Response:
 
 async def _sign_in(request: Request) -> Response:
     Query(request)
-    sign_in, body = gateway_of(request).sign_in, await json_body(request, KIB)
+    sign_in, body = shared_of(request).sign_in, await json_body(request, KIB)
     require_known(body, ("code",), "field")
     if "code" not in body:
         _require_token(request)
@@ -69,7 +69,7 @@ async def _sign_in(request: Request) -> Response:
 
 def _require_token(request: Request) -> None:
     """A cookie can't be exchanged for a newer one. Otherwise it would never end."""
-    has_users = gateway_of(request).server.authenticator.has_users_file
+    has_users = shared_of(request).gateway.authenticator.has_users_file
     schemes = ("bearer ", "basic ") if has_users else ("bearer ",)
     if not (header(request, b"authorization") or "").lower().startswith(schemes):
         raise HttpError(401, "this needs a token: add the header 'Authorization: Bearer TOKEN'")
@@ -85,7 +85,7 @@ async def _describe(request: Request, caller: Caller) -> Response:
 async def _sign_out(request: Request) -> Response:
     response = json_response({"outcome": DONE})
     if cookie := request.cookies.get(cookie_name(request)):
-        if not await gateway_of(request).sign_in.sign_out(cookie):
+        if not await shared_of(request).sign_in.sign_out(cookie):
             response = json_response({"outcome": DONE, "warning": _COPIES_STAY})
     name, path = cookie_name(request), public_path(request) or "/"
     if name in request.cookies:  # the name depends on the token file, so strangers don't get it

@@ -144,7 +144,7 @@ def remove_token(client: Client, name: str) -> None:
 
 
 def hosts_with_all_rights(client: Client) -> list[str]:
-    """Where a server for etcd's API has recently given all rights to unknown certificates."""
+    """Where an etcd gateway has recently given all rights to unknown certificates."""
     keys = (item.key for item in client.list(ALL_RIGHTS_REPORT_PREFIX))
     return [key.removeprefix(ALL_RIGHTS_REPORT_PREFIX).decode(errors="replace") for key in keys]
 
@@ -161,7 +161,7 @@ def list_tokens(client: Client) -> dict[str, TokenRecord | None]:
 def _checked_key(name: str) -> bytes:
     if name == ADMINISTRATOR:
         raise ConfigurationError(
-            f"{name!r} is the token in the server's --token-file: change that file, or use"
+            f"{name!r} is the token in the gateway's --token-file: change that file, or use"
             " another name"
         )
     if not NAME.fullmatch(name):

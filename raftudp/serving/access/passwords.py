@@ -53,7 +53,7 @@ def hashed_password(text: str) -> Password:
 
 
 def plain_password(name: str, text: str) -> Password:
-    """The salt is the same at all servers, so that they accept each other's logins. The hash is
+    """The salt is the same at all gateways, so that they accept each other's logins. The hash is
     never stored or sent. Raises ConfigurationError.
     """
     return Password(f"raftudp user {name}".encode(), _checked(text), is_plain=True)

@@ -44,7 +44,7 @@ def read_users_file(path: Path) -> dict[str, User]:
 
 def _text_of(path: Path, what: str) -> str:
     try:
-        if path.exists() and not path.is_file():  # to open a pipe again would block the server
+        if path.exists() and not path.is_file():  # to open a pipe again would block the gateway
             raise ConfigurationError(f"{what} {path} is not a regular file")
         return decode(read_limited(path, USERS_FILE_BYTES_MAXIMUM))
     except OSError as error:

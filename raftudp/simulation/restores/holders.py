@@ -81,7 +81,7 @@ class EtcdHolder(RenewingUser):
         return bool(self._lease)
 
     async def _renew_at_leader(self, lease: int) -> api.LeaseInfo:
-        """Like the server for etcd's API, it asks again until the leader knows the answer."""
+        """Like the etcd gateway, it asks again until the leader knows the answer."""
         while (result := (await self._space.renew([lease])).get(lease)) is None:
             await self._sleep(RENEWAL_US // 6)
         if isinstance(result, ClientError):

@@ -11,7 +11,7 @@ from raftudp.client.requests import Get, ListKeys, Operation, ReadRange
 from raftudp.client.results import Found, Listing, RangeKeys, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError, RestoreInProgress
-from raftudp.limits import ETCD_SERVER_PREFIX, TOKEN_MARK_PREFIX, TTL_MS_MINIMUM
+from raftudp.limits import ETCD_GATEWAY_PREFIX, TOKEN_MARK_PREFIX, TTL_MS_MINIMUM
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import KEYS, CallerEnvironment
@@ -98,7 +98,7 @@ def _check_read(read: Operation, result: Value | ClientError, committed: int, mo
 
 
 class AccessServer(RestoreUser):
-    """Writes what the gateway and the server for etcd's API write for themselves."""
+    """Writes what the gateways write for themselves."""
 
     _pause_us = 400_000
 
@@ -111,7 +111,7 @@ class AccessServer(RestoreUser):
             Delete(TOKEN_KEY),
             Put(TOKEN_MARK_PREFIX + b"token", value),
             Put(LOGINS_KEY, logins_value([now_us])),
-            PutWithTtl(ETCD_SERVER_PREFIX + b"server", value, TTL_MS_MINIMUM, None, None),
+            PutWithTtl(ETCD_GATEWAY_PREFIX + b"server", value, TTL_MS_MINIMUM, None, None),
         )
         write = self._random.choice(writes)
         if isinstance(await self._result_of(write), RestoreInProgress) and write is not new_token:

@@ -20,9 +20,9 @@ from raftudp.runtime import replica_process
 from raftudp.runtime.configuration import configuration_from
 from raftudp.serving.access.management import add_token, rights_from
 from raftudp.serving.access.token_file import create_token_file
+from raftudp.serving.gateway_log import GatewayLog
 from raftudp.serving.running import Api, serve
-from raftudp.serving.server_log import ServerLog
-from raftudp.serving.settings import ServerSettings
+from raftudp.serving.settings import GatewaySettings
 from raftudp.wire.envelope import KeyRing
 from tests.suites.calls.scheduler import Thread, scheduler
 
@@ -98,7 +98,7 @@ class Cluster:
     @contextmanager
     def server(self, api: Api) -> Iterator[None]:
         """A server at `SOCKET_FILE`. It uses asyncio's event loop: uvloop has its own clock."""
-        settings = ServerSettings(self.addresses, KEY_FILE, TOKEN_FILE)
+        settings = GatewaySettings(self.addresses, KEY_FILE, TOKEN_FILE)
         stops = []
 
         def on_start(server: object) -> None:
@@ -108,7 +108,7 @@ class Cluster:
         with LocalSocket(socket.AF_UNIX) as listener:
             SOCKET_FILE.unlink(missing_ok=True)
             listener.bind(str(SOCKET_FILE))
-            serving = serve(settings, api, listener, ServerLog("json", "info"), on_start)
+            serving = serve(settings, api, listener, GatewayLog("json", "info"), on_start)
             thread = _start("front", partial(asyncio.run, serving))
             time.sleep(0.05)
             yield

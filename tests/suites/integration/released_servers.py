@@ -1,4 +1,4 @@
-"""The gateway and the server for etcd's API of any release."""
+"""The gateways of any release."""
 
 from __future__ import annotations
 

@@ -180,7 +180,7 @@ Each side has three members on disks.
   those from a small client in Python.
 - etcd's callers go to its leader, without authentication. Ours go to one `raftudp etcd` or one
   `raftudp http`, which checks their rights and has the log level `{log_level}`. The HTTP gateway is
-  compared with etcd's JSON gateway.
+  compared with etcd's JSON API.
 - Reads are linearizable. The watches are on ten connections.
 - A transaction has one put and no comparison. An update of Kubernetes compares `mod_revision` and
   puts 2 kB, or else reads the key. Each writer has its own key, so the comparison succeeds.

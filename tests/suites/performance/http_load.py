@@ -1,4 +1,4 @@
-"""The load for the HTTP gateway and for etcd's JSON gateway. `etcd_api` compares them."""
+"""The load for the HTTP gateway and for etcd's JSON API. `etcd_api` compares them."""
 
 from __future__ import annotations
 

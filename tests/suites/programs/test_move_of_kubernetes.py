@@ -193,7 +193,7 @@ def define_and_use_a_resource(kubernetes: Kubernetes) -> None:
 @pytest.mark.timeout(1_800)
 def test_raftudp_replaces_the_etcd_of_a_running_kubernetes(tmp_path: Path) -> None:
     """Every object keeps its `resourceVersion`, and no pod restarts. Then objects change all the
-    time, and no watcher misses a change: while each server for etcd's API is restarted, each
+    time, and no watcher misses a change: while each etcd gateway is restarted, each
     replica loses its data, and the certificate is renewed. No repair needs a command.
     """
     with ExitStack() as stack:

@@ -39,7 +39,7 @@ from raftudp.etcd.transport.http2.stream import Stream
 WINDOW_BYTES: Final = 4 * 1_024 * 1_024
 """What a connection may send before the application has acknowledged it."""
 EARLY_STREAMS_FACTOR: Final = 4
-"""A client may have so many times more streams until it has read the server's settings."""
+"""A client may have so many times more streams until it has read the gateway's settings."""
 BLOCK_FACTOR: Final = 4
 """Headers beyond the limit end their stream. So many times more end the connection."""
 WORK_MAXIMUM: Final = 512

@@ -19,8 +19,9 @@ EARLY_RESET_S: Final = 0.01
 """A later reset is free: an ordinary client cancels all its calls when their time is over."""
 CANCELS_PER_SECOND: Final = 16_384
 CANCELS_MAXIMUM: Final = 262_144
-"""After a pause of the server or the network, calls and their resets arrive together, so all resets
-look early. A connection saves a second credit for them, for as many as TCP's buffers can hold.
+"""After a pause of the gateway or the network, calls and their resets arrive together, so all
+resets look early. A connection saves a second credit for them, for as many as TCP's buffers can
+hold.
 """
 QUIET_S: Final = 0.25
 """It saves only while no early reset arrives for so long. So a steady flood earns nothing."""

@@ -11,7 +11,7 @@ HEAD: Final = struct.Struct(">IBI")
 """Before each frame: its length (3 bytes) with its type (1 byte), its flags, and its stream."""
 HEAD_BYTES: Final = 9
 FRAME_BYTES_MAXIMUM: Final = 16_384
-"""Every peer accepts this size, and the server asks for no more."""
+"""Every peer accepts this size, and the gateway asks for no more."""
 FRAME_BYTES_LARGEST: Final = 2**24 - 1
 DEFAULT_WINDOW_BYTES: Final = 65_535
 NUMBER_MAXIMUM: Final = 2**31 - 1
@@ -41,7 +41,7 @@ SETTING: Final = struct.Struct(">HI")
 
 
 class Setting(IntEnum):
-    """The settings that the server reads or sends."""
+    """The settings that the gateway reads or sends."""
 
     HEADER_TABLE_SIZE = 1
     ENABLE_PUSH = 2
@@ -52,7 +52,7 @@ class Setting(IntEnum):
 
 
 class Reason(IntEnum):
-    """The error codes that the server sends."""
+    """The error codes that the gateway sends."""
 
     NO_ERROR = 0
     PROTOCOL_ERROR = 1

@@ -90,7 +90,7 @@ def _is_ordinary(name: bytes, value: bytes) -> bool:
 
 
 def _is_request(by_name: dict[bytes, bytes]) -> bool:
-    """The server is no proxy, so CONNECT is refused. The authority may be anything: etcd's client
+    """The gateway is no proxy, so CONNECT is refused. The authority may be anything: etcd's client
     for Go has named a list of endpoints there.
     """
     host = by_name.get(b"host")

@@ -153,6 +153,6 @@ class Sender:
             )
 
     def limit_table(self, size_bytes: int) -> None:
-        """The server uses no table of headers, but must confirm a smaller one (RFC 7541, 4.2)."""
+        """The gateway uses no table of headers, but must confirm a smaller one (RFC 7541, 4.2)."""
         if size_bytes < self._table_bytes:
             self._table_bytes, self._block_start = 0, EMPTY_TABLE

@@ -20,7 +20,7 @@ from raftudp.cli.access import access
 from raftudp.errors import ConfigurationError
 from raftudp.serving.access.management import add_token, remove_token, rights_from
 from raftudp.serving.certificate import Certificate
-from raftudp.serving.settings import ServerSettings
+from raftudp.serving.settings import GatewaySettings
 from tests.command_runner import CommandRunner
 from tests.serving.authority import Authority
 from tests.suites.integration.etcd.clients import BY_NAME, Grpc, Json
@@ -289,7 +289,7 @@ def test_every_certificate_of_the_authority_and_nobody_else(
 def test_an_invalid_file_of_authorities_is_explained(tmp_path: Path) -> None:
     """Here it has a key in place of a certificate."""
     certificate, key = Authority(tmp_path, "authority").issue("server")
-    settings = ServerSettings(
+    settings = GatewaySettings(
         (), None, tmp_path / "token", tls_key_file=key, tls_client_ca_file=key
     )
     with pytest.raises(ConfigurationError, match="can't be used to check clients"):

@@ -14,8 +14,8 @@ import pytest
 import uvloop
 
 from raftudp.serving.certificate import Certificate
-from raftudp.serving.server_log import ServerLog
-from raftudp.serving.settings import ServerSettings
+from raftudp.serving.gateway_log import GatewayLog
+from raftudp.serving.settings import GatewaySettings
 from raftudp.serving.tls_listener import TlsListener
 from raftudp.serving.tls_refusals import TlsRefusals
 from tests.serving.authority import Authority
@@ -54,7 +54,7 @@ def test_each_refusal_has_its_reason(
     authority, crl, log_file = Authority(tmp_path, "ca"), tmp_path / "crl", tmp_path / "log"
     (own, key), revoked = authority.issue("server"), authority.issue("revoked")
     crl.write_bytes(authority.revoke(revoked[0]))
-    settings = ServerSettings(
+    settings = GatewaySettings(
         (), None, tmp_path, tls_key_file=key, tls_client_ca_file=authority.file, client_crl_file=crl
     )
     certificate = Certificate(own, settings)
@@ -77,7 +77,7 @@ def test_each_refusal_has_its_reason(
         "plain_text": (None, "This port needs TLS"),
     }
 
-    async def serve(log: ServerLog) -> None:
+    async def serve(log: GatewayLog) -> None:
         listener, refusals = socket.create_server(("127.0.0.1", 0)), TlsRefusals(log)
         address = listener.getsockname()
         accepting = TlsListener(listener, Greeter, certificate, refusals, log)
@@ -89,7 +89,7 @@ def test_each_refusal_has_its_reason(
         assert counted == dict.fromkeys(cases, 2)
 
     with log_file.open("wb") as file:
-        run(serve(ServerLog("json", "info", file.fileno())))
+        run(serve(GatewayLog("json", "info", file.fileno())))
     lines = [*map(json.loads, log_file.read_text().splitlines())]
     assert sorted(line["reason"] for line in lines) == sorted(cases)
     assert {line["address"] for line in lines} == {"127.0.0.1"}

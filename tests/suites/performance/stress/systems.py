@@ -21,7 +21,7 @@ class System(Side):
     ports: list[int]
     """Of etcd's API."""
     api_process: int | None = None
-    """The server for etcd's API, if it is a process of its own."""
+    """The etcd gateway, if it is a process of its own."""
     past: int | None = None
     """The revision before the many changes, if they were made already."""
 

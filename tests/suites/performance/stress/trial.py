@@ -54,7 +54,7 @@ class Trial:
         self.processor_s = 0.0
         """Of all servers."""
         self.peaks: list[int] = []
-        """In bytes: of the largest replica, and of the server for etcd's API."""
+        """In bytes: of the largest replica, and of the etcd gateway."""
 
     def scaled(self, size: int) -> int:
         return max(1, round(size * self.scale))

@@ -1,4 +1,4 @@
-"""The raftudp under test: three replicas on disks, two servers for etcd's API, and two gateways."""
+"""The raftudp under test: three replicas on disks, two etcd gateways, and two gateways."""
 
 from __future__ import annotations
 

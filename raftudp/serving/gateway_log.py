@@ -1,4 +1,4 @@
-"""The log of a server. Each change has a line in it, so that line is made with little work."""
+"""The log of a gateway. Each change has a line in it, so that line is made with little work."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from raftudp.client.inspection.json_fields import text_or_base64
 from raftudp.runtime.log.telemetry import LogOutput, is_console, new_logger, standard_output
 
 
-class ServerLog:
+class GatewayLog:
     """It has the methods of a logger of structlog, and writes audit lines."""
 
     def __init__(self, log_format: str, log_level: str, descriptor: int | None = None) -> None:

@@ -1,4 +1,4 @@
-"""A server for a `LocalCluster`. It runs in a thread, so its routes can control the replicas."""
+"""A gateway for a `LocalCluster`. It runs in a thread, so its routes can control the replicas."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from raftudp.local.local_cluster import LocalCluster
 from raftudp.local.ports import HOST
 from raftudp.network.addresses import HostPort
 from raftudp.serving.access.token_file import create_token_file, read_token_file
-from raftudp.serving.settings import ServerSettings, listen_on
+from raftudp.serving.settings import GatewaySettings, listen_on
 
 if TYPE_CHECKING:
-    from raftudp.serving.api_server import ApiServer
+    from raftudp.serving.gateway import Gateway
     from raftudp.serving.running import Api
 
 TOKEN_FILE: Final = "token"  # noqa: S105  # the name of a file
 STOP_TIMEOUT_S: Final = 2.0
 
 
-class LocalServer:
-    """A server on 127.0.0.1 during a `with` block. Its token and log are in the cluster's
+class GatewayThread:
+    """A gateway on 127.0.0.1 during a `with` block. Its token and log are in the cluster's
     directory. Entering the block does not wait: early connections do.
     """
 
@@ -32,7 +32,7 @@ class LocalServer:
         self.log_file = cluster.directory / f"{name}.jsonl"  # `*.log` are the logs of replicas
         create_token_file(self.token_file)
         self.token = read_token_file(self.token_file)[0]
-        self._settings = ServerSettings(
+        self._settings = GatewaySettings(
             tuple(cluster.addresses.values()),
             cluster.key_file,
             self.token_file,
@@ -48,38 +48,38 @@ class LocalServer:
         self._api = api
         self._thread = threading.Thread(target=self._run, name=f"raftudp {name}", daemon=True)
         self._lock = threading.Lock()
-        self._waiting: list[Callable[[ApiServer], None]] = []
-        self._schedule: Callable[[Callable[[ApiServer], None]], object] = self._waiting.append
+        self._waiting: list[Callable[[Gateway], None]] = []
+        self._schedule: Callable[[Callable[[Gateway], None]], object] = self._waiting.append
 
     def __enter__(self) -> Self:
         self._thread.start()
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._call(lambda server: server.stopping.set())
+        self._call(lambda gateway: gateway.stopping.set())
         self._thread.join(STOP_TIMEOUT_S)
 
-    def _call(self, action: Callable[[ApiServer], None]) -> None:
-        """Run this in the server's event loop, as soon as there is one."""
+    def _call(self, action: Callable[[Gateway], None]) -> None:
+        """Run this in the gateway's event loop, as soon as there is one."""
         with self._lock, suppress(RuntimeError):  # the loop has ended
             self._schedule(action)
 
     def _run(self) -> None:
         import asyncio  # noqa: PLC0415  # the prompt does not wait for these imports
 
+        from raftudp.serving.gateway_log import GatewayLog  # noqa: PLC0415  # likewise
         from raftudp.serving.running import run, serve  # noqa: PLC0415  # likewise
-        from raftudp.serving.server_log import ServerLog  # noqa: PLC0415  # likewise
 
-        def on_start(server: ApiServer) -> None:
+        def on_start(gateway: Gateway) -> None:
             loop = asyncio.get_running_loop()
             with self._lock:
-                self._schedule = lambda action: loop.call_soon_threadsafe(action, server)
+                self._schedule = lambda action: loop.call_soon_threadsafe(action, gateway)
             for action in self._waiting:
-                action(server)
+                action(gateway)
 
         with self._listener, self._log:
-            log = ServerLog("json", "info", self._log.fileno())
+            log = GatewayLog("json", "info", self._log.fileno())
             try:
                 run(serve(self._settings, self._api, self._listener, log, on_start))
             except Exception:
-                log.exception("http_failed", message="The server has ended because of an error.")
+                log.exception("http_failed", message="The gateway has ended because of an error.")

@@ -1,4 +1,4 @@
-"""What all requests of one server share, whichever API it serves."""
+"""What all requests of one gateway share, whichever API it serves."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from raftudp.limits import (
 from raftudp.serving.authentication import Authenticator
 from raftudp.serving.certificate import Certificate
 from raftudp.serving.closed_connections import ClosedConnections
+from raftudp.serving.gateway_log import GatewayLog
 from raftudp.serving.quota import Memory
-from raftudp.serving.server_log import ServerLog
-from raftudp.serving.settings import ServerSettings, require_cluster_key
+from raftudp.serving.settings import GatewaySettings, require_cluster_key
 from raftudp.serving.tls_refusals import TlsRefusals
 from raftudp.serving.turns import Turns
 from raftudp.serving.watched_files import CHECK_INTERVAL_S, WatchedFiles
@@ -31,10 +31,10 @@ MONITOR_INTERVAL_S: Final = 1.0
 RESTART_PAUSE_S: Final = 5.0
 
 
-class ApiServer:
-    """One running server for HTTP or for etcd's API. It is an ordinary client of the cluster."""
+class Gateway:
+    """One running gateway. It is an ordinary client of the cluster."""
 
-    def __init__(self, settings: ServerSettings, client: AsyncClient, log: ServerLog) -> None:
+    def __init__(self, settings: GatewaySettings, client: AsyncClient, log: GatewayLog) -> None:
         """Raises ConfigurationError."""
         self.settings = settings
         self.client = client
@@ -67,10 +67,10 @@ class ApiServer:
         self.stopping = asyncio.Event()
         self.is_ready = False
         """Whether any replica answers, and there is no `version_problem`. Without a quorum, the
-        server still says what is wrong.
+        gateway still says what is wrong.
         """
         self.version_problem = ""
-        """What to do, if the replicas are too old for this server."""
+        """What to do, if the replicas are too old for this gateway."""
         self.readiness_changed = asyncio.Event()
         self.statuses: dict[str, StatusAnswer] = {}
         """Of the replicas that have answered the latest check, by address."""
@@ -85,7 +85,7 @@ class ApiServer:
         self.keep_running(self._check_files)
 
     def start_task(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        """Run this in the background, until the server ends at the latest."""
+        """Run this in the background, until the gateway ends at the latest."""
         task = asyncio.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._task_ended)
@@ -94,7 +94,9 @@ class ApiServer:
         return task
 
     def keep_running(self, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Like `start_task`, for work that the server can't do without: it restarts if it fails."""
+        """Like `start_task`, for work that the gateway can't do without: it restarts if it
+        fails.
+        """
 
         async def run() -> None:
             while True:
@@ -117,7 +119,7 @@ class ApiServer:
         """Read all files again now, whether they have changed or not."""
         are_valid = [files.reload() for files in self.watched]
         if all(are_valid):
-            self.log.info("reloaded", message="The server has read its files again.")
+            self.log.info("reloaded", message="The gateway has read its files again.")
 
     def _task_ended(self, task: asyncio.Task[None]) -> None:
         self._tasks.remove(task)
@@ -138,7 +140,7 @@ class ApiServer:
             await asyncio.sleep(MONITOR_INTERVAL_S)
 
     async def _check_servers(self) -> None:
-        """A client stays with its first cluster. A server must follow when that is replaced."""
+        """A client stays with its first cluster. A gateway must follow when that is replaced."""
         self.statuses = {one.server: one.answer for one in await self.client.status() if one.answer}
         answers = self.statuses.values()
         self.cluster = next((one.cluster for one in answers if one.role == "leader"), self.cluster)
@@ -154,7 +156,7 @@ class ApiServer:
         if found and self.client.cluster_id not in {None, *found}:
             self.log.warning(
                 "cluster_replaced",
-                message="The servers belong to a new cluster. This server continues with it.",
+                message="The servers belong to a new cluster. This gateway continues with it.",
             )
             begin_anew(self.client)
 

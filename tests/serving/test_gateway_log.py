@@ -11,8 +11,8 @@ import pytest
 from prometheus_client import CollectorRegistry, Counter, Histogram, generate_latest
 
 from raftudp.client.inspection.json_fields import text_or_base64
+from raftudp.serving.gateway_log import GatewayLog
 from raftudp.serving.probes import Answers
-from raftudp.serving.server_log import ServerLog
 
 KEYS = (b"", b'a"\\\n\0\x7f', "é\u2028𝄞".encode(), b"\xff\xfe")
 TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")
@@ -27,7 +27,7 @@ def test_the_audit_line_of_a_change_is_the_one_of_structlog(
     """No key and no address can end the line or add a field."""
     change, began = ("app", '::1", "a": "\n', "put", "not done"), datetime.now(UTC)
     with (tmp_path / "log").open("w") as file:
-        log = ServerLog(log_format, level, file.fileno())
+        log = GatewayLog(log_format, level, file.fileno())
         log.audit(*change, keys=[*map(text_or_base64, keys)], bytes=7)
         log.audit_change(change, keys, 7)
     lines = (tmp_path / "log").read_text().split("\n")[:-1]
