@@ -57,8 +57,8 @@ class MachinePacing:
         self.next_deadline_us = now_us
         return self._skip_requests.refusal(now_us)
 
-    def advance(self, inputs: list[Input], allowance: int, now_us: int) -> int:
-        """Apply the next entries. Adds what the core must know to `inputs`; returns the work."""
+    def advance(self, allowance: int, now_us: int) -> tuple[list[Input], int]:
+        """Apply the next entries. Returns what the core must know, and the work."""
         store, work = self._state_machine, 0
         entries, is_skipped = self._server.applicable(store.last_applied)
         handover: list[Input] = []
@@ -78,11 +78,10 @@ class MachinePacing:
             self.next_deadline_us = self._retry_us if self.stopped_at else now_us
         work += self._continue_skip_check(allowance - work, now_us)
         applied = EntriesApplied(store.last_applied, has_failed=bool(self.stopped_at))
-        if applied != self._reported:
-            self._reported = applied
-            inputs.append(applied)
-        inputs += handover
-        return work
+        if applied == self._reported:
+            return handover, work
+        self._reported = applied
+        return [applied, *handover], work
 
     def _continue_skip_check(self, allowance: int, now_us: int) -> int:
         """No commands are applied meanwhile, so this uses their share. Returns the work."""

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple, Protocol
 
+from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.trace import TraceEvent
 from raftudp.consensus.vocabulary import Cluster, ServerId
 from raftudp.limits import IDENTIFIER_BYTES
@@ -76,6 +77,19 @@ class RequestReport(NamedTuple):
     duration_us: int
     audited_key: bytes = b""
     """The key of a token's record, if this is for the audit log (`token_audit`)."""
+
+
+class Transport(Protocol):
+    """Sends messages and answers. Both may be lost."""
+
+    def send_messages(self, addressed_messages: Sequence[AddressedMessage]) -> None:
+        """Send messages to servers."""
+
+    def send_answers(self, answers: Sequence[AnswerTo]) -> None:
+        """Send answers to clients."""
+
+    def take_identity(self, identity: ServerId) -> None:
+        """The replica now runs as another instance."""
 
 
 class Observer(Protocol):

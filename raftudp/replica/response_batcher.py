@@ -128,7 +128,7 @@ class ResponseBatcher:
 
     def take_answers(self, leader: LeaderHint) -> list[AnswerTo]:
         """Returns all answers. Refusals name `leader`."""
-        self.is_empty = True
+        self.is_empty, self.has_large = True, False
         taken, self._answers = self._answers, []
         for (origin, client_id), written in self._write_results.items():
             if len(written) == 1:

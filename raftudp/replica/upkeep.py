@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from functools import partial
 from itertools import cycle
-from typing import Final
 
 from raftudp.consensus.inputs import Input
 from raftudp.consensus.state import NEVER
-from raftudp.replica.scheduling.alarms import NOW, Alarm, AlarmGroup
+from raftudp.replica.expiry.ttl_expiry import TtlExpiry
+from raftudp.replica.scheduling.alarms import NOW, Alarm, Stage
 from raftudp.replica.service import ClientService
 from raftudp.replica.snapshots.snapshot_work import SnapshotWork
 from raftudp.store.state_machine import ReplicatedState
@@ -18,26 +18,27 @@ class Upkeep:
     """For one instance."""
 
     def __init__(
-        self, state_machine: ReplicatedState, service: ClientService, snapshots: SnapshotWork
+        self,
+        state_machine: ReplicatedState,
+        service: ClientService,
+        snapshots: SnapshotWork,
+        stage: Stage,
+        core_inputs: list[Input],
     ) -> None:
+        self._core_inputs = core_inputs
         self._state_machine = state_machine
         self._ttl_expiry, self._lease_expiry = service.ttl_expiry, service.lease_expiry
         self._service = service
         self._switched_at = state_machine.switched_at
         self._release = service.history_release
         self._clean_up = Alarm(self._clean_up_deadline_us)
-        steps: dict[Alarm, Callable[[list[Input], int], int]] = {
-            self._ttl_expiry.alarm: self._ttl_expiry.step,
-            self._lease_expiry.alarm: self._lease_expiry.step,
-            self._clean_up: lambda *_: (
-                state_machine.dropped.free_some() or state_machine.store.clean_up()
-            ),
-            snapshots.alarm: snapshots.step,
-            self._release.alarm: lambda _, now_us: self._release.step(now_us),
-        }
-        self.alarms: Final = AlarmGroup(steps)
-        """For `run`."""
-        self._turns = cycle(steps.items())
+        stage.add(self._ttl_expiry.alarm, partial(self._expire, self._ttl_expiry))
+        stage.add(self._lease_expiry.alarm, partial(self._expire, self._lease_expiry))
+        stage.add(self._clean_up, self._free_some)
+        stage.add(snapshots.alarm, lambda _, now_us: snapshots.step(now_us))
+        stage.add(self._release.alarm, lambda _, now_us: self._release.step(now_us))
+        self._stage = stage
+        self._turns = cycle(stage.tasks)
 
     def note_changes(self, now_us: int) -> None:
         """The store has changed, or is no longer frozen: announce the work that follows."""
@@ -60,19 +61,25 @@ class Upkeep:
         self._ttl_expiry.reload()
         self._lease_expiry.reload()
 
-    def run(self, inputs: list[Input], allowance: int, now_us: int) -> int:
-        """Do steps until their work reaches `allowance`, and return it. Adds what the core must
-        know to `inputs`.
-        """
+    def run(self, allowance: int, now_us: int) -> int:
+        """Do steps until their work reaches `allowance`, and return it."""
         work = 0
-        while work < allowance and now_us >= self.alarms.due_us:
+        while work < allowance and self._stage.is_due(now_us):
             alarm, step = next(self._turns)
             if now_us >= alarm.due_us:
                 if now_us >= alarm.deadline_us():
-                    work += step(inputs, now_us)
+                    work += step(allowance - work, now_us)
                 alarm.reset()
                 self._clean_up.reset()  # a step may end a freeze, or leave something to free
         return work
+
+    def _expire(self, expiry: TtlExpiry, _allowance: int, now_us: int) -> int:
+        proposals, work = expiry.step(now_us)
+        self._core_inputs += proposals
+        return work
+
+    def _free_some(self, _allowance: int, _now_us: int) -> int:
+        return self._state_machine.dropped.free_some() or self._state_machine.store.clean_up()
 
     def _clean_up_deadline_us(self) -> int:
         store, dropped = self._state_machine.store, self._state_machine.dropped

@@ -185,8 +185,7 @@ class Loop:
             publisher.wakeups += 1
             publisher.datagrams_received += count_datagrams(datagrams)
             arrivals = transport.open_batch(datagrams, now_us)
-            if transport.versions.too_old != replica.too_old_peers:
-                replica.note_too_old(transport.versions.too_old)
+            replica.note_too_old(transport.versions.too_old)
             replica.handle(arrivals.addressed_messages, arrivals.requests, now_us)
             if replica.latest_status is not self._status:
                 self._update_status(now_us)
@@ -194,7 +193,7 @@ class Loop:
             self._addresses.refresh(now_us)
         if now_us >= transport.paths_deadline_us:
             self._measure_paths(now_us)
-        if self._stops_wanted or replica.service.administration.stop_requested:
+        if self._stops_wanted or replica.stop_requested:
             self._shut_down(now_us)
         if now_us - self._published_us >= PUBLISH_INTERVAL_US or self._periodic_tasks_wanted:
             self._run_regular_tasks(now_us)

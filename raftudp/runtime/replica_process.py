@@ -42,7 +42,8 @@ from raftudp.marker.locations import marker_at
 from raftudp.marker.search import unused_marker
 from raftudp.network.addresses import AddressBook, HostPort, look_up_for
 from raftudp.network.udp import UdpSocket
-from raftudp.replica.replica import Identity, Instance, Replica
+from raftudp.replica.replica import Instance, Replica
+from raftudp.replica.self_report import Identity
 from raftudp.replica.storage import MemoryStorage
 from raftudp.runtime.configuration import Configuration
 from raftudp.runtime.disk_storage import DiskStorage, open_disk

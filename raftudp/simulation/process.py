@@ -27,7 +27,8 @@ from raftudp.encoding.records import decode_command
 from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED, SERVING_LEVEL
 from raftudp.limits import DATAGRAMS_PER_WAKEUP
 from raftudp.replica.received import AnswerTo, ReceivedRequest, RequestReport
-from raftudp.replica.replica import Identity, Instance, Replica
+from raftudp.replica.replica import Instance, Replica
+from raftudp.replica.self_report import Identity
 from raftudp.replica.storage import Storage
 from raftudp.runtime.loop import SHUTDOWN_CHECK_US, USUAL_DELAY_US
 from raftudp.runtime.stopping.graceful_shutdown import GracefulShutdown

@@ -16,7 +16,7 @@ from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.loading import etcd_api
 from raftudp.etcd.protocol.messages import pb
 from raftudp.feature_level import LEVEL_SUPPORTED
-from raftudp.replica.replica import Replica
+from raftudp.replica.committed_entries import CommittedEntries
 from raftudp.store.commands import Operation, Put
 from raftudp.store.keys import commands as k
 from tests.etcd.test_connections import Http2, framed
@@ -38,7 +38,7 @@ def token(world: World) -> str:
 
 @contextmanager
 def unapplied(world: World, operation: Operation) -> Iterator[None]:
-    with mock.patch.object(Replica, "_apply"):
+    with mock.patch.object(CommittedEntries, "_apply"):
         world.store.write(operation)
         yield
     world.store.write(Put(b"next", b""))

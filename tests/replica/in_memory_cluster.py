@@ -21,7 +21,8 @@ from raftudp.encoding.records import decode_command, encode_command
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.replica.guards.data_limit import UNLIMITED
 from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest, RequestReport
-from raftudp.replica.replica import Identity, Instance, Replica
+from raftudp.replica.replica import Instance, Replica
+from raftudp.replica.self_report import Identity
 from raftudp.replica.snapshots.compaction import Compaction
 from raftudp.replica.storage import MemoryStorage
 from raftudp.simulation.checks.announced_work import check_announced

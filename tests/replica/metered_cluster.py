@@ -386,7 +386,7 @@ class MeteredCluster:
         batch = [inbox.popleft() for _ in range(min(len(inbox), DATAGRAMS_PER_WAKEUP))]
         messages = [one for one in batch if isinstance(one, AddressedMessage)]
         requests = join_runs([one for one in batch if isinstance(one, ReceivedRequest)], 1)
-        outgoing_bytes = node.replica.service.large_messages.outgoing_bytes
+        outgoing_bytes = node.replica.service.sender.large_messages.outgoing_bytes
         before = Events.read()
         node.replica.handle(messages, requests, cluster.now_us)
         events, work = Events.read() - before, node.replica.budget.work
@@ -400,7 +400,7 @@ class MeteredCluster:
             if not {node.name, receiver} & cluster.cut_off:
                 self._inboxes[receiver].append(addressed)
         # Bytes are copied without any call. A large answer is encoded when its transfer begins.
-        added_bytes = node.replica.service.large_messages.outgoing_bytes - outgoing_bytes
+        added_bytes = node.replica.service.sender.large_messages.outgoing_bytes - outgoing_bytes
         assert added_bytes // BYTES_PER_KEY <= work + UNCOUNTED_WORK
         self._receive(node)
 

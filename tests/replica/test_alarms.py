@@ -7,7 +7,7 @@ from operator import attrgetter
 import pytest
 
 from raftudp.consensus.state import NEVER
-from raftudp.replica.scheduling.alarms import NOW, Alarm, AlarmGroup
+from raftudp.replica.scheduling.alarms import NOW, Alarm, Schedule
 from raftudp.simulation.checks.violations import Violation
 from raftudp.store.commands import Put, PutWithTtl
 from raftudp.store.keys.changes import Place
@@ -15,18 +15,26 @@ from raftudp.wire.client_messages import GetRequest, LockWait, Read, watch_of
 from tests.replica.in_memory_cluster import InMemoryClient, Node
 
 
-def test_a_group_has_the_earliest_time() -> None:
-    """`set` only makes it earlier. `reset` keeps the times of the other parts."""
-    first, second = Alarm(lambda: NEVER), Alarm(lambda: 9)
-    group = AlarmGroup([first, second])
+def test_one_registration_gives_the_deadline_and_the_call() -> None:
+    schedule, first, second = Schedule(), Alarm(lambda: NEVER), Alarm(lambda: 9)
+    schedule.answers.add(first, lambda *_: 1)
+    schedule.answers.add(second, lambda allowance, _: allowance)
     second.set(5)
-    second.set(7)
+    second.set(7)  # the earlier time stays
     first.set()
-    assert group.due_us == NOW
-    first.reset()
-    assert group.due_us == 5
-    second.reset()
-    assert group.due_us == 9
+    assert schedule.earliest_us(NEVER) == NOW
+    assert (schedule.answers.run(100, 4), schedule.earliest_us(NEVER)) == (1, 5)
+    assert (schedule.answers.run(100, 5), schedule.earliest_us(NEVER)) == (100, 9)
+    assert schedule.earliest_us(8) == 8
+
+
+def test_each_alarm_is_registered_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    created, create = [], Alarm.__init__
+    monkeypatch.setattr(Alarm, "__init__", lambda one, due: created.append(one) or create(one, due))
+    replica = Node("ss-0", (("ss-0", "host:1"),)).replica
+    intake = replica.service.intake  # its own alarm stands for those of its two queues
+    known = [*replica.alarms, intake._arrived.alarm, intake._long_commands.alarm]
+    assert sorted(created, key=id) == sorted(known, key=id)
 
 
 def test_a_put_leaves_no_alarm(client: InMemoryClient, leader: Node) -> None:
@@ -38,7 +46,8 @@ def test_a_put_leaves_no_alarm(client: InMemoryClient, leader: Node) -> None:
 @pytest.mark.parametrize(
     "name",
     [
-        "large_messages.alarm",
+        "sender.large_messages.alarm",
+        "intake.alarm",
         "ttl_expiry.alarm",
         "lock_queues.alarm",
         "reading.alarm",

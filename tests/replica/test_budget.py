@@ -192,7 +192,7 @@ def test_no_page_is_read_from_a_replaced_store() -> None:
     service = leader.replica.service
     wanted = old_wire.ListPages(1, True, b"key", None, 1_000, 100_000)
     pages = range_requests.series(service.reads._state_machine, client.origin, wanted)
-    service.large_messages.send_pages(client.origin, 1, pages, cluster.now_us)
+    service.sender.large_messages.send_pages(client.origin, 1, pages, cluster.now_us)
     service.drop_reading()
     cluster.run(10_000)
     assert client.take(leader) == []
@@ -202,13 +202,13 @@ def test_no_page_of_a_list_has_half_a_command() -> None:
     """Pages are read outside the turns."""
     cluster = small_shares()
     client, leader = with_old_keys(cluster), cluster.leader()
-    pages = leader.replica.service.large_messages
+    pages = leader.replica.service.sender.large_messages
     begin(client, set_all(b"new"))
     service, asked = (
         leader.replica.service,
         old_wire.ListPages(1, True, b"key", None, 1_000, 100_000),
     )
-    origin, request = service.door.translate(client.origin, asked, cluster.now_us)
+    origin, request = service.sender.door.translate(client.origin, asked, cluster.now_us)
     reads = range_requests.series(service.reads._state_machine, origin, request)
     pages.send_pages(origin, 1, reads, cluster.now_us)
     cluster.run(10_000)
@@ -310,7 +310,9 @@ def test_the_bytes_of_puts_count_when_they_are_applied() -> None:
         Entry(1, EntryKind.COMMAND, client.encoded(number, Put(b"key", value)))
         for number in range(1, count + 1)
     ]
-    follower.replica._applier.apply(entries, follower.replica.budget.share, cluster.now_us)
+    follower.replica._committed._applier.apply(
+        entries, follower.replica.budget.share, cluster.now_us
+    )
     applied = follower.replica.last_applied - first
     assert 0 < work_of(0, applied * len(value)) < 1.5 * follower.replica.budget.share
 
@@ -337,7 +339,7 @@ def test_a_snapshot_begins_between_commands() -> None:
     client.execute(set_all(b"2nd"))
     cluster.cut_off.clear()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(leader.replica._applier, "apply", lambda *_: None)
+        patch.setattr(leader.replica._committed._applier, "apply", lambda *_: None)
         iterate_until(cluster, lambda: leader.replica._snapshots.awaits_pause)
     state, old_store = state_of(follower), state_of(follower).store
     iterate_until(cluster, lambda: state.store is not old_store and not state.is_half_applied)
@@ -364,7 +366,7 @@ def test_a_snapshot_replaces_the_store_in_the_middle_of_work(activity: str) -> N
     follower.replica.budget.share = 1
     old_store, waiting = state.store, 0
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(follower.replica._applier, "apply", lambda *_: None)
+        patch.setattr(follower.replica._committed._applier, "apply", lambda *_: None)
         for _ in range(10_000):
             cluster.now_us += 100
             leader.iterate([], [], cluster.now_us)

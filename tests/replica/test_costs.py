@@ -256,7 +256,7 @@ def test_answers_in_the_smallest_datagrams(start: Start) -> None:
     cluster.add_keys([b"medium"], bytes(32_000))
     results = cluster.send([w.Read(False, (w.GetRequest(0, b"medium"),))] * CROWD)
     cluster.run(100)
-    senders = cluster.leader.replica.service.large_messages._clients
+    senders = cluster.leader.replica.service.sender.large_messages._clients
     cluster.post(
         [
             (one.origin, parts_received(transfer, 0b101))

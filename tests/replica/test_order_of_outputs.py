@@ -37,7 +37,8 @@ from raftudp.consensus.vocabulary import (
 )
 from raftudp.encoding.records import decode_command
 from raftudp.replica.received import AnswerTo
-from raftudp.replica.replica import Identity, Instance, Replica
+from raftudp.replica.replica import Instance, Replica
+from raftudp.replica.self_report import Identity
 from raftudp.store.state_machine import ReplicatedState
 from tests.replica.in_memory_cluster import BODY_BYTES, CLUSTER, Watcher
 from tests.runtime.server_statuses import LEADER

@@ -120,7 +120,7 @@ def test_reads_that_wait_for_a_round_are_refused_with_the_others() -> None:
     service = client.replicas.leader().replica.service
     arrive(client, 1, 2)
     service.refuse_pending(client.replicas.now_us)
-    ((_, refusal),), _ = service.take_answers(0, 0)
+    (refusal,) = client.take(client.replicas.leader())
     assert isinstance(refusal, RequestRefused)
     assert refusal.requests == (1, 2)
 

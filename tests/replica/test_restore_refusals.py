@@ -234,7 +234,7 @@ def test_a_replica_that_has_not_applied_the_opening_does_not_look_empty(
     """It knows that the opening is committed, but its budget ends before the pending restore."""
     new = InMemoryCluster(3).create_cluster(is_open=False)
     client, follower = InMemoryClient(new), new.follower()
-    monkeypatch.setattr(follower.replica._applier, "apply", lambda *_: None)
+    monkeypatch.setattr(follower.replica._committed._applier, "apply", lambda *_: None)
     client.command(new.leader(), w.OpenForRestore(CLUSTER))
     while not follower.replica.latest_status.is_open:
         new.now_us = new.leader().replica.next_deadline()

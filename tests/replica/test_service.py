@@ -391,9 +391,7 @@ def test_an_answer_begins_again_in_smaller_parts_if_the_path_shrinks() -> None:
     )
 
     def take_parts(now_us: int) -> list[AnswerTo]:
-        taken: list[AnswerTo] = []
-        messages.take_parts(taken, 4_096, now_us, may_read=True)
-        return taken
+        return messages.take_parts(4_096, now_us, may_read=True)[0]
 
     messages.send(origin, (7,), bytes(5_000), 0)
     assert len(cut_runs(take_parts(0))) == 4

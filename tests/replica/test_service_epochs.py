@@ -112,10 +112,12 @@ def test_a_total_loss_is_reported_to_all_clients() -> None:
     service = node.replica.service
 
     def answers(request: Request) -> list[Answer]:
-        service.receive([ReceivedRequest(client.origin, request, None)], [], 1, cluster.now_us)
-        return [answer for _, answer in service.take_answers(0, 0)[0]]
+        service.receive([ReceivedRequest(client.origin, request, None)])
+        service._take_requests(1, cluster.now_us)
+        service.send_answers(0, cluster.now_us)
+        return client.take(node)
 
-    service.is_total_loss = True
+    service.availability.is_total_loss = True
     write = client.write(node, {1: Put(b"k", b"v")})
     read = Read(False, (GetRequest(2, b"k"),))
     for request in (Hello(1), read, List(3, True, b"", None, 9), write):
@@ -129,7 +131,7 @@ def test_a_lost_quorum_is_reported_to_new_clients(
 ) -> None:
     """They look for a leader, and there can be none."""
     node: Node = cluster.follower()
-    status = node.replica.service._status
+    status = node.replica.service.availability.status
     node.replica.service.update(status._replace(is_quorum_lost=True), cluster.now_us)
     assert refusals(client.send(node, Hello(1))) == [RefusalReason.QUORUM_LOST]
     node.replica.service.update(status, cluster.now_us)

@@ -105,7 +105,7 @@ def receive(
     answers = []
     for piece in pieces:
         answers.append(incoming.receive(PieceReceived(leader, piece)))
-        incoming.load(answers, 1_000_000)
+        answers += incoming.load(1_000_000)[0]
     return [answer for answer in answers if answer is not None]
 
 
@@ -194,7 +194,7 @@ def test_a_long_run_is_loaded_in_steps():
     run = source.piece(0, pieces=len(source.pieces()))
     incoming = receiver()
     assert incoming.receive(PieceReceived(LEADER, run)) is None
-    assert 3 <= incoming.load([], 3) < 23
+    assert 3 <= incoming.load(3)[1] < 23
     assert incoming.has_work
 
 
@@ -329,11 +329,11 @@ def test_loading_takes_several_iterations():
     with mock.patch.object(module.SnapshotDecoder, "feed", autospec=True) as feed:
         feed.side_effect = lambda _, data: loaded.append(len(data)) or []
         assert incoming.receive(PieceReceived(LEADER, pieces[0])) is None
-        assert incoming.load([], 3) == 3
+        assert incoming.load(3)[1] == 3
         assert sum(loaded) == 3 * PIECE_BYTES
         assert incoming.has_work
-        assert incoming.load([], 0) == 0
-        assert incoming.load([], 3) == 3
+        assert incoming.load(0)[1] == 0
+        assert incoming.load(3)[1] == 3
         assert sum(loaded) == 6 * PIECE_BYTES
 
 

@@ -37,6 +37,7 @@ def work_for(machine: ReplicatedState, files: SlowDisk | None = None) -> Snapsho
     return SnapshotWork(
         Server(configuration, Random(1), 0),
         machine,
+        [],
         make_state_machine=empty_machine,
         compaction=Compaction(),
         files=files,
@@ -54,20 +55,24 @@ def work() -> Iterator[SnapshotWork]:
         yield work
 
 
+def take_news(work: SnapshotWork) -> list[Input]:
+    news = work._core_inputs.copy()
+    work._core_inputs.clear()
+    return news
+
+
 def step(work: SnapshotWork) -> list[Input]:
     """The news for the core after one step."""
-    news: list[Input] = []
-    work.step(news, NOW_US)
+    work.step(NOW_US)
     work.alarm.reset()
-    return news
+    return take_news(work)
 
 
 def handle(work: SnapshotWork, outputs: Outputs) -> list[Input]:
     """The news for the core after these outputs."""
-    news: list[Input] = []
-    work.handle_outputs(outputs, news, 0)
-    work.load(news, 4_096)
-    return news
+    work.handle_outputs(outputs, 0)
+    work.load(4_096)
+    return take_news(work)
 
 
 def is_pending(work: SnapshotWork) -> bool:
@@ -111,8 +116,8 @@ def test_a_follower_that_lacks_the_state_comes_before_a_backup(work: SnapshotWor
 
 def test_an_overdrawn_iteration_produces_no_further_slice(work: SnapshotWork) -> None:
     """The core can ask for a new snapshot in each step. It gets it in the next iteration."""
-    news: list[Input] = []
-    assert not work.handle_outputs(Outputs(wants_snapshot=True), news, -STEP_WORK) and not news
+    assert not work.handle_outputs(Outputs(wants_snapshot=True), -STEP_WORK)
+    assert not take_news(work)
     assert is_pending(work) and isinstance(step(work)[0], SnapshotProduced)
 
 

@@ -57,9 +57,7 @@ def feature_level(client: InMemoryClient, leader: Node) -> None:
 
 
 def proposals(expiry: ttl_expiry.TtlExpiry, now_us: int) -> list[Input]:
-    inputs: list[Input] = []
-    expiry.step(inputs, now_us)
-    return inputs
+    return expiry.step(now_us)[0]
 
 
 def stored(node: Node) -> Item | None:
@@ -151,11 +149,10 @@ def test_many_keys_are_read_and_expire_in_steps() -> None:
     steps: list[int] = []
     step = ttl_expiry.TtlExpiry.step
 
-    def counted(self: ttl_expiry.TtlExpiry, inputs: list[CommandsProposed], now_us: int) -> int:
-        before = len(inputs)
-        work = step(self, inputs, now_us)
-        steps.extend(len(each.commands) for each in inputs[before:])
-        return work
+    def counted(self: ttl_expiry.TtlExpiry, now_us: int) -> tuple[list[Input], int]:
+        proposed, work = step(self, now_us)
+        steps.extend(len(each.commands) for each in proposed)
+        return proposed, work
 
     with (
         mock.patch.multiple(ordered_records, BLOCK_KEYS_MAXIMUM=4, _HALF=2, _MERGE_KEYS_MAXIMUM=0),

@@ -33,7 +33,8 @@ from raftudp.consensus.vocabulary import (
 from raftudp.diagnosis.finding import Finding
 from raftudp.network.addresses import AddressBook, look_up_for
 from raftudp.network.udp import UdpSocket
-from raftudp.replica.replica import Identity, Instance, Replica
+from raftudp.replica.replica import Instance, Replica
+from raftudp.replica.self_report import Identity
 from raftudp.replica.storage import MemoryStorage
 from raftudp.runtime.log.telemetry import Telemetry
 from raftudp.runtime.loop import Loop, StopSettings

@@ -211,7 +211,7 @@ def test_many_clients_get_their_answers_within_the_memory_limit(
     cluster.use(Uplink(10_000, 100 * MBIT))
     cluster.call(cluster.caller(), Put(b"a", bytes(10_000)))
     callers, term = [cluster.caller() for _ in range(200)], cluster.leader.state.current_term
-    messages, sizes = cluster.leader.replica.service.large_messages, []
+    messages, sizes = cluster.leader.replica.service.sender.large_messages, []
     for caller in callers:
         caller.submit(Get(b"a"))
 

@@ -123,14 +123,14 @@ class TtlExpiry:
             for key in renewed:
                 self._begin(key, now_us)
 
-    def step(self, inputs: list[Input], now_us: int) -> int:
-        """Let some keys expire: add a proposal for the core to `inputs`. Returns the work, with
-        that of applying the commands.
+    def step(self, now_us: int) -> tuple[list[Input], int]:
+        """Let some keys expire. Returns a proposal for the core, if any; and the work, with that of
+        applying the commands.
         """
         if self._unused:
-            return self._free_some()
+            return [], self._free_some()
         if self._is_loading:
-            return self._load(now_us)
+            return [], self._load(now_us)
         expired: list[bytes] = []
         work = 1
         while self._queue and self._queue[0][0] <= now_us and work < SMALL_WORK:
@@ -148,9 +148,7 @@ class TtlExpiry:
                     continue
                 work += self._propose(key, ttl, expired, now_us)
             self._enqueue(key)
-        if expired:
-            inputs.append(CommandsProposed(PROPOSAL, expired))
-        return work
+        return [CommandsProposed(PROPOSAL, expired)] if expired else [], work
 
     def _free_some(self) -> int:
         unused = self._unused[-1]

@@ -76,24 +76,41 @@ class Intake:
         """Requests that an iteration had no budget for."""
         self._long_commands = WorkQueues(budget, WAITING_WORK_MAXIMUM)
         """These wait until the log has room."""
+        self._new: Sequence[ReceivedRequest] = ()
+        """Those of this iteration, until `take_in`."""
+        self._has_backlog = False
+        """Whether requests wait that could be handled now."""
         self._left = 0
         """Of the allowance, during `take_in`."""
         self.alarm: Final = Alarm(self._deadline_us)
-        """For `take_in`. Reset it when the log has more room."""
+        """For `take_in`."""
 
     def __len__(self) -> int:
         return len(self._arrived) + len(self._long_commands)
 
     def _deadline_us(self) -> int:
-        has_work = self._arrived.jobs or (self._long_commands.jobs and self._log_work.has_room)
-        return NOW if has_work else NEVER
+        return NOW if self._new or self._can_take_turn() else NEVER
 
-    def take_in(self, requests: Sequence[ReceivedRequest], allowance: int, now_us: int) -> int:
+    def _can_take_turn(self) -> bool:
+        return bool(self._arrived.jobs or (self._long_commands.jobs and self._log_work.has_room))
+
+    def update_backlog(self) -> None:
+        """Find out whether waiting requests can go on. Call this when the log's room changes."""
+        self._has_backlog = self._can_take_turn()
+        self.alarm.reset()
+
+    def add(self, requests: Sequence[ReceivedRequest]) -> None:
+        """Keep the requests of this iteration for `take_in`."""
+        self._new = requests
+        self.alarm.set()
+
+    def take_in(self, allowance: int, now_us: int) -> int:
         """Handle new requests and those that wait. Returns the work."""
-        self._left, have_waited = allowance, now_us >= self.alarm.due_us
+        requests, self._new = self._new, ()
+        self._left, have_waited = allowance, self._has_backlog
         self._admit(requests, now_us)
         # If none had waited, a large request may have been handled already. One is enough.
-        if now_us >= self.alarm.due_us and (have_waited or self._left > 0):
+        if self._has_backlog and (have_waited or self._left > 0):
             self._take_turns(now_us)
         return allowance - self._left
 
@@ -110,11 +127,11 @@ class Intake:
 
     def _admit(self, requests: Sequence[ReceivedRequest], now_us: int) -> None:
         """Handle new requests, or let them wait."""
-        if now_us < self.alarm.due_us:  # otherwise they would overtake those that wait
+        if not self._has_backlog:  # otherwise they would overtake those that wait
             requests, work = self._accept(requests, self._left, now_us)
             self._left -= work
         for origin, request, cluster in requests:
-            is_busy = self._left <= 0 or now_us >= self.alarm.due_us
+            is_busy = self._left <= 0 or self._has_backlog
             if is_busy and _is_large(request, is_overdrawn=self._left <= -self._budget.share):
                 self.postpone(origin, request, cluster, now_us, is_long=False)
             else:
@@ -125,13 +142,13 @@ class Intake:
         """Handle requests that wait. New small ones have come first, but they can't take all."""
         end = min(0, self._left - max(self._budget.share // 2, 1))
         # A turn may call `admit_joined`, so what is left is checked after each one.
-        while now_us >= self.alarm.due_us and self._left > end:
+        while self._has_backlog and self._left > end:
             if self._long_commands.jobs and self._log_work.has_room:
                 work = self._long_commands.run(1, now_us)
             else:
                 work = self._arrived.run(min(self._left - end, SMALL_WORK), now_us)
             self._left -= work
-            self.alarm.reset()
+            self.update_backlog()
 
     def postpone(
         self,
@@ -160,7 +177,7 @@ class Intake:
         elif isinstance(request, Part | Run):
             size = intake_work(request)
         turns.add((origin.process, type(request)), name, steps(), now_us, size=size)
-        self.alarm.reset()
+        self.update_backlog()
 
 
 def _is_large(request: Request | Run, *, is_overdrawn: bool) -> bool:

@@ -128,6 +128,10 @@ class LargeMessages:
     def _deadline_us(self) -> int:
         return min(self._timers[0][0] if self._timers else NEVER, self._unacknowledged.due_us)
 
+    def is_due(self, now_us: int) -> bool:
+        """Whether `take_parts` may have something to do."""
+        return now_us >= self.alarm.due_us
+
     # ---- requests
 
     def receive_part(self, origin: Origin, parts: Part | Run, now_us: int) -> bytes | None:
@@ -200,11 +204,12 @@ class LargeMessages:
             self._wake(client, now_us)
 
     def take_parts(
-        self, taken: list[AnswerTo], allowance: int, now_us: int, *, may_read: bool
-    ) -> int:
-        """Add the parts to send now to `taken`, and return the work. Pages of lists are read from
+        self, allowance: int, now_us: int, *, may_read: bool
+    ) -> tuple[list[AnswerTo], int]:
+        """Returns the parts to send now, and the work. Pages of lists are read from
         the store only if `may_read`.
         """
+        taken: list[AnswerTo] = []
         served: list[_Client] = []
         timers, room = self._timers, allowance
         while timers and timers[0][0] <= now_us and room > 0:
@@ -236,7 +241,7 @@ class LargeMessages:
         for client in served:
             due_us = now_us if client.wants_page else client.sender.next_deadline_us()
             self._wake(client, max(due_us, now_us + 1))
-        return allowance - room
+        return taken, allowance - room
 
     def _resize(self, client: _Client, now_us: int) -> None:
         """Follow the size of the client's path."""

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import Final, NamedTuple
 from unicodedata import ucd_3_2_0
 
 from raftudp.common.histogram import Durations
@@ -109,6 +109,13 @@ class ProposedWrite:
     keys: list[CommandKey]
 
 
+class Postponed(NamedTuple):
+    """Commands that were neither accepted nor refused. They must be given again later."""
+
+    write: Write
+    is_long: bool
+
+
 class WriteRequests:
     """The writes that this process has not answered yet.
 
@@ -146,10 +153,6 @@ class WriteRequests:
         """The requests to refuse if the core refuses the proposal."""
         self._proposal = 0
         """The number of the next proposal."""
-        self.postponed: list[tuple[Write, bool]] = []
-        """Commands that were neither accepted nor refused, and whether they are long. The caller
-        empties the list, and gives them again later.
-        """
         self._log_work = log_work
         self._turns = turns
         self._budget = budget
@@ -217,12 +220,12 @@ class WriteRequests:
         *,
         refusal: RefusalReason | None = None,
         may_be_long: bool = True,
-    ) -> int:
+    ) -> tuple[list[Postponed], int]:
         """Handle a Write: answer commands whose result is known, and collect the others for a
-        proposal. With `refusal`, refuse all. Returns the work.
+        proposal. With `refusal`, refuse all. Returns what must wait, and the work.
 
-        What can't be handled now is added to `postponed`: the commands beyond one step of work, and
-        long ones, if the log has no room or not `may_be_long`.
+        The commands beyond one step of work must wait. So must long ones, if the log has no room or
+        not `may_be_long`.
 
         Raises DecodeError before anything is changed, if its content is not commands of one client.
         """
@@ -234,6 +237,8 @@ class WriteRequests:
         if is_level_too_low or self._keyspace.epoch > FIRST_EPOCH:
             held = self._keyspace.refusal_of_all()
         commands, work = self._read_commands(write)
+        rest = write.commands[len(commands) :]
+        postponed = [Postponed(write._replace(commands=rest), is_long=False)] if rest else []
         work += CHANGE_WORK * len(commands) * is_application
         for (key, operation), data in zip(commands, write.commands, strict=False):
             if is_checked and (reason := _forbidden(origin, data, operation) or refusal):
@@ -260,7 +265,7 @@ class WriteRequests:
             else:
                 applying = 0 if operation is None else state_machine.work_of(operation)
                 if applying > SMALL_WORK and not (may_be_long and self._log_work.has_room):
-                    self.postponed.append((write._replace(commands=(data,)), True))
+                    postponed.append(Postponed(write._replace(commands=(data,)), is_long=True))
                 elif reason := self._refusal_of(key, operation, data):
                     self._refuse(origin, key, write.attempt, reason, 0)
                 else:
@@ -269,7 +274,7 @@ class WriteRequests:
                     work += self._gather(origin, key, data, operation, applying, now_us=now_us)
         if keys:
             self._proposed.append(pending)
-        return work
+        return postponed, work
 
     def _read_commands(self, write: Write) -> tuple[list[tuple[CommandKey, Operation | None]], int]:
         """The first commands of a Write, and the work to take them in."""
@@ -283,8 +288,6 @@ class WriteRequests:
                 work += COMMAND_WORK + 2 * decoding_work(operation)  # it is checked too
         if len(commands) != 1 and len({key[0] for key, _ in commands}) != 1:
             raise DecodeError("a Write must have commands of one client only")
-        if len(commands) < len(write.commands):
-            self.postponed.append((write._replace(commands=write.commands[len(commands) :]), False))
         return commands, work
 
     def _gather(
@@ -336,7 +339,7 @@ class WriteRequests:
 
     def _prepare(self, data: bytes, operation: Operation, now_us: int) -> bytes:
         """The command as it is proposed."""
-        if type(operation) is Transaction and self._lock_queues.by_key:
+        if type(operation) is Transaction:
             self._lock_queues.expect_releases(operation.deletes, now_us)
         elif type(operation) is PutWithTtl:
             return self._with_time(data, operation)
@@ -401,8 +404,7 @@ class WriteRequests:
         pending = self.pending.pop(key, None)
         if pending is None:
             return 0
-        if self.data_limit.pending:
-            self.data_limit.forget(key)
+        self.data_limit.forget(key)
         if self._audit.pending:
             self._audit.end(key, "done" if result.outcome is Outcome.DONE else "not done")
         work = self._answer(pending.origin, key, result, now_us, command.operation)

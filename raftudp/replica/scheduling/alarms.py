@@ -5,47 +5,86 @@ See raftudp/replica/README.md#alarms.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from typing import Final
+from collections.abc import Callable
+from typing import Final, TypeAlias
 
 from raftudp.consensus.state import NEVER
 
 NOW: Final = 0
 """A time that has always passed."""
+Work: TypeAlias = Callable[[int, int], int]
+"""Gets an allowance and the time, and returns how much work it has done."""
 
 
 class Alarm:
     """When one part must be called. It may be early, but never later than the part's deadline."""
 
-    __slots__ = ("deadline_us", "due_us", "group")
+    __slots__ = ("deadline_us", "due_us")
 
     def __init__(self, deadline_us: Callable[[], int]) -> None:
         self.deadline_us: Final = deadline_us
         """Computes the exact time from the state of the part."""
         self.due_us = NEVER
-        self.group: AlarmGroup | None = None
 
     def set(self, due_us: int = NOW) -> None:
         """The part has new work at this time. An earlier time stays."""
-        if due_us < self.due_us:
-            self.due_us = due_us
-            if self.group is not None and due_us < self.group.due_us:
-                self.group.due_us = due_us
+        self.due_us = min(self.due_us, due_us)
 
     def reset(self) -> None:
         """Ask the part for its deadline, usually after it has worked."""
         self.due_us = self.deadline_us()
-        if self.group is not None:
-            self.group.due_us = min([alarm.due_us for alarm in self.group.alarms])
 
 
-class AlarmGroup:
-    """Several alarms, so that one comparison shows that none is due."""
+class Stage:
+    """The parts that work at one point of an iteration, in the order in which they were added."""
 
-    __slots__ = ("alarms", "due_us")
+    def __init__(self, all_alarms: list[Alarm]) -> None:
+        self._all_alarms = all_alarms
+        self.tasks: Final[list[tuple[Alarm, Work]]] = []
 
-    def __init__(self, alarms: Iterable[Alarm]) -> None:
-        self.alarms: Final = tuple(alarms)
-        self.due_us = min(alarm.due_us for alarm in self.alarms)
+    def add(self, alarm: Alarm, work: Work) -> None:
+        """Whenever the alarm is due, the replica wakes up and calls `work`."""
+        self.tasks.append((alarm, work))
+        self._all_alarms.append(alarm)
+
+    def is_due(self, now_us: int) -> bool:
+        """Whether any alarm is due."""
+        for alarm, _ in self.tasks:  # noqa: SIM110  # `any` takes three times as long
+            if now_us >= alarm.due_us:
+                return True
+        return False
+
+    def run(self, allowance: int, now_us: int) -> int:
+        """Call each part that is due with this allowance. Returns their work."""
+        done = 0
+        for alarm, work in self.tasks:
+            if now_us >= alarm.due_us:
+                done += work(allowance, now_us)
+                alarm.reset()
+        return done
+
+
+class Schedule:
+    """All work of an instance besides the core's, in the order of an iteration."""
+
+    def __init__(self) -> None:
+        self.alarms: Final[list[Alarm]] = []
+        self.loading: Final = Stage(self.alarms)
+        """Loads the snapshot that a leader sends."""
+        self.requests: Final = Stage(self.alarms)
+        """Turns requests into inputs for the core. Its step follows."""
+        self.upkeep: Final = Stage(self.alarms)
+        """The replica's own work. `Upkeep` lets these parts take turns."""
+        self.answers: Final = Stage(self.alarms)
+        """Makes short answers."""
+        self.reads: Final = Stage(self.alarms)
+        """Reads ranges and changes from the store."""
+        self.sending: Final = Stage(self.alarms)
+        """Sends and acknowledges the parts of large messages."""
+
+    def earliest_us(self, latest_us: int) -> int:
+        """The time of the earliest alarm, but not later than `latest_us`."""
         for alarm in self.alarms:
-            alarm.group = self
+            if alarm.due_us < latest_us:  # noqa: PLR1730  # `min` takes three times as long
+                latest_us = alarm.due_us
+        return latest_us

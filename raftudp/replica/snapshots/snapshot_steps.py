@@ -366,21 +366,20 @@ class IncomingSnapshots:
             return self._reject(transfer)
         return None
 
-    def load(self, inputs: list[Input], allowance: int) -> int:
-        """Load pieces that wait. After a gap was closed, there may be megabytes. Adds what the core
-        must know to `inputs`, and returns the work.
+    def load(self, allowance: int) -> tuple[list[Input], int]:
+        """Load pieces that wait. After a gap was closed, there may be megabytes. Returns what the
+        core must know, and the work.
         """
         transfer = self._transfer
         if transfer is None or not transfer.has_work:
-            return 0
+            return [], 0
         try:
             transfer.load(allowance)
         except DecodeError:
-            inputs.append(self._reject(transfer))
-        else:
-            if transfer.arrived is not None:
-                inputs.append(SnapshotArrived(transfer.leader, transfer.snapshot, transfer.arrived))
-        return transfer.work
+            return [self._reject(transfer)], transfer.work
+        if (head := transfer.arrived) is None:
+            return [], transfer.work
+        return [SnapshotArrived(transfer.leader, transfer.snapshot, head)], transfer.work
 
     def free_some(self) -> int:
         """Free a part of a state machine that is no longer used. Returns the work."""

@@ -41,15 +41,17 @@ class SnapshotWork:
         self,
         server: Server,
         state_machine: ReplicatedState,
+        core_inputs: list[Input],
         *,
         make_state_machine: Callable[[], ReplicatedState],
         compaction: Compaction,
         files: SnapshotFiles | None,
     ) -> None:
         """`make_state_machine` creates an empty store. `files` stores snapshots, if there is a
-        disk.
+        disk. `core_inputs` is the queue for the core's next step.
         """
         self._server = server
+        self._core_inputs = core_inputs
         self._state_machine = state_machine
         # The term is in the high bits. A server that restarts and leads again has a higher term, so
         # the numbers of snapshots never repeat.
@@ -104,14 +106,12 @@ class SnapshotWork:
             if not isinstance(message_of(addressed.message), InstallSnapshot)
         ]
 
-    def step(self, inputs: list[Input], now_us: int) -> int:
-        """Produce or free a part of a snapshot. Adds what the core must know to `inputs`, and
-        returns the work.
-        """
+    def step(self, now_us: int) -> int:
+        """Produce or free a part of a snapshot. Returns the work."""
         if self._may_save:
             work = self._save()
         elif self._outgoing.is_producing:
-            inputs += filter(None, [self._outgoing.produce()])
+            self._core_inputs += filter(None, [self._outgoing.produce()])
             work = self._outgoing.work
         elif self.backups.is_producing:
             work = self.backups.produce()
@@ -122,26 +122,27 @@ class SnapshotWork:
         self._save_us = NOW if self._stream is None or self._may_save else now_us + DISK_WAIT_US
         return work
 
-    def load(self, inputs: list[Input], allowance: int) -> int:
-        """Load pieces of a leader's snapshot. Adds to `inputs` like `step`; returns the work."""
-        work = self._incoming.load(inputs, allowance)
+    def load(self, allowance: int) -> int:
+        """Load pieces of a leader's snapshot. Returns the work."""
+        news, work = self._incoming.load(allowance)
+        self._core_inputs += news
         self._announce()
         return work
 
-    def handle_outputs(self, outputs: Outputs, inputs: list[Input], allowance: int) -> int:
-        """Process the snapshot outputs of a step, before its commands are applied. Adds to `inputs`
-        like `step`, and returns the work. While `is_transferring`, call it after each step.
+    def handle_outputs(self, outputs: Outputs, allowance: int) -> int:
+        """Process the snapshot outputs of a step, before its commands are applied. Returns the
+        work. While `is_transferring`, call it after each step.
         """
         if outputs.installed is not None:
             self._install(outputs.installed)
-        inputs += filter(None, map(self._incoming.receive, outputs.pieces_received))
+        self._core_inputs += filter(None, map(self._incoming.receive, outputs.pieces_received))
         was_wanted, self._is_wanted, work = self._is_wanted, False, 0
         if outputs.wants_snapshot or (was_wanted and outputs.serves_snapshot):
             self._begin()
             # A compaction can outdate the snapshot at once, and again in each further step. So an
             # iteration that is far beyond its allowance leaves the first slice to `step`.
             if not self._is_wanted and allowance > -STEP_WORK:
-                inputs += filter(None, [self._outgoing.produce()])
+                self._core_inputs += filter(None, [self._outgoing.produce()])
                 work = self._outgoing.work
         elif not outputs.serves_snapshot:
             self._outgoing.release()
@@ -196,8 +197,8 @@ class SnapshotWork:
         self._outgoing.release()
         self._announce()
 
-    def compact(self, inputs: list[Input], allowance: int, now_us: int) -> int:
-        """Tell the core in `inputs` which part of a long log to drop. Returns the work."""
+    def compact(self, allowance: int, now_us: int) -> int:
+        """Tell the core which part of a long log to drop. Returns the work."""
         server = self._server
         entries, size_bytes = server.log_entries, server.log_bytes
         self.is_log_long = self._compaction.is_due(entries, size_bytes)
@@ -216,7 +217,7 @@ class SnapshotWork:
         )
         if last < first:
             return 0
-        inputs.append(LogCompacted(last))
+        self._core_inputs.append(LogCompacted(last))
         return (last + 1 - first) // PASSED_PER_KEY
 
     def _begin_saving(self, files: SnapshotFiles) -> None:

@@ -15,7 +15,8 @@ from raftudp.diagnosis.level_figure import level_figure
 from raftudp.diagnosis.path_figures import path_figures
 from raftudp.diagnosis.stopped_machine import StoppedMachine
 from raftudp.network.udp import UdpSocket
-from raftudp.replica.replica import ROLE_NAMES, Replica
+from raftudp.replica.replica import Replica
+from raftudp.replica.self_report import ROLE_NAMES
 from raftudp.runtime.disk_storage import DiskStorage
 from raftudp.runtime.log.restore_log import RestoreLog, report_of
 from raftudp.runtime.log.telemetry import Telemetry

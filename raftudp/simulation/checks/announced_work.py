@@ -15,14 +15,13 @@ def check_announced(server: str, replica: Replica, state: ReplicatedState, now_u
     wakes_us = replica.next_deadline()
     for alarm in replica.alarms:
         deadline_us = alarm.deadline_us()
-        group_us = 0 if alarm.group is None else alarm.group.due_us
-        if max(alarm.due_us, group_us, wakes_us) > max(deadline_us, now_us):
+        if max(alarm.due_us, wakes_us) > max(deadline_us, now_us):
             part = alarm.deadline_us.__qualname__
             raise Violation("alarm", f"{server} has no alarm for {part}, which is {deadline_us}")
     service, store = replica.service, state.store
     indexes = [batch.read_index for batch in service.reads.batches.values()]
     overlooked = {
-        "answers": not service.responses.is_empty,
+        "answers": not service.sender.responses.is_empty,
         "reads": any(index is not None and index <= state.last_applied for index in indexes),
         "renewals": store.ttls.has_renewed or store.leases.times.has_renewed,
         "a Compact": store.history.given_up != service.history_release.given_up,

@@ -20,7 +20,7 @@ from raftudp.consensus.progress import Progress
 from raftudp.consensus.state import Newcomer, State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Index, Membership, Role, ServerId
-from raftudp.replica.replica import Replica
+from raftudp.replica.self_report import SelfReport
 from raftudp.simulation.planted_bugs.planting import (
     SHORT,
     STUCK,
@@ -43,7 +43,7 @@ PROVED_US: Final = 600_000
 
 _next_change = membership_change.next_change
 _may_grant = election.may_grant
-_state_of = Replica._state_of
+_state_of = SelfReport.state_of
 
 
 # ---- when a membership may change
@@ -175,8 +175,8 @@ def _no_vote_of_learners(state: State, candidate: ServerId, message: RequestVote
 
 
 @bug("ready-at-once", ["ready"], settings=RETURNS._replace(faults=("amnesia",)))
-@replaces(Replica, "_state_of")
-def _ready_at_once(self: Replica, status: ServerStatus) -> str:
+@replaces(SelfReport, "state_of")
+def _ready_at_once(self: SelfReport, status: ServerStatus) -> str:
     """A replica reports that it is ready as soon as it knows a leader."""
     known = _state_of(self, status)
     return "ready" if known == replica_states.CATCHING_UP and status.leader is not None else known

@@ -12,8 +12,8 @@ from raftudp.consensus.progress import Mode, Progress
 from raftudp.consensus.state import State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Index
-from raftudp.replica import replica
-from raftudp.replica.replica import Replica
+from raftudp.replica import write_barrier
+from raftudp.replica.write_barrier import WriteBarrier
 from raftudp.simulation.planted_bugs.planting import (
     ASSERTION,
     SHORT,
@@ -29,7 +29,7 @@ from raftudp.simulation.planted_bugs.planting import (
 _follow = replication.append_from_leader
 _matched = Progress.matched
 _become_leader = transitions.become_leader
-_make_durable = Replica._make_durable
+_write_and_send = WriteBarrier.write_and_send
 
 
 @bug("prior-term-commit", ["commitment"])
@@ -164,7 +164,7 @@ def _forward_nothing(_: State) -> None:
 _SEND_AT_ONCE: Final = PlantedBug(
     "acknowledged-before-durable",
     ("durability",),
-    (Patch(replica, "INDEPENDENT_OF_LOG", object),),
+    (Patch(write_barrier, "INDEPENDENT_OF_LOG", object),),
     SHORT._replace(faults=("slow-storage",)),
 )
 """Votes and acknowledgements are sent before they are durable."""
@@ -175,10 +175,12 @@ _SEND_AT_ONCE: Final = PlantedBug(
     ["commitment"],
     settings=SHORT._replace(faults=("slow-storage",)),
 )
-@replaces(Replica, "_make_durable")
-def _count_before_write(self: Replica, outputs: Outputs) -> EntriesPersisted | None:
+@replaces(WriteBarrier, "write_and_send")
+def _count_before_write(
+    self: WriteBarrier, outputs: Outputs, now_us: int
+) -> EntriesPersisted | None:
     """A leader counts itself before its own write is durable."""
-    persisted = _make_durable(self, outputs)
+    persisted = _write_and_send(self, outputs, now_us)
     if persisted is None and outputs.entries:
         last = outputs.first_index + len(outputs.entries) - 1
         return EntriesPersisted(last, outputs.entries[-1].term)

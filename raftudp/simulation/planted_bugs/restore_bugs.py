@@ -15,8 +15,8 @@ from raftudp.consensus.vocabulary import Entry, EntryKind
 from raftudp.feature_level import FLOOR, SERVING_LEVEL
 from raftudp.limits import ACCESS_PREFIX, LOCK_PREFIX
 from raftudp.replica.expiry.ttl_expiry import TtlExpiry
+from raftudp.replica.guards.availability import Availability
 from raftudp.replica.requests import read_requests
-from raftudp.replica.service import ClientService
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.planted_bugs.planting import (
     STUCK,
@@ -80,8 +80,8 @@ def level_long_before_opening(seed: int) -> None:
 
 
 @bug("new-cluster-is-read-early", ["closed store"], script=level_long_before_opening)
-@replaces(ClientService, "_is_readable")
-def _before_opening(self: ClientService) -> bool:
+@replaces(Availability, "_is_readable")
+def _before_opening(self: Availability) -> bool:
     """It answers stale reads before it is open."""
     return self._state_machine.level >= SERVING_LEVEL
 

@@ -13,8 +13,8 @@ from raftudp.consensus.messages import (
 from raftudp.consensus.progress import Progress
 from raftudp.consensus.state import Newcomer, State
 from raftudp.consensus.vocabulary import ServerId
-from raftudp.replica import replica
-from raftudp.replica.replica import Replica
+from raftudp.replica import write_barrier
+from raftudp.replica.write_barrier import WriteBarrier
 from raftudp.simulation.planted_bugs.planting import (
     SHORT,
     STUCK,
@@ -32,13 +32,13 @@ _recognise_leader = transitions.recognise_leader
 
 
 @bug("no-sign-of-life", _STEADY, script=slow_schedules.syncs_become_slow)
-@replaces(Replica, "_give_sign_of_life")
+@replaces(WriteBarrier, "_give_sign_of_life")
 def _stay_silent(*_: object) -> None:
     """A follower says nothing while its answers wait for its disk."""
 
 
 @bug("sign-of-life-acknowledges", ["durability"], settings=_SLOW_SYNCS)
-@replaces(replica, "sign_of_life")
+@replaces(write_barrier, "sign_of_life")
 def _answer_at_once(answer: AppendEntriesResponse) -> AppendEntriesResponse:
     """A follower with a slow disk sends its whole answer early, to keep its leader."""
     return answer

@@ -9,7 +9,7 @@ from raftudp.consensus.inputs import LevelRequested
 from raftudp.consensus.state import State
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.feature_level import FLOOR, SERVING_LEVEL
-from raftudp.replica import service
+from raftudp.replica.guards import availability
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.planted_bugs.planting import (
     SHORT,
@@ -34,7 +34,7 @@ CROWDED: Final = LATE._replace(faults=("crowds", "late-upgrade"))
 _index_of = Revisions.index_of
 
 _SERVED = PlantedBug(
-    "served-below-the-floor", ("floor",), (Patch(service, "SERVING_LEVEL", 0),), CROWDED
+    "served-below-the-floor", ("floor",), (Patch(availability, "SERVING_LEVEL", 0),), CROWDED
 )
 """A replica answers stale reads and watches before it has applied the serving level."""
 

@@ -155,7 +155,7 @@ class Machine:
             yield self._incoming.receive(piece)
             while self._incoming.has_work:
                 news: list[Input] = []
-                self._incoming.load(news, ITERATION_SHARE_WORK)
+                news += self._incoming.load(ITERATION_SHARE_WORK)[0]
                 yield from news
             while self._incoming.has_retired:
                 self._incoming.free_some()

@@ -160,7 +160,7 @@ def load(
                 incoming.receive(PieceReceived(LEADER, filled))
         while incoming.has_work:
             with watch.step("load()"):
-                incoming.load(news, ITERATION_SHARE_WORK)
+                news += incoming.load(ITERATION_SHARE_WORK)[0]
         if turn == 20:
             collect(watch, "full collection, loading")
     assert isinstance(news[-1], SnapshotArrived)

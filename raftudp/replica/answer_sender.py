@@ -1,0 +1,173 @@
+"""Sends the answers of an iteration, each in the form and size that its client can take."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from raftudp.limits import (
+    MESSAGE_BYTES_MAXIMUM,
+)
+from raftudp.replica.compat.door import Door, translate_answers, with_plain_number
+from raftudp.replica.guards.availability import Availability
+from raftudp.replica.received import (
+    AnswerTo,
+    Observer,
+    Origin,
+    RequestReport,
+    Transport,
+)
+from raftudp.replica.requests.history_release import HistoryRelease
+from raftudp.replica.requests.large_messages import LargeMessages
+from raftudp.replica.response_batcher import ResponseBatcher
+from raftudp.replica.scheduling.budget import WorkBudget
+from raftudp.store.keys.range_reads import ITEM_OVERHEAD_BYTES
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.wire import client_messages as wire
+from raftudp.wire.client_messages import (
+    Answer,
+    Called,
+    HelloAnswer,
+    PartsArrived,
+    ReadAnswer,
+)
+from raftudp.wire.codec import encode_answer
+from raftudp.wire.compat.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged
+
+SMALL: Final = frozenset(
+    {
+        wire.WriteAnswer,
+        wire.WriteRefused,
+        wire.RequestRefused,
+        wire.SessionOpened,
+        wire.LockTurn,
+        wire.RenewalAnswer,
+        HelloAnswer,
+        PartsArrived,
+    }
+)
+"""Frequent answers that always fit into a datagram."""
+
+
+class AnswerSender:
+    """The way out for the answers of one instance, and for the log lines about them."""
+
+    def __init__(
+        self,
+        state_machine: ReplicatedState,
+        transport: Transport,
+        observer: Observer,
+        *,
+        availability: Availability,
+        body_bytes: Callable[[Origin], int],
+        budget: WorkBudget,
+        history_release: HistoryRelease,
+    ) -> None:
+        """`body_bytes` returns the largest encoded message in one datagram to a client."""
+        self._state_machine = state_machine
+        self._transport = transport
+        self._observer = observer
+        self._availability = availability
+        self._body_bytes = body_bytes
+        self._budget = budget
+        self._history_release = history_release
+        self.responses = ResponseBatcher(body_bytes)
+        self.reports: list[RequestReport] = []
+        """Failed and slow requests, for the log. Each comes with an answer."""
+        self.large_messages = LargeMessages(
+            self.responses,
+            body_bytes,
+            budget,
+            receiver=PartReceiver(),
+            unacknowledged=Unacknowledged(),
+            first_transfer=FIRST_TRANSFER,
+        )
+        self.door = Door(state_machine, self.responses)
+
+    def send(self, allowance: int, now_us: int) -> int:
+        """Send all small answers, then the parts of large ones that are due. Returns the work."""
+        self.large_messages.acknowledge(now_us)
+        answers, work = self._take_small(now_us), 0
+        if self.large_messages.is_due(now_us):
+            parts, work = self._take_parts(allowance, now_us)
+            answers += parts
+        if answers:
+            self._transport.send_answers(answers)
+        for report in self.reports:
+            self._observer.handle_request(with_plain_number(report), now_us)
+        self.reports.clear()
+        return work
+
+    def _take_small(self, now_us: int) -> list[AnswerTo]:
+        """Returns the answers that fit into a datagram, and begins to send the others in parts."""
+        has_large = self.responses.has_large
+        taken = self.responses.take_answers(self._availability.leader)
+        if self.door.is_used:
+            taken = translate_answers(taken)
+        if not has_large:
+            return taken
+        return [
+            one
+            for one in taken
+            if type(one.answer) in SMALL or not self._send_in_parts(*one, now_us)
+        ]
+
+    def _take_parts(self, allowance: int, now_us: int) -> tuple[list[AnswerTo], int]:
+        self._history_release.now_us = now_us
+        allowance = max(allowance, self._budget.share // 4)
+        may_read = not self._state_machine.is_half_applied
+        return self.large_messages.take_parts(allowance, now_us, may_read=may_read)
+
+    def _send_in_parts(self, origin: Origin, answer: Answer, now_us: int) -> bool:
+        """Returns False if the answer fits into a datagram."""
+        body_bytes, large_messages = self._body_bytes(origin), self.large_messages
+        if not _may_be_large(answer, body_bytes):
+            return False
+        body = encode_answer(answer)
+        if len(body) <= body_bytes:
+            return False
+        assert len(body) <= MESSAGE_BYTES_MAXIMUM, "pages and values have lower limits"
+        if isinstance(answer, ReadAnswer):
+            # Repeated requests may share an answer with new ones, and with themselves.
+            new = {
+                one.request: one
+                for one in answer.results
+                if not large_messages.is_answered(origin, one.request, now_us)
+            }
+            if 0 < len(new) < len(answer.results):
+                body = encode_answer(answer._replace(results=tuple(new.values())))
+            if new:
+                large_messages.send(origin, tuple(new), body, now_us)
+        elif not large_messages.is_answered(origin, request := _request_of(answer), now_us):
+            large_messages.send(origin, (request,), body, now_us)
+        return True
+
+
+def _may_be_large(answer: Answer, body_bytes: int) -> bool:
+    """Whether an answer may be too large for a datagram, so that it must be encoded to find out.
+    The batcher keeps all others small enough.
+
+    A large value shares its answer only with other large ones.
+    """
+    if isinstance(answer, wire.WatchPage):
+        return len(answer.changes) > body_bytes // 2
+    if isinstance(answer, ReadAnswer):
+        value = answer.results[0].value
+        return value is not None and len(value) > body_bytes // 2
+    if isinstance(answer, Called):
+        return len(answer.data) > body_bytes // 2
+    if isinstance(answer, wire.RangePage):
+        _, keys, records = answer.page
+        size_bytes = sum(map(len, keys + records)) + ITEM_OVERHEAD_BYTES * len(keys)
+        return len(answer.start) + size_bytes > body_bytes // 2
+    return True
+
+
+def _request_of(answer: Answer) -> int:
+    """A number that is the same for all answers to one request and its repetitions."""
+    if isinstance(answer, Called):
+        # It is negative, unlike the numbers that clients choose.
+        return -int.from_bytes(answer.client_id + answer.sequence.to_bytes(8))
+    number = answer[0]
+    assert isinstance(number, int), "all other large answers begin with `request`"
+    return number

@@ -1,0 +1,113 @@
+"""Applies committed entries within the budget, and tells the parts that follow the store."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from raftudp.consensus.inputs import (
+    Input,
+)
+from raftudp.consensus.outputs import Outputs
+from raftudp.consensus.server import Server
+from raftudp.consensus.vocabulary import Entry, Index
+from raftudp.replica.applier import Applier
+from raftudp.replica.machine_pacing import MachinePacing
+from raftudp.replica.scheduling.alarms import NOW
+from raftudp.replica.scheduling.budget import WorkBudget
+from raftudp.replica.service import ClientService
+from raftudp.replica.snapshots.snapshot_work import SnapshotWork
+from raftudp.replica.upkeep import Upkeep
+from raftudp.store.state_machine import ReplicatedState
+
+
+class CommittedEntries:
+    """The entries of one instance that are committed, and not applied yet."""
+
+    def __init__(
+        self,
+        server: Server,
+        state_machine: ReplicatedState,
+        core_inputs: list[Input],
+        *,
+        service: ClientService,
+        snapshots: SnapshotWork,
+        upkeep: Upkeep,
+        budget: WorkBudget,
+    ) -> None:
+        self._server = server
+        self._state_machine = state_machine
+        self._core_inputs = core_inputs
+        self._service = service
+        self._availability = service.availability
+        self._renewals = service.switch_renewals
+        self._upkeep = upkeep
+        self._budget = budget
+        self._applier = Applier(state_machine, service.writes, snapshots)
+        self._committed: Index = 0
+        """The last index that the core has handed out as committed."""
+        self._pacing: MachinePacing | None = None
+        """Only with a user's state machine. It decides which committed entries are applied."""
+        if state_machine.own_machine.latest is not None:
+            self._pacing = MachinePacing(server, state_machine, service.writes, self._applier)
+            service.administration.skip_refusal = self._pacing.skip_refusal
+
+    @property
+    def stopped_at(self) -> Index:
+        """The command for which a user's state machine has not enough memory; or 0."""
+        return 0 if self._pacing is None else self._pacing.stopped_at
+
+    def next_step_us(self) -> int:
+        """When the core must run: for one of its timers, or because entries must be applied."""
+        if self._committed > self._state_machine.last_applied:
+            return NOW
+        due_us = self._server.next_deadline()
+        return due_us if self._pacing is None else min(due_us, self._pacing.next_deadline_us)
+
+    def abandon(self) -> None:
+        """Drop the command that has begun, because a snapshot replaces the store."""
+        self._applier.abandon()
+
+    def apply(self, outputs: Outputs, now_us: int) -> bool:
+        """Apply entries after a step. Returns whether the core must hear of a failure now."""
+        if self._pacing is not None:
+            return self._apply_paced(self._pacing, now_us)
+        if outputs.committed or self._committed > self._state_machine.last_applied:
+            self._apply(outputs.first_committed, outputs.committed, now_us)
+        return False
+
+    def _apply(self, first: Index, committed: Sequence[Entry], now_us: int) -> None:
+        """Apply committed entries. Those that earlier iterations have left are taken from the log,
+        which is never compacted beyond the store.
+        """
+        if committed:
+            self._committed = first + len(committed) - 1
+        applied = self._state_machine.last_applied
+        if self._budget.commands <= 0:
+            return
+        if first != applied + 1 or not committed:
+            count = min(self._committed - applied, self._budget.commands)
+            first, committed = self._server.latest_entries(applied + count, count)
+            assert first == applied + 1, "the log has all entries that are not applied"
+        self._applier.apply(committed, self._budget.commands, now_us)
+        self._note_applied(self._applier.work, now_us)
+
+    def _apply_paced(self, pacing: MachinePacing, now_us: int) -> bool:
+        news, work = pacing.advance(self._budget.commands, now_us)
+        self._core_inputs += news
+        self._note_applied(work, now_us)
+        self._availability.is_stopped = bool(pacing.stopped_at)
+        return bool(pacing.stopped_at and news)
+
+    def _note_applied(self, work: int, now_us: int) -> None:
+        """Count the work of commands, and tell the parts that follow the store."""
+        self._budget.commands -= work
+        if self._applier.has_paused:
+            self._applier.has_paused = False
+            self._budget.end_commands()
+        if self._state_machine.restore is not None or self._renewals.followed:
+            allowance = min(self._budget.answers, self._budget.share // 2)
+            self._budget.answers -= self._renewals.advance(
+                self._server.commit_index, allowance, now_us, leads=self._availability.leads
+            )
+        self._service.note_changes(now_us)
+        self._upkeep.note_changes(now_us)

@@ -1,0 +1,225 @@
+"""Passes each request of a client to the part that handles it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import assert_never
+
+from raftudp.congestion.runs import Run
+from raftudp.consensus.inputs import Input
+from raftudp.consensus.vocabulary import Cluster, Role
+from raftudp.errors import DecodeError
+from raftudp.replica.admin.admin_requests import Administration
+from raftudp.replica.answer_sender import AnswerSender
+from raftudp.replica.compat.door import TRANSLATED
+from raftudp.replica.guards.application_rights import ApplicationRights
+from raftudp.replica.guards.availability import Availability, OnStore
+from raftudp.replica.received import Origin, ReceivedRequest
+from raftudp.replica.requests.intake import Intake, intake_work
+from raftudp.replica.requests.lock_queues import LockQueues
+from raftudp.replica.requests.read_requests import Reads
+from raftudp.replica.requests.watch_requests import Watches
+from raftudp.replica.requests.write_requests import WriteRequests
+from raftudp.replica.scheduling.budget import WorkBudget
+from raftudp.replica.scheduling.log_work import LogWork
+from raftudp.replica.self_report import SelfReport
+from raftudp.store.keys.changes import Place
+from raftudp.store.work import CHANGE_WORK
+from raftudp.wire import client_messages as wire
+from raftudp.wire.client_messages import (
+    AddressRequest,
+    Admin,
+    Ask,
+    Backup,
+    ChallengeRequest,
+    DiagnosisRequest,
+    DigestRequest,
+    Hello,
+    HistoryRequest,
+    LifetimeRequest,
+    Part,
+    PartsArrived,
+    Read,
+    RefusalReason,
+    Request,
+    Status,
+    Write,
+)
+
+
+class Dispatcher:
+    """Translates old requests, checks rights and availability, and chooses the handler."""
+
+    def __init__(
+        self,
+        core_inputs: list[Input],
+        availability: Availability,
+        sender: AnswerSender,
+        *,
+        budget: WorkBudget,
+        log_work: LogWork,
+        writes: WriteRequests,
+        reads: Reads,
+        watches: Watches,
+        lock_queues: LockQueues,
+        administration: Administration,
+        self_report: SelfReport,
+    ) -> None:
+        self._core_inputs = core_inputs
+        self._availability = availability
+        self._responses = sender.responses
+        self._large_messages = sender.large_messages
+        self._door = sender.door
+        self._rights = ApplicationRights(sender.responses, sender.reports)
+        self._writes = writes
+        self._reads = reads
+        self._watches = watches
+        self._lock_queues = lock_queues
+        self._administration = administration
+        self._self_report = self_report
+        self.intake = Intake(budget, log_work, self._handle, self._accept_puts)
+        self._has_writes = False
+        """Whether a request of this iteration is a Write."""
+        self.malformed = 0
+        """Requests with invalid content. They get no answer."""
+
+    def run(self, allowance: int, now_us: int) -> int:
+        """Handle the requests whose turn it is, and propose their writes. Returns the work."""
+        self._has_writes = False
+        work = self.intake.take_in(allowance, now_us)
+        self._core_inputs += self._writes.core_inputs()
+        return work
+
+    def _begin_writes(self) -> None:
+        if not self._has_writes:
+            self._has_writes = True
+            self._writes.data_limit.begin_iteration(leads=self._availability.leads)
+
+    def _accept_puts(
+        self, requests: Sequence[ReceivedRequest], allowance: int, now_us: int
+    ) -> tuple[Sequence[ReceivedRequest], int]:
+        """See `intake.Acceptor`."""
+        cluster = self._availability.status.cluster
+        if cluster is None or Write not in [type(request) for _, request, _ in requests]:
+            return requests, 0
+        self._begin_writes()
+        return self._writes.accept_puts(requests, cluster, allowance, now_us)
+
+    def _handle(
+        self,
+        origin: Origin,
+        request: Request | Run,
+        cluster: Cluster | None,
+        now_us: int,
+        may_be_long: bool,
+    ) -> int:
+        """See `intake.Handler`."""
+        try:
+            if type(origin) is not Origin or type(request) in TRANSLATED:
+                origin, request = self._door.translate(origin, request, now_us)
+            if type(request) is Write:
+                return self._write(origin, request, cluster, now_us, may_be_long)
+            part = (
+                self._rights.permitted_part(origin, request) if origin.is_application else request
+            )
+            # Reads are frequent, and the cases of `_dispatch` are tried one after the other.
+            if (type(part) is Read or type(part) is wire.RangePages) and self._availability.serves(
+                cluster
+            ):
+                self._reads.receive(origin, part, False, now_us)
+            elif part is not None:
+                return self._dispatch(origin, part, cluster, now_us) + intake_work(request)
+        except DecodeError:
+            self.malformed += 1
+        return intake_work(request)
+
+    def _write(
+        self, origin: Origin, write: Write, cluster: Cluster | None, now_us: int, may_be_long: bool
+    ) -> int:
+        self._begin_writes()
+        availability = self._availability
+        refusal = None if availability.serves(cluster) else availability.refusal_of(write, cluster)
+        postponed, work = self._writes.receive(
+            origin, write, now_us, refusal=refusal, may_be_long=may_be_long
+        )
+        for rest, is_long in reversed(postponed):
+            self.intake.postpone(origin, rest, cluster, now_us, is_long=is_long)
+        return CHANGE_WORK + work
+
+    def _dispatch(  # noqa: C901, PLR0912  # one case for each request
+        self, origin: Origin, request: Request | Run, cluster: Cluster | None, now_us: int
+    ) -> int:
+        """Returns the work beyond `intake_work`."""
+        status = self._availability.status
+        match request:
+            case Part() | Run():
+                body = self._large_messages.receive_part(origin, request, now_us)
+                if body is not None:
+                    self.intake.admit_joined(origin, body, cluster, now_us)
+            case PartsArrived():
+                self._large_messages.receive_acknowledgement(origin, request, now_us)
+            case Write():
+                raise AssertionError("`_handle` takes these")
+            case _ if isinstance(request, OnStore) and (
+                reason := self._availability.refusal_of(request, cluster)
+            ):
+                self._refuse(origin, request, reason, cluster)
+            case wire.Watch() | wire.LockWait():
+                self._watch(origin, request, now_us)
+            case _ if isinstance(request, Read | wire.RangePages | Ask | wire.TxnRequest):
+                self._reads.receive(origin, request, status.role is Role.EMPTY, now_us)
+            case (
+                LifetimeRequest()
+                | wire.LeaseRequest()
+                | wire.LeaseCheck()
+                | wire.LeasesRequest()
+                | wire.RenewLeases()
+            ):
+                self._reads.receive_lifetime(origin, request, now_us)
+            case Backup():
+                return self._reads.receive_backup(origin, request, now_us)
+            case wire.BackupSaved():
+                self._reads.receive_saved_backup(origin, request)
+            case wire.UnknownRequest(number):
+                self._responses.add_refused(origin, RefusalReason.UNKNOWN_REQUEST, number)
+            case Hello(number) if (loss := self._availability.loss) is not None:
+                self._responses.add_refused(origin, loss, number)
+            case Hello(number):
+                self._responses.add(origin, self._self_report.hello(number, status))
+            case Status() | HistoryRequest() | DigestRequest() | wire.RestoreRequest():
+                self._responses.add(origin, self._self_report.answer(origin, request, now_us))
+            case ChallengeRequest():
+                self._administration.challenge(origin, request, status, now_us)
+            case Admin():
+                self._core_inputs += self._administration.receive(origin, request, status, now_us)
+            case AddressRequest() | DiagnosisRequest():
+                raise DecodeError("the transport answers this request, which is never in parts")
+            case _:
+                assert_never(request)
+        return 0
+
+    def _watch(self, origin: Origin, request: wire.ChangesRequest, now_us: int) -> None:
+        """Let a client wait for changes, or for its turn to get a lock."""
+        if isinstance(request, wire.Watch):
+            self._watches.receive(origin, request, now_us)
+        elif self._availability.leads and self._door.locks.has_queue(request.key, now_us):
+            self._lock_queues.receive(origin, request, now_us)
+        else:
+            number, key, after, wait_ms = request
+            self._watches.receive(origin, wire.watch_of(number, key, Place(after), wait_ms), now_us)
+
+    def _refuse(
+        self,
+        origin: Origin,
+        request: OnStore,
+        reason: RefusalReason,
+        cluster: Cluster | None,
+    ) -> None:
+        """Refuse a read or a watch as a whole."""
+        assert not isinstance(request, Write)
+        if isinstance(request, wire.ChangesRequest | wire.BackupSaved):
+            self._responses.add_refused(origin, reason, request.request)
+        else:
+            # A client that begins with a stale read learns the epoch from this refusal.
+            is_usual = cluster is None and reason is RefusalReason.OTHER_EPOCH
+            self._reads.refuse_all(origin, request, reason, is_logged=not is_usual)

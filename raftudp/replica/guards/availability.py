@@ -1,0 +1,124 @@
+"""Decides whether a replica can serve a request in its present state."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, TypeAlias
+
+from raftudp.consensus.outputs import ServerStatus
+from raftudp.consensus.vocabulary import Cluster, Role
+from raftudp.feature_level import SERVING_LEVEL
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.wire import client_messages as wire
+from raftudp.wire.client_messages import (
+    Ask,
+    Backup,
+    LeaderHint,
+    LifetimeRequest,
+    Read,
+    RefusalReason,
+    Write,
+)
+
+NOBODY: Final = LeaderHint("", "")
+OnStore: TypeAlias = (
+    Write
+    | Read
+    | wire.RangePages
+    | Ask
+    | LifetimeRequest
+    | Backup
+    | wire.KeyspaceRead
+    | wire.ChangesRequest
+    | wire.RenewLeases
+    | wire.BackupSaved
+)
+"""Requests that must name the replica's cluster and recovery epoch."""
+
+
+class Availability:
+    """The server's status as it concerns clients, and the refusals that follow from it."""
+
+    def __init__(
+        self, state_machine: ReplicatedState, status: ServerStatus, must_wait: Callable[[], bool]
+    ) -> None:
+        """`must_wait` returns whether revisions have yet to advance after a recovery."""
+        self._state_machine = state_machine
+        self._must_wait = must_wait
+        self._was_readable = state_machine.level >= SERVING_LEVEL and state_machine.keys_count > 0
+        self.is_total_loss = False
+        """Whether the marker file says that a cluster was created, and all replicas are empty."""
+        self.is_stopped = False
+        """Whether a user's state machine has stopped."""
+        self.note_status(status)
+
+    def note_status(self, status: ServerStatus) -> None:
+        """Take the server's new status."""
+        self.status = status
+        self.leader = leader_hint(status)
+        self.leads = status.role is Role.LEADER
+
+    def note_changes(self) -> None:
+        """Remember if the store has become readable. It stays so when its keys are deleted."""
+        self._was_readable = self._was_readable or self._is_readable()
+
+    def serves(self, cluster: Cluster | None) -> bool:
+        """Whether all writes and reads that name this cluster are served."""
+        is_own = cluster is not None and cluster == self.status.cluster
+        return is_own and self._was_readable and not self.status.is_left_behind
+
+    def refusal_of(self, request: OnStore, cluster: Cluster | None) -> RefusalReason | None:
+        """Why a request is refused as a whole; None if it is not.
+
+        A request that names another recovery epoch than this replica's may have been sent before a
+        recovery, and the client was told since then that the outcome is unknown
+        (raftudp/client/README.md#recovery-epochs-and-lost-quorums).
+        """
+        if self.status.cluster not in (None, cluster):
+            return RefusalReason.OTHER_EPOCH
+        if self.loss is RefusalReason.TOTAL_LOSS:
+            return RefusalReason.TOTAL_LOSS
+        is_watch = isinstance(request, wire.ChangesRequest)
+        if self.status.cluster is None:
+            return RefusalReason.EMPTY if is_watch else None
+        if self.status.is_left_behind and (is_watch or getattr(request, "stale", False)):
+            return RefusalReason.NOT_LEADER  # after NOT_READY, clients would ask here again
+        # Other reads wait for a read index, which only an open cluster with the floor gives.
+        is_readable = self._was_readable or self._is_readable()
+        if not is_readable and (is_watch or getattr(request, "stale", False)):
+            return self.loss or RefusalReason.NOT_READY
+        if type(request) is wire.Watch and request.for_etcd and self._must_wait():
+            return self.loss or RefusalReason.NOT_READY
+        return self.loss if is_watch else None
+
+    def _is_readable(self) -> bool:
+        """A new cluster may open with a restore. Until then, its empty store is not the truth."""
+        state, status = self._state_machine, self.status
+        has_opened = status.is_open and state.last_applied >= status.opened_at
+        return state.level >= SERVING_LEVEL and (has_opened or state.keys_count > 0)
+
+    @property
+    def loss(self) -> RefusalReason | None:
+        """The reason why no server can lead until an administrator acts; None if there is none."""
+        if self.is_total_loss and self.status.cluster is None:  # it may have been bound since
+            return RefusalReason.TOTAL_LOSS
+        return RefusalReason.QUORUM_LOST if self.status.is_quorum_lost else None
+
+    def refusal_of_quiet(self) -> RefusalReason | None:
+        """A replica that knows no leader may be cut off from the others, and would never learn of
+        changes. Nor would one that is left behind, or whose state machine has stopped. So these
+        refuse quiet watches.
+        """
+        is_cut_off = self.status.leader is None or self.status.is_left_behind or self.is_stopped
+        return self.loss or (RefusalReason.NOT_READY if is_cut_off else None)
+
+
+def leader_hint(status: ServerStatus) -> LeaderHint:
+    """The name and address of the leader. An empty server knows them from the servers that answered
+    its discovery messages, if any did.
+    """
+    if status.leader is not None and status.leader_address:
+        return LeaderHint(status.leader.name, status.leader_address)
+    if status.cluster is None and status.leader_seen is not None:
+        return LeaderHint(*status.leader_seen)
+    return NOBODY

@@ -1,0 +1,47 @@
+"""What the core must know about its process. Each new instance is told all of it again."""
+
+from __future__ import annotations
+
+from raftudp.consensus.inputs import (
+    Input,
+    LeaveRequested,
+    PathMeasured,
+    StopRequested,
+    TooOldPeersChanged,
+)
+
+
+class ProcessFacts:
+    """Remembers such facts, and queues them for the core's next step."""
+
+    def __init__(self, core_inputs: list[Input]) -> None:
+        self._core_inputs = core_inputs
+        self._ending: LeaveRequested | StopRequested | None = None
+        self._paths: dict[str, PathMeasured] = {}
+        self.too_old_peers: frozenset[str] = frozenset()
+
+    def repeat(self) -> None:
+        """Tell a new instance everything."""
+        if self._ending is not None:
+            self._core_inputs.append(self._ending)
+        self._core_inputs += self._paths.values()
+        if self.too_old_peers:
+            self._core_inputs.append(TooOldPeersChanged(self.too_old_peers))
+
+    def note_ending(self, ending: LeaveRequested | StopRequested) -> None:
+        """Note that the process wants to stop, or to leave the cluster."""
+        self._ending = ending
+        self._core_inputs.append(ending)
+
+    def note_path(self, name: str, body_bytes: int) -> None:
+        """Note the largest encoded message in a datagram to this server."""
+        measured = PathMeasured(name, body_bytes)
+        if self._paths.get(name) != measured:
+            self._paths[name] = measured
+            self._core_inputs.append(measured)
+
+    def note_too_old(self, names: frozenset[str]) -> None:
+        """Note the running servers whose messages are dropped because of their version."""
+        if names != self.too_old_peers:
+            self.too_old_peers = names
+            self._core_inputs.append(TooOldPeersChanged(names))

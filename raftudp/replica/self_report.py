@@ -1,0 +1,181 @@
+"""What a replica says about itself: its state, and the answers to questions that need no leader."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, NamedTuple, assert_never
+
+from raftudp.consensus.outputs import ServerStatus
+from raftudp.consensus.server import Server
+from raftudp.consensus.vocabulary import Index, Role
+from raftudp.replica.event_history import EventHistory
+from raftudp.replica.guards.application_rights import visible_status
+from raftudp.replica.guards.availability import leader_hint
+from raftudp.replica.received import Origin
+from raftudp.replica.snapshots.digest_requests import Digests
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.wire import client_messages as wire
+from raftudp.wire import replica_states
+from raftudp.wire.client_messages import (
+    Answer,
+    DigestRequest,
+    Follower,
+    HistoryAnswer,
+    HistoryRequest,
+    LogEntry,
+    Status,
+    StatusAnswer,
+)
+
+ROLE_NAMES: Final = {
+    Role.EMPTY: "blank",
+    Role.LEARNER: "learner",
+    Role.FOLLOWER: "follower",
+    Role.PRE_CANDIDATE: "candidate",
+    Role.CANDIDATE: "candidate",
+    Role.LEADER: "leader",
+}
+
+
+class Identity(NamedTuple):
+    """What a replica reports about itself."""
+
+    process: bytes
+    """16 random bytes, chosen when the process starts."""
+    version: str
+    started_us: int
+
+
+class SelfReport:
+    """Describes one instance."""
+
+    def __init__(
+        self,
+        server: Server,
+        state_machine: ReplicatedState,
+        *,
+        identity: Identity,
+        durability: str,
+        events: EventHistory,
+        digests: Digests,
+        expects_cluster: Callable[[], bool],
+        machine_stopped_at: Callable[[], Index],
+    ) -> None:
+        self._server = server
+        self._state_machine = state_machine
+        self.identity = identity
+        self._durability = durability
+        self._events = events
+        self._digests = digests
+        self._expects_cluster = expects_cluster
+        self._machine_stopped_at = machine_stopped_at
+        self._joined_at: Index | None = None
+        """The last log index when this server was first seen as a voting member. Lower if the log
+        was truncated since.
+        """
+
+    def note_status(self, status: ServerStatus) -> None:
+        """Note when this server has become a voting member."""
+        is_member = status.membership.is_filled_by(status.identity)
+        if not is_member:
+            self._joined_at = None
+        elif status.membership_committed or self._joined_at is not None:
+            self._joined_at = min(self._joined_at or status.last_log_index, status.last_log_index)
+
+    def state_of(self, status: ServerStatus) -> str:
+        """The state with this status. See `Replica.state`."""
+        state = self._state_by_raft(status)
+        may_get_floor = state == replica_states.CATCHING_UP and status.leader is not None
+        if status.too_old_members and not may_get_floor:
+            return replica_states.PEERS_TOO_OLD
+        if status.is_left_behind and not status.is_quorum_lost:
+            return replica_states.OUTDATED
+        return state
+
+    def _state_by_raft(self, status: ServerStatus) -> str:
+        if status.is_quorum_lost:
+            return "quorum-lost"
+        if status.cluster is None:
+            if status.is_everyone_empty and self._expects_cluster():
+                return "total-loss"
+            knows_of_one = self._expects_cluster() or status.cluster_seen is not None
+            return replica_states.CATCHING_UP if knows_of_one else replica_states.NOT_INITIALISED
+        if status.leader is None:
+            return "no-quorum"
+        if self._joined_at is None or self._state_machine.last_applied < self._joined_at:
+            return replica_states.CATCHING_UP
+        return replica_states.CATCHING_UP if self._machine_stopped_at() else "ready"
+
+    def hello(self, request: int, status: ServerStatus) -> wire.HelloAnswer:
+        """The answer to a Hello."""
+        return wire.HelloAnswer(
+            request,
+            self.identity.process,
+            leader_hint(status),
+            status.is_open,
+            wire.PROTOCOL,
+            self._state_machine.level,
+        )
+
+    def answer(
+        self,
+        origin: Origin,
+        request: Status | HistoryRequest | DigestRequest | wire.RestoreRequest,
+        now_us: int,
+    ) -> Answer:
+        """Answer a question about this replica itself. That needs no leader."""
+        match request:
+            case Status(number):
+                status = self._describe(number, now_us)
+                return visible_status(status) if origin.is_application else status
+            case HistoryRequest():
+                return self._tell_history(request, now_us)
+            case DigestRequest():
+                return self._digests.answer(request, now_us)
+            case wire.RestoreRequest(number):
+                return self._tell_restore(number)
+            case _:
+                assert_never(request)
+
+    def _tell_restore(self, request: int) -> wire.RestoreAnswer:
+        state = self._state_machine
+        if state.restore is None:
+            return wire.RestoreAnswer(request, 0, False, 0, ())
+        begin = state.restore.begin
+        # A new cluster uses its class only from the first call on, so `in_use` would not do.
+        keys_only = state.own_machine.latest is not None and not begin.machine
+        return wire.RestoreAnswer(request, begin.restore_id, keys_only, *begin.keeping)
+
+    def _tell_history(self, request: HistoryRequest, now_us: int) -> HistoryAnswer:
+        first, entries = self._server.latest_entries(request.last_index, request.entries_maximum)
+        return HistoryAnswer(
+            request.request,
+            self._server.status(now_us).commit_index,
+            first,
+            tuple(LogEntry(entry.term, entry.kind.name.lower()) for entry in entries),
+            self._events.latest(now_us),
+        )
+
+    def _describe(self, request: int, now_us: int) -> StatusAnswer:
+        status = self._server.status(now_us)
+        return StatusAnswer(
+            request=request,
+            name=status.identity.name,
+            instance_id=status.identity.instance_id,
+            role=ROLE_NAMES[status.role],
+            state=self.state_of(status),
+            durability=self._durability,
+            term=status.term,
+            leader=leader_hint(status),
+            commit_index=status.commit_index,
+            last_applied=self._state_machine.last_applied,
+            last_log_index=status.last_log_index,
+            last_log_term=status.last_log_term,
+            is_dismissed=status.is_dismissed,
+            is_open=status.is_open,
+            cluster=status.cluster,
+            uptime_s=(now_us - self.identity.started_us) // 1_000_000,
+            version=self.identity.version,
+            membership=status.membership,
+            followers=tuple(Follower(*follower[:5]) for follower in status.followers),
+        )

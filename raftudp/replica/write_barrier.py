@@ -1,0 +1,149 @@
+"""Writes the core's outputs to the storage. A message leaves when what it promises is durable."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from raftudp.consensus.inputs import (
+    EntriesPersisted,
+    Input,
+    VoteSaving,
+)
+from raftudp.consensus.messages import (
+    INDEPENDENT_OF_LOG,
+    AddressedMessage,
+    AppendEntriesResponse,
+    sign_of_life,
+)
+from raftudp.consensus.outputs import Outputs
+from raftudp.consensus.server import Server
+from raftudp.replica.received import Transport
+from raftudp.replica.storage import Storage
+
+SIGNS_OF_LIFE_US: Final = range(50_000, 60_000_000)
+"""A follower gives signs of life while its oldest write has taken so long. Before, they are not
+needed. Afterwards its disk counts as broken, and the leader must not count on it.
+"""
+
+
+class _AwaitingSync(NamedTuple):
+    """Messages and an input for the core that wait until a write is durable."""
+
+    addressed_messages: list[AddressedMessage]
+    persisted: EntriesPersisted | None
+    has_term_or_vote: bool
+    """Whether the write has the term and vote, or the cluster that this server joins."""
+    began_us: int
+
+
+class WriteBarrier:
+    """The writes of one process that are not durable yet, and the messages that wait for them."""
+
+    def __init__(self, storage: Storage, transport: Transport, core_inputs: list[Input]) -> None:
+        self._storage = storage
+        self._transport = transport
+        self._core_inputs = core_inputs
+        self.unfinished_writes = 0
+        """Writes that the storage has yet to report as durable, also of earlier instances."""
+        self._awaiting_sync: deque[_AwaitingSync] = deque()
+        self._votes_awaiting_sync = 0
+        """How many of these writes have the term and vote."""
+
+    def end_instance(self) -> None:
+        """Set the data aside, and drop the messages that wait."""
+        self._storage.set_aside()
+        self._awaiting_sync.clear()
+        self._votes_awaiting_sync = 0
+
+    def write_and_send(self, outputs: Outputs, now_us: int) -> EntriesPersisted | None:
+        """Write first, then send messages. Returns the new entries, if they are durable already.
+
+        One exception: messages that promise nothing about the log, such as a leader's
+        AppendEntries, leave while entries are written. This is safe only if the term is already
+        durable. Otherwise another server could lead in the same term with a different log.
+        """
+        persisted = None
+        if outputs.entries:
+            last = outputs.first_index + len(outputs.entries) - 1
+            persisted = EntriesPersisted(last, outputs.entries[-1].term)
+        has_to_write = (
+            persisted is not None
+            or outputs.hard_state is not None
+            or outputs.truncate_after is not None
+            or outputs.installed is not None
+            or outputs.joined_cluster is not None
+        )
+        has_term_or_vote = outputs.hard_state is not None or outputs.joined_cluster is not None
+        messages = outputs.messages
+        if (
+            messages
+            and (has_to_write or self._awaiting_sync)
+            and not has_term_or_vote
+            and not self._votes_awaiting_sync
+        ):
+            early = [
+                addressed
+                for addressed in messages
+                if isinstance(addressed.message, INDEPENDENT_OF_LOG)
+            ]
+            if early:
+                self._transport.send_messages(early)
+                messages = [
+                    addressed
+                    for addressed in messages
+                    if not isinstance(addressed.message, INDEPENDENT_OF_LOG)
+                ]
+        durable = self._storage.write(outputs) if has_to_write else not self._awaiting_sync
+        if durable:
+            assert not self._awaiting_sync, "writes become durable in order"
+            if messages:
+                self._transport.send_messages(messages)
+            return persisted
+        if self._awaiting_sync and messages:
+            self._give_sign_of_life(messages, now_us)
+        if has_term_or_vote:
+            self._votes_awaiting_sync += 1
+            self._core_inputs.append(VoteSaving(True))
+        if has_to_write:
+            self.unfinished_writes += 1
+            self._awaiting_sync.append(_AwaitingSync(messages, persisted, has_term_or_vote, now_us))
+        else:
+            # This step wrote nothing, but its messages may promise what an earlier step is still
+            # writing. An example is the answer to a repeated AppendEntries.
+            self._awaiting_sync[-1].addressed_messages.extend(messages)
+        return None
+
+    def _give_sign_of_life(self, waiting: Sequence[AddressedMessage], now_us: int) -> None:
+        """If answers to the leader wait for a slow disk, tell it that this server follows it."""
+        if now_us - self._awaiting_sync[0].began_us not in SIGNS_OF_LIFE_US:
+            return
+        for addressed in reversed(waiting):
+            answer = addressed.message
+            if isinstance(answer, AppendEntriesResponse) and answer.round:
+                self._transport.send_messages([addressed._replace(message=sign_of_life(answer))])
+                return
+
+    def handle_durable(self, count: int, leader: Server | None) -> bool:
+        """Send what has waited for the oldest `count` writes. Returns whether the core must run
+        now. `leader` is this server, if it leads.
+        """
+        is_urgent = False
+        for _ in range(count):
+            self.unfinished_writes -= 1
+            if self.unfinished_writes >= len(self._awaiting_sync):
+                continue  # it is of an earlier instance
+            addressed_messages, persisted, has_term_or_vote, _ = self._awaiting_sync.popleft()
+            if addressed_messages:
+                self._transport.send_messages(addressed_messages)
+            if has_term_or_vote:
+                self._votes_awaiting_sync -= 1
+                self._core_inputs.append(VoteSaving(self._votes_awaiting_sync > 0))
+                is_urgent = True
+            # Only a leader's core must know which of its own writes are durable. Writes from before
+            # it became the leader are covered by its later ones.
+            if persisted is not None and leader is not None:
+                self._core_inputs.append(persisted)
+                is_urgent = is_urgent or leader.awaits_own_write
+        return is_urgent
