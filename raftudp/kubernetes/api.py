@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 from urllib.parse import quote, urlencode
 
+from raftudp.common import pem
 from raftudp.errors import KubernetesError
 from raftudp.limits import KUBERNETES_ANSWER_BYTES_MAXIMUM
 
@@ -198,7 +199,11 @@ class KubernetesApi:
         Python 3.13 also asks for extensions that the certificates of many running clusters lack,
         such as the Authority Key Identifier. They prove nothing more about the server.
         """
-        context = ssl.create_default_context(cafile=str(self._service_account / "ca.crt"))
+        try:
+            blocks = pem.parse((self._service_account / "ca.crt").read_bytes(), ["CERTIFICATE"])
+        except pem.PemError as error:
+            raise KubernetesError(f"the service account's ca.crt can't be used ({error})") from None
+        context = ssl.create_default_context(cadata="".join(block.text() for block in blocks))
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         return context
 

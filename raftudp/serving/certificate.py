@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import ssl
 import sys
 import warnings
@@ -15,16 +14,17 @@ from typing import Any, Final, NamedTuple
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives.serialization import load_der_private_key
 
-from raftudp.errors import ConfigurationError
+from raftudp.common import pem
 from raftudp.serving.client_rules import Revoked, first_revoked, has_allowed_name, read_revoked
 from raftudp.serving.settings import GatewaySettings
+from raftudp.serving.tls_files import as_path, is_same_file, read_blocks, refusal
 from raftudp.serving.tls_refusals import TlsReason, TlsRefusal
 
 WARNING_TIME_MAXIMUM: Final = timedelta(days=30)
-_PEM: Final = re.compile(rb"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
-_OTHER_KEY: Final = ("KEY_VALUES_MISMATCH", "NO_CERTIFICATE_ASSIGNED")
-"""OpenSSL's reasons for another certificate's key: of the same type, and of another type."""
+_PAIR_ADVICE: Final = "give a certificate and its key in PEM format, without a password"
+_AUTHORITIES_ADVICE: Final = "give the certificates of authorities in PEM format"
 
 
 class Expiry(NamedTuple):
@@ -67,18 +67,24 @@ class Certificate:
     def load(self) -> None:
         """Read the files. After a ConfigurationError, the last ones stay in use."""
         context = self._new_context()
-        found = {"certificate": _expiries(self._certificate_file)}
+        found = {"certificate": _expiries(self._load_pair(context), self._certificate_file)}
         if (path := self._settings.tls_client_ca_file) is not None:
-            _ask_for_certificates(context, path)
+            try:
+                _ask_for_certificates(context, self._read(path, pem.CERTIFICATES))
+            except (OSError, pem.PemError) as error:
+                what = f"{path} can't be used to check clients"
+                raise refusal(what, error, _AUTHORITIES_ADVICE) from None
             # A renewed authority replaces the one with the same name.
-            found["authority"] = [*{each.subject: each for each in _expiries(path)}.values()]
+            expiries = _expiries(context.authorities, path)
+            found["authority"] = [*{each.subject: each for each in expiries}.values()]
         self.context, self._parsed_authorities = context, _parsed(context.authorities)
         self.loads += 1
         self.expiries = {file: min(each) for file, each in found.items() if each}
 
     def load_revoked(self, path: Path) -> None:
         """Apart from `load`, so that a faulty certificate does not hold back a revocation."""
-        self._revoked = read_revoked(path)
+        is_shared = any(is_same_file(path, other) for other in self.paths)
+        self._revoked = read_revoked(path, is_shared=is_shared)
         self.loads += 1
 
     def check_new(self, connection: ssl.SSLObject, now_s: float) -> TlsRefusal | None:
@@ -122,44 +128,69 @@ class Certificate:
         context.set_ciphers("ECDHE+AESGCM:ECDHE+CHACHA20")
         if self._settings.needs_tls_1_3:
             context.minimum_version = ssl.TLSVersion.TLSv1_3
-        key_file = self._settings.tls_key_file
-        try:
-            # Without a password, OpenSSL would ask for one at the terminal.
-            context.load_cert_chain(self._certificate_file, key_file, password="")
-        except OSError as error:
-            advice = "give a certificate and its key in PEM format, without a password"
-            if isinstance(error, ssl.SSLError) and error.reason in _OTHER_KEY:
-                advice = (
-                    "the key does not belong to the first certificate in the file. Give the"
-                    " gateway's certificate, followed by its intermediate ones, and its own key"
-                )
-            raise ConfigurationError(
-                f"{self._certificate_file} and {key_file} can't be used for HTTPS"
-                f" ({error.strerror}): {advice}"
-            ) from None
         if self._settings.has_http2:
             # The first that the caller offers is used. A proxy offers both, and needs h2 for gRPC.
             context.set_alpn_protocols(["h2", "http/1.1"])
         return context
 
+    def _load_pair(self, context: _Context) -> list[bytes]:
+        """Load the certificate and its key. Returns the chain, in DER."""
+        path = self._certificate_file
+        try:
+            chain = self._read(path, pem.CERTIFICATES)
+            path = self._settings.tls_key_file or path
+            keys = self._read(path, pem.KEYS)
+        except (OSError, pem.PemError) as error:
+            raise refusal(f"{path} can't be used for HTTPS", error, _PAIR_ADVICE) from None
+        what = f"{self._certificate_file} and {path} can't be used for HTTPS"
+        if (count := len({*keys})) > 1:
+            raise refusal(what, ValueError(f"there are {count} keys"), "give only one")
+        try:
+            with as_path(chain) as chain_path, as_path(keys) as key_path:
+                # Without a password, OpenSSL could ask for one at the terminal.
+                context.load_cert_chain(chain_path, key_path, password="")
+        except OSError as error:
+            if why := _fault_of_key(keys[0].der, chain[0].der):
+                advice = "give the certificate, followed by its intermediate ones, and its own key"
+                raise refusal(what, ValueError(why), advice) from None
+            raise refusal(what, error, _PAIR_ADVICE) from None
+        return [block.der for block in chain]
 
-def _ask_for_certificates(context: _Context, path: Path) -> None:
-    """Callers may show a certificate of the authorities in this file."""
+    def _read(self, path: Path, labels: tuple[str, ...]) -> list[pem.Block]:
+        """The blocks of one kind. Raises OSError or PemError."""
+        blocks = read_blocks(path)
+        has_list = any(block.label == pem.REVOCATION_LIST for block in blocks)
+        if has_list and not is_same_file(path, self._settings.client_crl_file):
+            raise pem.PemError("it has a revocation list, which applies only in --client-crl-file")
+        if not (found := [block for block in blocks if block.label in labels]):
+            raise pem.PemError(f"it has no {labels[0].lower()}")
+        return found
+
+
+def _fault_of_key(key: bytes, certificate: bytes) -> str | None:
+    """Why OpenSSL refuses a key. The module `ssl` loses the reason if it reads a pipe."""
+    try:
+        public_key = load_der_private_key(key, None).public_key()
+        if any(each.public_key() != public_key for each in _parsed([certificate])):
+            return "the key does not belong to the first certificate in the file"
+    except (ValueError, TypeError, UnsupportedAlgorithm):
+        return "the key is damaged, or of an unknown type"
+    return None
+
+
+def _ask_for_certificates(context: _Context, authorities: list[pem.Block]) -> None:
+    """Let callers show a certificate of these authorities. Raises OSError."""
     context.verify_mode = ssl.CERT_OPTIONAL
     # As in etcd, an intermediate authority in the file does not need its root.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     # With tickets, a caller would go on resuming the session of a certificate that it has renewed.
     context.options |= ssl.OP_NO_TICKET
     context.num_tickets = 0
-    try:
+    with as_path(authorities) as path:
         context.load_verify_locations(path)
-    except OSError as error:
-        raise ConfigurationError(
-            f"{path} can't be used to check clients ({error.strerror}): give the certificates of"
-            " authorities in PEM format"
-        ) from None
     # OpenSSL lists only those that are marked as authorities.
-    context.authorities = frozenset((*context.get_ca_certs(binary_form=True), *_read(path)))
+    listed = context.get_ca_certs(binary_form=True)
+    context.authorities = frozenset((*listed, *(block.der for block in authorities)))
 
 
 def _chain(connection: ssl.SSLObject, method: str) -> list[bytes]:
@@ -170,15 +201,6 @@ def _chain(connection: ssl.SSLObject, method: str) -> list[bytes]:
         found = getattr(vars(connection)["_sslobj"], method)() or ()
         chain = [ssl.PEM_cert_to_DER_cert(each.public_bytes()) for each in found]
     return [*chain]
-
-
-def _read(path: Path) -> list[bytes]:
-    """The certificates in a file, in DER. None from a pipe, which OpenSSL has emptied."""
-    try:
-        blocks = _PEM.findall(path.read_bytes()) if path.is_file() else []
-        return [ssl.PEM_cert_to_DER_cert(block.decode("ascii")) for block in blocks]
-    except (OSError, ValueError):  # it has just changed again, so it will be loaded again
-        return []
 
 
 def _parsed(certificates: Iterable[bytes]) -> list[x509.Certificate]:
@@ -194,10 +216,10 @@ def _parsed(certificates: Iterable[bytes]) -> list[x509.Certificate]:
     return found
 
 
-def _expiries(path: Path) -> list[Expiry]:
+def _expiries(certificates: Iterable[bytes], path: Path) -> list[Expiry]:
     """Of all certificates in the file, in the order of their ends."""
     found = []
-    for each in _parsed(_read(path)):
+    for each in _parsed(certificates):
         end = each.not_valid_after_utc
         warning = end - min((end - each.not_valid_before_utc) / 10, WARNING_TIME_MAXIMUM)
         subject = each.subject.rfc4514_string()

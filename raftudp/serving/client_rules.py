@@ -11,38 +11,45 @@ from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import TypeAlias
 
 from cryptography import x509
 
-from raftudp.common.user_files import read_limited
-from raftudp.errors import ConfigurationError
-from raftudp.limits import REVOCATION_LIST_BYTES_MAXIMUM
+from raftudp.common import pem
+from raftudp.serving.tls_files import ALL_LABELS, read_file, refusal
 
 Revoked: TypeAlias = dict[x509.Name, set[int]]
 """Serial numbers, by the issuer of their list."""
-_BEGIN: Final = b"-----BEGIN X509 CRL-----"
 
 
-def read_revoked(path: Path) -> Revoked:
+def read_revoked(path: Path, *, is_shared: bool = False) -> Revoked:
     """One list in DER format, or several in PEM format. Raises ConfigurationError.
 
     As in etcd, signatures and dates are not checked: a list can only take rights away.
+    `is_shared` says that another option names the file too, and uses its other blocks.
     """
     revoked: Revoked = {}
     try:
-        data = read_limited(path, REVOCATION_LIST_BYTES_MAXIMUM)
         with warnings.catch_warnings(action="ignore"):  # they would not be lines of the log
-            lists = [x509.load_pem_x509_crl(_BEGIN + each) for each in data.split(_BEGIN)[1:]]
-            for each in lists or [x509.load_der_x509_crl(data)]:
+            for each in _lists(read_file(path), ALL_LABELS if is_shared else [pem.REVOCATION_LIST]):
                 revoked.setdefault(each.issuer, set()).update(one.serial_number for one in each)
     except (OSError, ValueError, x509.InvalidVersion) as error:
-        why = error.strerror if isinstance(error, OSError) else "it is incomplete, or is no list"
-        raise ConfigurationError(
-            f"{path} can't be used as a revocation list ({why}): give one list in DER format, or"
-            " lists in PEM format"
+        raise refusal(
+            f"{path} can't be used as a revocation list",
+            error if isinstance(error, OSError | pem.PemError) else ValueError("a list is damaged"),
+            "give one list in DER format, or only lists in PEM format. To convert a list:\n"
+            "openssl crl -inform DER -in FILE",
         ) from None
     return revoked
+
+
+def _lists(data: bytes, labels: Collection[str]) -> list[x509.CertificateRevocationList]:
+    with suppress(ValueError):  # also if anything follows the list
+        return [x509.load_der_x509_crl(data)]
+    lists = [der for label, der in pem.parse(data, labels) if label == pem.REVOCATION_LIST]
+    if not lists:
+        raise pem.PemError("it has no list")
+    return [*map(x509.load_der_x509_crl, lists)]
 
 
 def first_revoked(

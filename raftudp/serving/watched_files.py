@@ -8,17 +8,25 @@ from pathlib import Path
 from typing import Final
 
 from raftudp.errors import ConfigurationError
+from raftudp.limits import MIB
 from raftudp.serving.gateway_log import GatewayLog
 
 CHECK_INTERVAL_S: Final = 0.4
 """A change is used at the second check that sees it, so within a second."""
+HASHED_BYTES_MAXIMUM: Final = MIB
+"""To read a larger file at each check would delay requests."""
+
+
+class InvalidContents(ConfigurationError):
+    """The fault is in the watched files themselves, so loading fails until they change."""
 
 
 class WatchedFiles:
     """Files that belong together, such as a certificate and its key.
 
     It compares contents, not times. So it does not matter whether a file is overwritten, renamed,
-    or replaced through a link, as Kubernetes does with a Secret.
+    or replaced through a link, as Kubernetes does with a Secret. For a large file, it compares
+    the inode and the time of its last change, which no tool can set back.
     """
 
     def __init__(
@@ -34,15 +42,19 @@ class WatchedFiles:
         self._seen = self._used = self._digests()
         self.error = ""
         """Why the present files are not in use. Empty if they are."""
+        self._invalid: list[bytes | None] | None = None
+        """The digests of files that raised InvalidContents."""
         load()
 
     def check(self) -> None:
         """Load changed files if they are as at the last check. Until then, they may be incomplete.
 
-        Files that could not be used are tried again each time.
+        Files that failed for another reason than their contents are tried again each time.
         """
         before, self._seen = self._seen, self._digests()
-        if self._seen == before and (self._seen != self._used or self.error):
+        if self._seen != before:
+            self._invalid = None
+        elif self._seen != self._invalid and (self._seen != self._used or self.error):
             self.reload()
 
     def reload(self) -> bool:
@@ -61,6 +73,8 @@ class WatchedFiles:
                 message = f"The {what} is not valid. The last valid one stays in use."
                 self._log.warning(f"{self.name}_invalid", message=message, error=text)
             self.error = text
+            if isinstance(error, InvalidContents) and self._digests() == self._seen:
+                self._invalid = self._seen
             return False
         if self._seen != self._used or self.error:
             files = [*map(str, self._paths)]
@@ -91,6 +105,8 @@ def _digest_of(path: Path) -> bytes | None:
     try:
         if not path.is_file():
             return None
+        if (found := path.stat()).st_size > HASHED_BYTES_MAXIMUM:
+            return b"%d %d %d" % (found.st_ino, found.st_size, found.st_ctime_ns)
         with path.open("rb") as file:
             return hashlib.file_digest(file, "sha256").digest()
     except OSError:

@@ -185,7 +185,7 @@ def test_which_expiry_counts(gateway: Gateway, tmp_path: Path) -> None:
 
 
 def test_a_certificate_from_a_pipe(gateway: Gateway) -> None:
-    """It can be read only once, so its expiry is not known."""
+    """It can be read only once, which is enough to know its expiry."""
     read, write = os.pipe()
     with os.fdopen(read, "rb"), os.fdopen(write, "wb") as pipe:
         pipe.write(gateway.pair[0].read_bytes())
@@ -193,7 +193,7 @@ def test_a_certificate_from_a_pipe(gateway: Gateway) -> None:
         settings = GatewaySettings((), None, Path(), tls_key_file=gateway.pair[1])
         certificate = Certificate(Path(f"/dev/fd/{read}"), settings)
         certificate.load()
-    assert certificate.expiries == {}
+    assert certificate.expiries["certificate"].subject == "CN=server"
 
 
 def test_warnings_before_and_after_the_expiry(world: World, http: Served) -> None:

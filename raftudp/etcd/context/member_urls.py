@@ -16,12 +16,14 @@ from urllib.parse import urlsplit
 
 from cryptography import x509
 
+from raftudp.common import pem
 from raftudp.errors import ClientError
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.limits import ETCD_GATEWAY_PREFIX
 from raftudp.network.addresses import HostPort, is_loopback
 from raftudp.serving.gateway import Gateway
 from raftudp.serving.proxies import ip_address_in
+from raftudp.serving.tls_files import read_blocks
 
 INTERVAL_S: Final = 1.0
 ANNOUNCED_S: Final = 600
@@ -190,7 +192,8 @@ def certified_host(certificate_file: Path, ip: str) -> str | None:
     It takes the name with the fewest addresses, because one with more may stand for all gateways.
     """
     try:
-        extensions = x509.load_pem_x509_certificate(certificate_file.read_bytes()).extensions
+        own, *_ = (der for label, der in read_blocks(certificate_file) if label in pem.CERTIFICATES)
+        extensions = x509.load_der_x509_certificate(own).extensions
         alternatives = extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except (OSError, ValueError, x509.ExtensionNotFound):
         return None

@@ -17,6 +17,7 @@ from raftudp.serving.access.management import rights_from
 from raftudp.serving.access.passwords import Password, hashed_password, plain_password
 from raftudp.serving.access.rights import GRANTABLE, Right, Rights
 from raftudp.serving.access.tokens import ADMINISTRATOR
+from raftudp.serving.watched_files import InvalidContents
 
 _PASSWORD_FIELDS: Final = ("password", "password_file", "password_hash")
 _FIELDS: Final = (*_PASSWORD_FIELDS, "read", "write", "allow")
@@ -36,10 +37,15 @@ class User(NamedTuple):
 def read_users_file(path: Path) -> dict[str, User]:
     """The users by name. Raises ConfigurationError."""
     text = _text_of(path, "the users file")
+    invalid = f"the users file {path} is not valid"
     try:
-        return {name: _user(name, fields, path.parent) for name, fields in _tables(text).items()}
+        tables = _tables(text)
     except ConfigurationError as error:
-        raise ConfigurationError(f"the users file {path} is not valid: {error}") from None
+        raise InvalidContents(f"{invalid}: {error}") from None
+    try:
+        return {name: _user(name, fields, path.parent) for name, fields in tables.items()}
+    except ConfigurationError as error:  # it may be in a password file that is not watched yet
+        raise ConfigurationError(f"{invalid}: {error}") from None
 
 
 def _text_of(path: Path, what: str) -> str:

@@ -1,0 +1,78 @@
+"""Reads all blocks of a file in PEM format (RFC 7468), or refuses the file.
+
+OpenSSL and `cryptography` skip what they don't recognise. They would use a file in part.
+"""
+
+from __future__ import annotations
+
+import codecs
+import re
+from base64 import b64decode, b64encode
+from collections.abc import Collection
+from typing import Final, NamedTuple
+
+CERTIFICATES: Final = ("CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE")
+KEYS: Final = ("PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY")
+KEY_DETAILS: Final = ("EC PARAMETERS", "DH PARAMETERS", "PUBLIC KEY", "CERTIFICATE REQUEST")
+"""Tools write these beside a key. They neither admit nor exclude anybody."""
+REVOCATION_LIST: Final = "X509 CRL"
+
+_BLOCK: Final = re.compile(rb"-----BEGIN ([A-Z0-9 ]{1,40})-----([^-]*+)-----END \1-----")
+_COMMENT: Final = re.compile(rb"\n#[^\n\0-\x08]*")
+_BINARY: Final = re.compile(rb"[\0-\x08]")
+_REST_OF_BLOCK: Final = re.compile(
+    rb"-----[BE]|--\s?(BEGIN|END) |^[ \t]*+(?![0-9a-fA-F]++\b)[A-Za-z0-9+/]{64}", re.MULTILINE
+)
+"""A part of a first or last line, or a line of Base64 that is no hexadecimal fingerprint."""
+
+
+class PemError(ValueError):
+    """Says why a file is refused. The text has none of its contents, which may be secret."""
+
+
+class Block(NamedTuple):
+    """One certificate, key or list."""
+
+    label: str
+    der: bytes
+
+    def text(self) -> str:
+        """The block in the strict form that every parser reads."""
+        lines = "\n".join(re.findall(".{1,64}", b64encode(self.der).decode()))
+        return f"-----BEGIN {self.label}-----\n{lines}\n-----END {self.label}-----\n"
+
+
+def parse(data: bytes, labels: Collection[str]) -> list[Block]:
+    """All blocks, of which there is at least one. Raises PemError, also for any other label.
+
+    Descriptions may stand between the blocks. A line that begins with `#` is a comment.
+    """
+    parts = _BLOCK.split(_plain_text(data))
+    for number, between in enumerate(parts[::3]):
+        where = f"after block {number}" if number else "at its start"
+        if _BINARY.search(between.rstrip(b"\0")):
+            raise PemError(f"it has binary data {where}, such as DER or text in another encoding")
+        if _REST_OF_BLOCK.search(between):
+            raise PemError(f"it has a damaged, incomplete or encrypted block {where}")
+    blocks: list[Block] = []
+    for label, body in zip(map(bytes.decode, parts[1::3]), parts[2::3], strict=True):
+        if label not in labels:
+            raise PemError(f"block {len(blocks) + 1} is of the kind {label}, which is not used")
+        try:
+            blocks.append(Block(label, b64decode(body.translate(None, b" \t\n"), validate=True)))
+        except ValueError:
+            raise PemError(f"block {len(blocks) + 1} is damaged") from None
+    if not blocks:
+        raise PemError("it has nothing in PEM format")
+    return blocks
+
+
+def _plain_text(data: bytes) -> bytes:
+    """Removes UTF-16, marks, CR and comments. Descriptions may have any superset of ASCII."""
+    # A block in ASCII that was appended to UTF-16 would be decoded as a description.
+    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) and b"-----" not in data:
+        try:
+            data = data.decode("utf-16").encode()
+        except UnicodeError:
+            raise PemError("only a part of it is UTF-16") from None
+    return _COMMENT.sub(b"", b"\n" + data.replace(codecs.BOM_UTF8, b"").replace(b"\r", b"\n"))

@@ -1,0 +1,62 @@
+"""Reads the files for TLS once and completely, and gives their checked contents to OpenSSL."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from threading import Thread
+from typing import Final
+
+from raftudp.common import pem
+from raftudp.common.user_files import read_limited
+from raftudp.errors import ConfigurationError
+from raftudp.limits import REVOCATION_LIST_BYTES_MAXIMUM
+from raftudp.serving.watched_files import InvalidContents
+
+ALL_LABELS: Final = (*pem.CERTIFICATES, *pem.KEYS, *pem.KEY_DETAILS, pem.REVOCATION_LIST)
+
+
+def read_file(path: Path) -> bytes:
+    """Raises OSError. Each file may have the revocation lists too, so their limit applies."""
+    return read_limited(path, REVOCATION_LIST_BYTES_MAXIMUM)
+
+
+def read_blocks(path: Path) -> list[pem.Block]:
+    """Raises OSError or PemError."""
+    return pem.parse(read_file(path), ALL_LABELS)
+
+
+def is_same_file(path: Path, other: Path | None) -> bool:
+    """Whether two options name one file."""
+    return other is not None and os.path.realpath(path) == os.path.realpath(other)
+
+
+def refusal(what: str, error: OSError | ValueError, advice: str) -> ConfigurationError:
+    """The error for a file that can't be read, or whose contents are not valid."""
+    if isinstance(error, OSError):
+        return ConfigurationError(f"{what} ({error.strerror}): {advice}")
+    return InvalidContents(f"{what} ({error}): {advice}")
+
+
+@contextmanager
+def as_path(blocks: Iterable[pem.Block]) -> Iterator[str]:
+    """A path from which the blocks can be read once. Raises OSError.
+
+    The module `ssl` loads a key only from a path. A pipe keeps the key off the disk.
+    """
+    data = "".join(block.text() for block in blocks).encode()
+    read_end, write_end = os.pipe()
+
+    def write() -> None:
+        with os.fdopen(write_end, "wb") as pipe:
+            pipe.write(data)
+
+    with os.fdopen(read_end, "rb") as pipe:
+        (writer := Thread(target=write)).start()
+        try:
+            yield f"/dev/fd/{read_end}"
+        finally:
+            pipe.read()  # OpenSSL stops reading at an error
+            writer.join()

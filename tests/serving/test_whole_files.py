@@ -1,0 +1,126 @@
+"""A file for TLS is used completely, or it is refused."""
+
+from __future__ import annotations
+
+import hashlib
+from base64 import b64decode
+from collections.abc import Callable
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from raftudp.errors import ConfigurationError
+from raftudp.serving.access.users_file import read_users_file
+from raftudp.serving.client_rules import read_revoked
+from raftudp.serving.watched_files import WatchedFiles
+from tests.serving.authority import Authority
+from tests.serving.test_certificates import Caller, Server
+
+
+def body(pem: bytes) -> bytes:
+    return b"".join(pem.splitlines(keepends=True)[1:-1])
+
+
+def utf_16(pem: bytes) -> bytes:
+    return pem.decode().encode("utf-16")
+
+
+Join = Callable[[bytes, bytes], bytes]
+DAMAGED: dict[str, Join] = {
+    "DER last": lambda a, b: a + b64decode(body(b)),
+    "DER first": lambda a, b: b64decode(body(b)) + b"\n" + a,
+    "DER twice": lambda a, b: b64decode(body(a)) + b64decode(body(b)),
+    "UTF-16 last": lambda a, b: a + utf_16(b),
+    "UTF-16 first": lambda a, b: utf_16(a) + b + b"\n" * (len(b) % 2),
+    "only Base64": lambda a, b: a + body(b),
+    "damaged first line": lambda a, b: a + b[1:],
+    "cut in the first line": lambda a, b: a + b[:8],
+    "cut in the body": lambda a, b: a + b[:100],
+    "another kind": lambda a, b: a + b"-----BEGIN PKCS7-----\n%s-----END PKCS7-----\n" % body(b),
+}
+COMPLETE: dict[str, Join] = {
+    "byte-order marks": lambda a, b: b"\xef\xbb\xbf" + a + b"\n\xef\xbb\xbf" + b,
+    "UTF-16": lambda a, b: utf_16(a) + utf_16(b),
+    "CR": lambda a, b: (a + b).replace(b"\n", b"\r"),
+    "no line end": lambda a, b: a.strip() + b,
+    "indented": lambda a, b: a + b"  " + b.replace(b"\n", b"\n  "),
+    "descriptions": lambda a, b: b"0 s:M\xfcller\n-----\n" + a + b"ab" * 32 + b"\n" + b,
+    "comments": lambda a, b: a + b + b"# " + a.replace(b"\n", b"\n# "),
+}
+
+
+@pytest.mark.parametrize("join", DAMAGED.values(), ids=DAMAGED)
+def test_a_file_with_an_unusable_part_is_refused(tmp_path: Path, join: Join) -> None:
+    """That holds for lists, authorities, the server's chain and its key."""
+    server = Server(tmp_path)
+    with pytest.raises(ConfigurationError, match="can't be used as a revocation list"):
+        server.revoke(join(server.new.revoke(), server.old.revoke()))
+    for path in (server.bundle, *server.pair):
+        path.write_bytes(join(before := path.read_bytes(), server.new.file.read_bytes()))
+        with pytest.raises(ConfigurationError, match=path.name):
+            server.certificate.load()
+        path.write_bytes(before)
+
+
+@pytest.mark.parametrize("join", COMPLETE.values(), ids=COMPLETE)
+def test_all_parts_are_used(tmp_path: Path, join: Join) -> None:
+    """The second authority is trusted, and the second list applies."""
+    server = Server(tmp_path)
+    pair = server.new.issue("app")
+    for path in (server.bundle, *server.pair):
+        path.write_bytes(join(path.read_bytes(), server.new.file.read_bytes()))
+    server.certificate.load()
+    assert server.accepts(Caller(pair).connect(server))
+    server.revoke(join(server.old.revoke(), server.new.revoke(pair[0])))
+    assert not server.accepts(Caller(pair).connect(server))
+
+
+def test_parts_without_effect_are_refused(tmp_path: Path) -> None:
+    """A certificate among lists, a list among authorities, and a second key."""
+    server = Server(tmp_path)
+    certificate, key = server.old.issue("app")
+    with pytest.raises(ConfigurationError, match="CERTIFICATE"):
+        server.revoke(server.old.revoke() + certificate.read_bytes())
+    for path, more, reason in (
+        (server.bundle, server.old.revoke(certificate), "--client-crl-file"),
+        (server.pair[1], key.read_bytes(), "2 keys"),
+    ):
+        path.write_bytes(path.read_bytes() + more)
+        with pytest.raises(ConfigurationError, match=reason):
+            server.certificate.load()
+
+
+def test_one_file_for_authorities_and_lists(tmp_path: Path) -> None:
+    """Both options name it. It is larger than the buffer of a pipe."""
+    server = Server(tmp_path, client_crl_file=tmp_path / "bundle")
+    pair = server.old.issue("app")
+    server.bundle.write_bytes(server.old.file.read_bytes() * 200 + server.old.revoke(pair[0]))
+    server.certificate.load()
+    server.certificate.load_revoked(server.bundle)
+    assert not server.accepts(Caller(pair).connect(server))
+
+
+@pytest.mark.parametrize("read", [read_revoked, read_users_file])
+def test_a_damaged_file_is_parsed_once(tmp_path: Path, read: Callable[[Path], object]) -> None:
+    """It is used as soon as it is repaired."""
+    valid = Authority(tmp_path, "a").revoke() if read is read_revoked else b"[users]\n"
+    (path := tmp_path / "file").write_bytes(valid)
+    files = WatchedFiles("file", [path], load := Mock(side_effect=lambda: read(path)), Mock())
+    for count, contents in enumerate((valid[:-3], valid[:-4], valid), start=2):
+        path.write_bytes(contents)
+        for _ in range(5):
+            files.check()
+        assert (load.call_count, bool(files.error)) == (count, contents != valid)
+
+
+def test_checks_do_not_read_a_large_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """They still notice its replacement."""
+    monkeypatch.delattr(hashlib, "file_digest")
+    for name in "ab":
+        (tmp_path / name).write_text(name * 2_000_000)
+    files = WatchedFiles("file", [tmp_path / "a"], load := Mock(), Mock())
+    (tmp_path / "b").rename(tmp_path / "a")
+    for _ in range(5):
+        files.check()
+    assert load.call_count == 2
