@@ -163,7 +163,10 @@ class EtcdApi(Application):
             request = only_request(await call.receive())
             await caller.share.take(CALL_WORK)
             await caller.known.confirm()
-            await call.send(await method.answer(caller, request))
+            wait = await method.answer(caller, request)
+            del request
+            call.release_requests()
+            await call.send(await wait())
 
     def _failure(
         self, error: Exception, state: MutableMapping[str, Any], address: str

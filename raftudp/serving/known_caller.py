@@ -28,6 +28,7 @@ class KnownCaller:
         self.address = address
         self._connection = connection
         self._confirmed_us = boot_us()
+        self._executed: tuple[tuple[bytes, ...], int] | None = None
         self.may_have_changed = False
         """Whether a change was made, or may still be made."""
         self.finishes_changes = False
@@ -58,12 +59,24 @@ class KnownCaller:
         """Make a change in this block. `size_bytes`: the keys and values that it writes."""
         return _Change(self, operation, keys, size_bytes)
 
+    def note_executed(self, keys: tuple[bytes, ...], size_bytes: int) -> None:
+        """Record which part of the running change its conditions have selected, for its audit line.
+        Without keys, the change is not done.
+        """
+        self._executed = keys, size_bytes
+
     def audit_change(
         self, operation: str, keys: tuple[bytes, ...], size_bytes: int, error: BaseException | None
     ) -> None:
         """Log a change that has ended, perhaps with an error."""
         gateway, name = self._gateway, self.identity.name
-        outcome = DONE if error is None else _outcome_after(error)
+        executed, self._executed = self._executed, None
+        if executed is None:
+            outcome = DONE if error is None else _outcome_after(error)
+        elif executed[0]:
+            outcome, (keys, size_bytes) = DONE, executed
+        else:
+            outcome = NOT_DONE
         self.may_have_changed |= outcome != NOT_DONE
         if outcome == DONE:
             gateway.written_bytes[name] += size_bytes

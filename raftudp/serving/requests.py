@@ -49,6 +49,13 @@ async def read_body(request: Request, bytes_maximum: int) -> bytes:
     return body
 
 
+def release_body(request: Request) -> None:
+    """Free a body that was read and is no longer needed, before a long wait."""
+    request.scope[BODY] = b""
+    if (reservation := request.scope["state"]["body_memory"]) is not None:
+        reservation.release()
+
+
 async def _receive_body(request: Request, bytes_maximum: int) -> bytes:
     """When a body becomes large, it waits for the memory for all of it. `Application` gives that
     back.

@@ -15,7 +15,7 @@ from raftudp.serving.access.users_file import read_users_file
 from raftudp.serving.client_rules import read_revoked
 from raftudp.serving.watched_files import WatchedFiles
 from tests.serving.authority import Authority
-from tests.serving.test_certificates import Caller, Server
+from tests.serving.test_certificates import Caller, Gateway
 
 
 def body(pem: bytes) -> bytes:
@@ -52,53 +52,53 @@ COMPLETE: dict[str, Join] = {
 
 @pytest.mark.parametrize("join", DAMAGED.values(), ids=DAMAGED)
 def test_a_file_with_an_unusable_part_is_refused(tmp_path: Path, join: Join) -> None:
-    """That holds for lists, authorities, the server's chain and its key."""
-    server = Server(tmp_path)
+    """That holds for lists, authorities, the gateway's chain and its key."""
+    gateway = Gateway(tmp_path)
     with pytest.raises(ConfigurationError, match="can't be used as a revocation list"):
-        server.revoke(join(server.new.revoke(), server.old.revoke()))
-    for path in (server.bundle, *server.pair):
-        path.write_bytes(join(before := path.read_bytes(), server.new.file.read_bytes()))
+        gateway.revoke(join(gateway.new.revoke(), gateway.old.revoke()))
+    for path in (gateway.bundle, *gateway.pair):
+        path.write_bytes(join(before := path.read_bytes(), gateway.new.file.read_bytes()))
         with pytest.raises(ConfigurationError, match=path.name):
-            server.certificate.load()
+            gateway.certificate.load()
         path.write_bytes(before)
 
 
 @pytest.mark.parametrize("join", COMPLETE.values(), ids=COMPLETE)
 def test_all_parts_are_used(tmp_path: Path, join: Join) -> None:
     """The second authority is trusted, and the second list applies."""
-    server = Server(tmp_path)
-    pair = server.new.issue("app")
-    for path in (server.bundle, *server.pair):
-        path.write_bytes(join(path.read_bytes(), server.new.file.read_bytes()))
-    server.certificate.load()
-    assert server.accepts(Caller(pair).connect(server))
-    server.revoke(join(server.old.revoke(), server.new.revoke(pair[0])))
-    assert not server.accepts(Caller(pair).connect(server))
+    gateway = Gateway(tmp_path)
+    pair = gateway.new.issue("app")
+    for path in (gateway.bundle, *gateway.pair):
+        path.write_bytes(join(path.read_bytes(), gateway.new.file.read_bytes()))
+    gateway.certificate.load()
+    assert gateway.accepts(Caller(pair).connect(gateway))
+    gateway.revoke(join(gateway.old.revoke(), gateway.new.revoke(pair[0])))
+    assert not gateway.accepts(Caller(pair).connect(gateway))
 
 
 def test_parts_without_effect_are_refused(tmp_path: Path) -> None:
     """A certificate among lists, a list among authorities, and a second key."""
-    server = Server(tmp_path)
-    certificate, key = server.old.issue("app")
+    gateway = Gateway(tmp_path)
+    certificate, key = gateway.old.issue("app")
     with pytest.raises(ConfigurationError, match="CERTIFICATE"):
-        server.revoke(server.old.revoke() + certificate.read_bytes())
+        gateway.revoke(gateway.old.revoke() + certificate.read_bytes())
     for path, more, reason in (
-        (server.bundle, server.old.revoke(certificate), "--client-crl-file"),
-        (server.pair[1], key.read_bytes(), "2 keys"),
+        (gateway.bundle, gateway.old.revoke(certificate), "--client-crl-file"),
+        (gateway.pair[1], key.read_bytes(), "2 keys"),
     ):
         path.write_bytes(path.read_bytes() + more)
         with pytest.raises(ConfigurationError, match=reason):
-            server.certificate.load()
+            gateway.certificate.load()
 
 
 def test_one_file_for_authorities_and_lists(tmp_path: Path) -> None:
     """Both options name it. It is larger than the buffer of a pipe."""
-    server = Server(tmp_path, client_crl_file=tmp_path / "bundle")
-    pair = server.old.issue("app")
-    server.bundle.write_bytes(server.old.file.read_bytes() * 200 + server.old.revoke(pair[0]))
-    server.certificate.load()
-    server.certificate.load_revoked(server.bundle)
-    assert not server.accepts(Caller(pair).connect(server))
+    gateway = Gateway(tmp_path, client_crl_file=tmp_path / "bundle")
+    pair = gateway.old.issue("app")
+    gateway.bundle.write_bytes(gateway.old.file.read_bytes() * 200 + gateway.old.revoke(pair[0]))
+    gateway.certificate.load()
+    gateway.certificate.load_revoked(gateway.bundle)
+    assert not gateway.accepts(Caller(pair).connect(gateway))
 
 
 @pytest.mark.parametrize("read", [read_revoked, read_users_file])

@@ -43,7 +43,9 @@ class Method:
     work_of: Callable[[Proto], int] | None = None
     """The work of a plan, if that depends on the request."""
     waits: bool = False
-    """Whether its one answer may take for ever. Then it counts as a stream."""
+    """Whether its one answer may take for ever. Then it counts as a stream, and `answer`
+    returns a `Later` that waits without the request.
+    """
 
     @cached_property
     def is_lasting(self) -> bool:

@@ -36,6 +36,9 @@ class MessageStream(Protocol):
     async def receive(self) -> list[Proto]:
         """Wait for requests. The list is empty when the caller has sent its last one."""
 
+    def release_requests(self) -> None:
+        """Let other calls use the memory and the window that the received requests have taken."""
+
     async def send(self, *responses: Proto | Encoded | JsonParts) -> None:
         """Send responses. This waits while the caller does not read. Only one task may send."""
 

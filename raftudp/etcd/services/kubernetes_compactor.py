@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from raftudp.etcd.context.etcd_caller import EtcdCaller
 from raftudp.store.keys.commands import Compare, GetRange, PutKey, Relation, Target, Txn
 
 KEY: Final = b"compact_rev_key"
@@ -29,3 +30,9 @@ def needs_key(txn: Txn) -> bool:
             return compared == written == read == KEY and version != 0
         case _:
             return False
+
+
+async def create_key_if_absent(caller: EtcdCaller) -> None:
+    """Create the key. Only a creation has an audit line."""
+    if (await caller.space.txn(CREATE_IF_ABSENT)).outcomes[0]:
+        caller.known.audit_change("put", (KEY,), len(KEY) + 1, None)

@@ -25,6 +25,7 @@ from raftudp.etcd.protocol.failures import Code, EtcdError
 from raftudp.etcd.protocol.key_ranges import NO_END
 from raftudp.etcd.protocol.messages import Proto, pb
 from raftudp.etcd.services import kubernetes_compactor
+from raftudp.etcd.services.audit import change_of, note_outcomes
 from raftudp.etcd.services.plans import Change, Later, Plan
 from raftudp.etcd.services.range_service import (
     PART_WORK,
@@ -40,7 +41,6 @@ from raftudp.etcd.services.small_answers import small_response
 from raftudp.limits import (
     ETCD_OPERATIONS_MAXIMUM,
     ETCD_UNCOUNTED_BYTES,
-    KEY_BYTES_MAXIMUM,
     TRANSACTION_KEYS_MAXIMUM,
 )
 from raftudp.serving.turns import CALL_WORK, SMALL_CALL_WORK
@@ -126,7 +126,7 @@ def _written(caller: EtcdCaller, outcome: Value) -> Proto:
 def delete_range(caller: EtcdCaller, request: Proto) -> Plan:
     """KV.DeleteRange."""
     steps = _delete(request)
-    change = _change("delete-range" if request.range_end else "delete", steps)
+    change = change_of("delete-range" if request.range_end else "delete", steps)
     return _plan(caller, Txn((), steps), request, _permit(caller, steps), change)
 
 
@@ -154,7 +154,7 @@ def _checked(
     """Translate a transaction, and refuse it if it is not valid or not allowed."""
     txn = _transaction(request, earlier)
     parts = [*txn.parts()]
-    change = _change("transaction", parts)
+    change = change_of("transaction", parts)
     if change is not None and len(change[1]) > 1:
         _refuse_duplicates([txn])
     return txn, _permit(caller, parts), change
@@ -168,7 +168,9 @@ def _plan(
 
 
 def _executed(caller: EtcdCaller, txn: Txn, request: Proto, outcome: Value) -> Proto | Later:
-    response = small_response(caller, request, *transactions.receipt_of(outcome))
+    receipt, pages = transactions.receipt_of(outcome)
+    note_outcomes(caller, txn, receipt.succeeded)
+    response = small_response(caller, request, receipt, pages)
     return (
         Later(execute, caller, txn, request, executed=[outcome]) if response is None else response
     )
@@ -192,10 +194,10 @@ async def _transact_in_steps(caller: EtcdCaller, request: Proto, step_work: int)
         await caller.share.take(step_work)
     if change is None:
         return await execute(caller, txn, request)
+    if kubernetes_compactor.needs_key(txn):
+        await kubernetes_compactor.create_key_if_absent(caller)
     operation, keys, size_bytes = change
     with caller.audited(operation, *keys, size_bytes=size_bytes):
-        if kubernetes_compactor.needs_key(txn):
-            await caller.space.txn(kubernetes_compactor.CREATE_IF_ABSENT)
         return await execute(caller, txn, request, within)
 
 
@@ -329,7 +331,7 @@ def _deletes_any(deletes: Sequence[DeleteRange], sorted_keys: Sequence[bytes]) -
     return False
 
 
-# -- rights and audit -----------------------------------------------------------------------------
+# -- rights ---------------------------------------------------------------------------------------
 
 
 def _permit(caller: EtcdCaller, parts: Iterable[Compare | Step]) -> Prefixes | None:
@@ -346,17 +348,3 @@ def _permit(caller: EtcdCaller, parts: Iterable[Compare | Step]) -> Prefixes | N
         elif not isinstance(part, Refuse):
             caller.may_read(part.key, part.end)
     return caller.lease_prefixes() if has_lease else None
-
-
-def _change(operation: str, parts: Iterable[Compare | Step]) -> Change | None:
-    """None if the parts only read. A range is named by its start and its end."""
-    keys, size_bytes = [], 0
-    for part in parts:
-        if isinstance(part, PutKey):
-            keys.append(part.key)
-            size_bytes += len(part.key) + len(part.value)
-        elif isinstance(part, DeleteRange):
-            keys.append(part.key)
-            if part.end:
-                keys.append(part.end[:KEY_BYTES_MAXIMUM])
-    return (operation, tuple(keys), size_bytes) if keys else None

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine
+from collections.abc import AsyncIterator, Coroutine
+from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any, Final, NamedTuple
 
@@ -20,6 +21,8 @@ from raftudp.etcd.protocol.failures import Code, EtcdError
 from raftudp.etcd.protocol.key_ranges import prefix_end
 from raftudp.etcd.protocol.messages import Proto, pb
 from raftudp.etcd.protocol.streams import MessageStream
+from raftudp.etcd.services.audit import note_outcomes
+from raftudp.etcd.services.plans import Later
 from raftudp.limits import KEY_BYTES_MAXIMUM
 from raftudp.serving.change_feed import Reading
 from raftudp.serving.responses import DONE
@@ -45,9 +48,14 @@ class _Entry(NamedTuple):
         return QueuePlace(self.item.create_revision, self.item.key)
 
 
-async def lock(caller: EtcdCaller, request: Proto) -> Proto:
-    """Lock.Lock."""
-    item, revision = await _acquire(caller, "lock", request.name, request.lease, b"")
+async def lock(caller: EtcdCaller, request: Proto) -> Later:
+    """Lock.Lock: join the queue. The result waits for the lock."""
+    entering = await _join(caller, "lock", request.name, request.lease, b"")
+    return Later(_wait_for_lock, caller, request.name, entering)
+
+
+async def _wait_for_lock(caller: EtcdCaller, name: bytes, entering: asyncio.Task[_Entry]) -> Proto:
+    item, revision = await _wait_until_first(caller, name, entering)
     response = caller.response(pb.LockResponse, revision)
     response.key = item.key
     return response
@@ -61,12 +69,17 @@ async def unlock(caller: EtcdCaller, request: Proto) -> Proto:
     return caller.response(pb.UnlockResponse, deleted.revision)
 
 
-async def campaign(caller: EtcdCaller, request: Proto) -> Proto:
-    """Election.Campaign."""
-    item, _ = await _acquire(caller, "campaign", request.name, request.lease, request.value)
+async def campaign(caller: EtcdCaller, request: Proto) -> Later:
+    """Election.Campaign: join the queue. The result waits for the leadership."""
+    entering = await _join(caller, "campaign", request.name, request.lease, request.value)
+    return Later(_wait_to_lead, caller, request.name, entering)
+
+
+async def _wait_to_lead(caller: EtcdCaller, name: bytes, entering: asyncio.Task[_Entry]) -> Proto:
+    item, _ = await _wait_until_first(caller, name, entering)
     response = caller.response(pb.CampaignResponse, item.mod_revision)
     leader = response.leader
-    leader.name, leader.key = request.name, item.key
+    leader.name, leader.key = name, item.key
     leader.rev, leader.lease = item.create_revision, item.lease
     return response
 
@@ -84,8 +97,10 @@ async def proclaim(caller: EtcdCaller, request: Proto) -> Proto:
 async def resign(caller: EtcdCaller, request: Proto) -> Proto:
     """Election.Resign."""
     is_leader = _leader_test(caller, request)
+    txn = Txn((is_leader,), (DeleteRange(is_leader.key),))
     with caller.audited("resign", is_leader.key):
-        result = await caller.space.txn(Txn((is_leader,), (DeleteRange(is_leader.key),)))
+        result = await caller.space.txn(txn)
+        note_outcomes(caller, txn, result.outcomes)
     return caller.response(pb.ResignResponse, result.revision)
 
 
@@ -110,6 +125,8 @@ async def observe(caller: EtcdCaller, stream: MessageStream) -> None:
     """Election.Observe."""
     requests = await stream.receive()
     prefix = _prefix_of(caller, requests[0].name if requests else b"")
+    del requests
+    stream.release_requests()
 
     async def send_all() -> None:
         latest = caller.shared.streams.latest
@@ -156,12 +173,10 @@ async def _send_leader(
 # -- waiting --------------------------------------------------------------------------------------
 
 
-async def _acquire(
+async def _join(
     caller: EtcdCaller, operation: str, name: bytes, lease: int, value: bytes
-) -> tuple[KeyValue, int]:
-    """Write the caller's key, and wait until it is the first one. Returns the key as it was
-    written, and a revision at which it was the first.
-    """
+) -> asyncio.Task[_Entry]:
+    """Write the caller's key. Returns the task of that write, which has ended."""
     prefix, chosen = _prefix_of(caller, name), lease or new_lease_id()
     put = PutKey(b"%s%x" % (prefix, chosen), value, chosen)
     _check_key(caller, put.key)
@@ -169,24 +184,41 @@ async def _acquire(
     if not lease:
         await _grant(caller, chosen)
     entering = asyncio.create_task(_enter(caller, operation, prefix, put))
-    try:
+    async with _leave_on_error(caller, prefix, entering):
         await asyncio.wait([entering])  # it goes on if this call is cancelled
+    return entering
+
+
+async def _wait_until_first(
+    caller: EtcdCaller, name: bytes, entering: asyncio.Task[_Entry]
+) -> tuple[KeyValue, int]:
+    """Returns the caller's key as it was written, and a revision at which it was the first."""
+    prefix = name + b"/"
+    async with _leave_on_error(caller, prefix, entering):
         entry = entering.result()
         if entry.is_alone:
             return entry.item, entry.item.mod_revision
         await _as_stream(caller, caller.shared.lock_queues.wait_for_turn(prefix, entry.place))
         await caller.share.take(CALL_WORK)
         await caller.confirm()
-        caller.may_write(put.key, b"")
+        caller.may_write(entry.item.key, b"")
         item, revision = await _read(caller, entry.place)  # the queue may be behind
+    if item is None:
+        raise EtcdError(*failures.SESSION_EXPIRED)
+    return entry.item, revision
+
+
+@asynccontextmanager
+async def _leave_on_error(
+    caller: EtcdCaller, prefix: bytes, entering: asyncio.Task[_Entry]
+) -> AsyncIterator[None]:
+    try:
+        yield
     except BaseException:
         leaving = caller.gateway.start_task(_leave(caller, prefix, entering))
         leaving.add_done_callback(lambda _: entering.cancel())  # it still runs if the gateway stops
         await asyncio.wait([leaving], timeout=LEAVE_S)
         raise
-    if item is None:
-        raise EtcdError(*failures.SESSION_EXPIRED)
-    return entry.item, revision
 
 
 async def _enter(caller: EtcdCaller, operation: str, prefix: bytes, put: PutKey) -> _Entry:
@@ -277,7 +309,9 @@ async def _write(caller: EtcdCaller, operation: str, put: PutKey, txn: Txn) -> T
     """Execute a transaction whose only change is this put."""
     try:
         with caller.audited(operation, put.key, size_bytes=len(put.key) + len(put.value)):
-            return await caller.space.txn(txn, within=caller.lease_prefixes())
+            result = await caller.space.txn(txn, within=caller.lease_prefixes())
+            note_outcomes(caller, txn, result.outcomes)
+            return result
     except LeaseNotFound:
         raise EtcdError(Code.UNKNOWN, failures.LEASE_NOT_FOUND[1]) from None
 

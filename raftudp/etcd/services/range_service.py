@@ -15,6 +15,7 @@ from raftudp.etcd.protocol.answer_formats import Field, Parts, field_of
 from raftudp.etcd.protocol.failures import EtcdError
 from raftudp.etcd.protocol.messages import Proto, pb
 from raftudp.etcd.protocol.streams import Response
+from raftudp.etcd.services.audit import note_outcomes
 from raftudp.etcd.services.large_answers import Answer, Keys, keys_for
 from raftudp.limits import KEY_BYTES_MAXIMUM
 from raftudp.store.keys.commands import Page, Prefixes, Target, Txn
@@ -125,6 +126,7 @@ async def execute(
     kind, parts_of = _RESPONSES[type(request)]
 
     async def respond(result: TxnResult, reads: Reads, pages: list[Page | None]) -> Proto:
+        note_outcomes(caller, txn, result.outcomes)
         answer = Answer(caller)
 
         def attempt() -> Awaitable[Parts]:

@@ -206,8 +206,8 @@ class GrpcCall(StreamCall):
 
     async def receive(self) -> list[Proto]:
         """Wait for messages. The list is empty when the caller has sent its last one."""
-        self._release()
         if self.is_stream:
+            self.release_requests()
             self.keep()
         received = self._stream.received
         while len(received) < _PREFIX.size:
@@ -235,6 +235,12 @@ class GrpcCall(StreamCall):
         if not self._stream.has_all:
             self._acknowledge()  # the next ones can arrive while these are handled
         return messages
+
+    def release_requests(self) -> None:
+        """Give back the memory and the connection's window. Other calls do so at their end."""
+        self._release()
+        if self._stream.has_all and not self._stream.received:  # else `receive` acknowledges
+            self._acknowledge()
 
     def _acknowledge(self, buffer_bytes: int = DEFAULT_WINDOW_BYTES) -> None:
         """Requests without a token are small. Together they stay within the connection's window."""

@@ -29,7 +29,7 @@ from raftudp.limits import (
     TRANSACTION_KEYS_MAXIMUM,
 )
 from raftudp.serving.connections import CONNECTION
-from raftudp.serving.requests import read_body
+from raftudp.serving.requests import read_body, release_body
 from raftudp.serving.responses import JSON, BytesResponse, json_response
 from raftudp.serving.turns import MESSAGE_WORK, Share, pieces, work_of
 
@@ -120,6 +120,10 @@ class JsonCall:
         except (ValueError, RecursionError) as error:
             text = f"raftudp: the body is not valid for this call: {str(error)[:200]}"
             raise EtcdError(Code.INVALID_ARGUMENT, text) from None
+
+    def release_requests(self) -> None:
+        """Free the body. Its window was given back when it was read."""
+        release_body(self._request)
 
     async def _next_requests(self) -> list[Proto]:
         while not ((found := self._parse_requests()) or self._has_all):

@@ -1,0 +1,31 @@
+"""What the audit log says of a transaction."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from raftudp.etcd.context.etcd_caller import EtcdCaller
+from raftudp.etcd.services.plans import Change
+from raftudp.limits import KEY_BYTES_MAXIMUM
+from raftudp.store.keys.commands import Compare, DeleteRange, PutKey, Step, Txn
+
+
+def change_of(operation: str, parts: Iterable[Compare | Step]) -> Change | None:
+    """None if the parts only read. A range is named by its start and its end."""
+    keys, size_bytes = [], 0
+    for part in parts:
+        if isinstance(part, PutKey):
+            keys.append(part.key)
+            size_bytes += len(part.key) + len(part.value)
+        elif isinstance(part, DeleteRange):
+            keys.append(part.key)
+            if part.end:
+                keys.append(part.end[:KEY_BYTES_MAXIMUM])
+    return (operation, tuple(keys), size_bytes) if keys else None
+
+
+def note_outcomes(caller: EtcdCaller, txn: Txn, outcomes: Iterable[bool]) -> None:
+    """Limit the audit line of the running change to the branches that were executed."""
+    remaining = iter(outcomes)
+    _, keys, size_bytes = change_of("", txn.steps(lambda _: next(remaining))) or ("", (), 0)
+    caller.known.note_executed(keys, size_bytes)

@@ -1,0 +1,58 @@
+"""The audit line of a conditional change says what was executed."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from raftudp.store.keys.commands import GrantLease
+from tests.etcd.raw_http2 import RawClient
+from tests.etcd.test_locks import begin, error
+from tests.gateway.world import Served, World
+
+TRUE, FALSE = ([{"key": b"absent", "version": version}] for version in (0, 1))
+A, B = ([{"request_put": {"key": key, "value": b"1"}}] for key in (b"a", b"b"))
+READ = [{"request_range": {"key": b"a"}}]
+NESTED = [{"request_txn": {"compare": FALSE, "success": A}}]
+
+
+def lines(world: World) -> list[tuple[str, list[str]]]:
+    return [(line["outcome"], line["keys"]) for line in world.lines("audit")]
+
+
+@pytest.mark.parametrize("comparisons", [1, 20], ids=["small", "large"])
+def test_only_the_executed_branch_is_done(
+    world: World, served: Served, client: RawClient, comparisons: int
+) -> None:
+    """Only its bytes count as written."""
+    cases: list[tuple[Any, ...]] = [
+        (FALSE, A, READ, "not done", "a"),
+        (TRUE, READ, B, "not done", "b"),
+        (TRUE, NESTED, [], "not done", "a"),
+        (TRUE, NESTED + B, [], "done", "b"),
+        (TRUE, A, B, "done", "a"),
+        (FALSE, A, B, "done", "b"),
+    ]
+    for compare, success, failure, *_ in cases:
+        call = begin(client, "Txn", compare=compare * comparisons, success=success, failure=failure)
+        assert error(client, call) is None
+    assert lines(world) == [(outcome, [key]) for *_, outcome, key in cases]
+    assert served.gateway.written_bytes.total() == 6
+
+
+def test_only_the_leader_proclaims_and_resigns(world: World, client: RawClient) -> None:
+    """The calls of a former leader change nothing."""
+    world.store.write(GrantLease(1, 60_000))
+    for call in ("Proclaim", "Resign"):
+        client.response(begin(client, call, leader={"key": b"n/1", "rev": 1, "lease": 1}))
+    assert lines(world) == [("not done", ["n/1"])] * 2
+
+
+def test_the_key_for_the_compactor_has_its_own_line(world: World, client: RawClient) -> None:
+    """It is created once, although the compactor's comparison fails."""
+    key = {"key": b"compact_rev_key"}
+    steps: dict[str, Any] = {"success": [{"request_put": key}], "failure": [{"request_range": key}]}
+    for _ in range(2):
+        client.response(begin(client, "Txn", compare=[{**key, "version": 5}], **steps))
+    assert [outcome for outcome, _ in lines(world)] == ["done", "not done", "not done"]

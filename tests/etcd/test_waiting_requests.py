@@ -1,0 +1,56 @@
+"""A call that stays open keeps neither its request's memory nor its connection's window."""
+
+from __future__ import annotations
+
+import gc
+import json
+from base64 import b64encode
+
+import pytest
+
+from raftudp.etcd.protocol.messages import pb
+from raftudp.store.keys.commands import GrantLease
+from tests.etcd.raw_http2 import WATCH, RawClient, json_fields, message
+from tests.etcd.test_locks import begin, error, waiting
+from tests.gateway.world import Served, World
+
+
+@pytest.mark.parametrize(
+    ("count", "size", "is_json"), [(400, 12_000, False), (3, 200_000, False), (3, 200_000, True)]
+)
+def test_the_leader_resigns_behind_large_campaigns(
+    world: World, served: Served, client: RawClient, count: int, size: int, is_json: bool
+) -> None:
+    """They all use one connection."""
+    for lease in range(1, count + 2):
+        world.store.write(GrantLease(lease, 600_000))
+    first = client.response(begin(client, "Campaign", name=b"n", lease=1))
+    calls = []
+    for lease in range(2, count + 2):
+        if is_json:
+            body = {"name": "bg==", "lease": lease, "value": b64encode(bytes(size)).decode()}
+            fields = json_fields("POST /v3/election/campaign")
+            calls.append(client.begin(fields, json.dumps(body).encode()))
+        else:
+            calls.append(begin(client, "Campaign", name=b"n", lease=lease, value=bytes(size)))
+        client.until(lambda: waiting(served))  # the first one is next in the queue
+    client.until(lambda: waiting(served) == count)
+    assert served.gateway.body_memory.used == 0
+    held = gc.get_referents(*gc.get_objects())
+    assert not any(type(each) is pb.CampaignRequest and len(each.value) == size for each in held)
+    (won,) = first.messages(pb.CampaignResponse)
+    assert error(client, begin(client, "Resign", leader=won.leader)) is None
+    assert client.response(calls[0]).body
+
+
+@pytest.mark.parametrize("call", ["Watch", "Observe"])
+def test_streams_return_the_window_of_their_last_request(client: RawClient, call: str) -> None:
+    """The requests have 4.8 MB together, mostly in a field that the gateway does not know."""
+    unknown = b"\x7a\x80\x7d" + bytes(16_000)
+    fields, request = dict(WATCH), pb.WatchRequest(create_request={"key": b"a"})
+    if call == "Observe":
+        fields[":path"], request = "/v3electionpb.Election/Observe", pb.LeaderRequest(name=b"n")
+    request.MergeFromString(unknown)
+    streams = [client.begin([*fields.items()], message(request)) for _ in range(300)]
+    assert client.works()
+    assert not any(client.responses[each].has_ended for each in streams)
