@@ -18,7 +18,7 @@ from raftudp.diagnosis.environment import places_of, programs_directory
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Case
 from raftudp.diagnosis.judgement import judge
-from raftudp.diagnosis.plans import Plan
+from raftudp.diagnosis.plans import RepairPlan
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.errors import ClientError, NameNotResolved, OutcomeUnknown
 from raftudp.marker.content import Marker, MarkerContent, MarkerState
@@ -184,7 +184,7 @@ class AdministrativeCommand:
         reports = [ServerReport(at, name, answers.get(name), None) for name, at in servers]
         return Evidence(reports, self._places, marker=marker, declared_gone=self._gone)
 
-    def _check(self, evidence: Evidence, plan: Plan) -> None:
+    def _check(self, evidence: Evidence, plan: RepairPlan) -> None:
         """Raise the error if the diagnosis objects to the plan."""
         if (objection := judge(evidence, plan)) is not None:
             raise self._error(str(objection))

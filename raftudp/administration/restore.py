@@ -4,7 +4,7 @@ in `restore_steps`. After a failure it says in which state the cluster is.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, suppress
 from datetime import UTC, datetime
 from typing import Final, NamedTuple, TypeAlias
@@ -22,10 +22,10 @@ from raftudp.administration.restore_steps import (
     FetchPresent,
     RestoreOptions,
     RestoreStage,
+    RestoreStep,
     RestoreSteps,
     SavePresent,
     SendBlocks,
-    Step,
 )
 from raftudp.client.inspection.data_use import data_use
 from raftudp.client.restore_requests import RestoreRequests
@@ -36,6 +36,7 @@ from raftudp.common.sentences import Names
 from raftudp.common.sizes import size_text
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.diagnosis import advice, commands
+from raftudp.diagnosis.commands import NamedAddresses
 from raftudp.diagnosis.environment import places_of
 from raftudp.diagnosis.finding import Case
 from raftudp.diagnosis.level_figure import log_level, outdated
@@ -86,9 +87,7 @@ _PENDING: Final = (
 )
 _GIVE_UP: Final = Case("", "{state}", "", "To give it up", commands.cancel_restore)
 
-Servers: TypeAlias = Sequence[tuple[str, str]]
-"""The name and `host:port` of each."""
-Create: TypeAlias = Callable[[Servers, Marker, AdminSteps, CommandSettings], CreatedCluster]
+Create: TypeAlias = Callable[[NamedAddresses, Marker, AdminSteps, CommandSettings], CreatedCluster]
 
 
 class Restored(NamedTuple):
@@ -100,7 +99,7 @@ class Restored(NamedTuple):
 
 def restore(
     path: BackupSource,
-    expected: Servers,
+    expected: NamedAddresses,
     marker: Marker,
     client: Client,
     settings: CommandSettings,
@@ -189,7 +188,7 @@ def _with_pending_options(own: RestoreOptions, client: Client, timeout_s: float)
 def _require_able_servers(
     backup: CheckedBackup,
     options: RestoreOptions,
-    servers: Servers,
+    servers: NamedAddresses,
     client: Client,
     warn: Callable[[str], None],
 ) -> bool:
@@ -402,7 +401,7 @@ class _Run:
         except StopIteration as end:
             return bool(end.value)
 
-    def _do(self, step: Step) -> CheckedBackup | Outcome | None:
+    def _do(self, step: RestoreStep) -> CheckedBackup | Outcome | None:
         save_to = self._replacement.save_to
         match step:
             case FetchPresent():

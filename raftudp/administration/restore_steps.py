@@ -65,11 +65,11 @@ class SendBlocks(NamedTuple):
     blocks: Iterator[RestoreBlock]
 
 
-Command: TypeAlias = BeginRestore | SwitchRestore | CancelRestore
+StepCommand: TypeAlias = BeginRestore | SwitchRestore | CancelRestore
 """Execute it. The result is its `Outcome`."""
-Step: TypeAlias = Command | FetchPresent | AskToReplace | SavePresent | SendBlocks
+RestoreStep: TypeAlias = StepCommand | FetchPresent | AskToReplace | SavePresent | SendBlocks
 T = TypeVar("T")
-Procedure: TypeAlias = Generator[Step, Any, T]
+Procedure: TypeAlias = Generator[RestoreStep, Any, T]
 """The caller sends the result of each step, or throws its `ClientError`."""
 
 

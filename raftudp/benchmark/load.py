@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from raftudp.benchmark.latencies import Latencies
-from raftudp.benchmark.workload import Operation
+from raftudp.benchmark.workload import LoadOperation
 from raftudp.client.connection.link import Link
 from raftudp.client.requests import Get
 from raftudp.client.session.client_session import Completion
@@ -114,7 +114,7 @@ class LoadGenerator:
         self._by_descriptor: dict[int, _Client] = {}
         self._poll = select.epoll() if IS_LINUX else select.poll()
         self._under_way = 0
-        self._operations: Iterator[Operation] = iter(())
+        self._operations: Iterator[LoadOperation] = iter(())
         self._level = Level(clients, 0)
         self._is_over = True
         """Whether the time is over. Then only the current operations are completed."""
@@ -147,7 +147,7 @@ class LoadGenerator:
 
     def run(
         self,
-        operations: Iterator[Operation],
+        operations: Iterator[LoadOperation],
         level: Level,
         seconds: float | None,
         tick: Callable[[], None] = lambda: None,
@@ -181,7 +181,9 @@ class LoadGenerator:
                 self._sweep(time_us)
                 tick()
 
-    def open(self, operations: Iterator[Operation], tick: Callable[[], None]) -> ClientError | None:
+    def open(
+        self, operations: Iterator[LoadOperation], tick: Callable[[], None]
+    ) -> ClientError | None:
         """Open the session of each client with one operation, a few clients at a time.
 
         Returns the error if that failed.

@@ -17,10 +17,10 @@ PERCENTILES: Final = (("p50", 0.5), ("p99", 0.99), ("p999", 0.999))
 BAR_COLUMNS: Final = 40
 EIGHTHS: Final = " ▏▎▍▌▋▊▉"
 
-Row: TypeAlias = tuple[Level, str, Tally]
+ReportRow: TypeAlias = tuple[Level, str, Tally]
 
 
-def rows(levels: Sequence[Level]) -> Iterator[Row]:
+def rows(levels: Sequence[Level]) -> Iterator[ReportRow]:
     """One row for each level and kind of operation that was used."""
     for level in levels:
         for kind, tally in (("write", level.writes), ("read", level.reads)):

@@ -19,7 +19,7 @@ KEYS_DEFAULT: Final = 10_000
 CHOICES: Final = 8_192
 """The choices between write and read are made in advance, and repeated after so many."""
 
-Operation: TypeAlias = Put | Get
+LoadOperation: TypeAlias = Put | Get
 
 
 class Workload(NamedTuple):
@@ -54,7 +54,7 @@ class Workload(NamedTuple):
         random.shuffle(puts)
         return puts
 
-    def operations(self, puts: list[Put]) -> Iterator[Operation]:
+    def operations(self, puts: list[Put]) -> Iterator[LoadOperation]:
         """An endless sequence of operations on the keys of `puts`."""
         if self.read_share == 0:
             return cycle(puts)
@@ -63,7 +63,7 @@ class Workload(NamedTuple):
             return cycle(gets)
         return self._mixed(cycle(puts), islice(cycle(gets), self.keys // 2, None))
 
-    def _mixed(self, puts: Iterator[Put], gets: Iterator[Get]) -> Iterator[Operation]:
+    def _mixed(self, puts: Iterator[Put], gets: Iterator[Get]) -> Iterator[LoadOperation]:
         random = Random(2)  # noqa: S311  # likewise
         reads = [random.random() < self.read_share for _ in range(CHOICES)]
         for is_read in cycle(reads):

@@ -24,7 +24,7 @@ from raftudp.client.client_base import ClientBase
 from raftudp.client.connection.link import Link
 from raftudp.client.inspection.comparison import Comparison
 from raftudp.client.keys import Keyspace, LeaseInfo
-from raftudp.client.keys.keyspace import Receiver
+from raftudp.client.keys.keyspace import ResultReceiver
 from raftudp.client.keys.leases import AsyncLease, existing_lease, new_lease
 from raftudp.client.keys.watches import new_watch
 from raftudp.client.locks.async_leader import run_as_leader_async
@@ -86,7 +86,7 @@ class AsyncClient(ClientBase):
         self._loop = asyncio.get_running_loop()
         self._link = self._open_link(self._wake)
         self._outcomes: dict[int, asyncio.Future[Value | ClientError]] = {}
-        self._raftudp_receivers: dict[int, Receiver] = {}
+        self._raftudp_receivers: dict[int, ResultReceiver] = {}
         """For the operations that no task awaits."""
         self._next_turn: asyncio.Handle | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -599,12 +599,12 @@ class AsyncClient(ClientBase):
             raise
 
     def _begin_for(
-        self, operation: Operation, timeout_s: float, receive: Receiver
+        self, operation: Operation, timeout_s: float, receive: ResultReceiver
     ) -> Callable[[], None]:
         """See `Keyspace.begin`."""
         return partial(self._raftudp_withdraw, self._begin(operation, timeout_s, receive), receive)
 
-    def _raftudp_withdraw(self, handle: int, receive: Receiver) -> None:
+    def _raftudp_withdraw(self, handle: int, receive: ResultReceiver) -> None:
         if self._raftudp_receivers.get(handle) is receive:  # otherwise it has ended
             self._cancel(handle)
 
@@ -639,7 +639,7 @@ class AsyncClient(ClientBase):
             raise cancelled
 
     def _begin(
-        self, operation: Operation, timeout_s: float, receive: Receiver | None = None
+        self, operation: Operation, timeout_s: float, receive: ResultReceiver | None = None
     ) -> int:
         """Submit an operation. It is sent at the end of this event-loop iteration. Returns the
         handle of its outcome.

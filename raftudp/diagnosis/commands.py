@@ -12,7 +12,7 @@ CLIENT_POD: Final = "c1"
 """The pod that the manifests create for clients. It is named only where it is known to exist."""
 
 
-Servers: TypeAlias = Sequence[tuple[str, str]]
+NamedAddresses: TypeAlias = Sequence[tuple[str, str]]
 """The name and `host:port` of each server."""
 
 
@@ -48,7 +48,7 @@ class Places(NamedTuple):
 class Site(NamedTuple):
     """All that a command needs to reach a cluster."""
 
-    servers: Servers
+    servers: NamedAddresses
     places: Places
 
 
@@ -120,7 +120,7 @@ class Remedy(NamedTuple):
         return f"{self.text}{note}: {self.command}"
 
 
-def in_shell(servers: Servers, places: Places, line: str) -> CommandLine:
+def in_shell(servers: NamedAddresses, places: Places, line: str) -> CommandLine:
     """The command that runs this line in a shell."""
     if places.prompt is not Prompt.TERMINAL:
         return CommandLine(line)
@@ -147,7 +147,7 @@ def host_command(it: Subject, *program: str) -> CommandLine:
     return _line([*program, address.rpartition(":")[0].strip("[]")])
 
 
-def shell_command(servers: Servers, places: Places, *words: str) -> CommandLine:
+def shell_command(servers: NamedAddresses, places: Places, *words: str) -> CommandLine:
     """The command that opens a shell on these servers."""
     return _line(["raftudp-shell", "--servers", _addresses(servers), *_files(places), *words])
 
@@ -252,7 +252,7 @@ def cancel_restore(it: Subject) -> CommandLine:
     return _command("restore", *it.site, ["--cancel"])
 
 
-def serve_command(servers: Servers, name: str, places: Places) -> CommandLine:
+def serve_command(servers: NamedAddresses, name: str, places: Places) -> CommandLine:
     """`raftudp serve` for a new or existing member of these servers."""
     address = dict(servers).get(name, UNKNOWN_ADDRESS)
     listed = {**dict(servers), name: address}
@@ -285,11 +285,11 @@ def _gone(it: Subject) -> list[str]:
     return [word for name in it.servers for word in ("--gone", name)]
 
 
-def _addresses(servers: Servers) -> str:
+def _addresses(servers: NamedAddresses) -> str:
     return ",".join(address for _, address in servers)
 
 
-def _named(servers: Servers) -> str:
+def _named(servers: NamedAddresses) -> str:
     return ",".join(f"{name}={address}" for name, address in servers)
 
 
@@ -299,7 +299,11 @@ def _files(places: Places) -> list[str]:
 
 
 def _in_pod(
-    program: list[str], servers: Servers, places: Places, words: Sequence[str], redirect: str = ""
+    program: list[str],
+    servers: NamedAddresses,
+    places: Places,
+    words: Sequence[str],
+    redirect: str = "",
 ) -> CommandLine:
     """It names the servers only if the pod's settings lack one. These may have shorter forms."""
     known = dict(places.known_in_pod or ())
@@ -311,7 +315,9 @@ def _in_pod(
     return kubectl_command(places.namespace, "exec", *words, redirect=redirect)
 
 
-def _command(name: str, servers: Servers, places: Places, words: Sequence[str]) -> CommandLine:
+def _command(
+    name: str, servers: NamedAddresses, places: Places, words: Sequence[str]
+) -> CommandLine:
     if places.known_in_pod is not None:
         return _in_pod(["raftudp", name], servers, places, words)
     where = ["--servers", _named(servers), "--marker", places.marker or UNKNOWN_FILE]

@@ -53,9 +53,9 @@ LAG_ENTRIES: Final = 1_000
 @overload
 def judge(evidence: Evidence | OwnState | FailedRequest) -> Finding: ...
 @overload
-def judge(evidence: Evidence, plan: plans.Plan) -> Finding | None: ...
+def judge(evidence: Evidence, plan: plans.RepairPlan) -> Finding | None: ...
 def judge(
-    evidence: Evidence | OwnState | FailedRequest, plan: plans.Plan | None = None
+    evidence: Evidence | OwnState | FailedRequest, plan: plans.RepairPlan | None = None
 ) -> Finding | None:
     """The most likely cause, and what to do. With a plan: the objection to it, or None."""
     if isinstance(evidence, OwnState):
@@ -65,7 +65,7 @@ def judge(
     return _with_versions(evidence) if plan is None else _objection(evidence, plan)
 
 
-def _objection(evidence: Evidence, plan: plans.Plan) -> Finding | None:
+def _objection(evidence: Evidence, plan: plans.RepairPlan) -> Finding | None:
     if isinstance(plan, plans.InitAfterLoss | plans.Recover | plans.FinishRecovery):
         if found := versions.objection_to_new_epoch(evidence.answers.values()):
             return found

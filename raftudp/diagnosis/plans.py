@@ -44,4 +44,4 @@ class SkipIndex(NamedTuple):
     stopped_at: int
 
 
-Plan: TypeAlias = Init | InitAfterLoss | Recover | FinishRecovery | Wipe | SkipIndex
+RepairPlan: TypeAlias = Init | InitAfterLoss | Recover | FinishRecovery | Wipe | SkipIndex

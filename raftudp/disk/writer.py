@@ -35,7 +35,7 @@ from raftudp.limits import (
     WRITTEN_AT_ONCE_BYTES_MAXIMUM,
 )
 
-Job: TypeAlias = Callable[[], None]
+DiskJob: TypeAlias = Callable[[], None]
 RECENT_WRITE_US: Final = 30_000_000
 """An older write says nothing about the present speed of the disk."""
 
@@ -46,14 +46,14 @@ class Worker:
     def __init__(self, name: str, tell: Callable[[], None]) -> None:
         """`tell` is called in that thread when a job has failed."""
         self._tell = tell
-        self._jobs: SimpleQueue[Job | Writing | None] = SimpleQueue()
+        self._jobs: SimpleQueue[DiskJob | Writing | None] = SimpleQueue()
         self._given = 0
         """The number of jobs since the start."""
         self.failure: BaseException | None = None
         self._thread = threading.Thread(target=self._run, name=name, daemon=True)
         self._thread.start()
 
-    def put(self, job: Job | Writing) -> None:
+    def put(self, job: DiskJob | Writing) -> None:
         """Add a job to the queue."""
         self._given += 1
         self._jobs.put(job)
@@ -71,7 +71,7 @@ class Worker:
             self.failure = failure
             self._tell()
 
-    def _do(self, job: Job | Writing) -> None:
+    def _do(self, job: DiskJob | Writing) -> None:
         assert not isinstance(job, Writing)
         job()
 
@@ -114,7 +114,7 @@ class LogWorker(Worker):
         self.is_reported = False
         super().__init__("log-writer", tell)
 
-    def put(self, job: Job | Writing) -> None:
+    def put(self, job: DiskJob | Writing) -> None:
         """Add a job after all earlier ones. A write is kept for `take_direct_write` if this thread
         is idle and the disk is fast.
         """
@@ -129,7 +129,7 @@ class LogWorker(Worker):
         self._pass_on()
         super().end()
 
-    def take_direct_write(self) -> Job | None:
+    def take_direct_write(self) -> DiskJob | None:
         """The call that makes the kept writes durable, if there are any. It must be made. Other
         threads may add jobs during it.
         """
@@ -175,9 +175,9 @@ class LogWorker(Worker):
         self.durable += len(batch)
         self._done += len(batch)
 
-    def _do(self, job: Job | Writing) -> None:
+    def _do(self, job: DiskJob | Writing) -> None:
         """Run one job, and the jobs after it that fit into its batch."""
-        following: Job | Writing | None = job
+        following: DiskJob | Writing | None = job
         with self._log_in_use:
             while following is not None and self.failure is None:
                 if isinstance(following, Writing):
@@ -191,7 +191,7 @@ class LogWorker(Worker):
                     self._done += 1
                     following = None
 
-    def _gather(self, first: Writing) -> tuple[list[Writing], Job | Writing | None]:
+    def _gather(self, first: Writing) -> tuple[list[Writing], DiskJob | Writing | None]:
         """Collect a batch. Returns it, and a job that was taken from the queue and does not belong
         to it.
         """

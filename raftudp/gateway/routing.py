@@ -25,7 +25,7 @@ from raftudp.serving.requests import address_of, header
 from raftudp.serving.responses import HttpError
 from raftudp.serving.routes import OpenHandler, open_route
 
-Handler: TypeAlias = Callable[[Request, Caller], Awaitable[Response]]
+RouteHandler: TypeAlias = Callable[[Request, Caller], Awaitable[Response]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +39,7 @@ class WithoutToken:
 class RunsOnce:
     """A handler that honours `Idempotency-Key`."""
 
-    without_key: Handler
+    without_key: RouteHandler
     with_key: Callable[[Request, Caller, str], Awaitable[Response]]
 
     def __call__(self, request: Request, caller: Caller) -> Awaitable[Response]:
@@ -58,7 +58,7 @@ class _Rest(PathConvertor):
 register_url_convertor("rest", _Rest())
 
 
-def route(path: str, *, has_etag: bool = False, **handlers: Handler | WithoutToken) -> Route:
+def route(path: str, *, has_etag: bool = False, **handlers: RouteHandler | WithoutToken) -> Route:
     """A path with a handler for each method, as in `route("/v1/why", GET=why)`.
 
     `has_etag`: the handlers honour `If-Match` and `If-None-Match`. Otherwise these are refused.
@@ -68,7 +68,9 @@ def route(path: str, *, has_etag: bool = False, **handlers: Handler | WithoutTok
     )
 
 
-async def _answer(handler: Handler | WithoutToken, has_etag: bool, request: Request) -> Response:
+async def _answer(
+    handler: RouteHandler | WithoutToken, has_etag: bool, request: Request
+) -> Response:
     if isinstance(handler, WithoutToken):
         refuse_unsupported_headers(request, has_etag=False)
         return await handler.handle(request)

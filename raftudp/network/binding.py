@@ -20,7 +20,7 @@ from raftudp.common.system import IS_LINUX
 
 PlainAddress: TypeAlias = tuple[str, int] | tuple[str, int, int, int]
 """An address in the form that sockets use: host and port, and for IPv6 also flow and scope."""
-Place: TypeAlias = tuple[socket.AddressFamily, PlainAddress]
+BindAddress: TypeAlias = tuple[socket.AddressFamily, PlainAddress]
 
 ALL_IPV4: Final = "0.0.0.0"  # noqa: S104  # compared, and bound only where the user asked for it
 ALL_IPV6: Final = "::"
@@ -109,11 +109,11 @@ def _bound(
     return made
 
 
-def _places(host: str, port: int, kind: socket.SocketKind) -> list[Place]:
+def _places(host: str, port: int, kind: socket.SocketKind) -> list[BindAddress]:
     """The addresses to which the socket can be bound, best first."""
     if host in WILDCARDS:
-        ipv4: Place = (socket.AF_INET, (ALL_IPV4, port))
-        ipv6: Place = (socket.AF_INET6, (ALL_IPV6, port, 0, 0))
+        ipv4: BindAddress = (socket.AF_INET, (ALL_IPV4, port))
+        ipv6: BindAddress = (socket.AF_INET6, (ALL_IPV6, port, 0, 0))
         return [ipv4] if host == ALL_IPV4 and not _has_only_ipv6() else [ipv6, ipv4]
     try:
         ip_address(host)
@@ -128,7 +128,7 @@ def _has_only_ipv6() -> bool:
     return versions == {6}
 
 
-def _resolve(host: str, port: int, kind: socket.SocketKind, flags: int = 0) -> list[Place]:
+def _resolve(host: str, port: int, kind: socket.SocketKind, flags: int = 0) -> list[BindAddress]:
     found = socket.getaddrinfo(host, port, type=kind, flags=flags)
     return [(family, address) for family, _, _, _, address in found]  # type: ignore[misc]  # of these two families
 
@@ -137,11 +137,11 @@ def _look_up(
     host: str,
     port: int,
     kind: socket.SocketKind,
-    resolve: Callable[[str, int, socket.SocketKind], list[Place]] = _resolve,
+    resolve: Callable[[str, int, socket.SocketKind], list[BindAddress]] = _resolve,
     timeout_s: float = RESOLVE_TIMEOUT_S,
-) -> list[Place]:
+) -> list[BindAddress]:
     """Resolve a name on another thread, because DNS may take longer than the timeout."""
-    found: list[Place] = []
+    found: list[BindAddress] = []
     problems: list[str] = []
 
     def work() -> None:

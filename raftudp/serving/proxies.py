@@ -14,7 +14,7 @@ from typing import Final
 from starlette.requests import Request
 
 from raftudp.network.addresses import HostPort
-from raftudp.serving.settings import Network
+from raftudp.serving.settings import IpNetwork
 
 _SCHEME: Final = re.compile(r"https?")
 _HOST: Final = re.compile(r"([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?")
@@ -23,7 +23,7 @@ _PATH: Final = re.compile(r"(/[A-Za-z0-9._~%@+-]+)*/?")
 _WITH_PORT: Final = re.compile(r"\[(.*)\](?::[0-9]+)?|([0-9.]+):[0-9]+")
 
 
-def caller_address(request: Request, trusted: Sequence[Network]) -> str:
+def caller_address(request: Request, trusted: Sequence[IpNetwork]) -> str:
     """The IP address from which the request came, before it passed trusted proxies."""
     address: str = (request.scope["client"] or ("",))[0]
     if not trusted:

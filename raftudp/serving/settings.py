@@ -18,7 +18,7 @@ from raftudp.network.binding import bind
 from raftudp.serving.access.tokens import ADMINISTRATOR, NAME
 
 TIMEOUT_S: Final = 10.0
-Network: TypeAlias = IPv4Network | IPv6Network
+IpNetwork: TypeAlias = IPv4Network | IPv6Network
 _PACKAGES: Final = ("httptools", "starlette", "uvloop")
 
 
@@ -51,7 +51,7 @@ class GatewaySettings:
     """More names under which callers reach the gateway, in lower case."""
     tls_certificate_file: Path | None = None
     tls_key_file: Path | None = None
-    trusted_proxies: tuple[Network, ...] = ()
+    trusted_proxies: tuple[IpNetwork, ...] = ()
     """Their header `X-Forwarded-For` has the address of the caller."""
     watches_per_token: TokenLimits = NO_LIMITS
     tls_client_ca_file: Path | None = None
@@ -81,7 +81,7 @@ def parse_token_limits(option: str, text: str) -> TokenLimits:
     return TokenLimits(limits.pop("", None), limits)
 
 
-def parse_networks(option: str, text: str) -> tuple[Network, ...]:
+def parse_networks(option: str, text: str) -> tuple[IpNetwork, ...]:
     """Read a text such as `10.0.0.0/8,::1`. Raises ConfigurationError."""
     try:
         return tuple(ip_network(entry, strict=False) for entry in split_list(text))

@@ -65,13 +65,13 @@ SMALL_BYTES: Final = 256
 """A command of this size always fits into one datagram."""
 DONE: Final = (Written, Deleted, Swapped, Transacted, Renewed, Found, Replied)
 
-Operation: TypeAlias = WriteOperation | Get | AskMachine
+SimulatedOperation: TypeAlias = WriteOperation | Get | AskMachine
 
 
 class Invocation(NamedTuple):
     """A running operation."""
 
-    operation: Operation
+    operation: SimulatedOperation
     invoked_us: int
     moment: Moment
     """The state of the run when the operation was invoked."""
@@ -81,7 +81,7 @@ class Done(NamedTuple):
     """A finished operation, for the witness and the history."""
 
     client: str
-    operation: Operation
+    operation: SimulatedOperation
     outcome: str
     """"done", "not done", "unknown", or "failed" (a read without an answer)."""
     value: Value | None
@@ -322,7 +322,7 @@ class SimulatedClient(SimulatedCaller):
         self._submit(self._choose())
         self._schedule.after(int(self._random.random() * 2 * self._interval_us) + 1, self._ask)
 
-    def _submit(self, operation: Operation) -> int:
+    def _submit(self, operation: SimulatedOperation) -> int:
         now_us = self._schedule.now_us
         moment = self._checks.moment()
         if moment.cluster is not None and moment.cluster.cluster_id != self._cluster_id:
@@ -344,7 +344,7 @@ class SimulatedClient(SimulatedCaller):
             self._last = 0
         self._cluster_id = cluster_id
 
-    def _choose(self) -> Operation:
+    def _choose(self) -> SimulatedOperation:
         random = self._random
         if self._machine is not None and random.random() < 0.5:
             return self._machine.random_operation(random)
@@ -365,7 +365,7 @@ class SimulatedClient(SimulatedCaller):
             return CompareAndSet(key, self._guess(), value)
         return Put(key, value)
 
-    def _choose_with_ttl(self, value: bytes) -> Operation:
+    def _choose_with_ttl(self, value: bytes) -> SimulatedOperation:
         """Write, renew or read a key that may expire at any time."""
         random = self._random
         key = LEASED_PREFIX + b"%d" % random.randrange(3)
@@ -459,7 +459,7 @@ class SimulatedClient(SimulatedCaller):
             )
         )
 
-    def _learn(self, operation: Operation, value: Value | ClientError) -> None:
+    def _learn(self, operation: SimulatedOperation, value: Value | ClientError) -> None:
         """Remember a few values and keys, for what later operations expect."""
         if isinstance(operation, Put | CompareAndSet) and isinstance(value, Written | Swapped):
             self._last_values = [*self._last_values[-7:], operation.value]
@@ -484,7 +484,7 @@ def enlarged(value: bytes, size_bytes: int) -> bytes:
     return (value + b" " + shake_128(value).hexdigest(size_bytes // 2).encode())[:size_bytes]
 
 
-def _may_add_data(operation: Operation) -> bool:
+def _may_add_data(operation: SimulatedOperation) -> bool:
     """Whether a full store may refuse an operation."""
     if isinstance(operation, Transaction):
         return bool(operation.puts)

@@ -12,7 +12,7 @@ from raftudp.limits import SECTOR_BYTES
 
 NO_SPACE: Final = 28
 IO_ERROR: Final = 5
-Names = dict[str, "SimulatedFile"]
+FilesByName = dict[str, "SimulatedFile"]
 
 
 class PowerLost(Exception):
@@ -115,9 +115,9 @@ class SimulatedFiles:
     """
 
     def __init__(self) -> None:
-        self._names: Names = {}
-        self._folders: dict[str, Names] = {}
-        self._history: list[tuple[Names, dict[str, Names]]] = []
+        self._names: FilesByName = {}
+        self._folders: dict[str, FilesByName] = {}
+        self._history: list[tuple[FilesByName, dict[str, FilesByName]]] = []
         """The names before each change since the last sync of the directory."""
         self._operations_left: int | None = None
         self._fails_with: Exception = PowerLost()

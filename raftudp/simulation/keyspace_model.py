@@ -11,8 +11,8 @@ from raftudp.simulation.restore_model import Switched
 from raftudp.store.keys import commands
 from raftudp.store.keys.records import KeyValue
 
-Keys: TypeAlias = dict[bytes, KeyValue]
-Items: TypeAlias = tuple[KeyValue, ...]
+ModelKeys: TypeAlias = dict[bytes, KeyValue]
+ModelItems: TypeAlias = tuple[KeyValue, ...]
 
 _FIELDS: Final = ("key", "version", "create_revision", "mod_revision", "value", "lease")
 _RELATIONS: Final[tuple[Any, ...]] = (operator.eq, operator.gt, operator.lt, operator.ne)
@@ -23,17 +23,17 @@ class KeysAt(NamedTuple):
 
     since: int
     revision: int
-    keys: Keys
+    keys: ModelKeys
 
 
 class Execution(NamedTuple):
     """What a transaction must tell its client."""
 
     succeeded: tuple[bool, ...]
-    read: tuple[Items, ...]
+    read: tuple[ModelItems, ...]
 
 
-def select(keys: Keys, key: bytes, end: bytes) -> Items:
+def select(keys: ModelKeys, key: bytes, end: bytes) -> ModelItems:
     """The visible keys of a range."""
     return tuple(
         keys[each]
@@ -49,7 +49,7 @@ class KeyspaceModel:
     def __init__(self, change: Callable[[bytes, int, bytes | None], None]) -> None:
         """`change` changes a key in the witness, which then calls `note_change`."""
         self._change = change
-        self.keys: Keys = {}
+        self.keys: ModelKeys = {}
         self.moments = [KeysAt(0, 0, {})]
         self.events: list[tuple[int, bytes, KeyValue | None, KeyValue | None]] = []
         """Revision, key, and the key after and before each change."""
@@ -228,7 +228,7 @@ class KeyspaceModel:
         for key in sorted(keys):
             self._change(key, index, None)
 
-    def transact(self, branches: commands.Txn, keys: Keys, index: int) -> Execution | None:
+    def transact(self, branches: commands.Txn, keys: ModelKeys, index: int) -> Execution | None:
         """Execute a transaction on the present keys, or one that only reads on any."""
         succeeded: list[bool] = []
         steps = list(_steps(branches, keys, succeeded))
@@ -261,14 +261,16 @@ def _leases_of(part: object) -> Iterator[int]:
         yield part.lease
 
 
-def _steps(branches: commands.Txn, keys: Keys, succeeded: list[bool]) -> Iterator[commands.Step]:
+def _steps(
+    branches: commands.Txn, keys: ModelKeys, succeeded: list[bool]
+) -> Iterator[commands.Step]:
     holds = all(_holds(compare, keys) for compare in branches.compares)
     succeeded.append(holds)
     for step in branches.success if holds else branches.failure:
         yield from _steps(step, keys, succeeded) if isinstance(step, commands.Txn) else [step]
 
 
-def _holds(compare: commands.Compare, keys: Keys) -> bool:
+def _holds(compare: commands.Compare, keys: ModelKeys) -> bool:
     name, relates = _FIELDS[compare.target], _RELATIONS[compare.relation]
     fields = [getattr(item, name) for item in select(keys, compare.key, compare.end)]
     if not fields and name == "value":

@@ -22,7 +22,7 @@ from raftudp.simulation.checks.rising_revisions import Told
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import CallerEnvironment, enlarged
 from raftudp.simulation.coroutine_caller import TIMEOUT_S, CoroutineCaller
-from raftudp.simulation.keyspace_model import Execution, Items, KeyspaceModel, select
+from raftudp.simulation.keyspace_model import Execution, KeyspaceModel, ModelItems, select
 from raftudp.simulation.witness import Model
 from raftudp.store.keys.commands import AdvanceRevision, DeletePrefix, GetRange, KeepLease, Step
 
@@ -366,7 +366,7 @@ def _check_of(key_range: tuple[bytes, bytes], after: int, batch: Changes) -> _Ch
     return check
 
 
-def _reads(txn: api.Txn, result: api.TxnResult) -> Iterator[Items]:
+def _reads(txn: api.Txn, result: api.TxnResult) -> Iterator[ModelItems]:
     """The keys of each range. A deletion follows a read of the same range."""
     outcomes, read = iter(result.outcomes), 0
     for step, done in zip(txn.steps(lambda _: next(outcomes)), result.steps, strict=True):

@@ -9,12 +9,12 @@ from collections.abc import Iterable, Iterator
 from raftudp.client.requests import AskMachine, Get
 from raftudp.client.results import Deleted, Found, Swapped, Transacted, Written
 from raftudp.simulation.checks.history import (
-    Argument,
+    CallArgument,
+    CallResult,
     CompareArgument,
     KnownEffect,
     OperationKind,
     Recorded,
-    Result,
 )
 from raftudp.simulation.clients import LEASED_PREFIX, Done
 from raftudp.store.commands import (
@@ -60,7 +60,7 @@ def _recorded(done: Done, process: int) -> Iterator[Recorded]:
         )
 
 
-def _asked(done: Done) -> list[tuple[bytes, OperationKind, Argument]]:
+def _asked(done: Done) -> list[tuple[bytes, OperationKind, CallArgument]]:
     match done.operation:
         case Get(key):
             return [(key, OperationKind.READ, None)]
@@ -81,7 +81,7 @@ def _asked(done: Done) -> list[tuple[bytes, OperationKind, Argument]]:
 
 def _parts(
     transaction: Transaction, *, is_refused: bool
-) -> Iterator[tuple[bytes, OperationKind, Argument]]:
+) -> Iterator[tuple[bytes, OperationKind, CallArgument]]:
     """What a transaction does to each key.
 
     The search looks at one key at a time, and the witness at all together. A refusal says something
@@ -106,7 +106,7 @@ def _parts(
         yield key, kind, value
 
 
-def _answered(done: Done) -> tuple[Result, int | None]:
+def _answered(done: Done) -> tuple[CallResult, int | None]:
     match done.value:
         case Found(item):
             return (None, 0) if item is None else (item.value, item.revision)

@@ -21,7 +21,7 @@ from raftudp.disk.files import ASIDE_PREFIX
 from raftudp.disk.log_records import Writing
 from raftudp.disk.recovery import Recovery, StoredInstance, recover
 from raftudp.disk.snapshot_file import SnapshotWriter
-from raftudp.disk.writer import DiskWriter
+from raftudp.disk.writer import DiskJob, DiskWriter
 from raftudp.limits import SECTOR_BYTES
 from raftudp.replica.replica import Replica
 from raftudp.runtime.disk_storage import DiskStorage
@@ -44,7 +44,6 @@ OPERATIONS_MAXIMUM: Final = 14
 Writing a segment takes about as many.
 """
 
-Job = Callable[[], None]
 T = TypeVar("T")
 
 
@@ -113,7 +112,7 @@ class SimulatedWriter:
         self._process = process
         self._disk = disk
         self._log = log
-        self._jobs: deque[Job | tuple[Writing, ServerId, Outputs]] = deque()
+        self._jobs: deque[DiskJob | tuple[Writing, ServerId, Outputs]] = deque()
         self._is_busy = False
         self._batch_maximum = BATCH_MAXIMUM
         self._streams = 0
@@ -147,7 +146,7 @@ class SimulatedWriter:
 
     # ---- implementation
 
-    def _put(self, job: Job | tuple[Writing, ServerId, Outputs]) -> None:
+    def _put(self, job: DiskJob | tuple[Writing, ServerId, Outputs]) -> None:
         self._jobs.append(job)
         if not self._is_busy:
             self._is_busy = True

@@ -19,12 +19,12 @@ class Incident(NamedTuple):
     log_index: int = -1
 
 
-Event: TypeAlias = tuple[int, str, object]
+TracedEvent: TypeAlias = tuple[int, str, object]
 """The time in microseconds, the process, and a trace event, an incident, or a packet that arrived.
 """
 
 
-def line(event: Event) -> str:
+def line(event: TracedEvent) -> str:
     """The event as one line that fits a terminal."""
     at_us, who, what = event
     return f"{at_us / 1e6:10.6f} {who:9} {_tell(what)}"

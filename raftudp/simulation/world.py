@@ -72,7 +72,7 @@ from raftudp.simulation.simulated_clock import MILLION, SimulatedClock
 from raftudp.simulation.simulated_storage import Disk
 from raftudp.simulation.stale_readers import StaleReader
 from raftudp.simulation.tested_machine import find_tested_machine
-from raftudp.simulation.trace_lines import Event, Incident, lost_message
+from raftudp.simulation.trace_lines import Incident, TracedEvent, lost_message
 from raftudp.simulation.transport import (
     EncryptedTransport,
     PlainTransport,
@@ -194,7 +194,9 @@ class World:
             self.network.path_sizes = PathSizes(
                 self.schedule, of_sizes, body_bytes, self._tell_path
             )
-        self.recent_events: deque[Event] = deque(maxlen=None if keep_all_events else LAST_EVENTS)
+        self.recent_events: deque[TracedEvent] = deque(
+            maxlen=None if keep_all_events else LAST_EVENTS
+        )
         self._commit_indexes: dict[str, int] = {}
         """The latest commit index of each server, if all events are kept."""
         self._digest_input = array("Q")

@@ -63,7 +63,7 @@ from raftudp.store.restores.commands import LeaseRule
 from raftudp.wire import client_messages as wire
 from raftudp.wire.client_messages import LeaderHint, RefusalReason
 from raftudp.wire.field_checks import (
-    Row,
+    DecoderRow,
     array_of,
     bytes_up_to,
     in_range,
@@ -173,7 +173,7 @@ _past_event = record(
     detail=lambda value: text(value, EVENT_DETAIL_BYTES_MAXIMUM),
 )
 
-ACTIONS: dict[int, Row[wire.Action]] = {
+ACTIONS: dict[int, DecoderRow[wire.Action]] = {
     1: row(wire.Stop),
     2: row(wire.Transfer, target=or_empty(name)),
     3: row(wire.CreateCluster, cluster=cluster_from, membership=membership_from),
@@ -189,7 +189,7 @@ ACTIONS: dict[int, Row[wire.Action]] = {
     13: row(wire.OpenForRestore, cluster=cluster_from),
 }
 
-_IN_BOTH_DIRECTIONS: dict[int, Row[wire.Part | wire.PartsArrived]] = {
+_IN_BOTH_DIRECTIONS: dict[int, DecoderRow[wire.Part | wire.PartsArrived]] = {
     30: row(
         wire.Part,
         _part,
@@ -207,7 +207,7 @@ _IN_BOTH_DIRECTIONS: dict[int, Row[wire.Part | wire.PartsArrived]] = {
     ),
 }
 
-REQUESTS: dict[int, Row[wire.Request]] = {
+REQUESTS: dict[int, DecoderRow[wire.Request]] = {
     20: row(wire.Hello),
     21: row(
         wire.Write,
@@ -258,7 +258,7 @@ REQUESTS: dict[int, Row[wire.Request]] = {
     104: row(wire.BackupSaved, token=identifier),
 }
 
-ANSWERS: dict[int, Row[wire.Answer]] = {
+ANSWERS: dict[int, DecoderRow[wire.Answer]] = {
     40: row(wire.HelloAnswer, process=identifier, leader=_leader_hint, is_open=boolean),
     41: row(
         wire.WriteAnswer,

@@ -19,20 +19,20 @@ from raftudp.wire.client_decoders import ACTIONS
 from raftudp.wire.client_messages import Admin, Answer, Request, UnknownRequest
 from raftudp.wire.compat import messages as earlier
 from raftudp.wire.envelope import Kind
-from raftudp.wire.field_checks import Row
+from raftudp.wire.field_checks import DecoderRow
 from raftudp.wire.native_codec import CODEC, GROWN
 
 T = TypeVar("T")
 
-MESSAGES: dict[int, Row[Message]] = server_decoders.MESSAGES
-REQUESTS: dict[int, Row[Request]] = {**client_decoders.REQUESTS, **earlier.REQUESTS}
-ANSWERS: dict[int, Row[Answer]] = {**client_decoders.ANSWERS, **earlier.ANSWERS}
+MESSAGES: dict[int, DecoderRow[Message]] = server_decoders.MESSAGES
+REQUESTS: dict[int, DecoderRow[Request]] = {**client_decoders.REQUESTS, **earlier.REQUESTS}
+ANSWERS: dict[int, DecoderRow[Answer]] = {**client_decoders.ANSWERS, **earlier.ANSWERS}
 _MESSAGE_CODES = {kind: code for code, (kind, _) in MESSAGES.items()}
 _REQUEST_CODES = {kind: code for code, (kind, _) in REQUESTS.items()}
 _ANSWER_CODES = {kind: code for code, (kind, _) in ANSWERS.items()}
 _ACTION_CODES = {kind: code for code, (kind, _) in ACTIONS.items()}
 _CODES: dict[type, int] = {**_MESSAGE_CODES, **_REQUEST_CODES, **_ANSWER_CODES}
-_TABLES: dict[Kind, Mapping[int, Row[Any]]] = {
+_TABLES: dict[Kind, Mapping[int, DecoderRow[Any]]] = {
     Kind.SERVER: MESSAGES,
     Kind.REQUEST: REQUESTS,
     Kind.ANSWER: ANSWERS,
@@ -101,7 +101,7 @@ def code_of(message_class: type) -> int:
     return _CODES[message_class]
 
 
-def _decode(kind: Kind, data: bytes, table: Mapping[int, Row[T]]) -> T:
+def _decode(kind: Kind, data: bytes, table: Mapping[int, DecoderRow[T]]) -> T:
     decoded: T | None = None if CODEC is None else CODEC.decode(kind, data)
     if decoded is not None:
         return decoded

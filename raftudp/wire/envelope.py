@@ -122,7 +122,7 @@ class _Process:
         self.window = new_replay_window()
 
 
-class Prefixes(dict[KeyT, bytes]):
+class PrefixCache(dict[KeyT, bytes]):
     """The prefixes of datagrams that differ only in a `KeyT`. A missing one is built."""
 
     def __init__(self, build: Callable[[KeyT], bytes]) -> None:
@@ -149,9 +149,9 @@ class DatagramEncryptor:
         self._process = process
         self._fork_count = fork_count()
         self._counter = 0
-        self.prefixes: Prefixes[Route] = Prefixes(self._build_prefix)
-        self._of_answers: tuple[ServerId, Cluster | None, Prefixes[bytes]] | None = None
-        self._of_requests: tuple[ServerId, Prefixes[Cluster | None]] | None = None
+        self.prefixes: PrefixCache[Route] = PrefixCache(self._build_prefix)
+        self._of_answers: tuple[ServerId, Cluster | None, PrefixCache[bytes]] | None = None
+        self._of_requests: tuple[ServerId, PrefixCache[Cluster | None]] | None = None
         self.replace_keys(keys)
 
     def replace_keys(self, keys: KeyRing | None) -> None:
@@ -195,7 +195,7 @@ class DatagramEncryptor:
         self._counter += count
         return first
 
-    def prefixes_of_answers(self, sender: ServerId, cluster: Cluster | None) -> Prefixes[bytes]:
+    def prefixes_of_answers(self, sender: ServerId, cluster: Cluster | None) -> PrefixCache[bytes]:
         """Return the prefixes of answers by the client's process, until the keys are replaced."""
         known = self._of_answers
         if known is None or known[0] != sender or known[1] != cluster:
@@ -203,10 +203,10 @@ class DatagramEncryptor:
             def build(process: bytes) -> bytes:
                 return self._build_prefix((Kind.ANSWER, sender, ServerId("", process), cluster))
 
-            known = self._of_answers = (sender, cluster, Prefixes(build))
+            known = self._of_answers = (sender, cluster, PrefixCache(build))
         return known[2]
 
-    def prefixes_of_requests(self, sender: ServerId) -> Prefixes[Cluster | None]:
+    def prefixes_of_requests(self, sender: ServerId) -> PrefixCache[Cluster | None]:
         """Return the prefixes of requests to any server by cluster, until the keys are replaced."""
         known = self._of_requests
         if known is None or known[0] != sender:
@@ -214,7 +214,7 @@ class DatagramEncryptor:
             def build(cluster: Cluster | None) -> bytes:
                 return self._build_prefix((Kind.REQUEST, sender, ANY_SERVER, cluster))
 
-            known = self._of_requests = (sender, Prefixes(build))
+            known = self._of_requests = (sender, PrefixCache(build))
         return known[1]
 
     def overhead(self, sender: ServerId, receiver: ServerId) -> int:

@@ -15,7 +15,7 @@ RecordT = TypeVar("RecordT", bound=tuple[Any, ...])
 
 Check: TypeAlias = Callable[[Any], T]
 """Returns the decoded value if it is valid, and raises `DecodeError` if not."""
-Row: TypeAlias = tuple[type[T], Check[T]]
+DecoderRow: TypeAlias = tuple[type[T], Check[T]]
 """A message class, and the function that decodes its fields."""
 
 
@@ -45,7 +45,7 @@ def complete(kind: type[RecordT], /, **checks: Check[object]) -> Check[RecordT]:
 
 def row(
     kind: type[RecordT], finish: Check[RecordT] | None = None, /, **checks: Check[object]
-) -> Row[RecordT]:
+) -> DecoderRow[RecordT]:
     """A message that is a `record`. `finish` gets it then, for rules about several fields."""
     decode = record(kind, **checks)
     return kind, decode if finish is None else lambda value: finish(decode(value))

@@ -22,7 +22,7 @@ from raftudp.limits import (
     SNAPSHOT_RUNS_MAXIMUM,
 )
 from raftudp.wire.field_checks import (
-    Row,
+    DecoderRow,
     array_of,
     bytes_up_to,
     complete,
@@ -78,7 +78,7 @@ _position = record(MembershipPosition, was_member=boolean)
 _piece_count = in_range(0, SNAPSHOT_PIECES_MAXIMUM)
 _piece_number = in_range(0, SNAPSHOT_PIECES_MAXIMUM - 1)
 
-MESSAGES: dict[int, Row[Message]] = {
+MESSAGES: dict[int, DecoderRow[Message]] = {
     1: row(AppendEntries, _append_entries, entries=entries_from),
     3: row(messages.RequestVote),
     4: row(messages.RequestVoteResponse, vote_granted=boolean),

@@ -15,11 +15,11 @@ from raftudp_shell.command_results import TableLayout
 ROWS_PER_PAGE: Final = 10_000
 _GAP: Final = "  "
 
-Row: TypeAlias = tuple[str, str, str]
+ItemRow: TypeAlias = tuple[str, str, str]
 """The cells of one row. The last one is a number."""
 
 
-def table_texts(head: Row, rows: Iterable[Row], layout: TableLayout) -> Iterator[str]:
+def table_texts(head: ItemRow, rows: Iterable[ItemRow], layout: TableLayout) -> Iterator[str]:
     """The lines of the table, with one text for each page."""
     rows = iter(rows)
     widths = [0, 0, 0]
@@ -52,7 +52,9 @@ def _shared(room: int, one: int, other: int) -> tuple[int, int]:
     return (room - other, other) if other <= half else (half, room - half)
 
 
-def _lines(rows: Iterable[Row], widths: tuple[int, int, int], layout: TableLayout) -> Iterator[str]:
+def _lines(
+    rows: Iterable[ItemRow], widths: tuple[int, int, int], layout: TableLayout
+) -> Iterator[str]:
     first, second, numbers = widths
     for one, other, number in rows:
         if one.isascii() and other.isascii() and len(one) <= first and len(other) <= second:
@@ -63,7 +65,7 @@ def _lines(rows: Iterable[Row], widths: tuple[int, int, int], layout: TableLayou
             yield _GAP.join((_padded(one, first), _padded(other, second), number.rjust(numbers)))
 
 
-def _folded_lines(row: Row, widths: tuple[int, int, int]) -> Iterator[str]:
+def _folded_lines(row: ItemRow, widths: tuple[int, int, int]) -> Iterator[str]:
     """The lines of a row whose cells may be wrapped."""
     columns = _folded(row[0], widths[0]), _folded(row[1], widths[1]), [row[2].rjust(widths[2])]
     for cells in zip_longest(*columns, fillvalue=""):

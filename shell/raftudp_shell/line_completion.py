@@ -11,14 +11,14 @@ from raftudp_shell.key_files.formats import FORMATS
 from raftudp_shell.value_files import paths_beginning
 from raftudp_shell.words import Word, in_double_quotes, quoted, split
 
-Names = Callable[[], Iterable[str]]
+NameLookup = Callable[[], Iterable[str]]
 """The names of the servers, or the IDs of the leases."""
-Keys = Callable[[str], Iterable[str]]
+KeyLookup = Callable[[str], Iterable[str]]
 """Some of the keys that begin with these letters. It returns quickly."""
 
 
 def complete(
-    root: Node, line: str, names: Names, keys: Keys, leases: Names = tuple
+    root: Node, line: str, names: NameLookup, keys: KeyLookup, leases: NameLookup = tuple
 ) -> tuple[int, list[str]]:
     """The position of the last word of `line`, and its possible completions, quoted if
     necessary.
@@ -38,7 +38,13 @@ def last_word(line: str) -> tuple[list[str], Word]:
 
 
 def next_words(
-    root: Node, before: list[str], letters: str, names: Names, keys: Keys, *, leases: Names
+    root: Node,
+    before: list[str],
+    letters: str,
+    names: NameLookup,
+    keys: KeyLookup,
+    *,
+    leases: NameLookup,
 ) -> list[str]:
     """The candidates that begin with `letters` and fit after the previous words."""
     try:

@@ -29,7 +29,7 @@ from raftudp_shell.signals import Ended
 from raftudp_shell.value_files import ENCODING_ADVICE
 from raftudp_shell.words import Words
 
-Line: TypeAlias = str | Words | Undecodable
+InputLine: TypeAlias = str | Words | Undecodable
 """A line, or the words of one."""
 
 
@@ -47,7 +47,7 @@ class Runner:
         self._epoch: int | None = None
         """The latest known recovery epoch."""
 
-    def run(self, line: Line, *, place: str = "") -> bool:
+    def run(self, line: InputLine, *, place: str = "") -> bool:
         """Run a line and print its result. Returns False if the shell ends."""
         self.was_interrupted = False
         parsed = self._parsed(line)
@@ -105,7 +105,7 @@ class Runner:
             )
         self._epoch = epoch if epoch is not None else self._epoch
 
-    def run_all(self, lines: Iterable[Line], place: str) -> None:
+    def run_all(self, lines: Iterable[InputLine], place: str) -> None:
         """Run lines from a file, pipe or option until `exit`. Skip empty lines and `#` lines.
         `place`: the word for a line, which errors name with its number. Empty: they name none.
 
@@ -129,7 +129,7 @@ class Runner:
                 self._output.note(f"interrupted: nothing was run{first}")
                 self.status = max(self.status, ExitStatus.FAILED)
 
-    def _parsed(self, line: Line) -> CommandCall | HelpWanted | FailedCommand | None:
+    def _parsed(self, line: InputLine) -> CommandCall | HelpWanted | FailedCommand | None:
         """What the line means, or why it can't be run."""
         if isinstance(line, Undecodable):
             message = f"the line was not run: {line.cause}; {ENCODING_ADVICE}"

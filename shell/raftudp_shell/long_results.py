@@ -15,7 +15,7 @@ from raftudp.errors import Compacted
 from raftudp.limits import LONG_PAGE_BYTES, LONG_PAGE_ITEMS
 from raftudp.store.keys.items import Item
 from raftudp_shell.command_results import TableLayout
-from raftudp_shell.item_table import ROWS_PER_PAGE, Row, table_texts
+from raftudp_shell.item_table import ROWS_PER_PAGE, ItemRow, table_texts
 from raftudp_shell.reserved_keys import is_hidden
 from raftudp_shell.texts import beginning_of, counted, text_of, visible
 
@@ -103,7 +103,7 @@ def item_texts(
     def details(changed: object, created: object, version: object, lease: str) -> str:
         return f"{changed}  {created:>{created_width}}  {version:>7}  {lease:>16}"
 
-    def rows() -> Iterator[Row]:
+    def rows() -> Iterator[ItemRow]:
         nonlocal count, has_locks
         for item in items:
             key, value, changed = item

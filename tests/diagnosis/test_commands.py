@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftudp.diagnosis import commands
-from raftudp.diagnosis.commands import Places, Servers, Site, Subject
+from raftudp.diagnosis.commands import NamedAddresses, Places, Site, Subject
 from raftudp.diagnosis.environment import places_of, pod_for_commands
 
 MARKER = "configmap:raft/raftudp-marker"
@@ -19,7 +19,7 @@ SETTINGS = {
 }
 
 
-def recover_command(servers: Servers, places: Places) -> str:
+def recover_command(servers: NamedAddresses, places: Places) -> str:
     return commands.recover(Subject(Site(servers, places), survivor="ss-1"))
 
 

@@ -10,7 +10,7 @@ from threading import Event
 import pytest
 
 from raftudp.network import binding
-from raftudp.network.binding import Place, bind
+from raftudp.network.binding import BindAddress, bind
 
 ELSEWHERE = IPv4Address("192.0.2.7")
 ELSEWHERE_IPV6 = IPv6Address("2001:db8::7")
@@ -92,7 +92,7 @@ def test_a_name_is_not_waited_for_for_ever() -> None:
     """If DNS does not answer, the error names the host that could not be resolved."""
     answered = Event()
 
-    def resolve(_host: str, _port: int, _kind: socket.SocketKind) -> list[Place]:
+    def resolve(_host: str, _port: int, _kind: socket.SocketKind) -> list[BindAddress]:
         answered.wait()
         return []
 
@@ -106,7 +106,7 @@ def test_a_name_is_not_waited_for_for_ever() -> None:
 def test_an_unknown_name_is_told() -> None:
     """The error says which name, and what DNS said."""
 
-    def resolve(_host: str, _port: int, _kind: socket.SocketKind) -> list[Place]:
+    def resolve(_host: str, _port: int, _kind: socket.SocketKind) -> list[BindAddress]:
         raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
 
     with pytest.raises(OSError, match=r"the name nowhere can't be resolved: Name or service"):

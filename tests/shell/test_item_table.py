@@ -7,10 +7,10 @@ from textwrap import dedent
 import pytest
 
 from raftudp_shell.command_results import TableLayout
-from raftudp_shell.item_table import Row, table_texts
+from raftudp_shell.item_table import ItemRow, table_texts
 
 
-def shown(width: int, *rows: Row) -> str:
+def shown(width: int, *rows: ItemRow) -> str:
     """The table on a terminal of this width."""
     return "".join(table_texts(("KEY", "VALUE", "REVISION"), rows, TableLayout(width)))
 
@@ -41,7 +41,7 @@ def test_columns_are_as_wide_as_they_need() -> None:
         ),
     ],
 )
-def test_what_does_not_fit_is_folded(row: Row, lines: list[str]) -> None:
+def test_what_does_not_fit_is_folded(row: ItemRow, lines: list[str]) -> None:
     """The narrower column keeps its width, and no text is lost."""
     assert shown(31, row).splitlines()[1:] == lines
 

@@ -12,12 +12,12 @@ from hypothesis import strategies as st
 
 from raftudp.errors import DecodeError
 from raftudp.simulation.checks.history import (
-    Argument,
+    CallArgument,
+    CallResult,
     CompareArgument,
     KnownEffect,
     OperationKind,
     Recorded,
-    Result,
     describe,
     save,
 )
@@ -387,8 +387,8 @@ def any_operation(draw: st.DrawFn) -> Recorded:
     values = st.sampled_from([A, B, C])
     operation = draw(st.sampled_from(OperationKind))
     invoked = draw(st.integers(0, 9))
-    argument: Argument = None
-    result: Result = True
+    argument: CallArgument = None
+    result: CallResult = True
     if operation is READ:
         result = draw(st.none() | values)
     elif operation is WRITE:
@@ -466,7 +466,7 @@ class Register:
         history = []
         value: bytes | None = None
         for _, number, process, kind, invoked, returned, is_unknown, happens in sorted(points):
-            argument: Argument = None
+            argument: CallArgument = None
             new = b"v%d" % number if self._values is None else random.choice(self._values)
             if kind is WRITE:
                 argument = new
@@ -480,7 +480,7 @@ class Register:
             history.append(asked)
         return history
 
-    def _apply(self, asked: Recorded, value: bytes | None) -> tuple[Result, bytes | None]:
+    def _apply(self, asked: Recorded, value: bytes | None) -> tuple[CallResult, bytes | None]:
         _, left = met(asked, value)
         if asked.operation is READ:
             return value, left

@@ -86,7 +86,7 @@ from raftudp.store.keys.visibility import USER_KEYS
 from raftudp.wire import client_messages as wire
 
 Outcomes: TypeAlias = Sequence[Value | ClientError]
-Receiver: TypeAlias = Callable[[Value | ClientError], None]
+ResultReceiver: TypeAlias = Callable[[Value | ClientError], None]
 T = TypeVar("T")
 
 
@@ -110,7 +110,7 @@ class Keyspace:
         long_comparisons: AbstractAsyncContextManager[None] | None = None,
         results_of: Callable[[Sequence[Operation], float], Awaitable[Outcomes]] | None = None,
         *,
-        begin: Callable[[Operation, float, Receiver], Callable[[], None]] | None = None,
+        begin: Callable[[Operation, float, ResultReceiver], Callable[[], None]] | None = None,
     ) -> None:
         """`result_of` runs an operation of a session. `timeout_s` is for calls without their own.
         `cluster` returns the one that answered last. `long_comparisons` limits how many long
@@ -504,7 +504,7 @@ class Keyspace:
 
     call = calls.run
 
-    def begin(self, operation: Operation, receive: Receiver) -> Callable[[], None]:
+    def begin(self, operation: Operation, receive: ResultReceiver) -> Callable[[], None]:
         """Start an operation without a task. Returns a function that cancels it.
 
         `receive` gets the outcome while the session runs. So it must not fail, or use the client.

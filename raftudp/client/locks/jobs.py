@@ -43,8 +43,8 @@ class Pause(NamedTuple):
     """It may end so much earlier, together with another such pause. So jobs share requests."""
 
 
-Step: TypeAlias = AskCluster | Renew | Pause
-JobSteps: TypeAlias = Generator[Step, Any, None]
+JobStep: TypeAlias = AskCluster | Renew | Pause
+JobSteps: TypeAlias = Generator[JobStep, Any, None]
 
 
 class Job(ABC):

@@ -13,7 +13,7 @@ from functools import partial
 from math import inf
 from typing import Final, TypeAlias
 
-from raftudp.client.locks.jobs import AskCluster, Job, JobSteps, Pause, Renew, Step
+from raftudp.client.locks.jobs import AskCluster, Job, JobStep, JobSteps, Pause, Renew
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.requests import Operation, Question
 from raftudp.client.results import Value
@@ -27,9 +27,9 @@ CHECK_S: Final = 1.0
 SEARCH_INTERVAL_US: Final = 25_000
 """The least time between two searches of all pauses."""
 
-Receiver: TypeAlias = Callable[[Value | ClientError], None]
+JobReceiver: TypeAlias = Callable[[Value | ClientError], None]
 Cancel: TypeAlias = Callable[[], None]
-Submit: TypeAlias = Callable[[Operation, float, Receiver], Cancel]
+Submit: TypeAlias = Callable[[Operation, float, JobReceiver], Cancel]
 """Starts a request. The receiver gets an outcome also if the request is cancelled."""
 
 
@@ -62,7 +62,7 @@ class Keeper(ABC):
         self._submit = submit
         self._posted: deque[Callable[[], None]] = deque()
         self._jobs: dict[Job, JobSteps] = {}
-        self._current: dict[Job, Step] = {}
+        self._current: dict[Job, JobStep] = {}
         """What each job waits for."""
         self._cancels: dict[Job, Cancel] = {}
         self._exact, self._with_slack = _Pauses(), _Pauses()
@@ -112,7 +112,7 @@ class Keeper(ABC):
         self.own_locks.add(job, partial(self._client_closed, job))
         self._advance(job, None)
 
-    def _resume(self, job: Job, step: Step, result: object) -> None:
+    def _resume(self, job: Job, step: JobStep, result: object) -> None:
         """A step has ended. The job may have stopped waiting for it."""
         if self._current.get(job) is step:
             del self._current[job]
@@ -163,7 +163,7 @@ class Keeper(ABC):
     def _pauses_for(self, pause: Pause) -> _Pauses:
         return self._with_slack if pause.slack_us else self._exact
 
-    def _ask(self, operation: Operation, timeout_s: float, receive: Receiver) -> Cancel:
+    def _ask(self, operation: Operation, timeout_s: float, receive: JobReceiver) -> Cancel:
         try:
             return self._submit(operation, timeout_s, receive)
         except ClientError as error:  # the request is not valid, or the client is closed

@@ -15,7 +15,7 @@ RETRY_US_MAXIMUM: Final = 1_000_000
 UNUSED_TIMES_MAXIMUM: Final = 1_024
 """Deadlines of ended operations that may stay in the heap, besides one for each other deadline."""
 
-Action: TypeAlias = Callable[[int], None]
+TimerAction: TypeAlias = Callable[[int], None]
 """Called with the current time in microseconds."""
 
 
@@ -148,8 +148,8 @@ class Timer:
 
     __slots__ = ("action",)
 
-    def __init__(self, action: Action) -> None:
-        self.action: Action | None = action
+    def __init__(self, action: TimerAction) -> None:
+        self.action: TimerAction | None = action
 
     def cancel(self) -> None:
         """Do not run the action."""
@@ -165,7 +165,7 @@ class Timers:
         self._heap: list[tuple[int, int, Timer]] = []
         self._numbers = count()
 
-    def schedule(self, when_us: int, action: Action) -> Timer:
+    def schedule(self, when_us: int, action: TimerAction) -> Timer:
         """Run `action` at `when_us`."""
         timer = Timer(action)
         heapq.heappush(self._heap, (when_us, next(self._numbers), timer))

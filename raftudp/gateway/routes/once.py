@@ -11,7 +11,7 @@ from starlette.responses import Response
 from raftudp.errors import ClientError
 from raftudp.gateway.caller import Caller
 from raftudp.gateway.idempotency import new_attempt, raise_for_all_attempts
-from raftudp.gateway.routing import Handler, RunsOnce, shared_of
+from raftudp.gateway.routing import RouteHandler, RunsOnce, shared_of
 from raftudp.limits import HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM
 from raftudp.serving.requests import read_body
 from raftudp.serving.responses import UNKNOWN, HttpError
@@ -21,7 +21,9 @@ _DECIDED: Final = (404, 409, 412, 422)
 """The data has caused these refusals. A late attempt must not succeed after one of them."""
 
 
-def once(handler: Handler, body_bytes_maximum: int, refresh: Refresh | None = None) -> Handler:
+def once(
+    handler: RouteHandler, body_bytes_maximum: int, refresh: Refresh | None = None
+) -> RouteHandler:
     """Let a handler run at most once for each `Idempotency-Key`. `refresh` gets an earlier answer
     with the status 200 before it is repeated, if that may no longer be true.
     """

@@ -56,8 +56,8 @@ class CompareArgument(NamedTuple):
     new: bytes | None
 
 
-Argument: TypeAlias = bytes | CompareArgument | None
-Result: TypeAlias = bytes | bool | None
+CallArgument: TypeAlias = bytes | CompareArgument | None
+CallResult: TypeAlias = bytes | bool | None
 
 
 class Recorded(NamedTuple):
@@ -66,9 +66,9 @@ class Recorded(NamedTuple):
     process: int
     operation: OperationKind
     key: bytes
-    argument: Argument
+    argument: CallArgument
     """The value of a write, the CompareArgument of a compare, otherwise None."""
-    result: Result
+    result: CallResult
     """The value that a read found (None: absent).
 
     True for a write. Whether a delete found the key (None: not told). Whether a compare found the
@@ -103,7 +103,7 @@ class History:
         self._stamp = -1
 
     def invoke(
-        self, process: int, operation: OperationKind, key: bytes, argument: Argument, now: int
+        self, process: int, operation: OperationKind, key: bytes, argument: CallArgument, now: int
     ) -> int:
         """Record the start of an operation. Returns the number with which to complete it.
 
@@ -115,7 +115,9 @@ class History:
         )
         return len(self._recorded) - 1
 
-    def complete(self, number: int, result: Result, now: int, revision: int | None = None) -> None:
+    def complete(
+        self, number: int, result: CallResult, now: int, revision: int | None = None
+    ) -> None:
         """The operation was executed, with this result (see `Recorded.result`)."""
         self._end(number, result, now, KnownEffect.DONE, revision)
 
@@ -128,7 +130,7 @@ class History:
         return list(self._recorded)
 
     def _end(
-        self, number: int, result: Result, now: int, outcome: KnownEffect, revision: int | None
+        self, number: int, result: CallResult, now: int, outcome: KnownEffect, revision: int | None
     ) -> None:
         process, operation, key, argument, _, invoked, returned, _, _ = self._recorded[number]
         assert returned is None, "an operation ends once"
@@ -408,7 +410,7 @@ def _to_bytes(value: object, field: str) -> bytes:
     raise DecodeError(f'{field} must be text or {{"base64": ...}}')
 
 
-def _to_argument(value: object, operation: OperationKind) -> Argument:
+def _to_argument(value: object, operation: OperationKind) -> CallArgument:
     match operation:
         case OperationKind.READ | OperationKind.DELETE:
             if value is not None:
@@ -428,7 +430,7 @@ def _to_argument(value: object, operation: OperationKind) -> Argument:
             assert_never(operation)
 
 
-def _to_result(value: object, operation: OperationKind, outcome: KnownEffect) -> Result:
+def _to_result(value: object, operation: OperationKind, outcome: KnownEffect) -> CallResult:
     if outcome is KnownEffect.UNKNOWN:
         if value is not None:
             raise DecodeError("result must be null if returned is null")

@@ -9,11 +9,11 @@ from raftudp.consensus.trace import TraceEvent
 from raftudp.runtime.log.log_messages import message_of
 from raftudp.runtime.log.telemetry import LEVELS, snake_case
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.trace_lines import Event, Incident
+from raftudp.simulation.trace_lines import Incident, TracedEvent
 from raftudp.timeline import events as timeline
 
 
-def timeline_events(events: Iterable[Event]) -> list[timeline.Event]:
+def timeline_events(events: Iterable[TracedEvent]) -> list[timeline.Event]:
     """What the servers did. Messages are left out: `traffic` has them."""
     found = []
     for at_us, server, what in events:

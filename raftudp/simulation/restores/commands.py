@@ -283,7 +283,7 @@ class RestoreCommand(SimulatedCommand):
                 else:
                     step = steps.send(result)
 
-    async def _do(self, step: restore_steps.Step) -> SimulatedBackup | Outcome | None:
+    async def _do(self, step: restore_steps.RestoreStep) -> SimulatedBackup | Outcome | None:
         match step:
             case restore_steps.FetchPresent():
                 with suppress(RestoreInProgress):

@@ -17,7 +17,15 @@ from raftudp.store.keys.changes import Place
 from raftudp.store.keys.commands import Failure, GetRange, Page
 from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import ArrivedParts, PartsArrived
-from raftudp.wire.field_checks import Row, array_of, bytes_up_to, in_range, or_none, record, row
+from raftudp.wire.field_checks import (
+    DecoderRow,
+    array_of,
+    bytes_up_to,
+    in_range,
+    or_none,
+    record,
+    row,
+)
 
 FULL_SEQUENCE: Final = int.from_bytes(b"is full ")
 """As the last sequence number of a refusal with TOO_LARGE, it means STORE_FULL. Clients up to
@@ -239,7 +247,7 @@ def _item(value: object) -> Item:
 
 _place = record(Place, key=or_none(key))
 
-REQUESTS: dict[int, Row[Any]] = {
+REQUESTS: dict[int, DecoderRow[Any]] = {
     31: (PartsReceived, _parts_received),
     23: row(
         List,
@@ -269,7 +277,7 @@ REQUESTS: dict[int, Row[Any]] = {
     ),
     77: row(ContinueWatch, prefix=key, place=_place, wait_ms=in_range(0, WATCH_WAIT_MS_MAXIMUM)),
 }
-ANSWERS: dict[int, Row[Any]] = {
+ANSWERS: dict[int, DecoderRow[Any]] = {
     31: (PartsReceived, _parts_received),
     44: row(ListAnswer, items=array_of(_item, LIST_ITEMS_MAXIMUM), more=boolean),
     62: row(

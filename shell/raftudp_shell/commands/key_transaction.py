@@ -26,7 +26,7 @@ WORDS: Final = {"is": 2, "absent": 1, "write": 2, "delete": 1}
 _FORMS: Final = '"is KEY VALUE", "absent KEY", "write KEY VALUE" or "delete KEY"'
 
 
-class Parts(NamedTuple):
+class TransactionParts(NamedTuple):
     """The arguments of `transact`."""
 
     expect: dict[bytes, bytes | None]
@@ -66,9 +66,9 @@ def _fields(revision: int | None, outcome: str) -> JsonObject:
     return submit_fields("transaction", None, None, revision, outcome)
 
 
-def parse(texts: Iterable[str]) -> Parts:
+def parse(texts: Iterable[str]) -> TransactionParts:
     """Read the parts, in any order. Raises `WrongUsage`."""
-    parts = Parts({}, {}, [])
+    parts = TransactionParts({}, {}, [])
     for text in texts:
         words, problem = split(text)
         word, *values = [each.text for each in words] or [""]

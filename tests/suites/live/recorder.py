@@ -15,11 +15,11 @@ from dataclasses import dataclass
 
 from raftudp import Client, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.simulation.checks.history import (
+    CallResult,
     CompareArgument,
     History,
     OperationKind,
     Recorded,
-    Result,
 )
 
 FIRST_OPERATIONS = 20
@@ -124,7 +124,7 @@ class Recorder:
 
     def _ask(
         self, key: str, argument: bytes | CompareArgument | None, kind: OperationKind
-    ) -> tuple[Result, int]:
+    ) -> tuple[CallResult, int]:
         if isinstance(argument, CompareArgument):
             swapped = self._client.compare_and_set(key, *argument)
             return swapped.swapped, swapped.revision
@@ -136,7 +136,9 @@ class Recorder:
         item = self._client.get(key)
         return (None, 0) if item is None else (item.value, item.revision)
 
-    def _remember(self, key: str, argument: bytes | CompareArgument | None, result: Result) -> None:
+    def _remember(
+        self, key: str, argument: bytes | CompareArgument | None, result: CallResult
+    ) -> None:
         """Save the last known value of the key, which a compare expects."""
         if isinstance(argument, CompareArgument):
             if result:
