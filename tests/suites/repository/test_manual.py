@@ -22,6 +22,8 @@ ROOT = Path(__file__).resolve().parents[3]
 REPLICAS = (ROOT / "raftudp/docs/replicas.md").read_text()
 MONITORING = (ROOT / "raftudp/docs/monitoring.md").read_text()
 SHELL = (ROOT / "raftudp/docs/shell.md").read_text()
+PAGES = [*ROOT.glob("raftudp/docs/*.md"), *ROOT.glob("deploy/*.md")]
+MANUAL = "\n".join(page.read_text() for page in PAGES)
 FOR_DEBUGGING = {Action.UPDATE_TERM, Action.TRUNCATE}
 """Events that only developers of the core need."""
 
@@ -84,11 +86,23 @@ def test_each_log_event_is_described() -> None:
     assert not missing
 
 
+def test_each_log_event_of_the_other_programs_is_described() -> None:
+    """Gateways and the helpers on Kubernetes call their logger directly."""
+    call = re.compile(r'log(?:ger)?\.(?:info|warning|error)\(\s*"(\w+)"')
+    found = {
+        name for path in ROOT.glob("raftudp/**/*.py") for name in call.findall(path.read_text())
+    }
+    assert "replicas_too_old" in found
+    assert not found - set(re.findall(r"\w+", MANUAL))
+
+
 def test_each_command_of_the_shell_is_described() -> None:
-    """With its words and options."""
-    commands = {" ".join(command.words) for command in command_tree(with_start=True).commands()}
-    missing = sorted(command for command in commands if f"`{command}" not in SHELL)
-    assert not missing
+    """The shell's page has its words. That page or another one has each of its options."""
+    commands = command_tree(with_start=True).commands()
+    names = {" ".join(command.words) for command in commands}
+    assert not [name for name in names if not re.search(rf"`{name}[ `]", SHELL)]
+    options = {option.name for command in commands for option in command.options}
+    assert not options - set(re.findall(r"--[\w-]+", MANUAL))
 
 
 def test_each_folder_has_a_page_for_developers() -> None:

@@ -100,6 +100,8 @@ def test_unit_tests_neither_sleep_nor_read_the_clock() -> None:
 
 
 def lacks_a_reason(line: str) -> bool:
+    if re.search(r"# *((ruff|flake8): *(noqa|disable)|mypy:)", line):
+        return True  # exceptions for whole files belong into pyproject.toml
     if "# noqa" in line and not re.search(r"# noqa: [A-Z]+\d+(, ?[A-Z]+\d+)* +(- |# |\()\w", line):
         return True
     reason = r"# type: ignore\[[a-z-]+(, ?[a-z-]+)*\]  # \w"
@@ -124,13 +126,15 @@ def test_patterns_have_no_possessive_quantifiers() -> None:
     """Python before 3.11.5, as in Debian 12, handles `*+`, `++` and `?+` incorrectly."""
     assert not [
         place
-        for place, call in nodes(SOURCES)
-        if isinstance(call, ast.Call) and isinstance(call.func, ast.Attribute)
-        if isinstance(call.func.value, ast.Name) and call.func.value.id == "re"
-        for part in ast.walk(call)
-        if isinstance(part, ast.Constant) and isinstance(part.value, str)
-        if re.search(r"[*+?}][+]", part.value)
+        for place, node in nodes(path for path in SOURCES if "import re\n" in path.read_text())
+        if isinstance(node, ast.Constant) and isinstance(node.value, str | bytes)
+        if re.search(r"[*+?}][+]", str(node.value))
     ]
+
+
+def test_feature_levels_have_names() -> None:
+    """A plain number would get past the contract on the imports of old levels."""
+    assert not [path for path in SOURCES if re.search(r"level [<>=!]=? [1-9]\b", path.read_text())]
 
 
 def test_the_top_level_holds_what_was_asked_for() -> None:
