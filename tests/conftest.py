@@ -9,10 +9,13 @@ from __future__ import annotations
 
 import signal
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 import structlog
 from hypothesis import HealthCheck, settings
+
+from tests.sleep_check import recorded_sleeps
 
 # A shell lets its background jobs ignore Ctrl-C, and all their processes inherit that. Tests that
 # press Ctrl-C in a process of their own would wait for ever. `nohup` does the same with SIGHUP.
@@ -47,3 +50,13 @@ def _default_logging() -> Iterator[None]:
     """A command that a test runs in this process does not change the logging of later tests."""
     yield
     structlog.reset_defaults()
+
+
+@pytest.fixture(autouse=True)
+def _unit_tests_do_not_sleep(request: pytest.FixtureRequest) -> Iterator[None]:
+    if request.path.is_relative_to(Path(__file__).with_name("suites")):
+        yield
+        return
+    with recorded_sleeps() as sleeps:
+        yield
+    assert not sleeps, "give this test a clock, or move it to tests/suites/real_time"

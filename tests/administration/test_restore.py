@@ -59,7 +59,7 @@ from raftudp.store.slices import LeasesSlice, MachineSlice, PartsSlice, Revision
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import BackupBlock, Figure
 from tests.administration.fake_servers import Server
-from tests.administration.test_backup import CLUSTER, ITEMS, Source, backed_up, stream
+from tests.administration.test_backup import CLUSTER, ITEMS, Clock, Source, backed_up, stream
 
 HERE = Cluster(b"h" * 16, 1, b"e" * 16)
 CREATED = MarkerContent(
@@ -237,7 +237,9 @@ def run_restore(
     **others: object,
 ) -> Restored:
     """By default, the administrator refuses to replace data."""
-    cluster = [("ss-0", "host:1")], FileMarker(place / "marker"), target, CommandSettings(0.1, tell)
+    clock = Clock()
+    settings = CommandSettings(0.1, tell, clock=clock, sleep=clock.sleep)
+    cluster = [("ss-0", "host:1")], FileMarker(place / "marker"), target, settings
     replacement = Replacement(confirm or Asked(agrees=False), save_to or place / "saved")
     with patch.multiple(
         "raftudp.administration.restore",

@@ -5,8 +5,6 @@ from __future__ import annotations
 import subprocess
 import sys
 
-import pytest
-
 import raftudp
 
 PROGRAM = """
@@ -35,10 +33,8 @@ def test_each_export_is_found() -> None:
     assert raftudp.Lock.__module__.startswith("raftudp.client")
 
 
-def test_the_released_steps_of_administration_are_ordinary_methods(silent_server: str) -> None:
+def test_the_released_steps_of_administration_are_ordinary_methods() -> None:
     """Type checkers, subclasses and mocks would not see methods that are found at run time."""
     steps = {"create_cluster", "found_cluster", "recover_epoch", "open_cluster", "fetch_backup"}
     steps |= {"restore_machine", "raise_token", "list_page", "create_all"}
     assert steps <= {*dir(raftudp.Client)}
-    with raftudp.Client(silent_server) as client, pytest.raises(raftudp.NoAnswer):
-        client.list_page(None, 1, timeout=0.01)

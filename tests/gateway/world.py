@@ -33,6 +33,8 @@ from tests.gateway.memory_store import MemoryClient, MemoryStore
 
 ADMINISTRATOR_TOKEN = "a" * 16
 STEPS_MAXIMUM = 60_000
+STEPS_WITH_TIME = range(100, 2_100)
+"""These steps of a wait move the clock. The limit keeps a slow socket from causing a timeout."""
 NARROW_BYTES = 65_536
 
 
@@ -61,7 +63,7 @@ class World:
         for step in range(STEPS_MAXIMUM):
             if condition():
                 return
-            self.run(asyncio.sleep(0 if step < 100 else 0.001))
+            self.pause(0.001 if step in STEPS_WITH_TIME else 0)
         raise AssertionError("the condition was never met")
 
     def skip(self, seconds: float) -> None:

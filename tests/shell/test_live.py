@@ -1,12 +1,7 @@
-"""`status --live` at a terminal."""
+"""`status --live` without a suitable terminal, and its colours."""
 
 from __future__ import annotations
 
-import signal
-import sys
-from pathlib import Path
-
-import pexpect
 import pytest
 
 from raftudp_shell.arguments import WrongUsage
@@ -15,59 +10,6 @@ from raftudp_shell.commands.live import show_live
 from raftudp_shell.live_view import BOLD, RED, Line
 from raftudp_shell.screen import Screen, whole_screen
 from tests.shell.fakes import Captured, FakeCluster, context_for, run
-from tests.suites.integration.up_process import DEADLINE_S, environment
-
-PROGRAM = """
-import sys, termios
-from raftudp.errors import ClientError
-from raftudp_shell.commands import live
-from raftudp_shell.shell_session import run_shell
-from raftudp_shell.signals import Ended, ending_by_signals
-from tests.shell.fakes import FakeCluster
-
-class Cluster(FakeCluster):
-    def status(self):
-        self.revision += 1
-        if self.revision > 6 and sys.argv[1] == "fails":
-            raise ClientError("the client was closed")
-        return super().status()
-
-live.INTERVAL_S = 0.2
-before = termios.tcgetattr(0)
-with ending_by_signals():
-    status = run_shell(Cluster(), named={}, commands=["status --live"], as_json=False)
-print("restored" if termios.tcgetattr(0) == before else "changed", "status", int(status))
-"""
-BEGIN, END = "\x1b[?1049h\x1b[?25l", "\x1b[?25h\x1b[?1049l"
-
-
-@pytest.mark.parametrize(
-    ("end", "status"), [("q", 0), ("\x03", 0), ("\x04", 0), ("fails", 1), ("signal", 1)]
-)
-def test_the_terminal_is_restored(tmp_path: Path, end: str, status: int) -> None:
-    """After a key, Ctrl-C, Ctrl-D, an error and SIGTERM. Until then it is redrawn in place."""
-    terminal = pexpect.spawn(
-        sys.executable,
-        ["-c", PROGRAM, end],
-        env=environment(tmp_path),
-        dimensions=(24, 80),
-        encoding="utf-8",
-        timeout=DEADLINE_S,
-    )
-    terminal.expect_exact(BEGIN)
-    terminal.expect_exact("\x1b[H")
-    terminal.expect_exact("ss-1  follower")
-    terminal.expect_exact("\x1b[H")
-    if end == "signal":
-        terminal.kill(signal.SIGTERM)
-    elif end != "fails":
-        terminal.send(end)
-    terminal.expect_exact(END)
-    if end == "fails":
-        terminal.expect_exact("the client was closed")
-    terminal.expect_exact(f"restored status {status}")
-    terminal.expect(pexpect.EOF)
-    terminal.close()
 
 
 @pytest.mark.parametrize("as_json", [True, False])

@@ -233,8 +233,11 @@ def test_leader_fails_without_a_leader(capsys: Captured) -> None:
     assert "no server answered. Start the servers, or check" in capsys.readouterr().err
 
 
-def test_leader_transfer_waits_for_the_new_leader(capsys: Captured) -> None:
+def test_leader_transfer_waits_for_the_new_leader(
+    capsys: Captured, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """It is done when the servers report the new leader."""
+    monkeypatch.setattr(leader, "POLL_INTERVAL_S", 0)
     assert run(FakeCluster(), "lea tr ss-2", "leader") is ExitStatus.DONE
     assert capsys.readouterr().out == (
         "ss-2 is the leader, in term 2\nss-2 is the leader, at 127.0.0.1:6002, in term 2\n"

@@ -14,10 +14,10 @@ from typing import Any
 import pytest
 
 from raftudp import AsyncClient, Client, ClientError, InvalidRequest, LockHeld
-from tests.client.test_keeper import interrupt_at
 from tests.suites.integration import test_lease_calls
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
 from tests.suites.integration.test_lease_calls import LONG_S
+from tests.suites.real_time.client.test_keeper import interrupt_at
 
 cluster = test_lease_calls.cluster
 client = test_lease_calls.client

@@ -18,7 +18,6 @@ TESTS = sorted(ROOT.glob("tests/**/*.py"))
 pytestmark = pytest.mark.thorough
 
 FUNCTION_LINES_MAXIMUM = 70
-WITH_PROCESSES = {"integration", "live", "kubernetes", "programs", "performance", "calls"}
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 TOP_LEVEL = {
     "raftudp",
@@ -85,18 +84,15 @@ def test_tests_say_what_must_hold() -> None:
     ]
 
 
-def test_unit_tests_neither_sleep_nor_read_the_clock() -> None:
-    """Only tests of real processes and benchmarks may use the clock.
-
-    Elsewhere the time is an argument.
-    """
-    assert not [
-        place
-        for place, node in nodes(path for path in TESTS if not WITH_PROCESSES & set(path.parts))
-        if isinstance(node, ast.Import | ast.ImportFrom)
-        for alias in node.names
-        if (alias.name if isinstance(node, ast.Import) else node.module) == "time"
+def test_unit_tests_do_not_import_time() -> None:
+    """`tests/sleep_check.py` would not see a function that was imported before it began."""
+    units = [
+        path
+        for path in ROOT.glob("tests/*/**/*.py")
+        if not path.is_relative_to(ROOT / "tests/suites")
     ]
+    imports = re.compile(r"^ *(import time\b|from (time|select|asyncio) import)", re.MULTILINE)
+    assert not [path for path in units if imports.search(path.read_text())]
 
 
 def lacks_a_reason(line: str) -> bool:
@@ -128,7 +124,7 @@ def test_patterns_have_no_possessive_quantifiers() -> None:
         place
         for place, node in nodes(path for path in SOURCES if "import re\n" in path.read_text())
         if isinstance(node, ast.Constant) and isinstance(node.value, str | bytes)
-        if re.search(r"[*+?}][+]", str(node.value))
+        if re.search(r"[*+?}][+]", re.sub(r"\[[^]]+]", "x", str(node.value)))
     ]
 
 

@@ -21,11 +21,11 @@ from raftudp.client.locks import held_lock
 from raftudp.client.locks.presence import Presence
 from raftudp.client.locks.thread_keeper import LostEvent
 from raftudp.store.commands import RenewTtl
-from tests.client.test_hanging_calls import thread_paused
-from tests.client.test_kept_leases import TTL_S, Holder, with_holder
 from tests.gateway.memory_store import Pause
 from tests.suites.integration.replicas import wait_until
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
+from tests.suites.real_time.client.test_hanging_calls import thread_paused
+from tests.suites.real_time.client.test_kept_leases import TTL_S, Holder, with_holder
 
 pytestmark = pytest.mark.timeout(120)
 BLOCKING = """
