@@ -17,11 +17,11 @@ KEY_DETAILS: Final = ("EC PARAMETERS", "DH PARAMETERS", "PUBLIC KEY", "CERTIFICA
 """Tools write these beside a key. They neither admit nor exclude anybody."""
 REVOCATION_LIST: Final = "X509 CRL"
 
-_BLOCK: Final = re.compile(rb"-----BEGIN ([A-Z0-9 ]{1,40})-----([^-]*+)-----END \1-----")
+_BLOCK: Final = re.compile(rb"-----BEGIN ([A-Z0-9 ]{1,40})-----([^-]*)-----END \1-----")
 _COMMENT: Final = re.compile(rb"\n#[^\n\0-\x08]*")
 _BINARY: Final = re.compile(rb"[\0-\x08]")
 _REST_OF_BLOCK: Final = re.compile(
-    rb"-----[BE]|--\s?(BEGIN|END) |^[ \t]*+(?![0-9a-fA-F]++\b)[A-Za-z0-9+/]{64}", re.MULTILINE
+    rb"-----[BE]|--\s?(BEGIN|END) |^[ \t]*(?![0-9a-fA-F]+\b)[A-Za-z0-9+/]{64}", re.MULTILINE
 )
 """A part of a first or last line, or a line of Base64 that is no hexadecimal fingerprint."""
 

@@ -414,10 +414,15 @@ def _full_store(evidence: Evidence, leader: str) -> Finding | None:
         evidence.figure(figure).get(leader, 0)
         for figure in ("data_memory_bytes", "data_bytes_maximum", "data_full")
     )
-    # One very large write can be refused although most of the store is free.
-    if not maximum or used * 100 < maximum * (50 if has_refused else 99):
+    if not is_full(used, maximum, has_refused=bool(has_refused)):
         return None
     return advice.STORE_FULL.found(used=size_text(used), maximum=size_text(maximum))
+
+
+def is_full(used: int, maximum: int, *, has_refused: bool) -> bool:
+    """Whether a leader with these figures has a full store."""
+    # One very large write can be refused although most of the store is free.
+    return maximum > 0 and used * 100 >= maximum * (50 if has_refused else 99)
 
 
 def differing_machines(evidence: Evidence) -> Finding | None:

@@ -25,11 +25,11 @@ from raftudp.etcd.calls.unary_call import UnaryCall, UnaryCallInTask, only_reque
 from raftudp.etcd.context.etcd_caller import CallOrigin, EtcdCaller
 from raftudp.etcd.context.shared_state import SharedState
 from raftudp.etcd.etcd_metrics import EtcdMetrics
+from raftudp.etcd.etcd_probes import CHECK_PATHS, probe_routes
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.protocol import failures
 from raftudp.etcd.protocol.failures import Code, EtcdError, etcd_error
 from raftudp.etcd.protocol.streams import MessageStream
-from raftudp.etcd.services.cluster_service import CLUSTER_VERSION, VERSION
 from raftudp.etcd.transport.grpc_call import GrpcCall
 from raftudp.etcd.transport.http2_request import Http2Request
 from raftudp.etcd.transport.json_call import JsonCall, error_response
@@ -39,11 +39,9 @@ from raftudp.serving.gateway import Gateway
 from raftudp.serving.probes import Gauges
 from raftudp.serving.proxies import public_url
 from raftudp.serving.requests import address_of, header
-from raftudp.serving.responses import HttpError, json_response
-from raftudp.serving.routes import open_route
+from raftudp.serving.responses import HttpError
 from raftudp.serving.turns import CALL_WORK
 
-HEALTH_TIMEOUT_S: Final = 2.0
 INTERVAL_S: Final = 1.0
 
 
@@ -59,8 +57,7 @@ class EtcdApi(Application):
         self._streams = StreamLimits()
         self._metrics = EtcdMetrics(gateway)
         routes = [Route(path, _JsonEndpoint(self), methods=["POST"]) for path in BY_JSON_PATH]
-        routes.append(open_route("/version", GET=self._version))
-        routes.append(open_route("/health", GET=self._health_of_cluster))
+        routes += probe_routes(gateway)
         shared = self.shared
         gauges = Gauges(
             lambda: shared.watch_quota.used,
@@ -71,8 +68,9 @@ class EtcdApi(Application):
         super().__init__(gateway, routes, gauges)
 
     def is_urgent(self, scope: Scope) -> bool:
-        """Renewals are urgent too."""
-        return scope["path"].endswith("/lease/keepalive") or super().is_urgent(scope)
+        """Renewals and etcd's checks are urgent too."""
+        path = scope["path"]
+        return path.endswith("/lease/keepalive") or path in CHECK_PATHS or super().is_urgent(scope)
 
     def begin_grpc(self, call: GrpcCall) -> None:
         """Start to answer a call. Raises EtcdError."""
@@ -197,17 +195,6 @@ class EtcdApi(Application):
         failure = self._failure(error, request.scope["state"], address_of(request))
         request.scope["state"]["counted_status"] = failure.counted_status
         return error_response(failure)
-
-    async def _version(self, _request: Request) -> Response:
-        return json_response({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION})
-
-    async def _health_of_cluster(self, request: Request) -> Response:
-        stale = request.query_params.get("serializable") == "true"
-        try:
-            await self._space.revision(stale=stale, timeout=HEALTH_TIMEOUT_S)
-        except ClientError:
-            return json_response({"health": "false", "reason": "RAFT NO LEADER"}, 503)
-        return json_response({"health": "true", "reason": ""})
 
     async def _wait_for_cluster(self) -> None:
         """Log why the cluster does not answer, until it does."""

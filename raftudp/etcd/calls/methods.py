@@ -154,6 +154,7 @@ _ADVICE: Final = (
     ("snapshot", "use `raftudp backup`"),
     ("leader", "use `raftudp leader transfer`"),
     ("downgrade", "see the page on upgrades in raftudp's manual"),
+    ("rangestream", "use Range, or `etcdctl get` without --stream. Kubernetes does so by itself"),
     ("/v2", "only etcd's v3 API is served. Set the client to version 3"),
 )
 """By a word in the path, which is the same in gRPC and JSON."""

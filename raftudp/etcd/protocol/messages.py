@@ -88,7 +88,7 @@ _MESSAGES: Final = {
     "StatusRequest": "",
     "StatusResponse": f"{_HEADER}, 2 string version, 3 int64 dbSize, 4 uint64 leader,"
     " 5 uint64 raftIndex, 6 uint64 raftTerm, 7 uint64 raftAppliedIndex, 8 repeated string errors,"
-    " 9 int64 dbSizeInUse, 10 bool isLearner",
+    " 9 int64 dbSizeInUse, 10 bool isLearner, 12 int64 dbSizeQuota",
     "AlarmRequest": "1 AlarmAction action, 2 uint64 memberID, 3 AlarmType alarm",
     "AlarmMember": "1 uint64 memberID, 2 AlarmType alarm",
     "AlarmResponse": f"{_HEADER}, 2 repeated AlarmMember alarms",

@@ -2,19 +2,44 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
-from raftudp.client.inspection.data_use import data_use
-from raftudp.diagnosis.advice import STORE_FULL
+from raftudp.diagnosis.judgement import is_full
 from raftudp.etcd.context.etcd_caller import MEMBER_ID, EtcdCaller
 from raftudp.etcd.protocol.failures import Code, EtcdError
 from raftudp.etcd.protocol.key_ranges import NO_END
 from raftudp.etcd.protocol.messages import Proto, pb
 from raftudp.serving.access.rights import Right
+from raftudp.wire.client_messages import StatusAnswer
 
-VERSION: Final = "3.5.16"
-"""The tests compare raftudp with this etcd. Clients choose their features by this number."""
+VERSION: Final = "3.5.24"
+"""Clients choose their features by this number. See raftudp/etcd/README.md#the-reported-version."""
 CLUSTER_VERSION: Final = "3.5.0"
+SIZE_MINIMUM: Final = 1
+"""For an empty store and an unknown size. Newer versions of etcdctl divide by the size."""
+
+
+class _Replica(NamedTuple):
+    """What one replica reports. A figure that it did not report is 0."""
+
+    leader_status: StatusAnswer | None = None
+    used_bytes: int = 0
+    bytes_maximum: int = 0
+    is_full: bool = False
+
+
+async def _ask_replica(caller: EtcdCaller) -> _Replica:
+    """Ask the leader, or any replica if there is none."""
+    client = caller.gateway.client
+    answers = {report.server: report.answer for report in await client.status() if report.answer}
+    if not answers:
+        return _Replica()
+    address, answer = max(answers.items(), key=lambda one: (one[1].role == "leader", one[1].term))
+    diagnosis = (await client.ask_diagnosis([address])).get(address)
+    figures = {figure.name: figure.value for figure in diagnosis.figures} if diagnosis else {}
+    used, maximum = figures.get("data_memory_bytes", 0), figures.get("data_bytes_maximum", 0)
+    full = is_full(used, maximum, has_refused=bool(figures.get("data_full")))
+    return _Replica(answer if answer.role == "leader" else None, used, maximum, full)
 
 
 async def list_members(caller: EtcdCaller, _request: Proto) -> Proto:
@@ -29,22 +54,20 @@ async def list_members(caller: EtcdCaller, _request: Proto) -> Proto:
 
 
 async def status(caller: EtcdCaller, _request: Proto) -> Proto:
-    """Maintenance.Status. The figures of the cluster need the right `status`."""
+    """Maintenance.Status. Size, term and index need the right `status`."""
     response = caller.response(pb.StatusResponse, await caller.space.revision(stale=True))
-    response.version = VERSION
-    client = caller.gateway.client
-    answers = {report.server: report.answer for report in await client.status() if report.answer}
-    address = next((each for each, answer in answers.items() if answer.role == "leader"), None)
-    if address is None:
+    replica, may_see = await _ask_replica(caller), Right.STATUS in caller.token.rights.others
+    response.version, response.dbSizeQuota = VERSION, replica.bytes_maximum
+    response.dbSize = response.dbSizeInUse = max(replica.used_bytes if may_see else 0, SIZE_MINIMUM)
+    if (leader := replica.leader_status) is None:
         response.errors.append("etcdserver: no leader")
         return response
     response.leader = MEMBER_ID
-    if Right.STATUS in caller.token.rights.others:
-        leader = answers[address]
-        use = data_use((await client.ask_diagnosis([address])).get(address))
+    if replica.is_full:
+        response.errors.append(f"memberID:{MEMBER_ID} alarm:NOSPACE ")
+    if may_see:
         response.raftTerm, response.raftIndex = response.header.raft_term, leader.commit_index
         response.raftAppliedIndex = leader.last_applied
-        response.dbSize = response.dbSizeInUse = use.data_memory_bytes if use else 0
     return response
 
 
@@ -53,9 +76,8 @@ async def alarm(caller: EtcdCaller, request: Proto) -> Proto:
     if request.action == pb.AlarmAction.ACTIVATE:
         raise EtcdError(Code.UNIMPLEMENTED, "raftudp: alarms begin and end by themselves")
     response = caller.response(pb.AlarmResponse, await caller.space.revision())
-    if request.action == pb.AlarmAction.GET:
-        if (await caller.gateway.client.explain()).cause == STORE_FULL.cause:
-            response.alarms.add(memberID=MEMBER_ID, alarm=pb.AlarmType.NOSPACE)
+    if request.action == pb.AlarmAction.GET and (await _ask_replica(caller)).is_full:
+        response.alarms.add(memberID=MEMBER_ID, alarm=pb.AlarmType.NOSPACE)
     return response
 
 

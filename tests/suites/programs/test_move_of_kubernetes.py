@@ -44,7 +44,7 @@ KINDS = (CONFIG_MAPS, CONFIG_MAPS, SECRETS, SECRETS, EVENTS)
 PAGE = 300
 MANUAL = (ROOT / "raftudp/docs/kubernetes-store.md").read_text()
 SAVE, RESTORE, START, API_SERVER, RESTORE_OLDER = map(
-    dedent, re.findall(r"```sh\n(.*?)```", MANUAL, re.DOTALL)
+    dedent, re.findall(r"```sh\n(.*?)```", MANUAL.split("## Replace its etcd")[1], re.DOTALL)
 )
 CREATE_FILES, SERVE = re.split(r"\n(?=raftudp etcd )", START)
 SHORT_LEASES = (b"/registry/masterleases/", b"/registry/peerserverleases/")

@@ -67,6 +67,7 @@ def test_a_full_store_has_an_alarm_until_keys_are_deleted(tmp_path: Path) -> Non
         until(lambda: client("Alarm").alarms)
         assert client.fields("Alarm")["alarms"] == [{"memberID": "1", "alarm": "NOSPACE"}]
         assert client("Status").dbSize > 80_000
+        assert client("Status").errors == ["memberID:1 alarm:NOSPACE "]
         client("DeleteRange", key=b"\0", range_end=b"\0")
         until(lambda: not client("Alarm").alarms)
         assert client.error("Put", key=b"a", value=bytes(9_000)) is None

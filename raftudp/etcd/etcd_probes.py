@@ -1,0 +1,62 @@
+"""etcd's `/version`, `/health`, and single checks below `/livez` and `/readyz`."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from starlette.requests import Request
+from starlette.responses import PlainTextResponse, Response
+from starlette.routing import Route
+
+from raftudp.errors import ClientError
+from raftudp.etcd.services.cluster_service import CLUSTER_VERSION, VERSION
+from raftudp.serving.gateway import Gateway
+from raftudp.serving.responses import json_response
+from raftudp.serving.routes import open_route
+
+HEALTH_TIMEOUT_S: Final = 2.0
+CHECK_PATHS: Final = (
+    "/livez/serializable_read",
+    "/readyz/serializable_read",
+    "/readyz/linearizable_read",
+    "/readyz/data_corruption",
+    "/readyz/non_learner",
+)
+"""The last two always pass: there is no alarm CORRUPT, and a gateway is never a learner."""
+
+
+def probe_routes(gateway: Gateway) -> list[Route]:
+    """The routes. They need no token."""
+    return [
+        open_route("/version", GET=_version),
+        open_route("/health", GET=partial(_health, gateway)),
+        *(open_route(path, GET=partial(_check, gateway, path)) for path in CHECK_PATHS),
+    ]
+
+
+async def _version(_request: Request) -> Response:
+    return json_response({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION})
+
+
+async def _health(gateway: Gateway, request: Request) -> Response:
+    if await _can_read(gateway, stale=request.query_params.get("serializable") == "true"):
+        return json_response({"health": "true", "reason": ""})
+    return json_response({"health": "false", "reason": "RAFT NO LEADER"}, 503)
+
+
+async def _check(gateway: Gateway, path: str, request: Request) -> Response:
+    name = path.rpartition("/")[2]
+    stale = name == "serializable_read"
+    if name.endswith("_read") and not await _can_read(gateway, stale=stale):
+        why = f"no {'replica' if stale else 'leader'} answers. Run `raftudp why`"
+        return PlainTextResponse(f"[-]{name} failed: {why}\n", 503)
+    return PlainTextResponse(f"[+]{name} ok\nok\n" if "verbose" in request.query_params else "ok\n")
+
+
+async def _can_read(gateway: Gateway, *, stale: bool) -> bool:
+    try:
+        await gateway.keyspace.revision(stale=stale, timeout=HEALTH_TIMEOUT_S)
+    except ClientError:
+        return False
+    return True
