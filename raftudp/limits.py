@@ -104,7 +104,7 @@ PART_BYTES_OVERHEAD = 26
 MESSAGE_BYTES_MAXIMUM = COMMAND_BYTES_MAXIMUM + 8 * KIB
 """A client message that is sent in parts."""
 PARTS_MAXIMUM = -(-MESSAGE_BYTES_MAXIMUM // 880)
-"""No client sends smaller parts than those of 880 bytes."""
+"""Versions up to 0.4 send parts of 880 bytes. Later ones send larger parts."""
 TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM = 64
 PARTS_MISSING_MAXIMUM = 64
 """The missing parts that one acknowledgement lists."""

@@ -64,8 +64,8 @@ class ConfigMapMarker:
             return self._api.replace(self._path, _with(found, content))
 
     def keep_with_data(self) -> None:
-        """Let Kubernetes delete the ConfigMap with the data, as in `create`, if it doesn't
-        yet. If another command changes the ConfigMap at the same time, nothing is done.
+        """Let Kubernetes delete the ConfigMap with the data, as in `create`. Older versions did
+        not set that. If another command changes the ConfigMap at the same time, nothing is done.
         """
         with self._explaining():
             found = self._api.read(self._path)

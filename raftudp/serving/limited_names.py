@@ -48,7 +48,7 @@ class LimitedNames:
         return _hidden_mark(sha256) in self._marks
 
     def add_token(self, name: str) -> None:
-        """There is a token with this name. A stored token may have no mark yet."""
+        """There is a token with this name. `raftudp access` of version 0.6.0 writes no mark."""
         self._add(TOKEN_MARK_PREFIX + name.encode())
 
     async def had_token(self, name: str) -> bool:

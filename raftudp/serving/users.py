@@ -140,7 +140,7 @@ class Users:
         ids = self.keys.password_ids(digest)
         endings = self._records[name].counter(ids) // 2
         self._count(name, ids, 2 * endings + 1)
-        # Before the first ending, the secret has no number, so existing logins stay valid.
+        # Before the first ending, it is the secret of version 0.6.0, whose logins stay valid.
         secret = hash_of(f"{digest.hex()}.{endings}" if endings else digest.hex())
         return _Fingerprint(self._records[name], self.keys.present(), secret)
 
@@ -153,7 +153,7 @@ class Users:
             ids = self.keys.password_ids(await self.checks.digest_of(password))
             if password in passwords:  # another task may have been faster
                 passwords.remove(password)
-                counter = self._records[name].counter(ids) or 1  # a use may not be recorded
+                counter = self._records[name].counter(ids) or 1  # version 0.6.0 records no use
                 self._count(name, ids, counter + counter % 2)
         self._retired.pop(name, None)
 

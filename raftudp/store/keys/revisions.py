@@ -40,7 +40,7 @@ class Revisions(NamedTuple):
     compacted: int = 0
     """Clients have given up the revisions below this one."""
     since: int = 0
-    """The log index from which commands name revisions, and not log indexes; 0 before."""
+    """The log index of the entry that raised the log to level 6; 0 before."""
     advances: tuple[tuple[int, int], ...] = ()
     """From then on: the log index and the new offset of the latest advances, oldest first."""
     restored: int = 0
@@ -70,7 +70,7 @@ class Revisions(NamedTuple):
         return self.before_advance + 1 if revision == self.restored != 0 else revision
 
     def unified(self, index: int) -> Revisions:
-        """From this log index on, commands name revisions."""
+        """The revisions after the entry at this log index has raised the log to level 6."""
         # Clients still hold log indexes up to here. No translated number may be one of them.
         first = self.before_advance + 1 - self.offset if self.before_advance >= index else index
         return self._replace(since=index, advances=((first, self.offset),) if self.offset else ())
