@@ -32,7 +32,7 @@ def test_a_native_module_that_was_not_built_is_reported(
         processes=SimpleNamespace(has_disks=False),
         directory=Path("directory"),
     )
-    up._create(cluster, client=None, output=Output())  # type: ignore[arg-type]  # only passed on
+    up._create(cluster, client=None, output=Output())
     assert ("not built (cc is missing)" in capsys.readouterr().err) == is_told
 
 

@@ -42,7 +42,7 @@ class BusyWorld(World):
         for replica in self.replicas.values():
             replica.received.clear()
             self._queues[replica.name] = {}
-            replica.script = lambda request, replica=replica: self._take(replica, request)  # type: ignore[misc]  # a default argument
+            replica.script = lambda request, replica=replica: self._take(replica, request)
         self._at(self.now_us, self._work)
 
     def _take(self, replica: Replica, request: Request) -> list[Answer] | None:

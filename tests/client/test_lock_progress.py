@@ -407,10 +407,10 @@ def test_names_and_owners_are_limited() -> None:
         new_lock("n", 10, "o" * (OWNER_BYTES_MAXIMUM + 1))
     for ttl in (0.999, 0, -1, float("inf"), True, "5"):
         with pytest.raises(InvalidRequest, match="ttl is a number of seconds"):
-            new_lock("n", ttl, None)  # type: ignore[arg-type]  # on purpose
+            new_lock("n", ttl, None)
     for hold in (-1, float("inf"), float("nan"), True, "5"):
         with pytest.raises(InvalidRequest, match="hold is a number of seconds"):
-            new_lock("n", 10, None, hold)  # type: ignore[arg-type]  # on purpose
+            new_lock("n", 10, None, hold)
 
 
 @pytest.mark.parametrize("value", [b"", b"x", b"-1 x", b" x", "\u0663 x".encode()])

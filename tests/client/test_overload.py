@@ -168,7 +168,7 @@ def test_a_slow_disk_does_not_shrink_the_window() -> None:
     """Each write takes three seconds, however many there are."""
     world = BusyWorld(10_000)
     serve = world._serve
-    world._serve = lambda *write: world._at(world.now_us + 3 * SECOND, lambda: serve(*write))  # type: ignore[method-assign, assignment]  # delays it
+    world._serve = lambda *write: world._at(world.now_us + 3 * SECOND, lambda: serve(*write))
     world.keep_running(PUT, 500, 20)
     assert not world.errors
     assert world.done_since(0) >= 500 * 5

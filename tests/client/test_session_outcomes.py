@@ -173,7 +173,7 @@ def test_a_large_write_that_may_have_arrived_twice_is_not_refused_for_good() -> 
         reason = RefusalReason.NOT_LEADER
         return [encode_answer(WriteRefused(b"client-id-000000", 3, reason, NOBODY, (2,)))]
 
-    leader.take = take  # type: ignore[method-assign]  # for this test
+    leader.take = take
     outcome = world.ask(Put(b"k", bytes(1_500)), 3 * SECOND)
     assert min(times_seen.values()) == 2
     assert isinstance(outcome, OutcomeUnknown)
@@ -506,7 +506,7 @@ def test_every_failure_is_a_client_error_of_one_line() -> None:
 def test_what_is_neither_text_nor_bytes_is_refused_before_it_is_sent(wrong: object) -> None:
     """Only the caller gets an error, and other operations continue."""
     with pytest.raises(InvalidRequest):
-        calls.put("key", wrong)  # type: ignore[arg-type]  # that is the test
+        calls.put("key", wrong)
     assert calls.put(bytearray(b"k"), memoryview(b"v")) == Put(b"k", b"v")
 
 

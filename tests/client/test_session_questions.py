@@ -39,7 +39,7 @@ from tests.client.world import (
 
 
 def filled(count: int, value: bytes = b"v", **options: float) -> World:
-    world = World(**options)  # type: ignore[arg-type]  # loss and the like
+    world = World(**options)
     for number in range(count):
         world.submit(Put(b"k%04d" % number, value), 60 * SECOND)
     world.run(lambda: len(world.completed) == count)

@@ -289,7 +289,7 @@ def test_many_writes_cost_the_next_one_nothing() -> None:
             steps += 1
             return super().__contains__(key)
 
-    session.pending = Counted()  # type: ignore[assignment]  # of anything
+    session.pending = Counted()
     assert isinstance(world.ask(Delete(b"k")), Deleted)
     assert steps < 10
 

@@ -52,4 +52,4 @@ def test_wrong_types_are_refused() -> None:
         calls.transact(delete="abc")
     for wrong in (True, 1.5, [b"a"]):
         with pytest.raises(InvalidRequest):
-            calls.transact({"a": wrong})  # type: ignore[dict-item]  # on purpose
+            calls.transact({"a": wrong})

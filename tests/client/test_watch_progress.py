@@ -99,7 +99,7 @@ def test_another_watch_continues_at_a_position() -> None:
 def test_an_invalid_start_is_refused(after: object) -> None:
     """It must be a position or a revision."""
     with pytest.raises(InvalidRequest, match="`position` of an earlier watch"):
-        new_watch(b"", after)  # type: ignore[arg-type]  # any type may be passed here
+        new_watch(b"", after)
 
 
 def checking_revision() -> WatchProgress:

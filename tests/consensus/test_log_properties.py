@@ -42,7 +42,7 @@ class LogAgainstAList(RuleBasedStateMachine):
         """What a runtime that obeys `take_unwritten` holds, with what it has compacted."""
 
     def entries_of(self, term: int, contents: list[tuple[EntryKind, object]]) -> list[Entry]:
-        return [Entry(term, kind, data) for kind, data in contents]  # type: ignore[arg-type]  # drawn in pairs that fit
+        return [Entry(term, kind, data) for kind, data in contents]
 
     def last_term(self) -> int:
         return self.model[-1].term if self.model else 0
@@ -178,7 +178,7 @@ class LogAgainstAList(RuleBasedStateMachine):
             assert self.log.names(identity) == any(m.is_filled_by(identity) for m in held)
 
 
-class TestLog(LogAgainstAList.TestCase):  # type: ignore[misc]  # hypothesis makes the class
+class TestLog(LogAgainstAList.TestCase):
     """Whatever happens to the log, it equals the list, and its writer's copy equals both."""
 
     settings = settings(max_examples=80, stateful_step_count=30, deadline=None)

@@ -76,7 +76,7 @@ def test_batches() -> None:
         batches.decrypt_batch(decryptor, [(data, ADDRESS) for data in batch])
         batches.encrypt_answers(encryptor, SERVER, None, answers)
         with suppress(struct.error):
-            batches.encrypt_answers(encryptor, SERVER, None, [((ADDRESS, 1), answers[0][1])])  # type: ignore[list-item]  # invalid on purpose
+            batches.encrypt_answers(encryptor, SERVER, None, [((ADDRESS, 1), answers[0][1])])
 
     assert growth_bytes(work) < GROWTH_BYTES_MAXIMUM
 

@@ -195,6 +195,6 @@ def test_a_value_that_only_python_encodes_is_left_to_it() -> None:
     """Negative and large numbers, floats and other objects are not encoded wrongly."""
     assert CODEC is not None
     for value in (-1, 2**63, 1.5, [1], {1: 2}, "\ud800"):
-        assert CODEC.encode(w.Hello(value)) is None  # type: ignore[arg-type]  # invalid on purpose
+        assert CODEC.encode(w.Hello(value)) is None
     assert CODEC.encode(w.Hello(2**63 - 1)) == cbor.encode((20, 2**63 - 1))
     assert CODEC.encode((1, 2)) is None

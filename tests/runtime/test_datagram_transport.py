@@ -453,7 +453,7 @@ def test_runs_of_an_application(me: Place) -> None:
         requests = me.transport.open_batch([(segments, CLIENT)], 0).requests
     ((origin, request, _),) = requests
     assert origin.is_application
-    me.transport.send_answers([AnswerTo(origin, request)])  # type: ignore[arg-type]  # a run
+    me.transport.send_answers([AnswerTo(origin, request)])
     answers = decrypt_batch(DatagramDecryptor(keys), me.wire.sent)
     messages = [(one.message,) for one, _ in answers if not isinstance(one, str)]
     assert cut_runs(messages) == cut_runs([(run,)])

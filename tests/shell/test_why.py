@@ -66,7 +66,7 @@ def test_the_reason_of_a_waiting_command() -> None:
     assert told == QUORUM_LOST.problem
 
     class Closed(FakeCluster):
-        def status(self, *, timeout: float = 1.0) -> list[object]:  # type: ignore[override]  # it never returns
+        def status(self, *, timeout: float = 1.0) -> list[object]:
             raise ClientError("the client was closed")
 
     assert reason_to_wait(context_for(Closed())) is None

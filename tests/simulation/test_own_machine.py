@@ -185,7 +185,7 @@ class ReturnsNothing(Counter):
     def apply(self, command: bytes) -> bytes:
         """Add a number."""
         super().apply(b"1")
-        return None  # type: ignore[return-value]  # the mistake
+        return None
 
 
 class StatesDiffer(Counter):

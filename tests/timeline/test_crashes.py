@@ -70,13 +70,13 @@ class CountedEvent(Event):
     reads = 0
 
     @property
-    def at_us(self) -> int:  # type: ignore[override]  # counted
+    def at_us(self) -> int:
         """The time."""
         CountedEvent.reads += 1
         return self[0]
 
     @property
-    def term(self) -> int:  # type: ignore[override]  # counted
+    def term(self) -> int:
         """The term."""
         CountedEvent.reads += 1
         return self[4]

@@ -20,7 +20,7 @@ def test_older_clients_read_that_the_write_is_too_large() -> None:
     that no write has.
     """
     old = BY_TYPE[WriteRefused](REFUSED)
-    _, _, attempt, reason, _, sequences = cbor.decode(encode_answer(old))  # type: ignore[misc]  # an array
+    _, _, attempt, reason, _, sequences = cbor.decode(encode_answer(old))
     assert (attempt, reason) == (7, 7)
     assert sequences[:2] == (3, 4)
     assert min(sequences[2:]) > 2**60

@@ -217,5 +217,5 @@ class FalseRequests:
             self._asked(), failure, number(), number(), self._key(), page, yes(), yes()
         )
 
-    def _several(self, make):  # type: ignore[no-untyped-def]  # Tuples of any type.
+    def _several(self, make):
         return tuple(make() for _ in range(self._random.randint(0, 4)))

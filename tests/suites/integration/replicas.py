@@ -252,11 +252,11 @@ class RealCluster:
     def client(self, **settings: object) -> Client:
         """A client of this cluster."""
         addresses = list(self.addresses.values())
-        return Client(addresses, key_file=self.key_file, **settings)  # type: ignore[arg-type]  # the options are passed on
+        return Client(addresses, key_file=self.key_file, **settings)
 
     def client_of(self, name: str, **settings: object) -> Client:
         """A client that knows only this replica."""
-        return Client([self.addresses[name]], key_file=self.key_file, **settings)  # type: ignore[arg-type]  # the options are passed on
+        return Client([self.addresses[name]], key_file=self.key_file, **settings)
 
     def leader(self, client: Client) -> str:
         """Wait for a leader, and return its name."""

@@ -421,7 +421,7 @@ def test_a_client_that_is_forgotten_ends_and_is_told_of(servers: ScriptedServers
 def test_a_timeout_that_is_none_is_refused(timeout: object) -> None:
     """The error comes when the client is created, not at its first call."""
     with pytest.raises(ConfigurationError, match="timeout is a number of seconds above 0"):
-        Client(["127.0.0.1:6000"], timeout=timeout)  # type: ignore[arg-type]  # any type may be passed here
+        Client(["127.0.0.1:6000"], timeout=timeout)
 
 
 def test_a_recovery_is_told_to_one_who_fails(
@@ -490,7 +490,7 @@ def test_an_async_client_begins_anew_with_another_cluster(servers: ScriptedServe
 def test_a_wrong_key_setting_is_refused(options: dict[str, str]) -> None:
     """The error comes when the client is created, and nothing stays open."""
     with pytest.raises(ConfigurationError):
-        Client(["127.0.0.1:6000"], **options)  # type: ignore[arg-type]  # any type may be passed here
+        Client(["127.0.0.1:6000"], **options)
 
 
 @pytest.mark.parametrize("ttl", [None, 5])

@@ -67,7 +67,7 @@ def test_asyncio_has_the_same_calls(tmp_path: Path) -> None:
             assert (await client.compare_and_set("k", "1", "2", ttl=TTL_S)).swapped
             for wrong in (0, 0.5, -1, 1e9, float("nan"), True, "5"):
                 with pytest.raises(InvalidRequest, match="ttl is a number of seconds"):
-                    await client.put("k", "1", ttl=wrong)  # type: ignore[arg-type]  # on purpose
+                    await client.put("k", "1", ttl=wrong)
 
     with RealCluster(tmp_path, 1) as cluster:
         asyncio.run(run(cluster))

@@ -83,8 +83,8 @@ def test_a_lost_quorum_is_told_and_recovered_in_the_shell(tmp_path: Path) -> Non
         survivor = session.run("forget ss-0 ss-2 --yes", "^recover ")
         assert survivor == "recover ss-1\n"
         assert process.stderr is not None
-        process.stdin.write("submit write b 2\nrecover ss-1\n")  # type: ignore[union-attr]  # standard input is a pipe
-        process.stdin.flush()  # type: ignore[union-attr]  # standard input is a pipe
+        process.stdin.write("submit write b 2\nrecover ss-1\n")
+        process.stdin.flush()
         refused = wanted = ""
         for line in process.stderr:
             refused = line if "Quorum lost" in line else refused

@@ -69,7 +69,7 @@ class Port:
         self.epoll = select.epoll()
         self.epoll.register(self.socket, select.EPOLLIN)
 
-    def drain(self) -> list[tuple[list, Address]]:  # type: ignore[type-arg]  # of anything
+    def drain(self) -> list[tuple[list, Address]]:
         messages = []
         for _ in range(DRAINED_MAXIMUM):
             try:
@@ -155,7 +155,7 @@ class Replica:
             if not self._is_leader:
                 self._port.send([ACKNOWLEDGE, index], self._others[0])
 
-    def _lead(self, messages: list[tuple[list, Address]]) -> None:  # type: ignore[type-arg]  # as drained
+    def _lead(self, messages: list[tuple[list, Address]]) -> None:
         entries, origins = [], []
         for message, address in messages:
             if message[0] == REQUEST:
@@ -177,7 +177,7 @@ class Replica:
                 self._store[key] = value
                 self._port.send([REPLY, number], address)
 
-    def _follow(self, messages: list[tuple[list, Address]]) -> None:  # type: ignore[type-arg]  # as drained
+    def _follow(self, messages: list[tuple[list, Address]]) -> None:
         for (_, index, entries), _ in messages:
             for key, value in entries:
                 self._store[key] = value

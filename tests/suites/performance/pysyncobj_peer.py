@@ -19,14 +19,14 @@ from tests.suites.performance.figures import Figure
 VALUE = "v" * 64
 
 
-class Store(SyncObj):  # type: ignore[misc]  # PySyncObj has no types
+class Store(SyncObj):
     """A replicated dictionary."""
 
     def __init__(self, own: str, others: list[str]) -> None:
         super().__init__(own, others)
         self._values: dict[str, str] = {}
 
-    @replicated  # type: ignore[misc, untyped-decorator]  # PySyncObj has no types
+    @replicated
     def put(self, key: str, value: str) -> None:
         self._values[key] = value
 

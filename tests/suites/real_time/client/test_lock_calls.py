@@ -31,7 +31,7 @@ def test_a_lock_can_be_tried_without_waiting(servers: ScriptedServers) -> None:
             assert held.left_s > 0
         for wrong in (-1, True, False, "0"):
             with pytest.raises(InvalidRequest, match="timeout is a number"):
-                client.lock("n", timeout=wrong)  # type: ignore[arg-type]  # on purpose
+                client.lock("n", timeout=wrong)
 
 
 def test_asyncio_can_try_a_lock_too(servers: ScriptedServers) -> None:
