@@ -164,7 +164,8 @@ _HOMES = (
 
 
 def __getattr__(name: str) -> object:
-    """Import what is asked for when it is: a program gets ready for signals before it loads all."""
+    """Import an exported name on its first use."""
+    # Import what is asked for when it is: a program gets ready for signals before it loads all.
     if name in __all__:
         for home in map(import_module, _HOMES):
             if hasattr(home, name):

@@ -8,7 +8,7 @@ from raftudp.common.start import start
 
 
 def program() -> NoReturn:
-    """Be the program `raftudp`."""
+    """Run the program `raftudp`."""
     start("raftudp.cli.dispatch")
 
 

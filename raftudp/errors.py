@@ -19,7 +19,7 @@ class Diagnosis(Protocol):
 
     @property
     def problem(self) -> str:
-        """The same as text."""
+        """The cause as text."""
 
     @property
     def command(self) -> str | None:

@@ -38,7 +38,7 @@ the ID of the cluster; else it raises.
 
 
 class Opener(Protocol):
-    """The last request of a creation or a recovery."""
+    """Sends the last request of a creation or a recovery."""
 
     def open_cluster(self, cluster: Cluster, *, timeout: float) -> Administered:
         """Make the leader serve clients."""
@@ -70,7 +70,7 @@ def show_nothing(_work: str, _share: float | None) -> None:
 
 
 def replace_nothing(_names: Collection[str]) -> Sequence[str]:
-    """Outside of Kubernetes, servers that do not answer are started by a person."""
+    """Do nothing. Outside of Kubernetes, servers that do not answer are started by a person."""
     return ()
 
 

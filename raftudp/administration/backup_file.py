@@ -143,7 +143,7 @@ class BackupFacts(NamedTuple):
 
     @property
     def size_text(self) -> str:
-        """For messages, such as "3 keys, 120 bytes"."""
+        """The size for messages, such as "3 keys, 120 bytes"."""
         return f"{self.keys} key{'' if self.keys == 1 else 's'}, {self.size_bytes} bytes"
 
 
@@ -176,7 +176,6 @@ class OwnBackup:
         return str(self._source)
 
     def slices(self) -> Iterator[Slice]:
-        """See `CheckedBackup`."""
         decoder, facts = SnapshotDecoder(), self.facts
         with self._opened() as file:
             yield from _slices(self._source, file, decoder)
@@ -185,7 +184,6 @@ class OwnBackup:
             raise BackupError(f"{self} was replaced by another backup while it was read.")
 
     def leased_keys(self) -> Iterator[bytes]:
-        """See `CheckedBackup`."""
         if self.facts.leased_keys:
             with self._opened() as file:
                 for taken in times_to_live(file.read):
@@ -283,7 +281,6 @@ class _Contents:
         self._machine_digest = sha256()
 
     def add(self, taken: Slice) -> None:
-        """Add the next slice."""
         if isinstance(taken, RecordsSlice):
             self._keys += len(taken.keys)
             self._data_bytes += page_bytes(*taken)
@@ -302,7 +299,7 @@ class _Contents:
             self._machine_digest.update(taken.data)
 
     def facts(self, name: object, made_at: str, made_by: str, size_bytes: int) -> BackupFacts:
-        """Of the complete backup. Raises BackupError if it is empty."""
+        """The facts about the complete backup. Raises BackupError if it is empty."""
         head = self.decoder.head
         assert head is not None and self.decoder.is_complete
         if head.opened is None:

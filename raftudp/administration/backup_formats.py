@@ -54,7 +54,8 @@ def _is_from_etcd(source: BackupSource) -> bool:
 
 
 def _exclude_etcd(path: BackupSource, file: IO[bytes]) -> None:
-    """A running etcd has a lock on its file, and writes new pages over those that it has freed."""
+    """Refuse a file that a running etcd uses."""
+    # A running etcd has a lock on its file, and writes new pages over those that it has freed.
     try:
         fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except BlockingIOError:

@@ -102,7 +102,6 @@ class NewFile:
         return str(self._path)
 
     def restart(self) -> None:
-        """Empty the file."""
         self._file.seek(0)
         self._file.truncate()
 
@@ -154,8 +153,9 @@ def _link(file: BinaryIO, path: Path) -> None:
 
 
 class StandardOutput:
-    """A pipe. Up to `held_bytes_maximum` bytes are buffered until the backup is complete, so that
-    it can be started again. The limit is there because the client may have little memory.
+    """Standard output as the destination of a backup, usually a pipe. Up to `held_bytes_maximum`
+    bytes are buffered until the backup is complete, so that it can be started again. The limit is
+    there because the client may have little memory.
     """
 
     def __init__(self, stream: BinaryIO, held_bytes_maximum: int = HELD_BYTES_MAXIMUM) -> None:
@@ -169,7 +169,6 @@ class StandardOutput:
         return "standard output"
 
     def restart(self) -> None:
-        """Discard the buffer."""
         assert not self.is_partly_out
         self._held.clear()
         self._held_bytes = 0
@@ -194,7 +193,6 @@ class StandardOutput:
             os.fsync(self._stream.fileno())
 
     def abandon(self) -> None:
-        """Discard the buffer."""
         self._held.clear()
 
     def _write_held(self) -> None:
@@ -217,15 +215,12 @@ class InMemory:
         return self._name
 
     def open(self, _mode: Literal["rb"] = "rb", /) -> BinaryIO:
-        """Read it from the start."""
         return io.BytesIO(self._buffer.getvalue())  # shares the bytes
 
     def restart(self) -> None:
-        """Empty it."""
         self._buffer = io.BytesIO()
 
     def write(self, data: bytes) -> None:
-        """Add bytes."""
         self._buffer.write(data)
 
     def finish(self) -> None:
@@ -266,11 +261,10 @@ class TemporaryCopy:
         return f"a temporary file in {self.directory or 'memory'}"
 
     def open(self, _mode: Literal["rb"] = "rb", /) -> BinaryIO:
-        """Read it from the start."""
         return io.BufferedReader(_Reader(self.read_at))
 
     def read_at(self, offset: int, size_bytes: int) -> bytes:
-        """At most so many bytes."""
+        """Read at most so many bytes at an offset."""
         self.file.seek(offset)
         return self.file.read(size_bytes)
 
@@ -351,7 +345,7 @@ class ReadOnce:
         return copy.read_at(offset, size_bytes)
 
     def _copy_more(self, copy: TemporaryCopy) -> bool:
-        """False at the end of the stream."""
+        """Copy the next piece. Returns False at the end of the stream."""
         try:
             copy.write(data := self._read_in_time(self._timeout_s if copy.size_bytes else inf))
         except OSError as error:
@@ -365,7 +359,8 @@ class ReadOnce:
         return bool(data)
 
     def _read_in_time(self, timeout_s: float) -> bytes:
-        """A restore that its administrator has given up must not begin when its input continues."""
+        """Read from the stream, with the timeout."""
+        # A restore that its administrator has given up must not begin when its input continues.
         stream = self._stream
         # A buffered `read` would wait for a whole block.
         read = stream.read1 if isinstance(stream, io.BufferedIOBase) else stream.read
@@ -393,15 +388,12 @@ class _Reader(io.RawIOBase):
         self._offset = 0
 
     def readable(self) -> bool:
-        """It can be read."""
         return True
 
     def tell(self) -> int:
-        """How much was read."""
         return self._offset
 
     def readinto(self, buffer: WriteableBuffer, /) -> int:
-        """Read the next bytes."""
         view = memoryview(buffer).cast("B")
         data = self._read_at(self._offset, len(view))
         view[: len(data)] = data

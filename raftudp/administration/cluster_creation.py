@@ -125,7 +125,7 @@ class _MemberProgress(NamedTuple):
 
 
 class _Creation(AdministrativeCommand):
-    """One run."""
+    """One run of the creation of a cluster."""
 
     _error = FoundingError
     stays_empty = True
@@ -174,8 +174,8 @@ class _Creation(AdministrativeCommand):
         return self._earlier()
 
     def _write_lost_marker(self, answers: dict[str, StatusAnswer]) -> MarkerContent:
-        """A cluster exists, and its marker file is missing. Write it again when all members answer
-        and agree: then no other member can belong to a later recovery epoch.
+        """Write the missing marker file of a cluster that exists. Write it again when all members
+        answer and agree: then no other member can belong to a later recovery epoch.
         """
         name, cluster = next((name, one.cluster) for name, one in answers.items() if one.cluster)
         while (content := self._agreed_by_members(answers)) is None:
@@ -357,7 +357,8 @@ class _Creation(AdministrativeCommand):
             raise self._refusal(advice.INIT_MARKER_CHANGED, how="changed by somebody else")
 
     def _reopen(self, content: MarkerContent) -> CreatedCluster:
-        """The cluster existed before: never create it again, whatever has happened to it."""
+        """Open the cluster of the marker file to clients."""
+        # The cluster existed before: never create it again, whatever has happened to it.
         evidence = self._evidence(self._ask(self._expected), content)
         self._check(evidence, Init(self._site))
         assert content.state is not MarkerState.RECOVERING, "only `recover` finishes a recovery"

@@ -162,7 +162,8 @@ class BackupComparison:
 
     @property
     def needs_confirmation(self) -> bool:
-        """In the backup's own cluster, a missing key was deleted on purpose."""
+        """Whether the administrator must confirm the restore."""
+        # In the backup's own cluster, a missing key was deleted on purpose.
         return bool(self.lines) if self._source is Source.SAME_CLUSTER else self.loses_data
 
     def is_restored(self) -> bool:

@@ -81,7 +81,7 @@ def recover(
 
 
 class _Recovery(AdministrativeCommand):
-    """One run."""
+    """One run of `recover`."""
 
     _error = RecoveryError
 

@@ -51,7 +51,7 @@ def new_name(file: Path, now: datetime | None = None) -> Path:
 
 
 class PresentData:
-    """The methods raise BackupError."""
+    """Copies and saves the data that a restore replaces. The methods raise BackupError."""
 
     def __init__(
         self,
@@ -108,7 +108,9 @@ class PresentData:
             self._copy.restart()
 
     def discard(self) -> None:
-        """The restore was cancelled. Its file would be in the way of the same command."""
+        """Called when the restore was cancelled. Its file would be in the way of the same
+        command.
+        """
         if self._written is not None:
             with suppress(OSError):
                 self._written.unlink()
@@ -143,7 +145,8 @@ class PresentData:
 
 
 def _has_all_of(file: Path, present: CheckedBackup) -> bool:
-    """The file may have more, because keys expire also during a restore."""
+    """Whether the saved file has all of the present data."""
+    # The file may have more, because keys expire also during a restore.
     with suppress(BackupError):
         if file.is_file():
             saved = OwnBackup(file)

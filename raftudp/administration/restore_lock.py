@@ -77,7 +77,9 @@ class RestoreLock:
                 self.confirm()
 
     def confirm(self) -> None:
-        """Hold it. Raises Superseded unless this is still the latest command, and ClientError."""
+        """Make sure that this command holds the lock. Raises Superseded unless this is still the
+        latest command, and ClientError.
+        """
         self._require_latest()
         if not self._is_held():
             try:
@@ -137,7 +139,8 @@ class RestoreLock:
             self._stack.close()
 
     def _release_if_blocked(self) -> None:
-        """Runs in a thread, because the client renews a lock whatever its caller does."""
+        """Release the lock when the command makes no progress."""
+        # Runs in a thread, because the client renews a lock whatever its caller does.
         while not self._has_ended.wait(STALL_S / 10):
             with self._mutex, suppress(LockLost):
                 if self._settings.clock() - self._progress_s >= STALL_S:

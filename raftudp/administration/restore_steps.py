@@ -92,7 +92,7 @@ class RestoreStage(Enum):
 
 
 class RestoreSteps:
-    """One run. The caller holds the lock of restores."""
+    """The steps of one restore. The caller holds the lock of restores."""
 
     def __init__(
         self,
@@ -137,7 +137,7 @@ class RestoreSteps:
         """The latest comparison with a cluster in use."""
 
     def run(self, *, is_new: bool = False, is_pending: bool = False) -> Procedure[bool]:
-        """Returns False if there was nothing to change. Raises ClientError.
+        """Yield all steps. Returns False if there was nothing to change. Raises ClientError.
 
         `is_new`: the cluster was created just now. `is_pending`: it has an interrupted restore.
         """
@@ -151,7 +151,8 @@ class RestoreSteps:
         return True
 
     def _begin_if_empty(self, present: CheckedBackup | None) -> Procedure[bool]:
-        """It looks first, because even a refused Begin raises the feature level for good."""
+        """Begin the restore if the cluster has no data, and return whether it began."""
+        # It looks first, because even a refused Begin raises the feature level for good.
         source = self._command.source
         if present is None:
             self.stage = RestoreStage.CLOSED
@@ -200,17 +201,19 @@ class RestoreSteps:
         return self.changes
 
     def _compare_again(self) -> Procedure[tuple[CheckedBackup, BackupComparison]]:
-        """Clients may have written between the first comparison and Begin."""
+        """Compare the backup with the cluster once more."""
+        # Clients may have written between the first comparison and Begin.
         if (present := (yield FetchPresent())) is None:
             raise self.taken_over()
         return present, self._compare(present)
 
     def _save(self) -> Procedure[None]:
-        """After Begin, so that it has every write that the switch replaces."""
+        """Save the present data."""
+        # After Begin, so that it has every write that the switch replaces.
         yield SavePresent()
 
     def _begin(self, *, expects_empty: bool) -> Procedure[bool]:
-        """False if the cluster should be empty, and is not."""
+        """Begin the restore. Returns False if the cluster should be empty, and is not."""
         before = self.stage
         if before not in (RestoreStage.READ_ONLY, RestoreStage.CLOSED):
             self.stage = RestoreStage.BEGINNING
@@ -251,7 +254,8 @@ class RestoreSteps:
             yield block
 
     def _cancel_if_failed(self, steps: Procedure[T]) -> Procedure[T]:
-        """A failure that would happen again must not leave a cluster in use read-only."""
+        """Cancel the restore if its failure is permanent."""
+        # A failure that would happen again must not leave a cluster in use read-only.
         try:
             return (yield from steps)
         except (BackupError, InvalidRequest, StoreFull) as error:

@@ -51,7 +51,6 @@ class Latencies:
 
     @property
     def count(self) -> int:
-        """The number of recorded operations."""
         return self._counts.total()
 
     def percentile_us(self, share: float) -> int | None:

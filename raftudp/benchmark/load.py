@@ -139,7 +139,6 @@ class LoadGenerator:
         self._is_woken = True
 
     def close(self) -> None:
-        """Close all sockets."""
         for client in self._clients:
             client.link.close()
         if hasattr(self._poll, "close"):

@@ -299,7 +299,9 @@ def sign_in(*, url: str | None, token_file: Path | None) -> None:
 
 
 def _gateway_of_up(url: str | None) -> tuple[str, Path]:
-    """Its URL and token file. That token is never sent to another address."""
+    """The URL and token file of the gateway of a running `raftudp up`. That token is never sent to
+    another address.
+    """
     wanted = url and url.rstrip("/").replace("//localhost:", "//127.0.0.1:")
     found = [up for up in running_gateways() if wanted in (None, up.gateway_url)]
     if not found:
@@ -318,6 +320,7 @@ def _gateway_of_up(url: str | None) -> tuple[str, Path]:
 
 
 def _url_for(token_file: Path) -> str:
-    """`raftudp up` takes another port if the usual one belongs to another program."""
+    """The URL of the gateway for a token file."""
+    # `raftudp up` takes another port if the usual one belongs to another program.
     own = (up for up in running_gateways() if Path(up.token_file).resolve() == token_file.resolve())
     return next((up.gateway_url for up in own), _URL)

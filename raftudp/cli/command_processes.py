@@ -98,13 +98,13 @@ class CommandProcesses:
                 self.status = os.waitstatus_to_exitcode(status)
 
     def _has_orphans(self) -> bool:
-        """Whether there are any, now that the command itself has ended."""
+        """Whether processes are left, now that the command itself has ended."""
         if self._orphan is None or os.getsid(self._orphan) not in self._sessions:
             self._orphan = next((process.number for process in self._find()), None)
         return self._orphan is not None
 
     def _find(self) -> list[_Process]:
-        """Children of this process come first."""
+        """List the command's processes. Children of this process come first."""
         children = defaultdict(list)
         for process in _all_processes():
             children[process.parent].append(process)
@@ -119,14 +119,14 @@ class CommandProcesses:
 
 
 def _has_child_ended() -> bool:
-    """The search misses the child of a process that forks and ends during it. So the command counts
-    as running until a search sees no process end.
-    """
+    """Whether a child of this process has ended."""
+    # The search misses the child of a process that forks and ends during it. So the command counts
+    # as running until a search sees no process end.
     return os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT) is not None
 
 
 def _all_processes() -> list[_Process]:
-    """Without zombies: in a container, they may be listed for ever."""
+    """All processes, without zombies: in a container, those may be listed for ever."""
     found = []
     for file in Path("/proc").glob("[0-9]*/stat"):
         with suppress(OSError):  # it has just ended

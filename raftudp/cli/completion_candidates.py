@@ -29,7 +29,9 @@ LOOKUP_TIMEOUT_S: Final = 2.0
 
 
 def candidates_of(main: click.Command | None, before: list[str], letters: str) -> list[str]:
-    """`main`: the command `raftudp`, or None for `raftudp-shell`. `before`: the other arguments."""
+    """The completions of an unfinished line. `main`: the command `raftudp`, or None for
+    `raftudp-shell`. `before`: the other arguments.
+    """
     name, equals, value = letters.partition("=")
     if equals and name.startswith("--"):
         return [f"{name}={each}" for each in candidates_of(main, [*before, name], value)]
@@ -83,5 +85,6 @@ def _of_shell(given: ProgramArguments, letters: str) -> list[str]:
 
 
 def _expanded(text: str) -> str:
-    """The user's shell has not replaced `~` and variables yet."""
+    """Expand `~` and variables in a word."""
+    # The user's shell has not replaced `~` and variables yet.
     return os.path.expandvars(os.path.expanduser(text))  # noqa: PTH111 (it may be no path)

@@ -33,9 +33,9 @@ def _explain_subcommand(name: str) -> None:
 
 
 def _run_with_lease(arguments: list[str]) -> NoReturn:
-    """`lease run` forks before it has a client, so the shell can't run it. The arguments after its
-    name stay as they are: a `--timeout` there may belong to the user's program.
-    """
+    """Run `lease run` if the arguments ask for it."""
+    # `lease run` forks before it has a client, so the shell can't run it. The arguments after its
+    # name stay as they are: a `--timeout` there may belong to the user's program.
     from raftudp.cli import lease_run  # noqa: PLC0415 (other commands do not load it)
 
     end = next(at for at in count() if separate(arguments[:at]).words == _LEASE_RUN)

@@ -57,8 +57,8 @@ def _resembled(name: str, settings: Iterable[str]) -> str:
 
 
 def _similarity(name: str, setting: str) -> float:
-    """Up to 1. An abbreviation such as DATA_DIR, and a longer name such as MARKER_FILE, count as
-    similar.
+    """How similar two names are, up to 1. An abbreviation such as DATA_DIR, and a longer name such
+    as MARKER_FILE, count as similar.
     """
     from difflib import SequenceMatcher  # noqa: PLC0415 (most commands start without it)
 

@@ -248,7 +248,8 @@ def _signals_as_interrupts() -> Iterator[None]:
 
 
 def _creation(marker: Marker, lost: str | None, gone: Sequence[str], confirm: Confirm) -> Create:
-    """A second run with --after-total-loss finds the cluster that the first one has created."""
+    """The function that finds or creates the cluster."""
+    # A second run with --after-total-loss finds the cluster that the first one has created.
     if lost is not None:
         cluster_id, content = parse_cluster_id("--after-total-loss", lost), marker.read()
         if content is None or content.cluster.cluster_id == cluster_id:

@@ -213,7 +213,8 @@ def _is_own_address(address: str) -> bool:
 
 
 def _require_free_port(address: HostPort) -> None:
-    """Often etcd itself still has the port. It would look as if the new gateway had started."""
+    """Refuse to go on if another program has the etcd gateway's port."""
+    # Often etcd itself still has the port. It would look as if the new gateway had started.
     try:
         listen_on(address).close()
     except OSError as error:
@@ -225,7 +226,8 @@ def _require_free_port(address: HostPort) -> None:
 
 
 def _wait_for_etcd(address: HostPort) -> None:
-    """The gateway listens when it has accepted its settings."""
+    """Wait until the etcd gateway listens."""
+    # The gateway listens when it has accepted its settings.
     deadline_s = time.monotonic() + ANSWER_TIMEOUT_S
     while True:
         try:
@@ -267,8 +269,8 @@ def _reachable(listening: HostPort) -> HostPort:
 
 
 def _wait_for_replica(name: str, settings: str) -> bool:
-    """Returns whether it is empty. systemd reports success before the program has checked its
-    settings.
+    """Wait until the replica answers. Returns whether it is empty. systemd reports success before
+    the program has checked its settings.
     """
     listening = listening_address(settings)
     assert listening is not None, "`machine_files` writes it"

@@ -64,7 +64,9 @@ class _Lost(click.ClickException):
 
 
 class _Interrupted(click.ClickException):
-    """Ctrl-C. The exit status is that of a program which a signal ended."""
+    """The simulation was interrupted with Ctrl-C. The exit status is that of a program which a
+    signal ended.
+    """
 
     exit_code = 128 + signal.SIGINT
 

@@ -179,7 +179,9 @@ class Supervisor:
             self._until_us = until_us
 
     def _tell(self, kind: _Kind, number: int) -> bool:
-        """Returns False if the supervisor has ended, or is paused."""
+        """Send a message to the supervisor. Returns False if the supervisor has ended, or is
+        paused.
+        """
         try:
             self._channel.send(_MESSAGE.pack(kind, number), socket.MSG_DONTWAIT)
         except OSError:
@@ -223,7 +225,7 @@ class _Supervision:
         signal.set_wakeup_fd(writer, warn_on_full_buffer=False)
 
     def run(self) -> int:
-        """Returns the exit status of the command."""
+        """Supervise the command, and return its exit status."""
         while self._processes is None:
             if self._channel is None or self.is_stopping:
                 return FAILED

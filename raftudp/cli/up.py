@@ -432,7 +432,9 @@ def _is_found(cluster: LocalCluster) -> bool:
 
 
 def _places(cluster: LocalCluster) -> str:
-    """At a terminal `127.0.0.1:6000-6002`. Scripts get the name and address of each replica."""
+    """The addresses of the replicas: at a terminal as `127.0.0.1:6000-6002`. Scripts get the name
+    and address of each replica.
+    """
     if not sys.stderr.isatty():
         return ", ".join(f"{name} at {address}" for name, address in cluster.addresses.items())
     first, *others = cluster.addresses.values()

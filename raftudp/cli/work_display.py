@@ -20,7 +20,9 @@ LINE_SHARE: Final = 0.2
 
 
 class WorkDisplay:
-    """A terminal or pipe that is gone does not stop the work."""
+    """Shows the progress of a long command. A terminal or pipe that is gone does not stop the
+    work.
+    """
 
     def __init__(self, output: Output, clock: Callable[[], float] = monotonic_s) -> None:
         self._output = output
@@ -31,7 +33,7 @@ class WorkDisplay:
         self._told_share = self._told_s = 0.0
 
     def show(self, work: str, share: float | None) -> None:
-        """`share` of the `work` is done; None if that is not known."""
+        """Show the progress. `share` of the `work` is done; None if that is not known."""
         if work != self._work:
             self.close()
             self._work, self._told_share, self._told_s = work, 0.0, self._clock()
@@ -55,7 +57,7 @@ class WorkDisplay:
             self._output.note(line)
 
     def hidden_for(self, confirm: Confirm) -> Confirm:
-        """The same question, without a bar over it."""
+        """Wrap a question so that the bar is hidden while it is asked."""
 
         def ask(cluster_id: bytes, lines: Sequence[str]) -> None:
             self.close()

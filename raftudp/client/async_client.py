@@ -124,7 +124,7 @@ class AsyncClient(ClientBase):
             self._close_link()
 
     def _lock_ended(self) -> None:
-        """A block of this closed client has released its lock."""
+        """Called when a block of this closed client has released its lock."""
         if not self._is_ending_locks:
             self._close_link()
 
@@ -688,7 +688,9 @@ class AsyncClient(ClientBase):
             raise  # the event loop logs the traceback
 
     def _fail(self, why: str) -> None:
-        """The session has failed, and no timer is set. Its calls would wait for ever."""
+        """Called when the session has failed, and no timer is set. Its calls would wait for
+        ever.
+        """
         self._is_closed = self._is_link_closed = True
         self._why_closed = why
         try:

@@ -129,7 +129,6 @@ def in_bytes(text: str | bytes) -> bytes:
 
 
 def put(key: str | bytes, value: str | bytes, ttl: float | None = None) -> Put | PutWithTtl:
-    """Build the request to write a key."""
     if ttl is None:
         return Put(in_bytes(key), in_bytes(value))
     return PutWithTtl(in_bytes(key), in_bytes(value), in_ms(ttl), None, None)
@@ -185,7 +184,6 @@ def lease_id(lease: object) -> int:
 
 
 def get(key: str | bytes, *, stale: bool) -> Get:
-    """Build the request to read a key."""
     return Get(in_bytes(key), stale)
 
 
@@ -294,17 +292,14 @@ def store(address: str, prefix: str | bytes) -> ListKeys:
 
 
 def stop(address: str) -> Administer:
-    """Build the request to stop a server's process."""
     return Administer(address, Stop())
 
 
 def transfer(name: str | None) -> Administer:
-    """Build the request to transfer leadership."""
     return Administer(None, Transfer(name or ""))
 
 
 def remove_member(name: str) -> Administer:
-    """Build the request to remove a member."""
     return Administer(None, RemoveMember(name))
 
 

@@ -30,5 +30,5 @@ def run_blocking(
 
 
 def blocking(call: Coroutine[Any, Any, T]) -> T:
-    """The same for a coroutine that exists already."""
+    """Like `run_blocking`, for a coroutine that exists already."""
     return run_blocking(lambda: call)

@@ -35,7 +35,7 @@ RESTORED_BYTES_AT_A_TIME: Final = 512 * KIB
 
 
 class LowLevelMethods(BlockingBase):
-    """A base class of `Client` only."""
+    """The low-level methods, which only `Client` has."""
 
     def create_cluster(
         self, server: str, cluster: Cluster, membership: Membership, *, timeout: float

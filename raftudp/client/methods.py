@@ -89,7 +89,7 @@ async def put(
     must_exist: bool,
     timeout: float | None,
 ) -> Written:
-    """A plain put needs no transaction."""
+    # A plain put needs no transaction.
     if lease is None and not keep_lease and not must_exist:
         return await run(client, calls.put(key, value, ttl), Written, timeout)
     call = keyspace_of(client).put_with_lease(
@@ -112,7 +112,7 @@ async def get(
     stale: bool = False,
     timeout: float | None = None,
 ) -> Item | None:
-    """A key at a revision is read as a list of one."""
+    # A key at a revision is read as a list of one.
     wanted = Get(in_bytes(key), bool(stale))
     if revision is None:
         return (await run(client, wanted, Found, timeout)).item
@@ -126,7 +126,7 @@ async def get(
 async def delete(
     client: ClientBase, key: str | bytes, *, expected: Expected | NoCondition, timeout: float | None
 ) -> Deleted:
-    """A condition needs a transaction."""
+    # A condition needs a transaction.
     if isinstance(expected, NoCondition):
         return await run(client, Delete(in_bytes(key)), Deleted, timeout)
     done, revision, request_id = await transact(
@@ -138,7 +138,7 @@ async def delete(
 async def delete_prefix(
     client: ClientBase, prefix: str | bytes, *, timeout: float | None
 ) -> PrefixDeleted:
-    """The number of keys is unknown if the replicas no longer have the receipt."""
+    # The number of keys is unknown if the replicas no longer have the receipt.
     receipt, _, revision, _ = await run(client, DeletePrefix(in_bytes(prefix)), Executed, timeout)
     return PrefixDeleted(None if receipt.failure else receipt.numbers[0], revision)
 
@@ -175,7 +175,6 @@ async def compare_and_set(
 async def renew(
     client: ClientBase, key: str | bytes, revision: int, ttl: float, *, timeout: float | None
 ) -> Renewed:
-    """Start the time to live of a key again."""
     return await run(client, calls.renew(key, revision, ttl), Renewed, timeout)
 
 
@@ -205,19 +204,16 @@ async def transact(
     *,
     timeout: float | None,
 ) -> Transacted:
-    """Make several changes at once."""
     return await run(client, calls.transact(expect, put, delete), Transacted, timeout)
 
 
 async def call(client: ClientBase, command: str | bytes, *, timeout: float | None) -> bytes:
-    """Execute a command of the user's state machine."""
     return calls.reply(await run(client, calls.call(command), Replied, timeout))
 
 
 async def ask(
     client: ClientBase, query: str | bytes, *, stale: bool, timeout: float | None
 ) -> bytes:
-    """Ask the user's state machine."""
     operation = calls.ask(query, stale=stale)
     return calls.reply(await run(client, operation, Replied, timeout))
 
@@ -319,7 +315,7 @@ async def read_page(
 
 
 def _revision(revision: object) -> int:
-    """0 stands for None: the current one."""
+    """The revision for a request. None becomes 0, which means the current one."""
     if revision is None:
         return 0
     if type(revision) is not int or not 1 <= revision <= INTEGER_MAXIMUM:
@@ -340,32 +336,27 @@ async def holder(client: ClientBase, name: str, *, timeout: float | None) -> Hol
 async def grant_lease(
     client: ClientBase, ttl: int, *, lease_id: int, timeout: float | None
 ) -> LeaseInfo:
-    """Create a lease."""
     return await keyspace_of(client).grant(
         calls.lease_seconds(ttl), calls.lease_id(lease_id), timeout=timeout
     )
 
 
 async def renew_lease(client: ClientBase, lease: LeaseOrId, *, timeout: float | None) -> LeaseInfo:
-    """Renew a lease once."""
     return await keyspace_of(client).keep_alive(calls.lease_id(lease), timeout=timeout)
 
 
 async def revoke_lease(client: ClientBase, lease: LeaseOrId, *, timeout: float | None) -> int:
-    """End a lease."""
     return await keyspace_of(client).revoke(calls.lease_id(lease), timeout=timeout)
 
 
 async def lease_info(
     client: ClientBase, lease: LeaseOrId, keys: bool, *, timeout: float | None
 ) -> LeaseInfo:
-    """Ask the leader about a lease."""
     lease_id = calls.lease_id(lease)
     return await keyspace_of(client).time_to_live(lease_id, with_keys=bool(keys), timeout=timeout)
 
 
 async def leases(client: ClientBase, *, timeout: float | None) -> list[int]:
-    """The IDs of all leases."""
     return [*(await keyspace_of(client).leases(timeout=timeout)).leases]
 
 
@@ -484,7 +475,6 @@ async def store(
 
 
 async def stop(client: ClientBase, server: str, *, timeout: float | None) -> Administered:
-    """Stop a server."""
     address, timeout = await _find(client, server, timeout, is_change=True)
     stopped = await run(client, calls.stop(address), Administered, timeout)
     client._directory.expect_silence(address)
@@ -492,17 +482,14 @@ async def stop(client: ClientBase, server: str, *, timeout: float | None) -> Adm
 
 
 async def transfer(client: ClientBase, name: str | None, *, timeout: float | None) -> Administered:
-    """Transfer leadership."""
     return await run(client, calls.transfer(name), Administered, timeout)
 
 
 async def remove_member(client: ClientBase, name: str, *, timeout: float | None) -> Administered:
-    """Remove a member."""
     return await run(client, calls.remove_member(name), Administered, timeout)
 
 
 async def add_member(client: ClientBase, name: str, *, timeout: float | None) -> Administered:
-    """Let a removed server join again."""
     return await run(client, calls.add_member(name), Administered, timeout)
 
 

@@ -296,7 +296,8 @@ def _has_long_value(write: object) -> bool:
 
 
 def _has_long_part(branches: Txn) -> bool:
-    """A deletion of a range is not one: only the first of many finds its keys."""
+    """Whether a transaction has a step that takes long."""
+    # A deletion of a range is not one: only the first of many finds its keys.
     return any(compare.end for compare in branches.compares) or any(
         _has_long_part(step) if type(step) is Txn else _has_long_value(step)
         for step in (*branches.success, *branches.failure)
@@ -372,7 +373,8 @@ def _check_other(operation: _Other) -> None:
 
 
 def _check_keyspace(operation: KeyspaceWrite) -> None:
-    """The methods that make a command check its numbers."""
+    """Check the keys and values of a command."""
+    # The methods that make a command check its numbers.
     if isinstance(operation, Txn):
         count, size_bytes = _measure_parts(operation, 1)
         if count > TRANSACTION_KEYS_MAXIMUM:

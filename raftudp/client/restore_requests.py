@@ -31,7 +31,7 @@ BLOCKS_AT_A_TIME: Final = 4
 
 
 class RestoreRequests:
-    """Methods raise ClientError, like the writes of a client."""
+    """Sends the requests of a restore. Methods raise ClientError, like the writes of a client."""
 
     def __init__(self, client: Client) -> None:
         self._client = client

@@ -187,7 +187,7 @@ class Fetched(NamedTuple):
 
 
 class RestoreResult(NamedTuple):
-    """Of a command of `store.restores.commands`, which says what each outcome means."""
+    """The result of a command of `store.restores.commands`, which says what each outcome means."""
 
     outcome: Outcome
     revision: int

@@ -646,7 +646,7 @@ class Client(LowLevelMethods):
 
     @property
     def _raftudp_keys(self) -> Keyspace:
-        """It is not kept: in a cycle of references, a dropped client would not end its thread."""
+        # It is not kept: in a cycle of references, a dropped client would not end its thread.
         from raftudp.client.keys import Keyspace
 
         return Keyspace(

@@ -22,7 +22,7 @@ def monotonic_us() -> int:
 
 
 def monotonic_s() -> float:
-    """The same in seconds, for deadlines that are compared with timeouts."""
+    """Like `monotonic_us`, in seconds, for deadlines that are compared with timeouts."""
     return time.clock_gettime(_MONOTONIC_CLOCK)
 
 

@@ -16,7 +16,6 @@ class RecentMaximum:
         """In this window, and in the previous one."""
 
     def note(self, value: int, now_us: int) -> None:
-        """A value was measured."""
         if now_us - self._window_us >= WINDOW_US:
             self._previous, self._highest = self._highest, 0
             self._window_us = now_us
@@ -24,5 +23,4 @@ class RecentMaximum:
 
     @property
     def value(self) -> int:
-        """The maximum."""
         return max(self._previous, self._highest)

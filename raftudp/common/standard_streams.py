@@ -72,14 +72,12 @@ class _Output(io.BufferedWriter):
     """
 
     def write(self, data: ReadableBuffer, /) -> int:
-        """Write some bytes."""
         try:
             return super().write(data)
         except OSError as error:
             raise _OutputLost(error.errno or errno.EIO) from None
 
     def flush(self) -> None:
-        """Pass everything to the system."""
         try:
             super().flush()
         except OSError as error:

@@ -17,7 +17,7 @@ COMMAND_PART_BYTES_MAXIMUM: Final = ENTRY_DATA_BYTES_MAXIMUM
 
 
 class StateFormat(NamedTuple):
-    """The defaults are today's."""
+    """What the stored state contains at one feature level. The defaults are today's."""
 
     has_times_to_live: bool = True
     has_versions: bool = True

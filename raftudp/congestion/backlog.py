@@ -14,7 +14,9 @@ SPAN_S: Final = 1.0
 
 
 class Backlog:
-    """The amounts can have any unit, such as blocks or bytes. The caller passes the time."""
+    """Limits how much a sender leaves unanswered. The amounts can have any unit, such as blocks or
+    bytes. The caller passes the time.
+    """
 
     def __init__(self, minimum: int, maximum: int) -> None:
         self._minimum = minimum

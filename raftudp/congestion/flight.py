@@ -38,8 +38,9 @@ class _Run:
 
 
 class Flight:
-    """Each datagram has a key that its owner chooses, such as the number of a piece. A run of
-    datagrams with consecutive keys is one record, until only some of them arrive.
+    """The datagrams that were sent and are not acknowledged yet. Each datagram has a key that its
+    owner chooses, such as the number of a piece. A run of datagrams with consecutive keys is one
+    record, until only some of them arrive.
     """
 
     __slots__ = (
@@ -58,7 +59,7 @@ class Flight:
         self.path = path
         self._by_key: list[_Run] = []
         self._in_order: list[_Run] = []
-        """The same runs, in the order of sending."""
+        """The runs in the order of sending."""
         self._serial = 0
         self._arrived_serial = 0
         """The highest serial number that is known to have arrived."""

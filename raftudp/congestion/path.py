@@ -23,7 +23,7 @@ SMALLEST_WINDOW_DATAGRAMS: Final = 3
 BURST_DATAGRAMS: Final = 10
 """So many datagrams may leave at once after a pause (RFC 9002, section 7.7)."""
 BURST_DATAGRAMS_CONGESTED: Final = 2
-"""The same after a queue has overflowed."""
+"""Like `BURST_DATAGRAMS`, after a queue has overflowed."""
 TIMER_US: Final = 1_000
 """The precision of the event loops' timers."""
 QUEUE_US_MINIMUM: Final = 1_500
@@ -344,7 +344,8 @@ class Path:
             self._set_window()
 
     def _start_again(self) -> None:
-        """After persistent congestion nothing is known about the rate."""
+        """Reset the window."""
+        # After persistent congestion nothing is known about the rate.
         self._regained_bytes = max(self._unanswered_bytes // 2, 1)
         self._unanswered_bytes = self._ceiling_bytes = 0
         self._pipe_bytes, self._is_starting = self._datagram_bytes, True
@@ -356,8 +357,8 @@ class Path:
         self.in_flight_bytes -= sent.size_bytes
 
     def timed_out(self) -> None:
-        """Nothing was acknowledged for `timeout_us`. One datagram may leave as a probe, even if the
-        window is full.
+        """Called when nothing was acknowledged for `timeout_us`. One datagram may leave as a probe,
+        even if the window is full.
         """
         self._timeouts += 1
         self.may_probe = True
@@ -405,7 +406,9 @@ class Path:
             self._end_cycle(now_us)
 
     def _end_cycle(self, now_us: int) -> None:
-        """Draw the conclusions. What a cycle measures was sent in the previous one."""
+        """End a cycle, and adapt to its measurements. What a cycle measures was sent in the
+        previous one.
+        """
         cycle, previous = self._cycle, self._previous
         if self._is_draining:
             # A window that was reduced on purpose says nothing about the path.
@@ -426,7 +429,8 @@ class Path:
         self._set_window()
 
     def _adapt(self, cycle: _Cycle, previous: _Cycle, now_us: int) -> None:
-        """The window was the limit, so the measurements show what the path can deliver."""
+        """Adapt the window to the measured rate."""
+        # The window was the limit, so the measurements show what the path can deliver.
         self._pipe_bytes = max(cycle.pipe_bytes, previous.pipe_bytes)
         has_grown = 20 * cycle.pipe_bytes > 21 * cycle.first_pipe_bytes
         queue_us, wanted_us = cycle.rtt_us - self._base_rtt_us, self._queue_us

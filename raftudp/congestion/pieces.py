@@ -44,8 +44,8 @@ class PieceProgress:
         return numbers
 
     def acknowledge(self, numbers: range) -> list[range]:
-        """Returns those that were not acknowledged before. Pieces that were never sent are
-        ignored.
+        """Record acknowledged pieces. Returns those that were not acknowledged before. Pieces that
+        were never sent are ignored.
         """
         numbers = range(numbers.start, min(numbers.stop, self.sent_below))
         if self.lost:

@@ -7,7 +7,9 @@ from collections.abc import Iterator
 
 
 class Ranges:
-    """Its size and its work depend on the number of gaps, not on the number of integers."""
+    """A set of integers, stored as ranges. Its size and its work depend on the number of gaps, not
+    on the number of integers.
+    """
 
     __slots__ = ("_bounds", "count")
 
@@ -33,24 +35,23 @@ class Ranges:
         return range(*self._bounds[:2]) if self._bounds else range(0)
 
     def add(self, numbers: range) -> list[range]:
-        """Returns those that are new."""
+        """Add integers, and return those that are new."""
         added = self._set(numbers, is_member=True)
         self.count += sum(map(len, added))
         return added
 
     def remove(self, numbers: range) -> list[range]:
-        """Returns those that it had."""
+        """Remove integers, and return those that it had."""
         removed = self._set(numbers, is_member=False)
         self.count -= sum(map(len, removed))
         return removed
 
     def clear(self) -> None:
-        """Remove all."""
         self._bounds.clear()
         self.count = 0
 
     def _set(self, numbers: range, *, is_member: bool) -> list[range]:
-        """Returns the ranges that have changed."""
+        """Add or remove integers, and return the ranges that have changed."""
         if not numbers:
             return []
         bounds = self._bounds

@@ -49,7 +49,7 @@ class SharedUplink:
         return True
 
     def release(self, path: Path) -> None:
-        """The path has nothing more to send."""
+        """Called when the path has nothing more to send."""
         self._starting.pop(path, None)
         self._least_rtt_us.pop(path, None)
         self._started.discard(path)

@@ -44,7 +44,9 @@ class RefusedFile(NamedTuple):
 
 
 def decode_refused(values: Iterable[bytes]) -> list[RefusedFile]:
-    """Other reports, unknown fields and damaged values are left out."""
+    """Decode the reports on refused files. Other reports, unknown fields and damaged values are
+    left out.
+    """
     reports = []
     for value in values:
         with suppress(ValueError, RecursionError):
@@ -57,7 +59,9 @@ def decode_refused(values: Iterable[bytes]) -> list[RefusedFile]:
 
 
 def decode_reports(values: Iterable[bytes]) -> list[CertificateReport]:
-    """The first to expire comes first. Unknown fields and damaged values are left out."""
+    """Decode the reports on certificates. The first to expire comes first. Unknown fields and
+    damaged values are left out.
+    """
     reports = []
     for value in values:
         with suppress(ValueError, RecursionError):

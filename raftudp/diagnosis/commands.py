@@ -91,7 +91,9 @@ class CommandLine(str):
     """What to write in place of its placeholders."""
 
     def remedy(self, text: str, places: Places) -> "Remedy":
-        """With the text "To do this". A command that the user's prompt lacks needs a terminal."""
+        """This command as a remedy, with the text "To do this". A command that the user's prompt
+        lacks needs a terminal.
+        """
         line = str(self)
         if places.prompt is Prompt.TERMINAL or not self.program:
             return Remedy(text, line, self.note)
@@ -153,7 +155,6 @@ def shell_command(servers: NamedAddresses, places: Places, *words: str) -> Comma
 
 
 def status(it: Subject) -> CommandLine:
-    """`status` in the shell."""
     return in_shell(*it.site, "status")
 
 
@@ -166,7 +167,6 @@ def recover(it: Subject) -> CommandLine:
 
 
 def init(it: Subject) -> CommandLine:
-    """`raftudp init`."""
     servers, places = it.site
     if places.prompt is Prompt.SHELL_OF_UP:
         return CommandLine(INIT)
@@ -235,7 +235,8 @@ def resume_restore(it: Subject, *, saves: bool = False) -> CommandLine:
 
 
 def _restore(site: Site, words: Sequence[str], *, saves: bool = False) -> CommandLine:
-    """A pod reads and writes the files of the user's machine through its standard streams."""
+    """The command line of a restore."""
+    # A pod reads and writes the files of the user's machine through its standard streams.
     places, meaning = site.places, "the file of the backup"
     if places.known_in_pod is None:
         return _noted(_command("restore", *site, [*words, UNKNOWN_BACKUP]), UNKNOWN_BACKUP, meaning)
@@ -248,7 +249,6 @@ def _restore(site: Site, words: Sequence[str], *, saves: bool = False) -> Comman
 
 
 def cancel_restore(it: Subject) -> CommandLine:
-    """`raftudp restore --cancel`."""
     return _command("restore", *it.site, ["--cancel"])
 
 
@@ -305,7 +305,9 @@ def _in_pod(
     words: Sequence[str],
     redirect: str = "",
 ) -> CommandLine:
-    """It names the servers only if the pod's settings lack one. These may have shorter forms."""
+    """The command as it is run in a pod. It names the servers only if the pod's settings lack one.
+    These may have shorter forms.
+    """
     known = dict(places.known_in_pod or ())
     if not all(name in known and is_short_form(known[name], at) for name, at in servers):
         listed = _addresses(servers) if UNKNOWN_NAME in dict(servers) else _named(servers)

@@ -92,7 +92,9 @@ class Evidence:
 
     @cached_property
     def answers(self) -> dict[str, StatusAnswer]:
-        """By name. If a name runs twice, the process with the more recent data counts."""
+        """The answers of the servers, by name. If a name runs twice, the process with the more
+        recent data counts.
+        """
         found: dict[str, StatusAnswer] = {}
         for answer in filter(None, (report.answer for report in self.reports)):
             found[answer.name] = max(found.get(answer.name, answer), answer, key=log_position)
@@ -168,7 +170,7 @@ class Evidence:
 
     @cached_property
     def addresses(self) -> dict[str, str]:
-        """Of all servers that were asked or are members, by name."""
+        """The addresses of all servers that were asked or are members, by name."""
         asked = {name: address for address, name in self.names.items()}
         asked |= {r.name: r.server for r in self.reports if r.name and r.name != r.server}
         answered = {report.answer.name: report.server for report in self.reports if report.answer}
@@ -177,7 +179,9 @@ class Evidence:
 
     @cached_property
     def site(self) -> Site:
-        """For commands. They can't include a server without a name."""
+        """What advised commands need to reach this cluster. They can't include a server without a
+        name.
+        """
         return Site([(n, at) for n, at in self.addresses.items() if n != at], self.places)
 
     @cached_property

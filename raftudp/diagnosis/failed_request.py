@@ -86,7 +86,7 @@ class FailedRequest(NamedTuple):
 
     @property
     def unresolved_hosts(self) -> str:
-        """Each with its reason."""
+        """The hosts that can't be resolved, each with its reason."""
         return ", ".join(f"{at.rpartition(':')[0]} ({why})" for at, why in self.unresolved.items())
 
     def error(self, found: Diagnosis | None) -> NoAnswer:

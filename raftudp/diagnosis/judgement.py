@@ -131,7 +131,8 @@ class Voters:
 
 
 def _with_versions(evidence: Evidence) -> Finding:
-    """A replica that waits for its peers to be upgraded looks as if it were cut off or empty."""
+    """Add what the versions of the replicas explain."""
+    # A replica that waits for its peers to be upgraded looks as if it were cut off or empty.
     answers = evidence.answers.values()
     if stopped := versions.stopped_rollout(answers):
         return stopped
@@ -148,7 +149,7 @@ def _with_versions(evidence: Evidence) -> Finding:
 
 
 def _split_brain(evidence: Evidence) -> Finding | None:
-    """Servers that were declared gone are running, and have not heard of their replacement."""
+    """Find servers that were declared gone but run, and have not heard of their replacement."""
     sides: dict[Cluster, dict[str, StatusAnswer]] = {}
     for address, _, answer, _ in evidence.reports:  # both sides may use the same names
         if answer is not None and answer.cluster is not None:
@@ -229,7 +230,7 @@ def _with_data(evidence: Evidence) -> Finding:
 
 
 def _refused_files(evidence: Evidence) -> Iterator[Finding]:
-    """Servers that have the same problem share a finding."""
+    """The findings about refused files. Servers that have the same problem share a finding."""
     for (file, error), reports in groupby(evidence.refused_files, lambda each: each[:2]):
         servers, name = [each.server for each in reports], file.replace("_", " ")
         yield advice.FILE_REFUSED.found(servers=servers, file=name, error=error)
@@ -239,7 +240,7 @@ def _refused_files(evidence: Evidence) -> Iterator[Finding]:
 
 
 def _interrupted_recovery(evidence: Evidence) -> Finding | None:
-    """The marker file has a recovery that can still be finished."""
+    """The finding if the marker file has a recovery that can still be finished."""
     marker = evidence.marker
     if marker is None or marker.state is not MarkerState.RECOVERING or evidence.is_open:
         return None
@@ -264,7 +265,8 @@ def _quorum_lost(evidence: Evidence) -> Finding:
 
 
 def _without_rollout(found: Finding, site: Site) -> Finding:
-    """On Kubernetes, a rollout could end the pod with the last copy of the data."""
+    """Add the advice to stop a rollout."""
+    # On Kubernetes, a rollout could end the pod with the last copy of the data.
     return found if site.places.known_in_pod is None else found.then(advice.NO_ROLLOUT.found())
 
 
@@ -380,7 +382,8 @@ def _not_open(evidence: Evidence, leader: StatusAnswer) -> Finding:
 
 
 def _unfinished_creation(usual: Case, site: Site, epoch: int) -> Finding:
-    """A cluster that begins in a later epoch replaces a lost one, whose clients may be running."""
+    """The finding about a creation that has not finished."""
+    # A cluster that begins in a later epoch replaces a lost one, whose clients may be running.
     if epoch == FIRST_EPOCH or site.places.prompt is Prompt.SHELL_OF_UP:
         return usual.found(site)
     found = advice.REPLACEMENT_INTERRUPTED.found(site)
@@ -388,7 +391,8 @@ def _unfinished_creation(usual: Case, site: Site, epoch: int) -> Finding:
 
 
 def reported_restore(evidence: Evidence) -> Finding | None:
-    """Only the leader's report counts, because a follower may be behind."""
+    """The finding about a restore that the leader reports."""
+    # Only the leader's report counts, because a follower may be behind.
     told = {evidence.names[address]: one for address, one in evidence.diagnoses.items()}
     leader = evidence.leader
     if leader is None or (report := restore_report(told.get(leader.name))) is None:
@@ -398,7 +402,7 @@ def reported_restore(evidence: Evidence) -> Finding | None:
 
 
 def pending_restore(report: RestoreReport, site: Site, cluster_id: bytes | None) -> Finding:
-    """A restore has begun and not ended."""
+    """The finding about a restore that has begun and not ended."""
     if not report.is_interrupted:
         return advice.RESTORE_RUNNING.found(it=report)
     result = "serve an empty store" if report.is_closed else "keep the earlier data"
@@ -409,7 +413,8 @@ def pending_restore(report: RestoreReport, site: Site, cluster_id: bytes | None)
 
 
 def _full_store(evidence: Evidence, leader: str) -> Finding | None:
-    """Only the leader's limit counts. A new or older leader reports no refusal, but the sizes."""
+    """The finding about the data limit."""
+    # Only the leader's limit counts. A new or older leader reports no refusal, but the sizes.
     used, maximum, has_refused = (
         evidence.figure(figure).get(leader, 0)
         for figure in ("data_memory_bytes", "data_bytes_maximum", "data_full")
@@ -426,7 +431,9 @@ def is_full(used: int, maximum: int, *, has_refused: bool) -> bool:
 
 
 def differing_machines(evidence: Evidence) -> Finding | None:
-    """The user's own state machine had other results on some servers than on the leader."""
+    """The finding if the user's state machine had other results on some servers than on the
+    leader.
+    """
     names = [name for name, index in evidence.figure("machine_differs_at").items() if index]
     return advice.MACHINE_DIFFERS.found(servers=names) if names else None
 
@@ -525,13 +532,15 @@ def _is_new(evidence: Evidence) -> bool:
 
 
 def _data_elsewhere(evidence: Evidence) -> Finding | None:
-    """All servers that answer are empty, and one of them hears from a member with data."""
+    """The finding if all servers that answer are empty, and one hears from a member with data."""
     hearing = [name for name, answer in evidence.answers.items() if answer.state == "quorum-lost"]
     return advice.DATA_ELSEWHERE.found(servers=hearing) if hearing and not evidence.newest else None
 
 
 def _total_loss(site: Site, marker: MarkerContent | None, used: bytes | None = None) -> Finding:
-    """All these servers are empty, but a cluster existed. Its other members may have the data."""
+    """The finding if all these servers are empty, but a cluster existed. Its other members may have
+    the data.
+    """
     asked = dict(site.servers)
     if marker and (unlisted := {name: at for name, at in marker.servers if name not in asked}):
         everyone = Site([*site.servers, *unlisted.items()], site.places)
@@ -664,7 +673,9 @@ def _init(evidence: Evidence, site: Site) -> Finding | None:
 
 
 def _failed_creation(evidence: Evidence, site: Site, marker: MarkerContent) -> Finding | None:
-    """All answer, and so many have restarted empty that this creation can't finish any more."""
+    """The finding if all answer, and so many have restarted empty that this creation can't
+    finish.
+    """
     members, answers, joined = marker.membership.members, evidence.answers, evidence.joined
     if any(member.name not in answers for member in members):
         return None
@@ -683,7 +694,9 @@ def _failed_creation(evidence: Evidence, site: Site, marker: MarkerContent) -> F
 
 
 def _init_after_loss(evidence: Evidence, site: Site) -> Finding | None:
-    """All servers must answer and be empty. Other members can be declared gone."""
+    """Check a plan to replace a lost cluster. All servers must answer and be empty. Other members
+    can be declared gone.
+    """
     marker = evidence.marker
     assert marker is not None, "the marker file names the lost cluster"
     if evidence.joined:
@@ -708,7 +721,9 @@ def _unchanged(found: Finding | None) -> Finding | None:
 
 
 def _recover(evidence: Evidence, survivor: str) -> Finding | None:
-    """The quorum must be lost, and no server may have newer data than the surviving one."""
+    """Check a plan to recover. The quorum must be lost, and no server may have newer data than the
+    surviving one.
+    """
     site, marker, gone = evidence.site, evidence.marker, sorted(evidence.gone)
     assert marker is not None, "the marker file has the latest recovery epoch"
     if alive := [name for name in gone if name in evidence.joined]:
@@ -750,8 +765,8 @@ def _recover(evidence: Evidence, survivor: str) -> Finding | None:
 
 
 def _finish_recovery(evidence: Evidence, survivor: str) -> Finding | None:
-    """Servers that were declared gone may have come back, and serve clients in the epoch before.
-    The new epoch is not open yet, so nothing was written in it.
+    """Check a plan to finish a recovery. Servers that were declared gone may have come back, and
+    serve clients in the epoch before. The new epoch is not open yet, so nothing was written in it.
     """
     marker = evidence.marker
     assert marker is not None, "the marker file names the recovery"
@@ -769,8 +784,9 @@ def _finish_recovery(evidence: Evidence, survivor: str) -> Finding | None:
 
 
 def _skip(evidence: Evidence, index: int) -> Finding | None:
-    """A majority must answer, and none of them may have applied the command. A replica that has
-    applied it starts empty afterwards, so there may only be a minority of those.
+    """Check a plan to skip a command. A majority must answer, and none of them may have applied the
+    command. A replica that has applied it starts empty afterwards, so there may only be a minority
+    of those.
     """
     answers = [report.answer for report in evidence.reports if report.answer is not None]
     if further := [answer.name for answer in answers if answer.last_applied >= index]:
@@ -818,7 +834,7 @@ def _wipe(evidence: Evidence, names: Collection[str]) -> Finding | None:
 
 
 def _replica(own: OwnState) -> Finding:
-    """The texts are empty if nothing is wrong."""
+    """Judge a replica by what it knows itself. The texts are empty if nothing is wrong."""
     if own.state == replica_states.NOT_INITIALISED and own.marker_problem:
         return advice.MARKER_UNREADABLE.found(why=own.marker_problem)
     if own.status.is_dismissed:
@@ -837,7 +853,8 @@ def _replica(own: OwnState) -> Finding:
 
 
 def _own_copy(own: OwnState) -> Finding:
-    """If another replica has more data than this one, `recover` refuses and names it."""
+    """The advice to recover from this replica's data."""
+    # If another replica has more data than this one, `recover` refuses and names it.
     status, check = own.status, advice.other_directory_note(own.site.places)
     site = own.site._replace(servers=[(s.name, s.address) for s in status.membership.members])
     if not site.servers:

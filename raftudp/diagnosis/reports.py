@@ -53,7 +53,7 @@ class Explanation(NamedTuple):
     cause: str
     """The most likely cause. Its names are in raftudp/docs/troubleshooting.md#causes."""
     text: str
-    """The same as a sentence."""
+    """The cause as a sentence."""
     servers: tuple[ServerExplanation, ...]
     command: str | None
     """The next command to run, if one helps."""

@@ -14,7 +14,7 @@ from raftudp.wire.replica_states import CATCHING_UP, NOT_INITIALISED, OUTDATED, 
 
 
 def stopped_rollout(answers: Collection[StatusAnswer]) -> Finding | None:
-    """A replica of this version does not join, because the others are too old."""
+    """The finding if a replica of this version does not join, because the others are too old."""
     waiting = sorted(answer.name for answer in answers if answer.state == PEERS_TOO_OLD)
     return advice.ROLLOUT_STOPPED.found(servers=waiting, previous=PREVIOUS) if waiting else None
 
@@ -37,7 +37,8 @@ def _leads_without_old_ones(answer: StatusAnswer) -> bool:
 
 
 def ignored_members(leader: StatusAnswer, unheard: Collection[StatusAnswer]) -> Finding | None:
-    """With a disk such a replica says that it is ready, because it hears the leader."""
+    """The finding about members that are too old for the log."""
+    # With a disk such a replica says that it is ready, because it hears the leader.
     names = sorted(answer.name for answer in unheard if is_too_old(answer.version))
     if not names or not _leads_without_old_ones(leader):
         return None
@@ -45,8 +46,8 @@ def ignored_members(leader: StatusAnswer, unheard: Collection[StatusAnswer]) -> 
 
 
 def unusable_cluster(answers: Collection[StatusAnswer]) -> Finding | None:
-    """Clients of this version can't use the cluster. A replica that fails to join newer ones does
-    not count, because they serve without it.
+    """The finding if clients of this version can't use the cluster. A replica that fails to join
+    newer ones does not count, because they serve without it.
     """
     if any(map(_leads_without_old_ones, answers)):
         return None
@@ -58,6 +59,7 @@ def unusable_cluster(answers: Collection[StatusAnswer]) -> Finding | None:
 
 
 def objection_to_new_epoch(answers: Collection[StatusAnswer]) -> Finding | None:
-    """A recovery epoch begins at the floor, and these servers could not follow."""
+    """The finding if servers are too old for a new recovery epoch."""
+    # A recovery epoch begins at the floor, and these servers could not follow.
     names = sorted(answer.name for answer in answers if is_too_old(answer.version))
     return advice.EPOCH_NEEDS_FLOOR.found(servers=names, previous=PREVIOUS) if names else None

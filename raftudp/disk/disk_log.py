@@ -58,7 +58,9 @@ class DiskLog:
     # ---- instances
 
     def begin(self, identity: ServerId) -> None:
-        """A new, empty instance starts. It writes nothing until it belongs to a cluster."""
+        """Called when a new, empty instance starts. It writes nothing until it belongs to a
+        cluster.
+        """
         assert self._segment is None
         self._identity = identity
         self._log_state = LogState()

@@ -45,7 +45,7 @@ class File(Protocol):
         """Whether the file still has a name. What is written to a deleted file is lost."""
 
     def close(self) -> None:
-        """Done with it."""
+        """Close the file."""
 
 
 class Files(Protocol):
@@ -107,7 +107,7 @@ class RealFile:
             offset, rest = offset + written, rest[written:]
 
     def reserve(self, size_bytes: int) -> bool:
-        """`posix_fallocate`, which some systems and file systems lack."""
+        # `posix_fallocate`, which some systems and file systems lack.
         if not IS_LINUX:
             return False
         try:
@@ -119,22 +119,20 @@ class RealFile:
         return True
 
     def sync(self) -> None:
-        """`fdatasync` writes the size of the file, but not its times."""
+        # `fdatasync` writes the size of the file, but not its times.
         if IS_LINUX:
             os.fdatasync(self._descriptor)
         else:
             sync_descriptor(self._descriptor)
 
     def size(self) -> int:
-        """The current size."""
         return os.fstat(self._descriptor).st_size
 
     def is_linked(self) -> bool:
-        """Deleting a directory does not affect files that are open, so this must be checked."""
+        # Deleting a directory does not affect files that are open, so this must be checked.
         return os.fstat(self._descriptor).st_nlink > 0
 
     def close(self) -> None:
-        """Close the descriptor."""
         os.close(self._descriptor)
 
 
@@ -147,11 +145,11 @@ class RealFiles:
         """Folders into which files were moved since the last `sync_names`."""
 
     def names(self) -> list[str]:
-        """Regular files only."""
+        """The names of the regular files."""
         return sorted(each.name for each in self.path.iterdir() if each.is_file())
 
     def folders(self) -> list[str]:
-        """Directories only."""
+        """The names of the directories."""
         return sorted(each.name for each in self.path.iterdir() if each.is_dir())
 
     def open(self, name: str) -> RealFile:
@@ -163,11 +161,13 @@ class RealFiles:
         return RealFile(self.path / name, os.O_RDWR | os.O_CREAT | os.O_TRUNC)
 
     def rename(self, name: str, new_name: str) -> None:
-        """Atomic, and replaces an existing file. It is durable only after `sync_names`."""
+        """Rename a file atomically, and replace an existing one. It is durable only after
+        `sync_names`.
+        """
         (self.path / name).replace(self.path / new_name)
 
     def remove(self, name: str) -> None:
-        """The removal is durable only after `sync_names`."""
+        """Delete a file. The removal is durable only after `sync_names`."""
         (self.path / name).unlink()
 
     def sync_names(self) -> None:
@@ -177,7 +177,6 @@ class RealFiles:
         sync(self.path)
 
     def make_folder(self, folder: str) -> None:
-        """`mkdir`."""
         (self.path / folder).mkdir(mode=0o700)
 
     def move(self, name: str, folder: str) -> None:
@@ -195,7 +194,7 @@ class ReadOnlyFiles(RealFiles):
     """A directory that is only read."""
 
     def open(self, name: str) -> RealFile:
-        """This needs no permission to write, and a write to the file fails."""
+        # This needs no permission to write, and a write to the file fails.
         return RealFile(self.path / name, os.O_RDONLY)
 
 

@@ -85,7 +85,6 @@ class Segment:
         self._batches += 1
 
     def close(self) -> None:
-        """Close the file."""
         self._file.close()
 
 
@@ -205,8 +204,8 @@ class _Reader:
             sector = end
 
     def _check_end(self, sector: int) -> None:
-        """This sector was never written. If later sectors were, they must belong to one incomplete
-        batch whose first sector is missing after a crash.
+        """Check that the segment may end here. This sector was never written. If later sectors
+        were, they must belong to one incomplete batch whose first sector is missing after a crash.
         """
         sectors = self._sectors
         if sectors.is_all_zero_from(sector):
@@ -216,8 +215,9 @@ class _Reader:
         self.is_torn = True
 
     def _check_bad_record(self, sector: int, offset: int, needed: int) -> None:
-        """A record is invalid. This is an incomplete write only if one of its sectors was never
-        written and no later batch exists: a later batch is written only when this one is durable.
+        """Decide whether an invalid record is damage or an interrupted write. This is an incomplete
+        write only if one of its sectors was never written and no later batch exists: a later batch
+        is written only when this one is durable.
         """
         sectors = self._sectors
         first, last = sector + offset // ROOM, sector + (offset + needed - 1) // ROOM

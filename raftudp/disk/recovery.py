@@ -120,7 +120,7 @@ def _remove_asides(files: Files) -> None:
 
 
 def _require_empty(files: Files) -> None:
-    """An unused directory must have neither a log nor a snapshot."""
+    """Check that an unused directory has neither a log nor a snapshot."""
     if any(disk_log.is_data_file(name) for name in files.names()):
         raise DamageError(f"{manifest.NAME} is missing")
 
@@ -209,7 +209,8 @@ def _read_state(
 
 
 def _start_empty(files: Files, found: Manifest, content: LogContent) -> None:
-    """The process ended before the first batch was durable, so there is nothing to keep."""
+    """Start without an instance."""
+    # The process ended before the first batch was durable, so there is nothing to keep.
     log_state = content.log_state
     if content.entries or log_state.last_index or log_state.hard_state.current_term:
         raise DamageError("the log names no cluster")

@@ -55,7 +55,6 @@ class Sectors:
         self._right = data[SECTOR_BYTES - 1 :: SECTOR_BYTES]
 
     def __len__(self) -> int:
-        """The number of sectors."""
         return len(self._left)
 
     def is_zero(self, number: int) -> bool:

@@ -43,7 +43,6 @@ class SnapshotWriter:
         self.size_bytes = 0
 
     def write(self, data: bytes) -> None:
-        """Append bytes."""
         assert self._file is not None
         self._file.write(self.size_bytes, data)
         self.size_bytes += len(data)

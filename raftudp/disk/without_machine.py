@@ -17,7 +17,7 @@ from raftudp.store.restores.commands import BeginRestore, CancelRestore, Restore
 
 
 def for_keys_only(begin: BeginRestore) -> BeginRestore:
-    """The same restore without the state machine."""
+    """A restore's command without its state machine."""
     return begin._replace(machine="", machine_version=0)
 
 
@@ -54,7 +54,7 @@ class KeysDecoder:
                 pass
 
     def decode(self, data: bytes) -> Command:
-        """Raises DecodeError for a command that has changed no key."""
+        """Decode a command. Raises DecodeError for a command that has changed no key."""
         command = decode_command(data)
         operation = command.operation
         if isinstance(operation, MACHINE_OPERATIONS):

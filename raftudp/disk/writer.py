@@ -54,7 +54,6 @@ class Worker:
         self._thread.start()
 
     def put(self, job: DiskJob | Writing) -> None:
-        """Add a job to the queue."""
         self._given += 1
         self._jobs.put(job)
 
@@ -239,7 +238,7 @@ class SnapshotFileStream:
         self._worker.put(lambda: self._open_writer().write(data))
 
     def finish(self) -> None:
-        """All bytes were passed to `write`."""
+        """Called when all bytes were passed to `write`."""
         self._worker.put(self._finish)
 
     def abandon(self) -> None:
@@ -292,7 +291,7 @@ class DiskWriter:
         """The write to a fast disk that the event loop must make now, if there is one."""
 
     def begin(self, identity: ServerId) -> None:
-        """A new, empty instance starts."""
+        """Called when a new, empty instance starts."""
         self._writer.put(lambda: self._log.begin(identity))
 
     def stream(self) -> SnapshotFileStream:

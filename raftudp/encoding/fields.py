@@ -61,7 +61,6 @@ def integer(value: object, maximum: int = INTEGER_MAXIMUM, minimum: int = 0) -> 
 
 
 def boolean(value: object) -> bool:
-    """True or False."""
     if type(value) is not bool:
         raise DecodeError("not a boolean")
     return value

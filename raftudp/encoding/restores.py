@@ -62,7 +62,7 @@ def fields_of(operation: RestoreOperation) -> tuple[object, ...]:
 
 
 def begin_from(value: object) -> BeginRestore:
-    """Raises DecodeError."""
+    """Decode a BeginRestore. Raises DecodeError."""
     fields = array_up_to(value, 11 + RESTORE_KEPT_PREFIXES_MAXIMUM)
     restore_id, name, source, keys, memory_bytes, expects_empty, *rest = array(fields[:10], 10)
     machine, version, revision, epoch = rest
@@ -91,7 +91,7 @@ def _keeping_from(leases: object, prefixes: tuple[Any, ...]) -> Keeping:
 
 
 def block_from(value: object) -> RestoreBlock:
-    """Raises DecodeError."""
+    """Decode a block of a restore. Raises DecodeError."""
     fields = array_up_to(value, 2 + RESTORE_BLOCK_SLICES_MAXIMUM)
     restore_id, number = array(fields[:2], 2)
     slices = tuple(map(_slice_from, fields[2:]))
@@ -118,7 +118,8 @@ DECODERS: Final[dict[type, Callable[[object], RestoreOperation]]] = {
 
 
 def _any_text(value: object, bytes_maximum: int) -> str:
-    """It need not be printable: replicas with different versions of Python would disagree."""
+    """Check that a value is text."""
+    # It need not be printable: replicas with different versions of Python would disagree.
     if type(value) is not str or len(value.encode()) > bytes_maximum:
         raise DecodeError(f"not a text of up to {bytes_maximum} bytes")
     return value

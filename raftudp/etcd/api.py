@@ -146,7 +146,8 @@ class EtcdApi(Application):
     async def _answer_lasting(
         self, method: Method, caller: EtcdCaller, call: MessageStream
     ) -> None:
-        """Such a call takes no slot, so it can't keep out the call for which it waits."""
+        """Answer a call that may stay open."""
+        # Such a call takes no slot, so it can't keep out the call for which it waits.
         origin = caller.origin
         if method.needs_token:
             caller.accept(await caller.identify())
@@ -220,7 +221,9 @@ class EtcdApi(Application):
 
 
 class _JsonEndpoint:
-    """starlette takes only an object as an ASGI application, not a method."""
+    """The ASGI application for calls in JSON."""
+
+    # starlette takes only an object as an ASGI application, not a method.
 
     def __init__(self, api: EtcdApi) -> None:
         self._api = api

@@ -58,7 +58,7 @@ class _Meta(NamedTuple):
 
 
 class BoltFile:
-    """One file. All methods raise DecodeError if it is damaged, and OSError."""
+    """Reads one file of bbolt. All methods raise DecodeError if it is damaged, and OSError."""
 
     def __init__(self, file: IO[bytes]) -> None:
         self._file = file
@@ -157,7 +157,7 @@ class _Walk:
         return self.elements(data, start, (1 + further) * page_bytes, depth)
 
     def elements(self, data: bytes, start: int, size_bytes: int, depth: int) -> Iterator[Element]:
-        """The same for the page at the offset `start`, which begins with `data`.
+        """Like `leaves`, for the page at the offset `start`, which begins with `data`.
 
         The rest of a long page is read element by element, because a damaged one can have any size.
         """

@@ -66,7 +66,8 @@ def _usual_change(record: bytes) -> Fields | None:
 
 @lru_cache(maxsize=4_096)
 def _number(varint: bytes) -> int:
-    """Sizes, versions and leases repeat often, and a new key has the same revision twice."""
+    """Decode a number, with a cache."""
+    # Sizes, versions and leases repeat often, and a new key has the same revision twice.
     number = 0
     for byte in varint[::-1]:
         number = number << 7 | byte & 0x7F

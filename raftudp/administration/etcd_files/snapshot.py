@@ -179,11 +179,13 @@ class EtcdSnapshot:
                 )
 
     def leased_keys(self) -> Iterator[bytes]:
-        """In etcd, no key has a time to live of its own."""
+        # In etcd, no key has a time to live of its own.
         return iter(())
 
     def _verify_checksum(self) -> bool:
-        """Returns whether the file has one. Pages fill whole sectors, and the SHA-256 follows."""
+        """Check the file's checksum, and return whether it has one. Pages fill whole sectors, and
+        the SHA-256 follows.
+        """
         bolt, digest = self._bolt, sha256()
         rest_bytes = bolt.size_bytes % SECTOR_BYTES
         if not rest_bytes:
@@ -219,7 +221,9 @@ class EtcdSnapshot:
         return revision, changes
 
     def _update_index(self, latest: dict[bytes, _Row | None]) -> None:
-        """None deletes a key. In sorted order, each page of the index is needed only once."""
+        """Write changed rows to the index. None deletes a key. In sorted order, each page of the
+        index is needed only once.
+        """
         deleted = sorted(key for key, row in latest.items() if row is None)
         self._index.executemany("DELETE FROM keys WHERE key = ?", zip(deleted))
         replace_rows(self._index, "keys", sorted(filter(None, latest.values()), key=itemgetter(0)))

@@ -66,7 +66,9 @@ while the caller submits the others. Otherwise client and servers would take tur
 two processors idle.
 """
 READS_AT_A_TIME: Final = 32
-"""The same for reads. Smaller groups are worth it, because the servers need no sync for them."""
+"""Like `WRITES_AT_A_TIME`, for reads. Smaller groups are worth it, because the servers need no sync
+for them.
+"""
 
 DEADLINE_STEP_US: Final = 1_000
 """Deadlines are rounded up to this, because equal ones share their place in the session's heap."""
@@ -166,7 +168,8 @@ class Link:
         return DATAGRAM_BYTES_MINIMUM - self._overhead_bytes
 
     def _note_large(self, address: SocketAddress, size_bytes: int) -> None:
-        """Only a client that sends large datagrams measures its paths, and loads that module."""
+        """Start to measure the path for large datagrams."""
+        # Only a client that sends large datagrams measures its paths, and loads that module.
         if self._paths is None:
             from raftudp.network.paths import Paths
 
@@ -331,5 +334,4 @@ class Link:
         return min(max(0, deadline_us - monotonic_us()) / 1_000_000, WAIT_S_MAXIMUM)
 
     def close(self) -> None:
-        """Close the socket."""
         self.socket.close()

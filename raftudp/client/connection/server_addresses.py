@@ -149,7 +149,9 @@ class ServerAddresses:
             self._found.append(_Found(server, addresses, is_reported=True))
 
     def fell_silent(self, servers: Iterable[str], now_us: int) -> None:
-        """These servers did not answer: use their next addresses, and resolve their names again."""
+        """Called when these servers did not answer: use their next addresses, and resolve their
+        names again.
+        """
         for server in servers:
             place = self._places.get(server)
             if place is None or place.is_under_way or place.is_fixed:

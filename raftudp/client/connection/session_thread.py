@@ -207,7 +207,7 @@ class SessionThread:
         raise Empty
 
     def interrupt(self, outcome: _Outcome) -> None:
-        """The caller was interrupted: end the call."""
+        """Called when the caller was interrupted: end the call."""
         self._interrupted.append(outcome)
         self.wake()
 
@@ -318,7 +318,9 @@ class SessionThread:
             self._outcomes.pop(handle).put(value)
 
     def _release_locks(self) -> None:
-        """The client is closed: end all calls, and run the session until no lock needs it."""
+        """Called when the client is closed: end all calls, and run the session until no lock needs
+        it.
+        """
         self._take_submissions()
         self._end_calls(calls.CLOSED, releases_locks=True)
         held_us = monotonic_us()

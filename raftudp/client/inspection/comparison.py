@@ -145,7 +145,7 @@ class ComparisonProgress:
         return f"does not answer. Its version, {version}, may be too old to be compared: update it"
 
     def _give_up(self) -> Comparison:
-        """Some servers did not reach the index in time."""
+        """Called when some servers did not reach the index in time."""
         for server, answer in self._answers.items():
             if server not in self._errors and not answer.digest:
                 self._errors[server] = (

@@ -82,8 +82,8 @@ class Directory:
         return parse_servers([server])[0] if ":" in server else self._addresses.get(server)
 
     def require_address(self, server: str, *, is_change: bool) -> str:
-        """The same, but an unknown name raises an error. `is_change`: the call would have changed
-        something.
+        """Like `address_of`, but an unknown name raises an error. `is_change`: the call would have
+        changed something.
         """
         address = self.address_of(server)
         if address is not None:

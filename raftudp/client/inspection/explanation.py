@@ -93,7 +93,8 @@ def gather(
 
 
 def list_certificates(list_keys: Callable[..., _Result]) -> _Result:
-    """Any replica can answer this, also without a quorum."""
+    """Read the gateways' reports on certificates."""
+    # Any replica can answer this, also without a quorum.
     return list_keys(
         CERTIFICATE_REPORT_PREFIX,
         limit=CERTIFICATE_REPORTS_MAXIMUM,

@@ -13,7 +13,7 @@ from raftudp.wire.client_messages import DiagnosisAnswer
 def feature_level_of(
     reports: Sequence[ServerReport], diagnoses: Mapping[str, DiagnosisAnswer]
 ) -> FeatureLevel:
-    """`diagnoses` are by `HOST:PORT`."""
+    """The feature level that the servers report. `diagnoses` are by `HOST:PORT`."""
     names = {report.server: report.name or report.server for report in reports}
     with_log = [one.server for one in reports if one.answer and one.answer.cluster]
     levels = [log_level(diagnoses[server]) for server in with_log if server in diagnoses]

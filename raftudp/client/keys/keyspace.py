@@ -138,7 +138,8 @@ class Keyspace:
         return bool(found.failure)
 
     async def _require_same_data(self, since: int, timeout: float | None) -> None:
-        """Leases have no history, so their pages can't be read at one revision."""
+        """Raise an error if the data was replaced between two pages."""
+        # Leases have no history, so their pages can't be read at one revision.
         if since and await self.was_replaced(since, timeout=timeout):
             raise RestoreInProgress(
                 "not done: the cluster was restored or recovered during the list. Try again"
@@ -302,7 +303,7 @@ class Keyspace:
         timeout: float | None = None,
         executed: list[Value] | None = None,
     ) -> T:
-        """The same, but `finish` reads the keys of the ranges with `read_rest`. It gets the first
+        """Like `txn`, but `finish` reads the keys of the ranges with `read_rest`. It gets the first
         page of each, and may empty that list. It runs again if the transaction does.
 
         If the caller has run `transactions.request_of` itself, `executed` has the outcome. The list
@@ -413,7 +414,7 @@ class Keyspace:
     async def renew(
         self, leases: Sequence[int], *, timeout: float | None = None
     ) -> dict[int, LeaseInfo | ClientError]:
-        """The same for many leases, with few requests and no log entry. A lease that does
+        """Like `keep_alive`, for many leases, with few requests and no log entry. A lease that does
         not exist gets the time 0.
 
         A lease is left out if the leader has not applied its grant or end yet. That can take

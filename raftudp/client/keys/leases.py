@@ -131,12 +131,12 @@ class _LeaseJob(Job):
 
     @property
     def is_ending(self) -> bool:
-        """`close` revokes the lease, also if its block still runs."""
+        # `close` revokes the lease, also if its block still runs.
         return True
 
     @property
     def end_s(self) -> float:
-        """There is no use in waiting for longer than the lease lives."""
+        # There is no use in waiting for longer than the lease lives.
         return min(max(self._confirmed_s, GIVEN_UP_S), RELEASE_TIMEOUT_S)
 
     @property
@@ -177,7 +177,7 @@ class _LeaseJob(Job):
             self._confirm(sent_us)
 
     def _confirm(self, sent_us: int) -> None:
-        """A request of this time has granted or renewed the lease."""
+        """Called when a request of this time has granted or renewed the lease."""
         self._lease._until_us = sent_us + self._lease.ttl * 1_000_000
         self._due_us = sent_us + self._interval_us
 
@@ -216,8 +216,9 @@ class _LeaseJob(Job):
 
 
 class _ChosenLeaseJob(_LeaseJob):
-    """Another client can have a chosen ID before the grant, and after the expiry. So this job uses
-    the ID only between a confirmed grant and the end of the confirmed time.
+    """Keeps a lease whose ID the caller has chosen. Another client can have a chosen ID before the
+    grant, and after the expiry. So this job uses the ID only between a confirmed grant and the end
+    of the confirmed time.
     """
 
     def _obtain(self) -> JobSteps:
@@ -265,7 +266,7 @@ def new_lease(
 def existing_lease(
     kind: type[LeaseT], existing: calls.LeaseOrId, timeout_s: float, own_locks: OwnLocks
 ) -> tuple[Job, LeaseT]:
-    """The same for `Client.keep_lease_alive`. The first renewal tells the time to live."""
+    """Like `new_lease`, for `Client.keep_lease_alive`. The first renewal tells the time to live."""
     lease = kind(0, calls.lease_id(existing))
     return _ExistingLeaseJob(lease, timeout_s, own_locks), lease
 

@@ -27,11 +27,9 @@ class Pages:
         self.pages: list[Page] = []
 
     def begin(self) -> None:
-        """Drop all keys."""
         self.pages.clear()
 
     def add(self, page: Page) -> bool:
-        """Take the next keys."""
         self.pages.append(page)
         return True
 
@@ -52,7 +50,6 @@ class AfterFirstPage(NamedTuple):
         self.sink.add(self.first)
 
     def add(self, page: Page) -> bool:
-        """Take the next keys."""
         return self.sink.add(page)
 
 

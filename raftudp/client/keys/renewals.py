@@ -26,8 +26,8 @@ class _Batch:
 
 
 class Renewals:
-    """A renewal joins only a request that has not been sent yet. So its caller can count the time
-    to live from the moment at which it asked.
+    """Merges renewals of leases into few requests. A renewal joins only a request that has not been
+    sent yet. So its caller can count the time to live from the moment at which it asked.
     """
 
     def __init__(self, space: Keyspace) -> None:

@@ -70,7 +70,7 @@ def put_with_lease(
 
 
 def _is(key: bytes, content: bytes | int) -> Compare:
-    """The key has this value or revision. Revision 0 means that it is absent."""
+    """The condition that the key has this value or revision. Revision 0 means that it is absent."""
     if isinstance(content, int) and content < 0:
         raise InvalidRequest(f"{content} is not a valid revision")
     target = Target.VALUE if isinstance(content, bytes) else Target.MOD
@@ -78,7 +78,9 @@ def _is(key: bytes, content: bytes | int) -> Compare:
 
 
 def request_of(txn: Txn, within: Prefixes | None, *, stale: bool = False) -> Txn | Question:
-    """A transaction that only reads needs no log entry. Raises InvalidRequest."""
+    """The operation for a transaction. A transaction that only reads needs no log entry. Raises
+    InvalidRequest.
+    """
     if txn.may_write:
         return txn._replace(within=within) if within is not None and txn.leases else txn
     check_limits(txn)

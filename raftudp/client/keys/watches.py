@@ -67,7 +67,9 @@ def position_from(text: object) -> Position:
 
 
 class WatchProgress:
-    """Of one watch. It has no I/O: submit `next_request`, and give the result to `receive`."""
+    """The state of one watch. It has no I/O: submit `next_request`, and give the result to
+    `receive`.
+    """
 
     def __init__(self, watched: bytes | WatchedRange, after: Position | int | None) -> None:
         """`watched` is a prefix or a range. Without `after`, a prefix begins with its contents. For

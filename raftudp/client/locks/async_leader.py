@@ -80,7 +80,9 @@ class _AsyncTermination(SigtermHandler):
         self._loop = asyncio.get_running_loop()
 
     def install(self) -> bool:
-        """Also False after `loop.add_signal_handler`. The loop calls that handler in any case."""
+        """Install the handler, and return whether that was possible. Also False after
+        `loop.add_signal_handler`. The loop calls that handler in any case.
+        """
         is_of_asyncio = getattr(self._earlier, "__module__", "") == "asyncio.unix_events"
         is_of_uvloop = getattr(self._earlier, "__self__", None) is self._loop
         return not (is_of_asyncio or is_of_uvloop) and super().install()

@@ -137,7 +137,7 @@ class Held(_Validity):
         """
 
     def client_closed(self) -> None:
-        """The lock is not renewed any more."""
+        """Called when the lock is not renewed any more."""
         self._why_ending = "the client was closed"
         self.lost.set()
 
@@ -271,7 +271,7 @@ class _LockObject(NotCopied, Generic[KeeperT, HeldT]):
         owner: str | None,
         hold: float,
     ) -> None:
-        """`cluster` is a method of the client, so the lock and its jobs keep the client alive."""
+        # `cluster` is a method of the client, so the lock and its jobs keep the client alive.
         start = partial(new_lock, name, ttl, owner, hold)
         self._wanted = LockWanted(name, start, cluster, timeout_s, keeper.own_locks, waits)
         self._keeper = keeper
@@ -286,13 +286,13 @@ class _LockObject(NotCopied, Generic[KeeperT, HeldT]):
         return self._wanted.own_locks.is_closed
 
     def _add(self, who: object, job: _LockJob[HeldT]) -> None:
-        """A thread or task enters a block."""
+        """Called when a thread or task enters a block."""
         if self._jobs.setdefault(who, job) is not job:
             raise ClientError(IN_USE)
 
     def _begin(self, who: object, job: _LockJob[HeldT]) -> HeldT:
-        """A block has got the lock. Only one may run, even if that has lost the lock. Otherwise
-        `_find` could not know which one is meant.
+        """Called when a block has got the lock. Only one may run, even if that has lost the lock.
+        Otherwise `_find` could not know which one is meant.
         """
         if self._inside.setdefault(fork_count(), who) is not who:
             raise LockHeld(STILL_INSIDE)
@@ -311,14 +311,14 @@ class _LockObject(NotCopied, Generic[KeeperT, HeldT]):
         return who, self._jobs[who]
 
     def _remove(self, who: object, job: _LockJob[HeldT]) -> None:
-        """The block has ended, or was not entered. This can be repeated."""
+        """Called when the block has ended, or was not entered. This can be repeated."""
         if self._jobs.get(who) is job:
             if self._inside.get(fork_count()) is who:
                 self._inside.pop(fork_count(), None)
             del self._jobs[who]
 
     def _end(self, who: object, job: _LockJob[HeldT], error: BaseException | None) -> None:
-        """The block has ended with this error. Raises LockLost."""
+        """Called when the block has ended with this error. Raises LockLost."""
         self._remove(who, job)
         if error is None and job.held is not None and not job.is_forked:
             job.held.check_time()

@@ -14,7 +14,7 @@ from raftudp.wire.forks import fork_count
 RELEASE_TIMEOUT_S: Final = 5.0
 """How long a release waits for its answer. Without a release, the time to live ends by itself."""
 GIVEN_UP_S: Final = 0.25
-"""The same if the block was not entered. The release goes on in the background."""
+"""Like `RELEASE_TIMEOUT_S`, if the block was not entered. The release goes on in the background."""
 
 
 class AskCluster(NamedTuple):

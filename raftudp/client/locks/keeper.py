@@ -41,7 +41,6 @@ class _Pauses:
         self.due_us = inf
 
     def add(self, job: Job, pause: Pause) -> None:
-        """A job begins to wait."""
         self.of[job] = pause
         self.due_us = min(self.due_us, pause.until_us)
 
@@ -55,7 +54,9 @@ class _Pauses:
 
 
 class Keeper(ABC):
-    """Its state belongs to one thread. Other threads, and the session, use `_post`."""
+    """Runs the jobs that keep locks, leases and keys alive. Its state belongs to one thread. Other
+    threads, and the session, use `_post`.
+    """
 
     def __init__(self, submit: Submit, own_locks: OwnLocks) -> None:
         self.own_locks: Final = own_locks
@@ -79,7 +80,9 @@ class Keeper(ABC):
         self._wake()
 
     def _leave(self, job: Job) -> bool:
-        """The block has ended, or was not entered. Returns whether the job still runs."""
+        """Called when the block has ended, or was not entered. Returns whether the job still
+        runs.
+        """
         job.has_left = True
         if job.is_forked or job not in self._jobs:  # if it starts later, it does nothing
             return False
@@ -113,7 +116,7 @@ class Keeper(ABC):
         self._advance(job, None)
 
     def _resume(self, job: Job, step: JobStep, result: object) -> None:
-        """A step has ended. The job may have stopped waiting for it."""
+        """Called when a step has ended. The job may have stopped waiting for it."""
         if self._current.get(job) is step:
             del self._current[job]
             self._cancels.pop(job, None)

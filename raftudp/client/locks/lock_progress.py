@@ -42,7 +42,9 @@ SPREAD_US_MAXIMUM: Final = 200_000
 the lock before most others try.
 """
 SPREAD_US_MINIMUM: Final = 20_000
-"""The same for a client that has waited for long. So it is faster than those that just came."""
+"""Like `SPREAD_US_MAXIMUM`, for a client that has waited for long. So it is faster than those that
+just came.
+"""
 SPREAD_SHARE: Final = 10
 """The time shrinks by this part of the time waited."""
 LEADER_CHECK_US: Final = 5_000_000
@@ -238,7 +240,7 @@ class LockProgress:
         return cluster is None or self._cluster in (None, cluster)
 
     def receive(self, value: Value, now_us: int, cluster: Cluster | None = None) -> None:
-        """The request was answered. `cluster` is the one that answered last."""
+        """Called when the request was answered. `cluster` is the one that answered last."""
         self.due_us = now_us
         if self._cluster is None:
             self._cluster = cluster
@@ -255,7 +257,7 @@ class LockProgress:
                 raise AssertionError("a lock asks for nothing else")
 
     def fail(self, error: ClientError, now_us: int) -> None:
-        """The request failed: try again later."""
+        """Called when the request failed: try again later."""
         self.due_us = now_us + RETRY_US
         if isinstance(error, ChangesLost):
             self._phase, self._read_up_to = _Phase.TRYING, 0
@@ -292,7 +294,7 @@ class LockProgress:
             self._phase = _Phase.BEGINNING
 
     def _try_again(self) -> None:
-        """The lock has expired before it was held."""
+        """Called when the lock has expired before it was held."""
         self._phase, self.revision, self.value = _Phase.TRYING, 0, b""
 
     def _plan_renewal(self) -> None:
@@ -327,7 +329,7 @@ class LockProgress:
             self._waiting_since_us = now_us
 
     def _miss_release(self, now_us: int) -> None:
-        """Another client got the lock while this one only watched the key.
+        """Called when another client got the lock while this one only watched the key.
 
         The leader may have changed. The new one gives each turn to the clients in its queue, so
         this one would wait for ever. An attempt finds the leader, even if it fails.

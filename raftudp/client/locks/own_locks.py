@@ -50,11 +50,9 @@ class OwnLocks:
         """Called when a lock was released."""
 
     def add(self, job: "Job", on_close: Callable[[], None]) -> None:
-        """The keeper starts a job."""
         self._jobs[job] = on_close
 
     def remove(self, job: "Job") -> None:
-        """A job has ended."""
         del self._jobs[job]
         self.on_end()
 
@@ -101,14 +99,16 @@ class OwnLocks:
         return max(turn.ended_us + PAUSE_US - now_us, 0)
 
     def line_up(self, progress: "LockProgress", now_us: int, pause_us_maximum: int) -> None:
-        """The client wants a lock. If it had the same one until now, let others go first."""
+        """Called when the client wants a lock. If it had the same one until now, let others go
+        first.
+        """
         turn = self._ended.get(progress.key)
         if turn is not None and now_us < turn.ended_us + PAUSE_US:
             pause_us = min(self.pause_us(progress.key, now_us), pause_us_maximum)
             progress.wait_behind(turn.progress, pause_us)
 
     def begin(self, progress: "LockProgress", now_us: int) -> None:
-        """The client got a lock."""
+        """Called when the client got a lock."""
         with self._lock:
             turn = self._ended.pop(progress.key, None)
             continues = turn is not None and now_us < turn.ended_us + PAUSE_US
@@ -116,7 +116,7 @@ class OwnLocks:
             self._held[progress.key] = _Held(began_us, progress)
 
     def end(self, progress: "LockProgress", now_us: int) -> None:
-        """The client releases a lock, or has lost it."""
+        """Called when the client releases a lock, or has lost it."""
         key = progress.key
         with self._lock:
             held = self._held.get(key)

@@ -15,7 +15,9 @@ T = TypeVar("T")
 
 
 class TaskKeeper(Keeper):
-    """A cancelled caller waits a moment for its release, because the event loop may end next."""
+    """The keeper for asyncio. A cancelled caller waits a moment for its release, because the event
+    loop may end next.
+    """
 
     def __init__(
         self,

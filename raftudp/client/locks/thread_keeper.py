@@ -37,10 +37,12 @@ class _SessionThread(Protocol):
 
 
 class ThreadKeeper(Keeper):
-    """Callers take no lock and wait only in queues, so Ctrl-C can interrupt them anywhere."""
+    """The keeper of the blocking client. Callers take no lock and wait only in queues, so Ctrl-C
+    can interrupt them anywhere.
+    """
 
     def __init__(self, thread: _SessionThread, own_locks: OwnLocks) -> None:
-        """It has no reference to the client. In a cycle, a dropped client would keep its thread."""
+        # It has no reference to the client. In a cycle, a dropped client would keep its thread.
         super().__init__(thread.submit_for, own_locks)
         self._thread = thread
         self._woken: SimpleQueue[None] = self._thread.new_queue()

@@ -59,7 +59,6 @@ class ActionAttempt:
         self.response_timer: ResponseTimer | None = None
 
     def stop_waiting(self) -> None:
-        """Cancel the timer."""
         if self.response_timer is not None:
             self.response_timer.cancel()
             self.response_timer = None
@@ -97,7 +96,7 @@ class PendingAction(PendingRequest):
 
     @property
     def waits_for_leader(self) -> bool:
-        """After the final refusal, only the processes of earlier attempts are asked."""
+        # After the final refusal, only the processes of earlier attempts are asked.
         return self.is_for_leader and self._refusal is None
 
     def send(self, now_us: int) -> None:
@@ -141,7 +140,7 @@ class PendingAction(PendingRequest):
         self._want_challenge()
 
     def epoch_changed(self) -> None:
-        """What the old epoch did with the request proves nothing."""
+        # What the old epoch did with the request proves nothing.
         if not self.is_for_leader:
             return
         for attempt in self._open_attempts.values():
@@ -227,7 +226,9 @@ class PendingAction(PendingRequest):
             self._conclude(_FinalRefusal(server, reason, text))
 
     def _conclude(self, refusal: _FinalRefusal) -> None:
-        """The latest attempt was refused for good. The outcome depends on the earlier ones."""
+        """End the request after its latest attempt was refused for good. The outcome depends on the
+        earlier ones.
+        """
         attempts = self._open_attempts.values()
         is_accepted = any(attempt.is_accepted for attempt in attempts)
         if not attempts:

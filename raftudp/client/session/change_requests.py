@@ -50,7 +50,7 @@ from raftudp.wire.client_messages import (
 MARGIN_US: Final = 150_000
 """A replica with many watches answers up to this much later than it was asked to."""
 SHORT_MARGIN_US: Final = 1_000
-"""The same for the first repetition, which finds out whether the replica still runs."""
+"""Like `MARGIN_US`, for the first repetition, which finds out whether the replica still runs."""
 PROBE_INTERVAL_US: Final = 50_000
 """Requests that are sent within this time share one question for the server's status."""
 REQUESTS_PER_BURST: Final = 128
@@ -120,7 +120,9 @@ class WatchedServers:
         return probed_us
 
     def note_silence(self, server: KnownServer, now_us: int) -> None:
-        """The server has answered neither a request for changes nor the question for its status."""
+        """Called when the server has answered neither a request for changes nor the question for
+        its status.
+        """
         self._silent_us[server.address] = now_us
 
     def is_silent(self, server: KnownServer) -> bool:
@@ -216,7 +218,9 @@ class PendingChanges(PendingRequest):
         return max(wait_ms, min(wait_ms * factor, half_left_ms, WATCH_WAIT_MS_MAXIMUM))
 
     def _timed_out(self, server: KnownServer, probed_us: int | None) -> None:
-        """The answer is late. `probed_us`: when the server was asked for its status, if it was."""
+        """Called when the answer is late. `probed_us`: when the server was asked for its status, if
+        it was.
+        """
         assert self.response_timer is not None
         theirs = server.told_cluster
         if probed_us is None:
@@ -254,7 +258,9 @@ class PendingChanges(PendingRequest):
         return self._watched.random.choice(answering or possible) if possible else None
 
     def _ask_later(self, now_us: int) -> None:
-        """Each server was asked. End the request if none can help, or begin another round."""
+        """Called when each server was asked. End the request if none can help, or begin another
+        round.
+        """
         roster = self.requests.roster
         self._rounds += 1
         if self.without_changes and (
@@ -268,7 +274,7 @@ class PendingChanges(PendingRequest):
             self.repeat_later(now_us)
 
     def _avoid(self, server: KnownServer) -> None:
-        """The server does not help now. The next message goes to another one."""
+        """Called when the server does not help now. The next message goes to another one."""
         if self._watched.current is server:
             self._watched.current = None
         self.avoided.add(server.address)
@@ -377,7 +383,7 @@ class PendingChanges(PendingRequest):
                 self.repeat()
 
     def epoch_changed(self) -> None:
-        """Earlier changes may have been undone."""
+        # Earlier changes may have been undone.
         if self.wanted.cluster != self.requests.roster.cluster:
             self._lose(self.requests.roster.cluster)
 
@@ -400,9 +406,9 @@ class PendingChanges(PendingRequest):
         return (server.answered_us or -1) > max(self.submitted_us, self._due_us)
 
     def _end_without_changes(self) -> None:
-        """An overload does not end a watch. It asks again, perhaps at another server if this one
-        has answered no watch at all.
-        """
+        """End the request with an empty result."""
+        # An overload does not end a watch. It asks again, perhaps at another server if this one has
+        # answered no watch at all.
         if self._watched.answered_us < self.submitted_us:
             self._watched.current = None
         if self.wanted.range is None and not self.wanted.is_for_lock:
@@ -411,7 +417,7 @@ class PendingChanges(PendingRequest):
             self.finish(self.why_unanswered())
 
     def why_unanswered(self) -> NoAnswer:
-        """A request may wait in its window because all servers refuse the others."""
+        # A request may wait in its window because all servers refuse the others.
         server = self.overloaded_server
         return overloaded(server) if server else self.requests.roster.explain(self.submitted_us)
 

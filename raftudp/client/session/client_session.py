@@ -453,7 +453,9 @@ class Session:
         return any(pending.waits_for_leader for pending in self._requests.by_handle.values())
 
     def _give_up_leader(self, since_us: int) -> None:
-        """No leader is possible: end the operations that need one, before their deadlines."""
+        """Called when no leader is possible: end the operations that need one, before their
+        deadlines.
+        """
         why = self.roster.explain(since_us)
         self._requests.give_up(why, lambda pending: pending.is_for_leader)
 

@@ -74,7 +74,7 @@ class FeatureRequest(PendingAction):
         self._gate = gate
 
     def _fail(self, why: NoAnswer | str) -> None:
-        """The writes that wait were not sent, whatever became of this request."""
+        # The writes that wait were not sent, whatever became of this request.
         self.finish(NotDone("not done: ").because(why))
 
     def finish(self, value: Value | ClientError) -> None:

@@ -104,12 +104,12 @@ class LeaderSearch:
         return None if self._is_doubted and not self._is_busy else self.open_leader
 
     def want(self, now_us: int) -> None:
-        """A request needs the leader: start a search, unless one is running."""
+        """Called when a request needs the leader: start a search, unless one is running."""
         if self._round_timer is None and self.serving is None:
             self._ask_round(now_us)
 
     def doubt(self, server: KnownServer, now_us: int) -> None:
-        """The server did not answer a request."""
+        """Called when the server did not answer a request."""
         self._roster.went_unanswered(server)
         if server is not self.leader:
             return
@@ -119,7 +119,7 @@ class LeaderSearch:
         self.want(now_us)
 
     def confirm(self, server: KnownServer | None) -> None:
-        """The server did something that only a leader can do."""
+        """Called when the server did something that only a leader can do."""
         if server is not None and server is self.leader:
             self._is_doubted = self._is_busy = False
             self._rounds = 0
@@ -128,7 +128,7 @@ class LeaderSearch:
     def refused(
         self, server: KnownServer, reason: RefusalReason, hint: LeaderHint, now_us: int
     ) -> None:
-        """The server refused a request that a leader would accept."""
+        """Called when the server refused a request that a leader would accept."""
         leader = self.leader
         if leader is None:
             return
@@ -157,7 +157,7 @@ class LeaderSearch:
             self._pause(now_us)
 
     def receive_foreign(self, server: KnownServer, now_us: int) -> None:
-        """The server belongs to another cluster or to an older epoch, as the roster has
+        """Called when the server belongs to another cluster or to an older epoch, as the roster has
         recorded.
         """
         self.abandon(server, now_us)
@@ -223,8 +223,8 @@ class LeaderSearch:
         return [n for n, asked in self._asked.items() if asked.server.address == server.address]
 
     def receive_refusal(self, request: int, reason: RefusalReason, now_us: int) -> None:
-        """A server says that no leader is possible. Others may know better, so wait until all have
-        answered or had time to.
+        """Called when a server says that no leader is possible. Others may know better, so wait
+        until all have answered or had time to.
         """
         server = self._roster.server_at(self._asked.pop(request).server.address)
         self._roster.note_refusal(server, reason, LeaderHint("", ""))
@@ -279,8 +279,8 @@ class LeaderSearch:
             self._follow(answer.leader, now_us)
 
     def _claimed(self, server: KnownServer, is_news: bool) -> None:
-        """The server says that it leads. A leader that still answers is not replaced, because the
-        other server may have lost leadership without knowing.
+        """Called when the server says that it leads. A leader that still answers is not replaced,
+        because the other server may have lost leadership without knowing.
         """
         if server is self.leader:
             self._is_busy = self._is_doubted

@@ -45,7 +45,7 @@ class _Check:
 
 
 class LeftBehindCheck:
-    """Of one session."""
+    """Finds replicas that are too old to follow the log, for one session."""
 
     def __init__(
         self, requests: PendingRequests, receive: Callable[[AnswerSource, wire.Answer, int], None]
@@ -104,7 +104,8 @@ class LeftBehindCheck:
             self._add_members(server, check, now_us)
 
     def _add_members(self, server: KnownServer, check: _Check, now_us: int) -> None:
-        """A replica that is left behind knows no leader. The session may know no other server."""
+        """Add the members that a status names to the known servers."""
+        # A replica that is left behind knows no leader. The session may know no other server.
         roster = self._requests.roster
         if check.supported is None and server.trusted_process != check.process:
             self._ask(server, check, now_us)
@@ -150,7 +151,7 @@ class LeftBehindCheck:
         )
 
     def _ask(self, server: KnownServer, check: _Check, now_us: int) -> None:
-        """First its status, which names the members. Then their levels."""
+        """Ask a server first for its status, which names the members. Then their levels."""
         send, roster = self._requests.send_once, self._requests.roster
         check.asked_us = now_us
         if check.supported is None:

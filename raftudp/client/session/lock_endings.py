@@ -46,7 +46,7 @@ class LockEndings:
         return handle in self._writes
 
     def add(self, handle: int, write: object) -> None:
-        """A write goes on without a caller."""
+        """Add a write that goes on without a caller."""
         self._writes[handle] = write if wants_lock(write) else None
 
     def take_next(self) -> list[Transaction]:
@@ -55,11 +55,11 @@ class LockEndings:
         return transactions
 
     def take_answer(self, handle: int, value: Value | ClientError) -> None:
-        """One of these writes has ended."""
+        """Called when one of these writes has ended."""
         write = self._writes.pop(handle)
         if write is not None and isinstance(value, Swapped) and value.swapped:
             self._next.append(Transaction(((write.key, value.revision),), (), (write.key,)))
 
     def epoch_changed(self) -> None:
-        """The cluster was recovered, so the revisions mean nothing any more."""
+        """Called when the cluster was recovered, so the revisions mean nothing any more."""
         self._next.clear()

@@ -35,14 +35,14 @@ class MemberDiscovery:
         self._name_tries = 0
 
     def leader_changed(self) -> None:
-        """There is a leader. The next `flush` asks it."""
+        """Called when there is a leader. The next `flush` asks it."""
         if self._is_needed:
             self._end()
             self._is_due = True
 
     def has_no_leader(self, server: KnownServer) -> None:
-        """This server answered that it knows no leader. The next `flush` asks it for the names of
-        the others, if one is missing.
+        """Called when this server answered that it knows no leader. The next `flush` asks it for
+        the names of the others, if one is missing.
         """
         is_named = all(known.name is not None for known in self._roster.servers.values())
         if not is_named and self._name_tries < TRIES_MAXIMUM:

@@ -49,7 +49,7 @@ class HighWaterMark:
         return max(self.highest, self.before_recovery)
 
     def epoch_changed(self, *, is_same_cluster: bool) -> None:
-        """The cluster was recovered or replaced."""
+        """Called when the cluster was recovered or replaced."""
         self.highest, self.before_recovery = 0, self.minimum if is_same_cluster else 0
 
 
@@ -86,7 +86,9 @@ class StaleRead:
         self._asked.clear()
 
     def next_server(self, roster: Roster) -> KnownServer | None:
-        """The leader first, and silent servers last. None at the end of each round."""
+        """The server to ask next: the leader first, and silent servers last. None at the end of
+        each round.
+        """
         addresses = [one for one in (*roster.servers, *roster.members) if one not in self._asked]
         if not addresses:
             self._asked.clear()

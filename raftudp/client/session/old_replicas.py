@@ -24,7 +24,7 @@ _FOR_FEATURES: Final = (wire.RaiseLevel, wire.ForceLevel, wire.OpenForRestore, w
 
 
 class OldReplicas:
-    """Of one session."""
+    """Detects replicas that are too old for one session."""
 
     def __init__(self, requests: PendingRequests) -> None:
         self._requests = requests

@@ -136,7 +136,7 @@ class PendingOperation(ABC):
         return self.is_for_leader
 
     def extend_deadline(self, _now_us: int, /) -> bool:
-        """The caller's time is over. Returns whether the operation has got more."""
+        """Called when the caller's time is over. Returns whether the operation has got more."""
         return False
 
     @abstractmethod
@@ -197,7 +197,7 @@ class PendingRequest(PendingOperation):
 
     @abstractmethod
     def epoch_changed(self) -> None:
-        """The cluster was recovered."""
+        """Called when the cluster was recovered."""
 
     def leader_changed(self) -> None:
         """Ask the new leader, if the previous one did not answer. Only if `waits_for_leader`."""
@@ -223,7 +223,7 @@ class PendingRequest(PendingOperation):
                 self.window.cancel_repetition(self)
 
     def repeat(self) -> None:
-        """The same for a request that was late or refused, when its window allows it."""
+        """Like `enqueue`, for a request that was late or refused, when its window allows it."""
         if self.window is None:
             self.enqueue()
         else:

@@ -47,7 +47,7 @@ class PulledParts:
         self._reminders: dict[TransferKey, _Reminder] = {}
 
     def pull(self, server: str, key: TransferKey, now_us: int) -> None:
-        """A part has arrived. Ask for the next ones."""
+        """Called when a part has arrived. Ask for the next ones."""
         if key not in self._receiver:
             self._unacknowledged.add((server, key[0]), key[1], 0, now_us)
             ended = self._reminders.pop(key, None)

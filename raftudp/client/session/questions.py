@@ -52,7 +52,7 @@ GET_OVERHEAD_BYTES: Final = 16
 QUESTIONS_AT_A_TIME: Final = 256
 """The first size of a window. Each question is a datagram, and Linux's default buffer holds 500."""
 GETS_AT_A_TIME: Final = 1_024
-"""The same for gets, which share datagrams."""
+"""Like `QUESTIONS_AT_A_TIME`, for gets, which share datagrams."""
 
 
 class PendingQuestion(PendingRequest):
@@ -201,13 +201,13 @@ class PendingQuestion(PendingRequest):
             self.enqueue()
 
     def why_unanswered(self) -> NoAnswer:
-        """A stale read may have got only answers that were too old."""
+        # A stale read may have got only answers that were too old.
         if self._stale_read and self._stale_read.behind:
             return self._stale_read.error()
         return super().why_unanswered()
 
     def give_up(self, why: NoAnswer | None = None) -> None:
-        """If the time is over, the timer runs on: later questions then avoid a silent server."""
+        # If the time is over, the timer runs on: later questions then avoid a silent server.
         if why is None and self.response_timer and not self.response_timer.delivery.is_under_way:
             self.response_timer = None
         super().give_up(why)
@@ -301,7 +301,6 @@ class GetBatches:
         """By server, and by whether they are stale."""
 
     def flush(self, now_us: int) -> None:
-        """Send them."""
         for (server, stale), gets in self.gets.items():
             budget = self._transport.body_bytes(server.address) - READ_OVERHEAD_BYTES
             batch: list[PendingGet] = []

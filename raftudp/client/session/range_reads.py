@@ -129,7 +129,7 @@ class PendingRange(PendingQuestion):
     # ---- requests
 
     def choose_server(self, leader: KnownServer | None) -> KnownServer | None:
-        """A stale read stays with its server, because another one may be behind its revision."""
+        # A stale read stays with its server, because another one may be behind its revision.
         if self.wanted.stale and self._server is not None and not self._server.unanswered_count:
             return self._server
         return super().choose_server(leader)
@@ -237,7 +237,7 @@ class PendingRange(PendingQuestion):
         return self._more and has_room and not self._is_stopped and (limit is None or count < limit)
 
     def _is_very_long(self, first: wire.RangePage) -> bool:
-        """Only etcd's ranges are counted."""
+        """Whether this read counts as very long. Only etcd's ranges are counted."""
         count = min(first.page.total, self.wanted.fetch.limit or first.page.total)
         is_whole = self.wanted.size_bytes is None and self.window is not None
         return is_whole and count > VERY_LONG_READ_PAGES * len(first.page.keys)
@@ -288,8 +288,8 @@ class PendingRange(PendingQuestion):
         return bool(self.wanted.fetch.end)
 
     def extend_deadline(self, now_us: int) -> bool:
-        """The time of this page is over. A long read gets more time, if it has only waited for
-        others that make progress. Returns whether it has.
+        """Called when the time of this page is over. A long read gets more time, if it has only
+        waited for others that make progress. Returns whether it has.
         """
         window, limit = self.window, self.wanted.fetch.limit
         is_short = self._is_probing or (limit is not None and limit <= SHORT_READ_KEYS)
@@ -306,7 +306,7 @@ class PendingRange(PendingQuestion):
         return True
 
     def why_unanswered(self) -> NoAnswer:
-        """The server that was named may have said why it has no data."""
+        # The server that was named may have said why it has no data.
         server = self.requests.roster.servers.get(self.directed_to or "")
         if server is not None and (server.condition_us or -1) >= self.submitted_us:
             return self.requests.roster.explain_server(server)

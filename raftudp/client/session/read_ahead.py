@@ -63,7 +63,7 @@ class ReadAhead:
         self._timer: Timer | None = None
 
     def take(self, handle: int, request: ListKeys | ReadChanges) -> Changes | None:
-        """A consumer asks. Returns the answer, if it was read already."""
+        """Called when a consumer asks. Returns the answer, if it was read already."""
         assert request.watch is not None
         self.asked[handle] = request
         paused = self._paused.pop(ref(request.watch), None)
@@ -84,7 +84,7 @@ class ReadAhead:
             paused.handle = None
 
     def complete(self, handle: int, value: Value | ClientError) -> bool:
-        """A request in `asked` has ended. Returns whether a consumer waits for it."""
+        """Called when a request in `asked` has ended. Returns whether a consumer waits for it."""
         asked = self.asked.pop(handle)
         if isinstance(asked, _Paused):
             self._add(asked, value)

@@ -198,7 +198,7 @@ class RequestTransport:
                 sender.acknowledge(answer, now_us)
 
     def _add_parts(self, out: list[Outgoing], now_us: int) -> int:
-        """Returns when to call it again."""
+        """Queue the parts that may be sent now. Returns when to call it again."""
         clusters, due_us = self._clusters, NEVER
         for server, sender in self._senders.items():
             if sender:

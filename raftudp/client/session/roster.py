@@ -123,8 +123,8 @@ class Roster:
         return refusal is None
 
     def note_open(self, cluster: Cluster | None) -> None:
-        """A server says that its cluster is open to clients. If the session's own cluster is lost,
-        this one replaces it, as a recovery epoch replaces an earlier one.
+        """Called when a server says that its cluster is open to clients. If the session's own
+        cluster is lost, this one replaces it, as a recovery epoch replaces an earlier one.
 
         Without a report of the loss, the addresses may be wrong: the session keeps its cluster.
         """
@@ -199,7 +199,9 @@ class Roster:
             self._note(server, _CONDITIONS_OF_REFUSALS[reason])
 
     def forget_process(self, server: KnownServer) -> None:
-        """Another process has this server's address now. The next Hello finds out which."""
+        """Called when another process has this server's address now. The next Hello finds out
+        which.
+        """
         if server.process is not None:
             self._by_process.pop(server.process, None)
             server.process = None

@@ -46,7 +46,7 @@ class Terms:
         return due
 
     def receive(self, server: KnownServer | None, status: StatusAnswer, now_us: int) -> None:
-        """Only terms that had a leader count: a candidate may be ahead of a working cluster."""
+        # Only terms that had a leader count: a candidate may be ahead of a working cluster.
         if not self.is_followed or status.cluster is None:
             return
         led = status.term if status.leader.name else status.last_log_term

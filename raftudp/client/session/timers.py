@@ -100,7 +100,6 @@ class Deadlines:
         return handle in self._time_of
 
     def add(self, handle: int, deadline_us: int) -> None:
-        """Add an operation."""
         self._time_of[handle] = deadline_us
         handles = self._handles.get(deadline_us)
         if handles is None:
@@ -110,7 +109,6 @@ class Deadlines:
             handles[handle] = None
 
     def remove(self, handle: int) -> None:
-        """Remove an operation that has ended."""
         time_us = self._time_of.pop(handle)
         handles = self._handles[time_us]
         del handles[handle]
@@ -152,7 +150,6 @@ class Timer:
         self.action: TimerAction | None = action
 
     def cancel(self) -> None:
-        """Do not run the action."""
         self.action = None
 
 

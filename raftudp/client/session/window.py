@@ -91,17 +91,17 @@ class RequestWindow(Generic[T]):
         return request not in self.sent and self._is_limiting
 
     def add(self, request: T, submitted_us: int) -> None:
-        """A request waits for its first place in the window, or for another one."""
+        """Add a request that waits for its first place in the window, or for another one."""
         self._waiting[request] = submitted_us
         self.has_work = True
 
     def take_over(self, request: T) -> None:
-        """A request was sent by the fast path. It has a place from now on."""
+        """Called when a request was sent by the fast path. It has a place from now on."""
         self._waiting.pop(request, None)
         self.sent.add(request)
 
     def repeat(self, request: T) -> None:
-        """A request must be sent again, because its answer is late or it was refused."""
+        """Queue a request again, because its answer is late or it was refused."""
         if request in self.sent:
             self._repetitions[request] = None
             self.has_work = True
@@ -109,16 +109,16 @@ class RequestWindow(Generic[T]):
                 self._size -= 1
 
     def cancel_repetition(self, request: T) -> None:
-        """The request is sent for another reason, for example to a new leader."""
+        """Called when the request is sent for another reason, for example to a new leader."""
         if self._repetitions:
             self._repetitions.pop(request, None)
 
     def shrink(self) -> None:
-        """The cluster could not serve a request."""
+        """Called when the cluster could not serve a request."""
         self._size = max(self._size - SIZE_LOST, min(SIZE_MINIMUM, self._first_size))
 
     def remove(self, request: T, *, is_answered: bool) -> None:
-        """A request has ended, or gives up its place."""
+        """Called when a request has ended, or gives up its place."""
         if request not in self.sent:
             self._remove_waiting(request)
             return

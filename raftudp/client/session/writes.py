@@ -313,7 +313,8 @@ class Writes:
         """When the latest result arrived, or a message in parts was repeated for lack of one."""
 
     def window_of(self, operation: Operation) -> RequestWindow[PendingWrite]:
-        """Long writes have their own small window, so that small ones never wait for many."""
+        """The window for a write."""
+        # Long writes have their own small window, so that small ones never wait for many.
         if type(operation) is Put or type(operation) is PlainPut:  # the most frequent operations
             return self.others if len(operation.value) < LONG_VALUE_BYTES else self.long
         if type(operation) in RENEWALS:
@@ -572,7 +573,9 @@ class Writes:
         self._queue_again(writes, is_late=is_late)
 
     def _queue_again(self, writes: list[PendingWrite], *, is_late: bool = False) -> None:
-        """With `is_late` the leader may be busy, so the windows decide when they are sent."""
+        """Queue writes to be sent again. With `is_late` the leader may be busy, so the windows
+        decide when they are sent.
+        """
         for write in writes:
             if write.is_ended or write.session is None:
                 continue
@@ -587,7 +590,9 @@ class Writes:
                 self._queue(write)
 
     def leader_changed(self) -> None:
-        """The leader has changed: send it everything that the previous one did not answer."""
+        """Called when the leader has changed: send it everything that the previous one did not
+        answer.
+        """
         leader = self._search.leader
         for attempt in list(self._attempts.values()):
             if leader is None or attempt.process != leader.process:
@@ -673,8 +678,8 @@ class Writes:
                 assert_never(result.outcome)
 
     def _session_expired(self, write: PendingWrite) -> None:
-        """The session has expired. This copy of the write was not executed, but another one may
-        have been.
+        """Called when the session has expired. This copy of the write was not executed, but another
+        one may have been.
 
         If there is no other copy, the write is sent again in a new session. So a client that was
         idle for long notices nothing.
@@ -817,8 +822,8 @@ class Writes:
         return NotDone(f"not done{refusal}: ").because(why or f"the write {what}")
 
     def epoch_changed(self) -> None:
-        """The cluster was recovered. Writes that may have run in the old epoch must never run
-        again.
+        """Called when the cluster was recovered. Writes that may have run in the old epoch must
+        never run again.
 
         The others wait for their feature level again, because the recovered log may not have it. If
         they name a revision, they end: in the new epoch, it can be that of another write.

@@ -15,7 +15,8 @@ _Key: TypeAlias = tuple[str, str | None, str | None]
 
 
 class Batches:
-    """The calls of a batch have the same credentials, so a slow check delays no other caller.
+    """Begins the calls that arrive together, with one check of their token. The calls of a batch
+    have the same credentials, so a slow check delays no other caller.
 
     No call joins a batch whose check has begun, and no result is kept for the next batch. So each
     call is checked after it has arrived.
@@ -64,7 +65,7 @@ class Batches:
 
 
 class _Batch:
-    """Its calls, in the order of arrival."""
+    """The calls of one batch, in the order of arrival."""
 
     def __init__(self, task: asyncio.Task[None]) -> None:
         self._task = task
@@ -77,7 +78,9 @@ class _Batch:
         return [*self.calls]
 
     def remove(self, call: UnaryCall) -> None:
-        """A call has ended. Without a quorum, checks that nobody needs would pile up."""
+        """Called when a call has ended. Without a quorum, checks that nobody needs would pile
+        up.
+        """
         del self.calls[call]
         if self.is_checking and not self.calls:
             self._task.cancel()

@@ -29,7 +29,9 @@ CALL_BYTES: Final = 5 * KIB
 
 
 class CallLimits:
-    """`earlier_calls` is how many calls of its connection were running when a call arrived."""
+    """Counts the open and the running calls. `earlier_calls` is how many calls of its connection
+    were running when a call arrived.
+    """
 
     def __init__(self) -> None:
         self.work = 0
@@ -63,7 +65,8 @@ class CallLimits:
         return True
 
     async def wait_for_slot(self, caller: EtcdCaller, request_bytes: int, token_name: str) -> None:
-        """Go's client does not repeat a call after `too many requests`. So it waits, if it can."""
+        """Wait until a call may run."""
+        # Go's client does not repeat a call after `too many requests`. So it waits, if it can.
         with self._waiting.use(CALL_BYTES + request_bytes, token_name):
             await self._slots.acquire()
         caller.slots = self._slots

@@ -12,7 +12,8 @@ WAIT_S_MAXIMUM: Final = 0.002
 
 
 class Pace:
-    """Each method has its own, so a read never waits for the disk of a write.
+    """Delays the calls of one method while the cluster is busy. Each method has its own, so a read
+    never waits for the disk of a write.
 
     A round of Raft costs the replicas as much as tens of puts. Calls from many connections arrive
     one by one, and each would start a round.
@@ -32,7 +33,7 @@ class Pace:
             await self._released.wait()
 
     def note_end(self) -> None:
-        """A call is no longer at the cluster."""
+        """Called when a call is no longer at the cluster."""
         self.running -= 1
         if self._timer is not None:
             self._timer.cancel()

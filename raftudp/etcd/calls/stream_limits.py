@@ -12,7 +12,9 @@ from raftudp.serving.quota import Quota
 
 
 class StreamLimits:
-    """Each kind has its own limit, so that watches can't cost a program its leases or locks."""
+    """Limits the open streams. Each kind has its own limit, so that watches can't cost a program
+    its leases or locks.
+    """
 
     def __init__(self) -> None:
         self._watches = _quota(ETCD_STREAMS_MAXIMUM, "streams of watches and observers")
