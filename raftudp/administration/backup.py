@@ -10,8 +10,8 @@ from __future__ import annotations
 
 import os
 import socket
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -37,7 +37,7 @@ REPORT_TIMEOUT_S: Final = 1.0
 TELL_BYTES: Final = 16 * MIB
 """Size of the data between two lines of progress."""
 _BUSY: Final = (
-    f"The leader is sending another backup, or {OVERLOAD}. It drops a backup whose command is"
+    f"The replica is sending another backup, or {OVERLOAD}. It drops a backup whose command is"
     f" blocked after {BACKUP_TIMEOUT_US // 1_000_000} s."
 )
 
@@ -61,6 +61,20 @@ class BlockSource(Protocol):
         """
 
 
+class BlockWriter(Protocol):
+    """Where blocks go; `BackupWriter` implements it."""
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether it has got the last block."""
+
+    def write(self, data: bytes) -> None:
+        """Add a block. Raises DecodeError."""
+
+    def restart(self) -> None:
+        """Discard all blocks."""
+
+
 def back_up(
     source: BlockSource,
     place: Path | Destination,
@@ -79,13 +93,23 @@ def back_up(
 
     Raises BackupError, whose text says what to do.
     """
-    run = _BackingUp(source, settings, show)
+    run = Download(source, settings, show)
+    with writing(place, advice) as destination:
+        writer = BackupWriter(destination)
+        run.fetch(writer, destination)
+        facts = writer.finish()
+    if is_kept:
+        run.report_saved()
+    return facts
+
+
+@contextmanager
+def writing(place: Path | Destination, advice: str | None = None) -> Iterator[Destination]:
+    """Open a destination, and remove what is not finished at the end. Raises BackupError."""
     try:
         destination = NewFile(place) if isinstance(place, Path) else place
         try:
-            writer = BackupWriter(destination)
-            run.fetch(writer, destination)
-            facts = writer.finish()
+            yield destination
         finally:
             destination.abandon()
     except OSError as error:
@@ -93,9 +117,6 @@ def back_up(
             f"The backup was not made: {place} can't be written ({error.strerror})."
             f" {advice or _other_places()}"
         ) from error
-    if is_kept:
-        run.report_saved()
-    return facts
 
 
 def _other_places() -> str:
@@ -159,8 +180,8 @@ class _ReadAhead:
                 self._asked[later] = wait
 
 
-class _BackingUp:
-    """One run."""
+class Download:
+    """Fetches the blocks of one backup."""
 
     def __init__(
         self,
@@ -181,7 +202,7 @@ class _BackingUp:
         with suppress(ClientError):  # the backup is complete, whatever the answer is
             self._source.report_backup(self._token, self._server, timeout=REPORT_TIMEOUT_S)
 
-    def fetch(self, writer: BackupWriter, destination: Destination) -> None:
+    def fetch(self, writer: BlockWriter, destination: Destination) -> None:
         """Fetch all blocks. Start again if that fails."""
         while True:
             try:
@@ -205,7 +226,7 @@ class _BackingUp:
             else:
                 return
 
-    def _fetch_once(self, writer: BackupWriter) -> None:
+    def _fetch_once(self, writer: BlockWriter) -> None:
         token = self._settings.random_bytes(IDENTIFIER_BYTES)
         number, server, fetched_bytes = 0, None, 0
         self._told_bytes = 0

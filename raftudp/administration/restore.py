@@ -118,11 +118,10 @@ def restore(
         try:
             settings.show_work("checking the backup", None)
             backup = stack.enter_context(open_backup(path))
-            if (etcd := backup.facts.etcd) is not None:
-                if etcd.refusal:
-                    raise BackupError(etcd.refusal)
-                for warning in etcd.warnings:
-                    settings.progress(warning)
+            if (etcd := backup.facts.etcd) is not None and etcd.refusal:
+                raise BackupError(etcd.refusal)
+            for warning in etcd.warnings if etcd else backup.facts.data_warnings:
+                settings.progress(warning)
             settings.show_work("asking the servers", None)
             if options.resumes:
                 options = _with_pending_options(options, client, settings.timeout_s)

@@ -3,67 +3,154 @@
 from __future__ import annotations
 
 import json
-import os
 from pathlib import Path
+from typing import Final
 
 import click
 
 from raftudp.administration.administrative_command import TIMEOUT_S, CommandSettings
 from raftudp.administration.backup import back_up
+from raftudp.administration.backup_file import BackupFacts
+from raftudp.administration.backup_places import Destination
+from raftudp.administration.member_backup import MachineChoice, back_up_directory, back_up_member
 from raftudp.cli.administration import PROGRESS_TIMEOUT_HELP, destination, explaining
 from raftudp.client.steps import AdminSteps
 from raftudp.client.udp_client import Client
+from raftudp.common.connection import find_connection
 from raftudp.common.program import (
     examples,
     json_option,
     key_file_option,
+    option,
     possible_path,
-    some_servers_option,
     timeout_option,
 )
-from raftudp_shell.entry import client_addresses
+from raftudp.errors import BackupError
+from raftudp.machines.loading import find_machine
+from raftudp_shell.entry import WrongSettings, client_addresses
 from raftudp_shell.output import Output
+
+_FIELDS: Final = (
+    *("file", "cluster_id", "epoch", "index", "keys", "size_bytes"),
+    *("revision", "from_member"),
+)
 
 
 @click.command(
     "backup",
     short_help="Save the data of a cluster to a file.",
-    epilog=examples("raftudp backup --servers 10.0.0.1:6000,10.0.0.2:6000 --key-file key monday"),
+    epilog=examples(
+        "raftudp backup --servers 10.0.0.1:6000,10.0.0.2:6000 --key-file key monday",
+        "raftudp backup --servers 10.0.0.1:6000 --key-file key --from ss-0 rescued",
+        "raftudp backup --from-directory /var/lib/raftudp rescued",
+    ),
 )
 @click.argument("file", type=click.Path(path_type=Path), callback=possible_path)
-@some_servers_option
+@option(
+    "--servers",
+    metavar="HOST:PORT,...",
+    help="Some or all servers of the cluster; NAME=HOST:PORT,... works too. Default: the servers of"
+    " your running `raftudp up`.",
+)
 @key_file_option
+@click.option(
+    "--from",
+    "member",
+    metavar="MEMBER",
+    help="Save the data of this running member. It needs no quorum; later writes may be missing.",
+)
+@click.option(
+    "--from-directory",
+    "directory",
+    type=click.Path(path_type=Path),
+    metavar="DIRECTORY",
+    help="The same from a member's data directory, which is only read. It needs no servers.",
+)
+@option(
+    "--machine",
+    metavar="MODULE:CLASS",
+    help="With --from or --from-directory: your own state machine, if the replicas run one.",
+)
+@click.option(
+    "--keys-only",
+    is_flag=True,
+    help="With --from or --from-directory: leave out your own state machine.",
+)
 @timeout_option(TIMEOUT_S, PROGRESS_TIMEOUT_HELP)
 @json_option
 def backup_command(
-    *, file: Path, servers: str, key_file: Path | None, timeout: float, as_json: bool
+    *,
+    file: Path,
+    servers: str | None,
+    key_file: Path | None,
+    member: str | None,
+    directory: Path | None,
+    machine: str | None,
+    keys_only: bool,
+    timeout: float,
+    as_json: bool,
 ) -> None:
     """Save the data of a cluster, as it is at one moment, to FILE.
 
     The backup has every write that was acknowledged before this command started. The cluster
     continues to work. An existing FILE is replaced when the backup is complete. `-` stands for
     standard output; messages go to standard error then. `raftudp inspect FILE` checks a backup.
+
+    If the cluster has no quorum, use --from or --from-directory.
     """
+    if member is not None and directory is not None:
+        raise WrongSettings("give only one of --from and --from-directory")
+    if keys_only and member is None and directory is None:
+        raise WrongSettings("--keys-only needs --from or --from-directory")
     output = Output(as_json=as_json)
+    settings = CommandSettings(timeout, output.note)
     place = destination(file, "no backup was made")
     is_stdout = not isinstance(place, Path)
-    fields = ("file", "cluster_id", "epoch", "index", "keys", "size_bytes")
-    with (
-        explaining("backup", fields, as_json=as_json, to_stderr=is_stdout),
-        Client(
-            list(client_addresses(servers)),
-            key_file=key_file,
-            marker=os.environ.get("RAFTUDP_MARKER"),
-        ) as client,
-    ):
-        facts = back_up(AdminSteps(client), place, CommandSettings(timeout, output.note))
+    with explaining("backup", _FIELDS, as_json=as_json, to_stderr=is_stdout):
+        if directory is not None:
+            facts = back_up_directory(directory, place, _choice(machine, keys_only))
+        elif member is not None:
+            with _client(servers, key_file) as client:
+                facts = back_up_member(client, member, place, settings, _choice(machine, keys_only))
+        else:
+            with _client(servers, key_file) as client:
+                facts = _back_up_cluster(client, place, settings)
+    text = (
+        f"Saved {facts.size_text} of the cluster {facts.cluster.cluster_id.hex()}, up to index"
+        f" {facts.index}: {place}"
+    )
+    for warning in facts.data_warnings:
+        output.note(warning)
+    click.echo(_json_line(file, facts) if as_json else text, err=is_stdout)
+
+
+def _back_up_cluster(
+    client: Client, place: Path | Destination, settings: CommandSettings
+) -> BackupFacts:
+    try:
+        return back_up(AdminSteps(client), place, settings)
+    except BackupError:
+        members = [one.answer for one in client.status() if one.answer and one.answer.cluster]
+        if members and not any(one.leader.name for one in members):
+            names = ", ".join(one.name for one in members)
+            settings.progress(f"Without a quorum, add --from MEMBER. These have data: {names}.")
+        raise
+
+
+def _client(servers: str | None, key_file: Path | None) -> Client:
+    found = find_connection(servers, key_file)
+    addresses = list(client_addresses(found.servers))
+    return Client(addresses, key_file=found.key_file, marker=found.marker)
+
+
+def _choice(machine: str | None, keys_only: bool) -> MachineChoice:
+    return MachineChoice(find_machine(machine) if machine and not keys_only else None, keys_only)
+
+
+def _json_line(file: Path, facts: BackupFacts) -> str:
     cluster_id, epoch, _ = facts.cluster
-    told = (str(file), cluster_id.hex(), epoch, facts.index, facts.keys, facts.size_bytes)
-    if as_json:
-        click.echo(json.dumps(dict(zip(fields, told, strict=True))), err=is_stdout)
-    else:
-        click.echo(
-            f"Saved {facts.size_text} of the cluster {cluster_id.hex()}, up to index {facts.index}:"
-            f" {place}",
-            err=is_stdout,
-        )
+    values = (
+        *(str(file), cluster_id.hex(), epoch, facts.index, facts.keys, facts.size_bytes),
+        *(facts.revision, facts.from_member or None),
+    )
+    return json.dumps(dict(zip(_FIELDS, values, strict=True)))

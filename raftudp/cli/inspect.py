@@ -44,6 +44,7 @@ _FACTS: Final = (
     "revision",
     "leases",
     "dropped_keys",
+    "from_member",
 )
 """Fields of a backup in JSON; null if it is damaged."""
 
@@ -176,7 +177,12 @@ def _etcd_lines(facts: BackupFacts, etcd: EtcdFacts) -> list[str]:
         "alarms": ", ".join(etcd.alarms),
     }
     lines += [f"not restored {what}: {found}" for what, found in left_out.items() if found]
-    for warning in etcd.warnings:
+    return lines + _warning_lines(etcd.warnings)
+
+
+def _warning_lines(warnings: Iterable[str]) -> list[str]:
+    lines = []
+    for warning in warnings:
         lines += wrap(
             warning,
             80,
@@ -204,6 +210,7 @@ def _show_facts(facts: BackupFacts, *, as_json: bool) -> None:
         facts.revision,
         facts.leases,
         dropped,
+        facts.from_member or None,
     )
     if as_json:
         click.echo(json.dumps({"kind": "backup", **dict(zip(_FACTS, values, strict=True))}))
@@ -221,6 +228,8 @@ def _show_facts(facts: BackupFacts, *, as_json: bool) -> None:
         click.echo(f"not restored {counted(dropped)} of running processes, such as locks")
     if facts.latest_token:
         click.echo(f"locks        latest token {facts.latest_token}")
+    for line in _warning_lines(facts.data_warnings):
+        click.echo(line)
 
 
 def _refuse(text: str, status: int) -> NoReturn:

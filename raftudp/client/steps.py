@@ -23,6 +23,7 @@ from raftudp.wire.client_messages import (
     BackupSaved,
     CreateCluster,
     ForceSkip,
+    MemberBackup,
     OpenCluster,
     RecoverEpoch,
     SkipCommand,
@@ -32,8 +33,15 @@ from raftudp.wire.client_messages import (
 class AdminSteps:
     """Methods raise ClientError, like those of the client."""
 
-    def __init__(self, client: BlockingBase) -> None:
+    def __init__(self, client: BlockingBase, *, backup_from: str | None = None) -> None:
+        """`backup_from`: the `HOST:PORT` of a member, to fetch its own copy of the data."""
         self._client = client
+        self._backup_from = backup_from
+
+    def _block_question(self, token: bytes, number: int, server: str | None) -> Question:
+        if self._backup_from is None:
+            return Question(Backup(0, token, number), server)
+        return Question(MemberBackup(0, token, number), self._backup_from)
 
     def _call(self, operation: Operation, kind: type[ValueT], timeout: float) -> ValueT:
         return run_blocking(run, self._client, operation, kind, timeout)
@@ -68,7 +76,7 @@ class AdminSteps:
         self, token: bytes, number: int, server: str | None, *, timeout: float
     ) -> Fetched:
         """Return a block of a backup, from the leader or from the server that has it."""
-        return self._call(Question(Backup(0, token, number), server), Fetched, timeout)
+        return self._call(self._block_question(token, number, server), Fetched, timeout)
 
     def report_backup(self, token: bytes, server: str | None, *, timeout: float) -> None:
         """Tell the server that its backup is saved, for its metrics."""
@@ -82,7 +90,7 @@ class AdminSteps:
         """
         if not self._client._thread.link.session.is_pacing(server, monotonic_us()):
             return None
-        question = Question(Backup(0, token, number), server)
+        question = self._block_question(token, number, server)
         wait = partial(
             self._client._thread.wait, question, timeout, self._client._begin(question, timeout)
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from raftudp.consensus.vocabulary import EntryKind, HardState, Index, ServerId, Term
+from raftudp.consensus.vocabulary import NOTHING, HardState, Index, ServerId, SnapshotHead, Term
 from raftudp.disk.disk_log import set_aside_folders
 from raftudp.disk.files import Files
 from raftudp.disk.log_file import read_segment, segment_name, segment_number
@@ -18,13 +18,12 @@ from raftudp.disk.recovery import (
     snapshot_mismatch,
     unannounced_segments,
 )
+from raftudp.disk.replay import Replay
 from raftudp.disk.snapshot_file import read_snapshot, snapshot_index, snapshot_name
-from raftudp.disk.without_machine import KeysDecoder, for_keys_only
 from raftudp.errors import DamageError, DecodeError
 from raftudp.store.keys.items import Item
 from raftudp.store.keys.slices import RecordsSlice
-from raftudp.store.slices import MachineSlice, RestoreSlice, Slice
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.slices import Slice
 
 
 class SegmentFacts(NamedTuple):
@@ -138,30 +137,17 @@ def read_items(files: Files, found: Inspection) -> Iterator[Item]:
     """The keys and values, in order, with all entries of the log: it is not known which of the last
     ones were committed. Raises DamageError if the directory can't be read.
     """
-    entries = [] if found.log is None else found.log.entries
-    state_machine = ReplicatedState(KeysDecoder(entries).decode)
-
-    def load(taken: Slice) -> None:
-        if isinstance(taken, RestoreSlice):
-            state_machine.load(taken._replace(begin=for_keys_only(taken.begin)))
-        elif not isinstance(taken, MachineSlice):  # the class of that machine is not loaded here
-            state_machine.load(taken)
-
-    if found.base_index:
-        head = read_snapshot(files, found.base_index, load)
-        state_machine.finish_loading(head.index, head.level)
     if found.log is None and found.damage is not None:
         raise DamageError(found.damage)
-    for index, (term, kind, data) in enumerate(entries, found.base_index + 1):
-        if kind is EntryKind.COMMAND and isinstance(data, bytes):
-            state_machine.apply_command(index, term, data)
-        elif kind is EntryKind.COMMAND_PART and isinstance(data, bytes):
-            state_machine.apply_part(index, term, data)
-        elif kind is EntryKind.LEVEL and isinstance(data, int):
-            state_machine.apply_level(index, data)
-        else:
-            state_machine.apply_other(index, term)
-    yield from state_machine.store.items()
+    replay = Replay([] if found.log is None else found.log.entries, None, keys_only=True)
+    replay_directory(files, found, replay)
+    yield from replay.state.store.items()
+
+
+def replay_directory(files: Files, found: Inspection, replay: Replay) -> SnapshotHead:
+    """Give the snapshot to a replay of the log, and finish it. Raises DamageError."""
+    index = found.base_index
+    return replay.finish(read_snapshot(files, index, replay.load) if index else NOTHING)
 
 
 def _inspect_segments(files: Files, numbers: list[int]) -> list[SegmentFacts]:

@@ -176,7 +176,7 @@ class Dispatcher:
                 | wire.RenewLeases()
             ):
                 self._reads.receive_lifetime(origin, request, now_us)
-            case Backup():
+            case Backup() | wire.MemberBackup():
                 return self._reads.receive_backup(origin, request, now_us)
             case wire.BackupSaved():
                 self._reads.receive_saved_backup(origin, request)
@@ -217,7 +217,7 @@ class Dispatcher:
     ) -> None:
         """Refuse a read or a watch as a whole."""
         assert not isinstance(request, Write)
-        if isinstance(request, wire.ChangesRequest | wire.BackupSaved):
+        if isinstance(request, wire.ChangesRequest | wire.BackupSaved | wire.MemberBackup):
             self._responses.add_refused(origin, reason, request.request)
         else:
             # A client that begins with a stale read learns the epoch from this refusal.

@@ -256,6 +256,7 @@ REQUESTS: dict[int, DecoderRow[wire.Request]] = {
     102: row(wire.RenewLeases, names=lease_names),
     103: row(wire.LeaseCheck, lease=signed, first_key=bound),
     104: row(wire.BackupSaved, token=identifier),
+    106: row(wire.MemberBackup, token=identifier),
 }
 
 ANSWERS: dict[int, DecoderRow[wire.Answer]] = {

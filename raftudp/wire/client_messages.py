@@ -286,6 +286,17 @@ class Backup(NamedTuple):
     """
 
 
+class MemberBackup(NamedTuple):
+    """Like `Backup`, for the receiver's own copy of the data. It needs no leader and no quorum.
+
+    The blocks have the entries that are not applied yet (`encoding.log_tail`), and then the store.
+    """
+
+    request: int
+    token: bytes
+    number: int
+
+
 class BackupBlock(NamedTuple):
     """One block of a snapshot stream (`encoding.snapshots`)."""
 
@@ -922,6 +933,7 @@ Request: TypeAlias = (
     | Ask
     | LifetimeRequest
     | Backup
+    | MemberBackup
     | Status
     | AddressRequest
     | DiagnosisRequest

@@ -83,6 +83,7 @@ def test_forbidden_commands_do_not_reach_the_log(
         old_wire.ContinueWatch(1, SECRET, Place(0), 0),
         w.LifetimeRequest(1, SECRET),
         w.Backup(1, bytes(16), 0),
+        w.MemberBackup(1, bytes(16), 0),
         w.DigestRequest(1, 1),
         w.HistoryRequest(1, 9, 9),
         w.RestoreRequest(1),

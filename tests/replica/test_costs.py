@@ -388,6 +388,17 @@ def test_backup(start: Start) -> None:
     assert set(map(type, each(cluster, w.BackupSaved(0, TOKEN)))) == {w.BackupNoted}
 
 
+@row(w.MemberBackup)
+def test_member_backup(start: Start) -> None:
+    """The same for a member's own copy."""
+    cluster = start(CROWD, size=2)
+    add_sessions(cluster)
+    request = w.MemberBackup(0, TOKEN, 0)
+    cluster.ask([request])
+    cluster.settle()
+    assert {len(one.data) for one in each(cluster, request)} == {256 * limits.KIB}
+
+
 def add_sessions(cluster: MeteredCluster, full_count: int = 50) -> None:
     results = tuple(number for n in range(1, 1_025) for number in (n, 0, 1))
     full = [FrozenSession(b"full %11d" % n, 1, 1, results) for n in range(full_count)]

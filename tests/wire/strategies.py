@@ -355,6 +355,7 @@ requests = st.one_of(
         st.integers(1, LIST_ITEMS_MAXIMUM),
     ),
     st.builds(w.Backup, integers, identifiers, integers),
+    st.builds(w.MemberBackup, integers, identifiers, integers),
     st.builds(w.AddressRequest, integers, addresses),
     st.builds(
         old_wire.WatchRequest, integers, keys, integers, st.integers(0, WATCH_WAIT_MS_MAXIMUM)

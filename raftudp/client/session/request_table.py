@@ -46,6 +46,7 @@ REQUESTS: Final[dict[type[wire.Request], RequestKind]] = {
     wire.Ask: RequestKind((wire.AskAnswer,), Receiver.LEADER, Scope.STORE),
     wire.LifetimeRequest: RequestKind((wire.LifetimeAnswer,), Receiver.LEADER, Scope.STORE),
     wire.Backup: RequestKind((wire.BackupBlock,), Receiver.LEADER, Scope.STORE),
+    wire.MemberBackup: RequestKind((wire.BackupBlock,), Receiver.ANY, Scope.STORE),
     wire.BackupSaved: RequestKind((wire.BackupNoted,), Receiver.LEADER, Scope.STORE),
     wire.Watch: RequestKind((wire.WatchPage, wire.EventsAnswer), Receiver.ANY, Scope.STORE),
     wire.LockWait: RequestKind((wire.LockTurn, wire.WatchPage), Receiver.ANY, Scope.STORE),

@@ -28,6 +28,7 @@ OnStore: TypeAlias = (
     | Ask
     | LifetimeRequest
     | Backup
+    | wire.MemberBackup
     | wire.KeyspaceRead
     | wire.ChangesRequest
     | wire.RenewLeases

@@ -20,6 +20,7 @@ from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, Stepwise, work_of
 from raftudp.wire.client_messages import (
     Backup,
     HistoryRequest,
+    MemberBackup,
     Part,
     PartsArrived,
     Read,
@@ -192,7 +193,9 @@ def _is_large(request: Request | Run, *, is_overdrawn: bool) -> bool:
         return not is_small or is_overdrawn
     if type(request) is Part or type(request) is Run:  # it may complete a large message
         return is_overdrawn
-    return len(request.gets) > SMALL_GETS if type(request) is Read else type(request) is Backup
+    if type(request) is Read:
+        return len(request.gets) > SMALL_GETS
+    return type(request) in (Backup, MemberBackup)
 
 
 def intake_work(request: Request | Run) -> int:

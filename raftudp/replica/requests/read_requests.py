@@ -79,6 +79,7 @@ from raftudp.wire.client_messages import (
     LifetimeAnswer,
     LifetimeRequest,
     LongGetResult,
+    MemberBackup,
     RangePages,
     Read,
     RefusalReason,
@@ -211,13 +212,15 @@ class Reads:
         else:
             self._gather(origin, [request], now_us)
 
-    def receive_backup(self, origin: Origin, request: Backup, now_us: int) -> int:
+    def receive_backup(self, origin: Origin, request: Backup | MemberBackup, now_us: int) -> int:
         """A client asks for a block of the current backup, or for a new one. Returns the work."""
         if not self._backups.is_known(request):
-            if request.number == 0:
-                self._gather(origin, [request], now_us)
-            else:
+            if request.number:
                 self._refuse(origin, request, RefusalReason.NO_BACKUP, 0)
+            elif isinstance(request, MemberBackup):
+                self._begin_backup(origin, request, now_us)
+            else:
+                self._gather(origin, [request], now_us)
             return 0
         block = self._backups.answer(request, now_us)
         if block is None:
@@ -588,21 +591,29 @@ class Reads:
         yield work_of(COMMAND_WORK, len(one.query) + len(answer.data))
         return AskAnswer(one.request, applied, *answer)
 
-    def _begin_backup(self, origin: Origin, one: Backup, now_us: int) -> None:
-        if self._backups.begin(one.token, now_us):
+    def _begin_backup(self, origin: Origin, one: Backup | MemberBackup, now_us: int) -> None:
+        if self._backups.begin(one.token, now_us, with_log=isinstance(one, MemberBackup)):
             self._responses.add(origin, BackupBlock(one.request, 0, 0, 0, b""))
         else:
             self._refuse(origin, one, RefusalReason.OVERLOADED, 0)
 
     def _refuse(
-        self, origin: Origin, one: ReadItem | RenewLeases, reason: RefusalReason, duration_us: int
+        self,
+        origin: Origin,
+        one: ReadItem | RenewLeases | MemberBackup,
+        reason: RefusalReason,
+        duration_us: int,
     ) -> None:
         self._responses.add_refused(origin, reason, one.request)
         if reason is not RefusalReason.NOT_LEADER:
             self._report(origin, one, reason.label, duration_us)
 
     def _report(
-        self, origin: Origin, one: ReadItem | RenewLeases, outcome: str, duration_us: int
+        self,
+        origin: Origin,
+        one: ReadItem | RenewLeases | MemberBackup,
+        outcome: str,
+        duration_us: int,
     ) -> None:
         kind = _KINDS.get(type(one)) or type(one).__name__.lower()
         self._reports.append(RequestReport(kind, origin, b"", one.request, outcome, duration_us))

@@ -5,30 +5,45 @@ A backup is requested like a linearizable read, and the store is frozen when it 
 index of that read. So the backup contains everything that was done before the request. The download
 then needs no leader.
 
+A `MemberBackup` needs no read index. It has the store as it is, and the rest of the log.
+
 Only one user can freeze the store at a time, and a follower that needs a snapshot has priority. The
 client then starts again, as it does if this process has dropped its backup.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
-from raftudp.consensus.vocabulary import SnapshotHead
+from raftudp.consensus.vocabulary import Entry, SnapshotHead
+from raftudp.encoding.log_tail import RECORD_ENTRIES, encode_tail
 from raftudp.feature_level import BACKUP_LEVEL
 from raftudp.limits import BACKUP_BLOCK_BYTES, BACKUP_BLOCKS_AHEAD, BACKUP_TIMEOUT_US
 from raftudp.replica.snapshots.snapshot_steps import SnapshotSource
 from raftudp.store.keys.visibility import RESTORE_LOCK
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import Backup, BackupBlock, BackupSaved
+from raftudp.store.work import work_of
+from raftudp.wire.client_messages import Backup, BackupBlock, BackupSaved, MemberBackup
 
 SILENCE_US: Final = 2_000_000
 """A download that has stood still for so long gives way to a restore."""
 
 
+def backup_source(state: ReplicatedState, head: SnapshotHead) -> SnapshotSource:
+    """Freeze the store, to read it in the format of a backup."""
+    readable = head._replace(level=min(head.level, BACKUP_LEVEL))
+    return SnapshotSource(state, readable, only_data=readable != head)
+
+
 class Backups:
     """The backup of one instance; there is one at a time."""
 
-    def __init__(self, state_machine: ReplicatedState) -> None:
+    def __init__(
+        self, state_machine: ReplicatedState, wake: Callable[[], None] = lambda: None
+    ) -> None:
+        """`wake` is called when a request may have made work for `freeze` or `produce`."""
+        self._wake = wake
         self._state_machine = state_machine
         self.token: bytes | None = None
         """Identifies the backup; chosen by the client. None if there is no backup."""
@@ -40,6 +55,10 @@ class Backups:
         """None until the store is frozen for this backup."""
         self._source: SnapshotSource | None = None
         """None when everything is read."""
+        self.with_log = False
+        """Whether it is a `MemberBackup`."""
+        self._tail: Iterator[bytes] | None = None
+        """The encoded entries that come before `_source`. None when all are read."""
         self._blocks: list[bytes] = []
         """Blocks that the client has received are replaced by empty ones."""
         self._sent: set[int] = set()
@@ -51,11 +70,11 @@ class Backups:
 
     # ---- requests of the client
 
-    def is_known(self, request: Backup | BackupSaved) -> bool:
+    def is_known(self, request: Backup | MemberBackup | BackupSaved) -> bool:
         """Whether the request belongs to the current backup."""
         return self.token == request.token
 
-    def begin(self, token: bytes, now_us: int) -> bool:
+    def begin(self, token: bytes, now_us: int, *, with_log: bool = False) -> bool:
         """Start a backup, unless another client is downloading one. Returns whether it was
         started.
         """
@@ -67,17 +86,22 @@ class Backups:
             return False
         self.drop()
         self.token, self._asked_us, self._restore_lock = token, now_us, lock
+        self.with_log = with_log
+        if with_log:
+            self._wake()
         return True
 
-    def answer(self, request: Backup, now_us: int) -> BackupBlock | None:
+    def answer(self, request: Backup | MemberBackup, now_us: int) -> BackupBlock | None:
         """The requested block. It has no data if it is not ready yet, or if the client has asked
         ahead, beyond the end. None if there is no such block.
         """
         assert self.is_known(request)
         self._asked_us = now_us
+        if self.with_log:
+            self._wake()
         number = request.number
         index = 0 if self._head is None else self._head.index
-        is_whole = self._head is not None and self._source is None
+        is_whole = self._head is not None and not self.is_producing
         blocks = len(self._blocks) if is_whole else 0
         if number >= len(self._blocks):
             is_too_far = is_whole and number >= blocks + BACKUP_BLOCKS_AHEAD
@@ -94,7 +118,9 @@ class Backups:
     def _is_fetched(self) -> bool:
         """Whether the client has asked for all blocks."""
         return (
-            self._head is not None and self._source is None and len(self._sent) == len(self._blocks)
+            self._head is not None
+            and not self.is_producing
+            and len(self._sent) == len(self._blocks)
         )
 
     # ---- production
@@ -106,42 +132,61 @@ class Backups:
 
     @property
     def is_producing(self) -> bool:
-        """Whether `produce` has something to do. The store is frozen until then."""
-        return self._source is not None
+        """Whether a part is not produced yet. The store is frozen until then."""
+        return self._source is not None or self._tail is not None
 
-    def freeze(self, head: SnapshotHead) -> None:
-        """Freeze the store as it is now. `head` describes it."""
+    @property
+    def has_work(self) -> bool:
+        """Whether to call `produce` now. A `MemberBackup` waits for its client, which builds a copy
+        of the store and may share this replica's memory. A third copy would not fit.
+        """
+        is_ahead = self.with_log and len(self._blocks) > len(self._sent) + BACKUP_BLOCKS_AHEAD
+        return not is_ahead and (self._source is not None or self._tail is not None)
+
+    def freeze(self, head: SnapshotHead, unapplied: Sequence[Entry] = ()) -> None:
+        """Freeze the store as it is now. `head` describes it. `unapplied` is for `with_log`."""
         assert self.is_wanted
         self._head = head
-        readable = head._replace(level=min(head.level, BACKUP_LEVEL))
-        self._source = SnapshotSource(self._state_machine, readable, only_data=readable != head)
+        if self.with_log:
+            self._tail = encode_tail(unapplied, head.index)
+            self._source = SnapshotSource(self._state_machine, head) if head.index else None
+        else:
+            self._source = backup_source(self._state_machine, head)
 
     def produce(self) -> int:
         """Produce the next bytes. Returns the work."""
-        assert self._source is not None
-        data, work = self._source.read(), self._source.work
+        data, work = self._read()
         self._rest += data
         self._size_bytes += len(data)
         while len(self._rest) >= BACKUP_BLOCK_BYTES:
             self._blocks.append(bytes(self._rest[:BACKUP_BLOCK_BYTES]))
             del self._rest[:BACKUP_BLOCK_BYTES]
+        if self._rest and not self.is_producing:
+            self._blocks.append(bytes(self._rest))
+            self._rest = bytearray()
+        return work
+
+    def _read(self) -> tuple[bytes, int]:
+        if self._tail is not None:
+            if not (data := next(self._tail, b"")):
+                self._tail = None
+            return data, work_of(RECORD_ENTRIES, len(data))
+        assert self._source is not None
+        data, work = self._source.read(), self._source.work
         if self._source.is_read:
             self._source = None
-            if self._rest:
-                self._blocks.append(bytes(self._rest))
-                self._rest = bytearray()
-        return work
+        return data, work
 
     def drop_unfinished(self) -> None:
         """Drop an unfinished backup, because the store is needed for something else."""
-        if self._source is not None:
+        if self.is_producing:
             self.drop()
 
     def drop(self) -> None:
         """Stop producing the backup, and free its memory. Its client must begin a new one."""
         if self._source is not None:
             self._source.abandon()
-        self.token = self._head = self._source = None
+        self.token = self._head = self._source = self._tail = None
         self._blocks, self._rest, self._size_bytes = [], bytearray(), 0
         self._sent.clear()
 

@@ -58,7 +58,7 @@ class SnapshotWork:
         number = server.status(0).term << SNAPSHOTS_PER_PROCESS_BITS
         self._outgoing = OutgoingSnapshots(state_machine, number)
         self._incoming = IncomingSnapshots(make_state_machine, files, state_machine)
-        self.backups = Backups(state_machine)
+        self.backups = Backups(state_machine, self._wake)
         """The backup that a client downloads."""
         self.digests = Digests(state_machine)
         """With which a client compares the replicas."""
@@ -83,9 +83,12 @@ class SnapshotWork:
         self.load_alarm: Final = Alarm(lambda: NOW if self._incoming.has_work else NEVER)
         """For `load`."""
 
+    def _wake(self) -> None:
+        self.alarm.set()
+
     def _deadline_us(self) -> int:
         is_reading = (
-            self._outgoing.is_producing or self.backups.is_producing or self.digests.is_computing
+            self._outgoing.is_producing or self.backups.has_work or self.digests.is_computing
         )
         if is_reading or self._incoming.has_retired:
             return NOW
@@ -108,12 +111,14 @@ class SnapshotWork:
 
     def step(self, now_us: int) -> int:
         """Produce or free a part of a snapshot. Returns the work."""
+        if self.backups.with_log and self.backups.is_wanted:
+            self._back_up(now_us)  # without a quorum, the core may take no step for long
         if self._may_save:
             work = self._save()
         elif self._outgoing.is_producing:
             self._core_inputs += filter(None, [self._outgoing.produce()])
             work = self._outgoing.work
-        elif self.backups.is_producing:
+        elif self.backups.has_work:
             work = self.backups.produce()
         elif self.digests.is_computing:
             work = self.digests.compute()
@@ -231,7 +236,10 @@ class SnapshotWork:
         """Freeze the store for a client's backup as soon as it is not frozen for something else."""
         self.backups.expire(now_us)
         if self.backups.is_wanted and self._can_freeze:
-            self.backups.freeze(self._server.snapshot_head(self._state_machine.last_applied))
+            server, applied = self._server, self._state_machine.last_applied
+            count = server.last_log_index - applied if self.backups.with_log else 0
+            _, unapplied = server.latest_entries(server.last_log_index, count)
+            self.backups.freeze(server.snapshot_head(applied), unapplied)
         self.alarm.reset()
 
     def begin_digest(self) -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from raftudp import RestoreInProgress
+from raftudp.administration.member_backup import MachineChoice, back_up_directory
 from raftudp.client.restore_requests import RestoreRequests
 from raftudp.feature_level import FLOOR
 from raftudp.store.restores.commands import SwitchRestore
@@ -49,7 +50,9 @@ def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Pa
             export.write_text(python_of(release, cluster, *RAFTUDP, "export"))
         with cluster.client(timeout=TIMEOUT_S) as client:
             before = wait_for_voters(client, *cluster.names)
+            leader = cluster.leader(client)
             cluster.end()
+            back_up_directory(tmp_path / f"data-{leader}", tmp_path / "rescued", MachineChoice())
             start(cluster, NEW, "ss-0", "ss-1")
             assert items(client) == written
             assert client.put("new", "").revision > max(item[2] for item in written)
@@ -62,7 +65,8 @@ def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Pa
             assert client.compare().equal
             wait_until(lambda: client.feature_level().level == FLOOR)
     pairs = [item[:2] for item in written]
-    assert loaded(other, "restore", backup, "--marker", other.marker_file) == pairs
+    for file in (backup, tmp_path / "rescued"):
+        assert loaded(other, "restore", file, "--marker", other.marker_file) == pairs
     if "0.4.0" in since:
         assert loaded(other, "import", export, "--yes") == pairs
 

@@ -1,0 +1,195 @@
+"""Makes a backup without a quorum, from one running member or from its data directory.
+
+Both have a snapshot and the log after it. The command replays them in its own memory, and writes
+the result as an ordinary backup. No replica is told, so the alert for old backups is not silenced.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from raftudp.administration.administrative_command import CommandSettings
+from raftudp.administration.backup import Download, writing
+from raftudp.administration.backup_file import BackupFacts, BackupWriter
+from raftudp.administration.backup_places import Destination
+from raftudp.client.session.refusals import TEXTS
+from raftudp.client.steps import AdminSteps
+from raftudp.client.udp_client import Client
+from raftudp.consensus.vocabulary import NOTHING, Entry, SnapshotHead
+from raftudp.disk import manifest
+from raftudp.disk.disk_log import SET_ASIDE
+from raftudp.disk.files import ReadOnlyFiles
+from raftudp.disk.inspection import inspect, replay_directory
+from raftudp.disk.replay import Replay
+from raftudp.encoding.log_tail import TailDecoder
+from raftudp.encoding.snapshots import SnapshotDecoder
+from raftudp.errors import BackupError, DamageError, MachineError
+from raftudp.machines.protocol import StateMachine
+from raftudp.replica.snapshots.backup_requests import backup_source
+from raftudp.store.machines.runner import MachineRunner
+from raftudp.store.state_machine import ReplicatedState
+from raftudp.wire.client_messages import RefusalReason, StatusAnswer
+
+READ_ATTEMPTS: Final = 3
+"""A running replica may write or delete a file while it is read, which looks like damage."""
+_OTHER_PLACES: Final = "Use a writable directory with free space, or - for standard output."
+_FROM_DIRECTORY: Final = "If the member has a data directory, use --from-directory on its machine."
+
+
+class MachineChoice(NamedTuple):
+    """What to do about a user's own state machine."""
+
+    make: Callable[[], StateMachine] | None = None
+    keys_only: bool = False
+
+    def replay(self, entries: Sequence[Entry]) -> Replay:
+        """A replay of these entries, with a new machine."""
+        machine = None if self.make is None else MachineRunner(self.make())
+        return Replay(entries, machine, keys_only=self.keys_only)
+
+
+class _Copy(NamedTuple):
+    """The data of one member, with all of its log applied."""
+
+    member: str
+    state: ReplicatedState
+    head: SnapshotHead
+
+
+def back_up_member(
+    client: Client,
+    member: str,
+    place: Path | Destination,
+    settings: CommandSettings,
+    machine: MachineChoice,
+) -> BackupFacts:
+    """Save the data of a member, given by name or address. Raises BackupError."""
+    address, status = _find(client, member)
+    with writing(place, _OTHER_PLACES) as destination, _explaining(machine):
+        received = _Received(machine)
+        download = Download(AdminSteps(client, backup_from=address), settings, None)
+        try:
+            download.fetch(received, destination)
+        except BackupError as error:
+            if TEXTS[RefusalReason.UNKNOWN_REQUEST] not in str(error):
+                raise
+            raise _not_made(
+                f"{status.name} runs raftudp {status.version}, which does not support --from."
+                f" {_FROM_DIRECTORY} Otherwise do not restart it, and make a backup as soon as the"
+                " cluster has a quorum."
+            ) from None
+        return _save(received.finish(status.name), destination)
+
+
+def _find(client: Client, member: str) -> tuple[str, StatusAnswer]:
+    """The address and status of a member that has data."""
+    reports = client.status()
+    names = [one.answer.name for one in reports if one.answer]
+    for address, name, answer, *_ in reports:
+        if member in (name, address) and answer is not None:
+            if answer.cluster is None:
+                raise _not_made(f"{member} is empty. `raftudp status` shows who has data.")
+            return address, answer
+    if not names:
+        raise _not_made(f"no server answers. Check --servers and --key-file. {_FROM_DIRECTORY}")
+    raise _not_made(f"{member} does not answer, only {', '.join(names)}. {_FROM_DIRECTORY}")
+
+
+class _Received:
+    """A `BlockWriter` that loads the blocks of a `MemberBackup`."""
+
+    def __init__(self, machine: MachineChoice) -> None:
+        self._machine = machine
+        self.restart()
+
+    def restart(self) -> None:
+        self._tail, self._snapshot = TailDecoder(), SnapshotDecoder()
+        self._replay: Replay | None = None
+
+    @property
+    def is_complete(self) -> bool:
+        return self._tail.base_index == 0 or self._snapshot.is_complete
+
+    def write(self, data: bytes) -> None:
+        if self._replay is None:
+            data = self._tail.feed(data)
+            if self._tail.base_index is None:
+                return
+            self._replay = self._machine.replay(self._tail.entries)
+        for taken in self._snapshot.feed(data):
+            self._replay.load(taken)
+
+    def finish(self, member: str) -> _Copy:
+        assert self._replay is not None
+        head = self._replay.finish(self._snapshot.head or NOTHING)
+        return _Copy(member, self._replay.state, head)
+
+
+def back_up_directory(
+    directory: Path, place: Path | Destination, machine: MachineChoice
+) -> BackupFacts:
+    """Save the data of a data directory, which is only read. Raises BackupError."""
+    if isinstance(place, Path) and place.parent.resolve() == directory.resolve():
+        raise _not_made(f"{place} is in the data directory. Write it to another place.")
+    with writing(place, _OTHER_PLACES) as destination, _explaining(machine):
+        return _save(_read_directory(directory, machine), destination)
+
+
+def _read_directory(directory: Path, machine: MachineChoice) -> _Copy:
+    for _ in range(READ_ATTEMPTS):
+        try:
+            return _read_once(directory, machine)
+        except DamageError as error:
+            problem = f"is damaged ({error}). Use the directory of another member."
+        except OSError as error:
+            problem = f"can't be read ({error.strerror}). Check its name and permissions."
+    raise _not_made(f"{directory} {problem} If its replica is running, use --from MEMBER.")
+
+
+def _read_once(directory: Path, machine: MachineChoice) -> _Copy:
+    files = ReadOnlyFiles(directory)
+    found = inspect(files, is_set_aside=directory.resolve().name.startswith(SET_ASIDE))
+    if found.damage is not None:
+        raise DamageError(found.damage)
+    if found.log is None:
+        below = [path.parent for path in directory.glob(f"*/{manifest.NAME}")]
+        others = sorted({*below, *(directory / name for name in found.set_aside)})
+        advice = f"Try {', '.join(map(str, others))}" if others else "Give a data directory."
+        raise _not_made(f"{directory} has no data of a replica. {advice}")
+    replay = machine.replay(found.log.entries)
+    return _Copy(found.log.identity.name, replay.state, replay_directory(files, found, replay))
+
+
+def _save(copy: _Copy, destination: Destination) -> BackupFacts:
+    member, state, head = copy
+    if head.opened is None:
+        raise _not_made(f"{member} has not received any data. Use another member.")
+    if state.restore is not None and state.restore.is_closed:
+        raise _not_made(
+            f"{member} has only an unfinished restore. Keep the backup that was being restored."
+        )
+    writer, source = BackupWriter(destination, member), backup_source(state, head)
+    while not source.is_read:
+        writer.write(source.read())
+    return writer.finish()
+
+
+@contextmanager
+def _explaining(machine: MachineChoice) -> Iterator[None]:
+    try:
+        yield
+    except MachineError as error:
+        why = error if machine.make else "the cluster uses a state machine of your own"
+        raise _not_made(
+            f"{why}. Give the class of the replicas with --machine MODULE:CLASS, or save only the"
+            " keys with --keys-only."
+        ) from None
+    except MemoryError:
+        raise _not_made("out of memory. This command needs as much as a replica.") from None
+
+
+def _not_made(why: str) -> BackupError:
+    return BackupError(f"The backup was not made: {why}")

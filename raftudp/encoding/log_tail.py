@@ -1,0 +1,66 @@
+"""The format of the log entries that a member has not applied. They begin its `MemberBackup`.
+
+Each record is CBOR, preceded by its length in four bytes. It is an array of entries, except for the
+last one, which is the index before the first entry. Unless that is 0, a snapshot up to it follows.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from raftudp.consensus.log import entry_bytes
+from raftudp.consensus.vocabulary import Entry, Index
+from raftudp.encoding import cbor
+from raftudp.encoding.fields import integer
+from raftudp.encoding.records import entries_from
+from raftudp.errors import DecodeError
+from raftudp.limits import DISK_RECORD_BYTES_MAXIMUM, SNAPSHOT_SLICE_BYTES
+
+RECORD_ENTRIES: Final = 256
+_LENGTH_BYTES: Final = 4
+
+
+def encode_tail(entries: Sequence[Entry], base_index: Index) -> Iterator[bytes]:
+    """The records, one at a time."""
+    first = size_bytes = 0
+    for end, entry in enumerate(entries, 1):
+        size_bytes += entry_bytes(entry)
+        if size_bytes >= SNAPSHOT_SLICE_BYTES or end in (first + RECORD_ENTRIES, len(entries)):
+            yield _record(tuple(entries[first:end]))
+            first, size_bytes = end, 0
+    yield _record(base_index)
+
+
+def _record(value: object) -> bytes:
+    encoded = cbor.encode(value)
+    return len(encoded).to_bytes(_LENGTH_BYTES) + encoded
+
+
+class TailDecoder:
+    """Decodes the records as they arrive."""
+
+    def __init__(self) -> None:
+        self.entries: list[Entry] = []
+        self.base_index: Index | None = None
+        """None until the last record has arrived."""
+        self._buffer = bytearray()
+
+    def feed(self, data: bytes) -> bytes:
+        """Add bytes. Returns those after the last record. Raises DecodeError."""
+        buffer = self._buffer
+        buffer += data
+        while self.base_index is None:
+            end = _LENGTH_BYTES + int.from_bytes(buffer[:_LENGTH_BYTES])
+            if end > DISK_RECORD_BYTES_MAXIMUM:
+                raise DecodeError("a record of the log is too long")
+            if len(buffer) < end:
+                return b""
+            value = cbor.decode(bytes(buffer[_LENGTH_BYTES:end]))
+            del buffer[:end]
+            if type(value) is tuple:
+                self.entries += entries_from(value)
+            else:
+                self.base_index = integer(value)
+        self._buffer = bytearray()
+        return bytes(buffer)

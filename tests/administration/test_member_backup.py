@@ -1,0 +1,116 @@
+"""Backups from a data directory, and the log entries that a member sends."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from raftudp.administration import member_backup
+from raftudp.administration.backup_file import items
+from raftudp.administration.backup_places import InMemory
+from raftudp.administration.member_backup import MachineChoice, back_up_directory
+from raftudp.consensus.outputs import Outputs
+from raftudp.consensus.vocabulary import NOTHING, Entry, EntryKind, Skip
+from raftudp.disk.files import RealFiles
+from raftudp.disk.inspection import inspect
+from raftudp.encoding.log_tail import TailDecoder, encode_tail
+from raftudp.encoding.records import encode_command
+from raftudp.errors import BackupError
+from raftudp.feature_level import FLOOR
+from raftudp.limits import COMMAND_BYTES_MAXIMUM, SECTOR_BYTES
+from raftudp.store.commands import Call, Command, OpenSession, Operation, Put, UseMachine
+from tests.disk.test_inspection import contents
+from tests.disk.written_instance import KEY, adopt, command, created, write
+from tests.suites.integration.gateway.notes import Notes
+
+
+def entry(operation: Operation, sequence: int = 0) -> Entry:
+    """Of a session that was opened at index 3."""
+    opened_at = 3 if sequence else 0
+    return command(1, encode_command(Command(bytes(16), opened_at, sequence, sequence, operation)))
+
+
+@pytest.fixture
+def directory(tmp_path: Path) -> Path:
+    """One key in the snapshot, and two in the log."""
+    later = [
+        entry(OpenSession()),
+        entry(Put(b"middle", b""), 1),
+        entry(Put(b"tail", b"x" * 900), 2),
+    ]
+    with created(tmp_path / "data") as log:
+        write(log, Outputs(first_index=2, entries=[Entry(1, EntryKind.NOOP, b"")]))
+        adopt(RealFiles(tmp_path / "data"), log, 2)
+        for index, one in enumerate(later, 3):
+            write(log, Outputs(first_index=index, entries=[one]))
+    return tmp_path / "data"
+
+
+def saved_keys(directory: Path) -> list[bytes]:
+    before, saved = contents(directory), InMemory("backup")
+    back_up_directory(directory, saved, MachineChoice())
+    assert contents(directory) == before
+    return [item.key for item in items(saved)]
+
+
+def lose_sector(directory: Path, text: bytes) -> None:
+    segment = max(directory.glob("log-*"))
+    data = segment.read_bytes()
+    start = data.rindex(text) // SECTOR_BYTES * SECTOR_BYTES
+    segment.write_bytes(data[:start] + bytes(SECTOR_BYTES) + data[start + SECTOR_BYTES :])
+
+
+def test_only_an_incomplete_last_write_is_left_out(directory: Path) -> None:
+    """Damage before it is refused."""
+    assert saved_keys(directory) == [KEY, b"middle", b"tail"]
+    lose_sector(directory, b"xxxx")
+    assert saved_keys(directory) == [KEY, b"middle"]
+    segment = max(directory.glob("log-*"))
+    segment.write_bytes(segment.read_bytes().replace(b"middle", b"muddle"))
+    with pytest.raises(BackupError, match="is damaged"):
+        saved_keys(directory)
+
+
+def test_a_snapshot_is_deleted_meanwhile(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A running replica does that. The directory is read again."""
+    found = inspect(RealFiles(directory))
+    results = [found, found._replace(base_index=1)]
+    monkeypatch.setattr(member_backup, "inspect", lambda *_, **__: results.pop())
+    assert saved_keys(directory) == [KEY, b"middle", b"tail"]
+
+
+@pytest.mark.parametrize(
+    ("source", "file", "error"),
+    [
+        (".", "saved/backup", "no data of a replica. Try .*data"),
+        ("missing", "saved/backup", "missing can't be read"),
+        ("data", "data/manifest", "is in the data directory"),
+        ("data", "missing/backup", "can't be written"),
+    ],
+)
+def test_wrong_paths(directory: Path, source: str, file: str, error: str) -> None:
+    """No file is left."""
+    top = directory.parent
+    (top / "saved").mkdir()
+    with pytest.raises(BackupError, match=error):
+        back_up_directory(top / source, top / file, MachineChoice())
+    assert not any((top / "saved").iterdir())
+
+
+def test_a_skipped_command_is_not_executed() -> None:
+    """No replica has executed it."""
+    entries = [Entry(1, EntryKind.LEVEL, FLOOR), entry(UseMachine("Notes", 1))]
+    entries += [entry(OpenSession()), entry(Call(b"kept"), 1), entry(Call(b"skipped"), 2)]
+    replay = MachineChoice(Notes).replay([*entries, Entry(1, EntryKind.SKIP, Skip(5))])
+    assert replay.finish(NOTHING).index == 6
+    assert [one.data for one in replay.state.own_machine.slices()] == [b"kept"]
+
+
+@pytest.mark.parametrize(("sizes", "step"), [([1] * 600, 1), ([COMMAND_BYTES_MAXIMUM] * 3, 99_999)])
+def test_entries_can_be_split_anywhere(sizes: list[int], step: int) -> None:
+    """The bytes after them are returned."""
+    entries, decoder = [command(1, bytes(size)) for size in sizes], TailDecoder()
+    data = b"".join(encode_tail(entries, 7)) + b"snapshot"
+    rest = b"".join(decoder.feed(data[at : at + step]) for at in range(0, len(data), step))
+    assert (decoder.entries, decoder.base_index, rest) == (entries, 7, b"snapshot")

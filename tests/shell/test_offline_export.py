@@ -1,0 +1,89 @@
+"""`export --from` reads a backup or a snapshot of etcd, and needs no cluster."""
+
+from __future__ import annotations
+
+import io
+import json
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import TypeAlias
+
+import pytest
+
+from raftudp.administration.backup_file import BackupWriter
+from raftudp.administration.backup_places import NewFile
+from raftudp.store.keys.items import Item
+from raftudp.store.keys.slices import TtlsSlice
+from raftudp_shell import launcher
+from raftudp_shell.program_arguments import separate
+from tests.administration import etcd_files
+from tests.administration.test_backup import stream
+
+Export: TypeAlias = Callable[..., tuple[int | None, list[object], str]]
+KEYS = (b"app/a", b"app/\xff", b"other", b"raftudp/lock/x", b"raftudp/system/x")
+APP = ["app/a", {"base64": "YXBwL/8="}]
+
+
+@pytest.fixture
+def export(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> Export:
+    """Runs it beside the file `backup`. Returns exit status, printed keys and standard error."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delattr(launcher, "connect")
+    writer = BackupWriter(NewFile(Path("backup")))
+    ttl = TtlsSlice(0, [b"other"], [(3).to_bytes(8) + (60_000).to_bytes(8)])
+    writer.write(stream(held=[Item(key, b"v", 3) for key in KEYS], leases=[ttl]))
+    writer.finish()
+
+    def run(*words: str) -> tuple[int | None, list[object], str]:
+        status = launcher._run_directly(separate(["export", *words]), "raftudp")
+        out, errors = capsys.readouterr()
+        return status, [json.loads(line).get("key") for line in out.splitlines()], errors
+
+    return run
+
+
+def test_a_backup(export: Export, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Locks and the keys of the system are left out, and times to live are named."""
+    assert export("app/", "--from", "backup") == (0, APP, "keys at revision 9\n")
+    monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(Path("backup").read_bytes())))
+    _, keys, errors = export("--from", "-")
+    assert keys == [*APP, "other"] and "'other': the key has a time to live" in errors
+
+
+def test_a_file_of_etcd(export: Export) -> None:
+    """Only the latest state is exported."""
+    changes = [etcd_files.put(2, b"app/a", lease=7), etcd_files.put(3, b"app/b")]
+    changes += [etcd_files.deletion(4, b"app/b"), etcd_files.put(5, b"other")]
+    leases = {b"lease": [etcd_files.lease_record(7, 60)]}
+    Path("db").write_bytes(etcd_files.member_file(changes, leases))
+    status, keys, errors = export("app/", "--from", "db", "--strip-prefix")
+    assert (status, keys) == (0, ["a"])
+    assert "has a lease" in errors and "may lack the latest writes" in errors
+
+
+@pytest.mark.parametrize("end", [b"", b"??"])
+def test_damage_behind_the_keys(export: Export, end: bytes) -> None:
+    """No key is printed, and no file appears."""
+    Path("backup").write_bytes(Path("backup").read_bytes()[:-2] + end)
+    assert export("app/", "--from", "backup")[:2] == (1, [])
+    assert export("--from", "backup", "--file", "keys", "--json")[:2] == (1, [None])
+    assert [path.name for path in Path().iterdir()] == ["backup"]
+
+
+@pytest.mark.parametrize(
+    ("line", "error"),
+    [
+        ("--from backup --file ./backup --yes", "is the backup itself"),
+        ("--from backup --revision 3", "only one revision"),
+        ("raftudp/system/ --from backup", "are not shown"),
+        ("--from missing", "missing can't be read"),
+        ("--from missing --file backup", "add --yes"),
+    ],
+)
+def test_mistakes(export: Export, line: str, error: str) -> None:
+    """Each has a clear error."""
+    status, keys, errors = export(*line.split())
+    assert status and not keys and error in errors
