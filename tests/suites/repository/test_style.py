@@ -11,6 +11,10 @@ from pathlib import Path
 
 import pytest
 
+import raftudp
+from tests.suites.released.names import COMMANDS
+from tests.suites.repository import api_reference
+
 ROOT = Path(__file__).resolve().parents[3]
 SOURCES = sorted([*ROOT.glob("raftudp/**/*.py"), *ROOT.glob("shell/**/*.py")])
 TESTS = sorted(ROOT.glob("tests/**/*.py"))
@@ -60,6 +64,19 @@ def test_functions_are_short() -> None:
 def test_modules_say_what_they_are_responsible_for() -> None:
     """Every module starts with a docstring."""
     assert not [path for path in SOURCES if not ast.get_docstring(tree_of(path))]
+
+
+def test_the_public_interface_is_described() -> None:
+    """Exported classes, their public methods and properties, and all commands have docstrings."""
+    missing = [name for name, command in COMMANDS.items() if not command.help]
+    for kind in (getattr(raftudp, name) for name in raftudp.__all__ if name != "__version__"):
+        if not ast.get_docstring(api_reference.definition(kind)):
+            missing.append(kind.__name__)
+        for name, (_, docstring) in api_reference.members(kind).items():
+            member = getattr(kind, name, None)
+            if (callable(member) or isinstance(member, property)) and not docstring:
+                missing.append(f"{kind.__name__}.{name}")
+    assert not missing
 
 
 def test_classes_have_names_of_their_own() -> None:
