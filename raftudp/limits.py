@@ -42,7 +42,7 @@ LOG_BYTES_MAXIMUM = 1_024 * MIB
 PAGE_EVENTS_MAXIMUM = 1_000
 """Events that a gateway keeps for its live page, without commits."""
 PAGE_COMMITS_MAXIMUM = 100
-"""The same for the commits of each server."""
+"""Like `PAGE_EVENTS_MAXIMUM`, for the commits of each server."""
 
 # Names and numbers.
 NAME_BYTES_MAXIMUM = 63

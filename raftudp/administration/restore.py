@@ -158,7 +158,9 @@ def cancel_restore(client: Client, timeout_s: float) -> bool:
 
 
 def _is_pending(client: Client, timeout_s: float) -> bool:
-    """Tries a write that changes nothing. What servers report may be a second old."""
+    """Whether a restore is pending. Tries a write that changes nothing. What servers report may be
+    a second old.
+    """
     try:
         client.transact({LOCK: None}, delete=[LOCK], timeout=timeout_s)
     except RestoreInProgress:
@@ -226,7 +228,7 @@ def _require_able_servers(
 
 
 def _age_of(facts: BackupFacts) -> str:
-    """Empty if it is not known."""
+    """The age of the backup as text; empty if it is not known."""
     with suppress(TypeError, ValueError):
         age_s = (datetime.now(UTC) - datetime.fromisoformat(facts.made_at)).total_seconds()
         return duration_text(max(0, int(age_s)))
@@ -306,7 +308,7 @@ class _Run:
             self._steps.stage = RestoreStage.CLOSED
 
     def run(self) -> None:
-        """Raises BackupError, or the error of a refused confirmation."""
+        """Do all steps. Raises BackupError, or the error of a refused confirmation."""
         try:
             with closing(self._lock):
                 self._lock.take()

@@ -31,7 +31,9 @@ from raftudp.wire.client_messages import (
 
 
 class AdminSteps:
-    """Methods raise ClientError, like those of the client."""
+    """The requests that the administrative commands send. Methods raise ClientError, like those of
+    the client.
+    """
 
     def __init__(self, client: BlockingBase, *, backup_from: str | None = None) -> None:
         """`backup_from`: the `HOST:PORT` of a member, to fetch its own copy of the data."""

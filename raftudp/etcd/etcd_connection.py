@@ -48,7 +48,9 @@ class EtcdConnections(Connections):
 
 
 class _EtcdConnection(Connection):
-    """It has the limits of all connections, also with gRPC."""
+    """A connection with HTTP/1.1 or HTTP/2. It has the limits of all connections, also with
+    gRPC.
+    """
 
     def __init__(self, connections: EtcdConnections) -> None:
         super().__init__(connections)
@@ -156,6 +158,7 @@ class _EtcdConnection(Connection):
 
 @lru_cache(maxsize=64)
 def _url(scheme: str, host: bytes, own_address: tuple[str, int]) -> str:
-    """Go's client may name a scheme or several endpoints in place of a host."""
+    """The URL under which the caller has reached this gateway."""
+    # Go's client may name a scheme or several endpoints in place of a host.
     text = host.decode("latin-1")
     return f"{scheme}://{text if _HOST.fullmatch(text) else HostPort(*own_address)}"

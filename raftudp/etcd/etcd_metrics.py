@@ -47,7 +47,7 @@ class EtcdMetrics(Collector):
         self._use = data_use(diagnoses.get(address)) or self._use
 
     def collect(self) -> Iterator[Metric]:
-        """The sizes are missing until a leader has told them."""
+        # The sizes are missing until a leader has told them.
         yield GaugeMetricFamily(
             "etcd_server_has_leader", "1 if this gateway reaches a leader.", self._has_leader
         )

@@ -24,7 +24,9 @@ _UNRESTRICTED: Final = ("", "none", "false", "f", "0", "tls1.2")
 
 
 def dropped_restrictions(of_etcd: Mapping[str, str], own: Mapping[str, object]) -> list[str]:
-    """A warning for each. Both arguments have values by the names of variables."""
+    """A warning for each restriction in etcd's variables that the gateway lacks. Both arguments
+    have values by the names of variables.
+    """
     return [
         f"{theirs} restricts the clients of etcd, but raftudp does not read it. Set RAFTUDP_{ours}"
         + ("=TLS1.3" if ours == "TLS_MIN_VERSION" else "")
@@ -34,7 +36,7 @@ def dropped_restrictions(of_etcd: Mapping[str, str], own: Mapping[str, object]) 
 
 
 def variables_in(path: Path) -> dict[str, str]:
-    """Those in a file of settings for systemd. There are none if it can't be read."""
+    """The variables in a file of settings for systemd. There are none if it can't be read."""
     try:
         return dict(_VARIABLE.findall(path.read_text("utf-8-sig", errors="replace")))
     except OSError:

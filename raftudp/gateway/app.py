@@ -48,7 +48,7 @@ class GatewayApi(Application):
         super().__init__(shared.gateway, [*ROUTES, *more_routes], gauges)
 
     def is_urgent(self, scope: Scope) -> bool:
-        """Renewals are urgent too."""
+        # Renewals are urgent too.
         if scope["method"] == "PUT":
             return bool(scope["path"].startswith(("/v1/leases/", "/v1/locks/")))
         return super().is_urgent(scope)
@@ -67,5 +67,7 @@ class GatewayApi(Application):
 
 
 def _is_event_source(request: Request) -> bool:
-    """Only for a watch. For any other request, the status 200 says that it was executed."""
+    """Whether a browser's `EventSource` has sent the request. Only for a watch. For any other
+    request, the status 200 says that it was executed.
+    """
     return request.state.route == watch.PATH and request.headers.get("accept") == EVENT_STREAM

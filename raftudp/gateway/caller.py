@@ -105,13 +105,16 @@ class Caller(KnownCaller):
         await self.confirm()  # the body may have arrived long after the token
 
     async def _permit_lock(self, name: bytes) -> None:
-        """With the lock of a restore, a token could prevent one, or let two run at once."""
+        """Refuse the request unless the token may use this lock."""
+        # With the lock of a restore, a token could prevent one, or let two run at once.
         if _text(name) == RESTORE_LOCK and Right.ADMINISTER not in self._rights.others:
             raise self._refusal(Right.ADMINISTER, name)
         await self._permit(write=[name])
 
     def _visible(self, allowed: KeySet, prefix: bytes) -> KeySet:
-        """A list above a permitted prefix shows that prefix. A list beside it is refused."""
+        """The keys below a prefix that the token may see. A list above a permitted prefix shows
+        that prefix. A list beside it is refused.
+        """
         _check_length(prefix)
         keys = allowed.below(prefix)
         if not keys.prefixes:
@@ -143,7 +146,6 @@ class Caller(KnownCaller):
     async def get(
         self, key: bytes, *, revision: int | None = None, stale: bool = False
     ) -> Versioned | None:
-        """Read a key."""
         await self._permit(read=[key])
         return await self._keys.get(key, revision=revision, stale=stale)
 
@@ -182,7 +184,6 @@ class Caller(KnownCaller):
         await self._connection.share.take(MESSAGE_WORK * work_of(size_bytes, len(items)))
 
     async def put(self, key: bytes, value: bytes, lifetime: Lifetime) -> Position:
-        """Write a key."""
         await self._permit(write=[key])
         with self.audited("put", key, size_bytes=len(key) + len(value)):
             return await self._keys.put(key, value, lifetime, self._rights.write.prefixes)
@@ -259,7 +260,6 @@ class Caller(KnownCaller):
     # -- leases -----------------------------------------------------------------------------------
 
     async def grant_lease(self, ttl_s: int) -> LeaseInfo:
-        """Create a lease."""
         await self._permit_leases()
         with self.audited("grant"):
             return await self._gateway.client.grant_lease(ttl_s)
@@ -312,13 +312,15 @@ class Caller(KnownCaller):
         return found, more
 
     async def require_same_leases(self, since: int | None) -> None:
-        """Leases have no history. So a page is checked against the revision of the previous one."""
+        """Refuse to continue a list of leases after the data was replaced."""
+        # Leases have no history. So a page is checked against the revision of the previous one.
         if since and await self._gateway.keyspace.was_replaced(since):
             text = "the cluster was restored or recovered during the list"
             raise HttpError(410, f"{text}: discard its pages and begin again")
 
     def _lease_refusal(self, right: str) -> HttpError:
-        """It names no key, because the token may not see them."""
+        """The error for a lease that the token may not use."""
+        # It names no key, because the token may not see them.
         name, (kind, remedy) = self.identity.name, self._kind_and_remedy()
         return HttpError(
             403,
@@ -359,7 +361,9 @@ class Caller(KnownCaller):
     async def _take_lock(
         self, name: bytes, owner: str, ttl_s: float, wait_s: float, claims: list[AsyncLock]
     ) -> tuple[int, float]:
-        """Each attempt is added to `claims`, so that its outcome is known after a cancellation."""
+        """Try to get the lock. Each attempt is added to `claims`, so that its outcome is known
+        after a cancellation.
+        """
         new_lock = partial(self._gateway.client.lock, _text(name), ttl=ttl_s, owner=owner)
         end_us = boot_us() + wait_s * 1_000_000
         # A short wait could end before a slow cluster answers. So the first attempt does not wait,
@@ -415,21 +419,20 @@ class Caller(KnownCaller):
     # -- the user's own state machine -------------------------------------------------------------
 
     async def call(self, command: bytes) -> bytes:
-        """Execute a command."""
         self.require(Right.CALL)
         await self.confirm()
         with self.audited("call"):
             return await self._gateway.client.call(command)
 
     async def ask(self, query: bytes, *, stale: bool) -> bytes:
-        """Answer a query."""
         self.require(Right.ASK)
         await self.confirm()
         return await self._gateway.client.ask(query, stale=stale)
 
 
 def _check_length(key: bytes) -> None:
-    """The client checks this too, but only after the key is in messages and in the log."""
+    """Refuse a key that is too long."""
+    # The client checks this too, but only after the key is in messages and in the log.
     if len(key) > KEY_BYTES_MAXIMUM:
         raise HttpError(400, f"a key has at most {KEY_BYTES_MAXIMUM:,} bytes, not {len(key):,}")
 

@@ -44,7 +44,9 @@ class RequestArrival(NamedTuple):
 
 
 def new_attempt(token_name: str, idempotency_key: bytes, *request: bytes) -> RequestArrival:
-    """Each token has its own keys. `request` has the method, the URL and so on."""
+    """Identify an arrival of a request. Each token has its own keys. `request` has the method, the
+    URL and so on.
+    """
     key = REQUEST_RECORD_PREFIX + f"{token_name}/{_digest(idempotency_key)}".encode()
     digest = _digest(*request)
     claim = json.dumps({"request": digest, "attempt": secrets.token_hex(16)})
@@ -114,7 +116,7 @@ class RequestRecords:
         return bool(swapped)
 
     async def _wait_for_answer(self, attempt: RequestArrival) -> Response | None:
-        """None if the other attempt was withdrawn."""
+        """Wait for the answer of another attempt; None if that was withdrawn."""
         while item := await self._client.get(attempt.key):
             record = json.loads(item.value)
             if record["request"] != attempt.request:
@@ -143,7 +145,9 @@ class RequestRecords:
         await asyncio.wait([replacing], timeout=SETTLE_S)
 
     async def withdraw(self, attempt: RequestArrival) -> None:
-        """The attempt has changed nothing, and never will. Let the next one execute the request."""
+        """Called when the attempt has changed nothing, and never will. Let the next one execute the
+        request.
+        """
         await asyncio.wait([self._start_task(self._replace(attempt, None))], timeout=SETTLE_S)
 
     async def _replace(self, attempt: RequestArrival, record: str | None) -> None:

@@ -48,7 +48,6 @@ class Query:
         return self._values.get(name)
 
     def text(self, name: str) -> str | None:
-        """The value as text."""
         value = self.get(name)
         return None if value is None else value.decode(errors="replace")
 
@@ -75,7 +74,6 @@ class Query:
         return seconds
 
     def ttl_s(self) -> float | None:
-        """The time to live."""
         return self.seconds("ttl", TTL_MS_MINIMUM // 1_000, TTL_MS_MAXIMUM // 1_000)
 
     def limit(self) -> int:

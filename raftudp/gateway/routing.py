@@ -43,7 +43,6 @@ class RunsOnce:
     with_key: Callable[[Request, Caller, str], Awaitable[Response]]
 
     def __call__(self, request: Request, caller: Caller) -> Awaitable[Response]:
-        """Answer the request."""
         if (name := header(request, b"idempotency-key")) is None:
             return self.without_key(request, caller)
         return self.with_key(request, caller, name)

@@ -87,7 +87,8 @@ class SignIn:
         return await self._verify(signed, key.decode(), _CODE_INVALID)
 
     async def _take_stored(self, key: bytes) -> str:
-        """Of several requests with one code, only one deletes its key. The others get ''."""
+        """Use up a code that is in the store."""
+        # Of several requests with one code, only one deletes its key. The others get ''.
         try:
             item = await self._client.get(key, timeout=STORE_TIMEOUT_S)
             if item is None or not await self._client.delete(key):
@@ -145,7 +146,8 @@ class SignIn:
         return self._signed(identity.name, identity.sha256, purpose, int(time.time()) + valid_s)
 
     def _signed(self, name: str, sha256: bytes, purpose: str, expires_s: int) -> str:
-        """The key is not in the cluster, so the hashes in a backup are not enough to sign."""
+        """Sign a text."""
+        # The key is not in the cluster, so the hashes in a backup are not enough to sign.
         key = self._authenticator.administrator.sha256
         message = f"{purpose}:{name}:{expires_s}:{sha256.hex()}".encode()
         return f"{quote(name, safe='')}:{expires_s}:{hmac.digest(key, message, 'sha256').hex()}"

@@ -39,7 +39,9 @@ _OF_ETAGS: Final = {b"if-match", b"if-none-match"}
 
 
 def refuse_unsupported_headers(request: Request, *, has_etag: bool) -> None:
-    """Raises HttpError. `has_etag`: the request is about one key, and may have conditions."""
+    """Refuse a request with a header that can't be honoured. Raises HttpError. `has_etag`: the
+    request is about one key, and may have conditions.
+    """
     for name, value in request.scope["headers"]:
         if name not in _ADVICE or (name, value.lower()) in _HARMLESS:
             continue

@@ -79,7 +79,7 @@ class VersionedKeys:
     def get(
         self, key: bytes, *, revision: int | None = None, stale: bool = False
     ) -> Awaitable[Versioned | None]:
-        """None if the key is absent."""
+        """Read a key; None if it is absent."""
         return self._reads.read_short((key, revision, stale))
 
     async def _read(self, read: _Read) -> Versioned | None:

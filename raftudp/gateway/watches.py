@@ -146,9 +146,9 @@ class _Watcher(FeedReader):
         return await self._encode([one for one in batch.changes if one.revision > after])
 
     async def _encode(self, changes: Sequence[KeyChange]) -> bytes:
-        """Only the last change of a revision has a position, so that a stream never continues in
-        the middle of a transaction.
-        """
+        """Encode changes as events."""
+        # Only the last change of a revision has a position, so that a stream never continues in the
+        # middle of a transaction.
         events: list[bytes] = []
         for piece, work in pieces(changes, _work_of_change):
             await self._share.take(work)

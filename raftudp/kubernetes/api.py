@@ -102,7 +102,6 @@ class KubernetesApi:
         return cls(host, int(port), service_account, timeout_s)
 
     def namespace(self) -> str:
-        """The namespace of this pod."""
         return self._mounted("namespace")
 
     def read(self, path: str) -> Object | None:

@@ -144,7 +144,7 @@ class KeptDirectory:
         os.close(self._lock)
 
     def leave(self, *_unwanted: Path) -> None:
-        """The same after a run that failed."""
+        """Like `remove`, after a run that failed."""
         self.remove()
 
 

@@ -71,8 +71,8 @@ class Partition:
             ) from error
 
     def include(self, name: str, process: subprocess.Popen[bytes]) -> None:
-        """A replica was started. If there is a partition, apply it as soon as the replica has its
-        socket.
+        """Called when a replica was started. If there is a partition, apply it as soon as the
+        replica has its socket.
         """
         if not self._group_of:
             return

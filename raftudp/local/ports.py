@@ -45,7 +45,7 @@ class ReservedPorts:
             self.ports.append(port)
 
     def release(self) -> None:
-        """Other clusters may use the ports."""
+        """Let other clusters use the ports."""
         for reservation in self._sockets:
             reservation.close()
 

@@ -34,7 +34,7 @@ ANSWER_TIMEOUT_S = 20.0
 machine.
 """
 RECOVERY_TIMEOUT_S = 300.0
-"""The same for a replica that must read its data from disk."""
+"""Like `ANSWER_TIMEOUT_S`, for a replica that must read its data from disk."""
 _LOG_LINES_SHOWN = 5
 
 
@@ -303,7 +303,6 @@ class ReplicaProcesses:
                 process.wait()
 
     def end_at_once(self) -> None:
-        """Kill every process."""
         self._call(lambda: self._kill(list(self._processes)))
         self._thread.shutdown()
 

@@ -39,7 +39,6 @@ class TemporaryDirectory:
             raise
 
     def remove(self) -> None:
-        """Delete the directory and its content."""
         shutil.rmtree(self.path, ignore_errors=True)
         self._unlock()
 

@@ -26,7 +26,9 @@ DATA_KEY: Final = "marker"
 
 
 class ConfigMapMarker:
-    """Needs the right to get and update the ConfigMap, and to create it if it does not exist."""
+    """A marker file in a ConfigMap. Needs the right to get and update the ConfigMap, and to create
+    it if it does not exist.
+    """
 
     def __init__(self, api: KubernetesApi, namespace: str, name: str) -> None:
         self._api = api
@@ -76,7 +78,9 @@ class ConfigMapMarker:
                     self._api.replace(self._path, owned)
 
     def _owned(self, found: Object, content: MarkerContent) -> Object:
-        """The same ConfigMap, owned by the StatefulSet of the members if that has no volumes."""
+        """A copy of the ConfigMap, owned by the StatefulSet of the members if that has no
+        volumes.
+        """
         place = set_and_ordinal(content.servers[0][0])
         try:
             owner = place and read_stateful_set(self._api, self._namespace, place[0])
@@ -119,7 +123,7 @@ class ConfigMapMarker:
 
 
 def _with(found: Object, content: MarkerContent) -> Object:
-    """The same ConfigMap with another marker."""
+    """A copy of the ConfigMap with another marker."""
     changed = {**found, "data": {**(found.get("data") or {}), DATA_KEY: content_to_json(content)}}
     if binary := found.get("binaryData"):  # a key can be only in one of both
         changed["binaryData"] = {key: value for key, value in binary.items() if key != DATA_KEY}

@@ -99,7 +99,8 @@ def _write_aside(content: MarkerContent, place: Path, mode: int, owner: os.stat_
 
 
 def _give_to(descriptor: int, owner: os.stat_result) -> None:
-    """Root runs `init`, and a replica of another user must be able to change the file later."""
+    """Set the owner and the permissions of a new file."""
+    # Root runs `init`, and a replica of another user must be able to change the file later.
     if os.geteuid() == 0:
         with suppress(OSError):  # some file systems have no owners
             os.fchown(descriptor, owner.st_uid, owner.st_gid)

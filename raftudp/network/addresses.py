@@ -249,12 +249,16 @@ class AddressBook:
                 self._ask(name, now_us)
 
     def add_if_unknown(self, name: str, host_port: str, now_us: int) -> None:
-        """An unknown server reports its name and address. This never changes a known name."""
+        """Called when an unknown server reports its name and address. This never changes a known
+        name.
+        """
         if name not in self._places and len(self._places) < NAMES_MET_MAXIMUM:
             self.learn([(name, host_port)], now_us)
 
     def heard(self, sender: ServerId, address: SocketAddress, now_us: int) -> None:
-        """An authenticated message of `sender` came from `address`. Unknown names are ignored."""
+        """Called when an authenticated message of `sender` came from `address`. Unknown names are
+        ignored.
+        """
         place = self._places.get(sender.name)
         if place is None:
             return
@@ -352,7 +356,9 @@ class AddressBook:
     def _take_answer(
         self, name: str, host_port: str, found: list[SocketAddress], now_us: int
     ) -> None:
-        """A name was resolved. The answer replaces the source addresses of silent instances."""
+        """Called when a name was resolved. The answer replaces the source addresses of silent
+        instances.
+        """
         place = self._places.get(name)
         if place is None or place.host_port != host_port:
             return

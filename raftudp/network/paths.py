@@ -30,7 +30,9 @@ alone rarely cause that.
 REORDERING_US: Final = 10_000
 """How long a round of a search waits for the larger probes after its small one."""
 ATTEMPT_INTERVAL_US: Final = 100_000
-"""The same for the size in use. A queue that is full for a moment must not lose all attempts."""
+"""Like `REORDERING_US`, for the size in use. A queue that is full for a moment must not lose all
+attempts.
+"""
 TIMEOUT_US_MINIMUM: Final = 250_000
 TIMEOUT_US_MAXIMUM: Final = 4_000_000
 CHECK_INTERVAL_US: Final = 2_000_000
@@ -106,7 +108,7 @@ class SizeSearch:
         return self._unanswered.copy()
 
     def acknowledge(self, number: int, size_bytes: int) -> None:
-        """A probe of this round or an earlier one has arrived."""
+        """Called when a probe of this round or an earlier one has arrived."""
         if number < self._first_valid_round or not (
             self._passed_bytes <= size_bytes <= self._route_bytes
         ):
@@ -122,7 +124,9 @@ class SizeSearch:
             self._settle()
 
     def end_round(self) -> None:
-        """The small probe has arrived, so the others that are still missing were lost."""
+        """Called when the small probe has arrived, so the others that are still missing were
+        lost.
+        """
         lost, self._unanswered = self._unanswered, []
         if self.is_settled:
             self._losses += len(lost)
@@ -141,7 +145,7 @@ class SizeSearch:
         self.datagram_bytes, self.is_settled, self._losses = self._passed_bytes, True, 0
 
     def _start_again(self) -> None:
-        """The path has become narrower. What passed before says nothing now."""
+        """Called when the path has become narrower. What passed before says nothing now."""
         self.datagram_bytes = min(self.datagram_bytes, DATAGRAM_BYTES_MINIMUM)
         self._passed_bytes, self._lost_bytes = SMALL_PROBE_BYTES, None
         self.is_settled, self._losses = False, 0
@@ -221,7 +225,7 @@ class Paths(Generic[ReceiverT]):
         return {name: PathSize(one.datagram_bytes, one.is_settled) for name, one in searches}
 
     def note_sent(self, receiver: ReceiverT, size_bytes: int) -> None:
-        """A large datagram was sent, or a run of datagrams with this size in all."""
+        """Called when a large datagram was sent, or a run of datagrams with this size in all."""
         path = self._paths.get(receiver)
         if path is None:
             if len(self._paths) >= PATHS_MAXIMUM:

@@ -199,9 +199,9 @@ class UdpSocket:
         self._set_fragments(FRAGMENTS_ALLOWED)
 
     def _enlarge_buffers(self) -> None:
-        """A size above the limit is refused by macOS, and its default is too small for one large
-        datagram.
-        """
+        """Enlarge the socket's buffers."""
+        # A size above the limit is refused by macOS, and its default is too small for one large
+        # datagram.
         for option in (socket.SO_SNDBUF, socket.SO_RCVBUF):
             size = BUFFER_BYTES_WANTED
             while size and not self._set_if_known(socket.SOL_SOCKET, option, size):
@@ -269,7 +269,6 @@ class UdpSocket:
         return address
 
     def fileno(self) -> int:
-        """The file descriptor, for a selector."""
         return self._socket.fileno()
 
     def close(self) -> None:
@@ -513,7 +512,7 @@ class UdpSocket:
             self._refusals.append(GsoRefusal(address[0], datagram_bytes, why))
 
     def _count_receive_error(self, number: int) -> None:
-        """The native module could not receive."""
+        """Count an error of the native module in receiving."""
         self._count("receive", OSError(number, ""))
 
     def _count(self, what: str, error: OSError) -> None:

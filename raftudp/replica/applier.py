@@ -27,7 +27,7 @@ _DATA: Final = itemgetter(2)
 
 
 class Applier:
-    """For one instance."""
+    """Applies the committed entries of one instance to its store."""
 
     def __init__(
         self,
@@ -49,7 +49,7 @@ class Applier:
         """
 
     def abandon(self) -> None:
-        """The store was replaced by a snapshot."""
+        """Called when the store was replaced by a snapshot."""
         self._command = None
 
     def apply(self, entries: Sequence[Entry], allowance: int, now_us: int) -> None:

@@ -20,7 +20,6 @@ class EventHistory:
         """The latest time of each event, in order."""
 
     def add(self, event: TraceEvent, now_us: int) -> None:
-        """Add an event of the core."""
         if event.action in _LEFT_OUT:
             return
         known = TraceEvent(event.action, event.term, 0, event.other, event.detail)

@@ -98,12 +98,12 @@ class Observer(Protocol):
     """
 
     def handle_trace(self, event: TraceEvent, now_us: int) -> None:
-        """The core reports an event."""
+        """Called when the core reports an event."""
 
     def handle_instance(self, identity: ServerId, now_us: int) -> None:
-        """The replica starts an instance: at its start, and each time when the previous one has
-        ended.
+        """Called when the replica starts an instance: at its start, and each time when the previous
+        one has ended.
         """
 
     def handle_request(self, report: RequestReport, now_us: int) -> None:
-        """A client's request failed or was slow."""
+        """Called when a client's request failed or was slow."""

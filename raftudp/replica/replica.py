@@ -215,14 +215,14 @@ class Replica:
         self._answer()
 
     def handle_durable(self, count: int, now_us: int) -> None:
-        """The oldest `count` of the storage's unfinished writes are durable now."""
+        """Called when the oldest `count` of the storage's unfinished writes are durable now."""
         self._now_us = now_us
         leader = self._server if self.latest_status.role is Role.LEADER else None
         if self._barrier.handle_durable(count, leader):
             self._run()
 
     def note_pause(self, duration_us: int) -> None:
-        """The process stood still for this long. Call this before the next `handle`."""
+        """Called when the process stood still for this long. Call this before the next `handle`."""
         self._inputs.append(ProcessPaused(duration_us))
 
     def note_path(self, name: str, body_bytes: int) -> None:
@@ -410,7 +410,6 @@ class Replica:
 
     @property
     def log_entries(self) -> int:
-        """How many entries the log holds."""
         return self._server.log_entries
 
     @property
@@ -425,7 +424,6 @@ class Replica:
 
     @property
     def keys_count(self) -> int:
-        """How many keys the store holds."""
         return self._state_machine.keys_count
 
     @property
@@ -465,7 +463,6 @@ class Replica:
         return self._settings.durability
 
     def status(self, now_us: int) -> ServerStatus:
-        """The current status of the server."""
         return self._server.status(now_us)
 
     def state(self, now_us: int) -> str:

@@ -37,7 +37,7 @@ from raftudp.wire.part_sender import SHORT_BYTES
 ANSWER_OVERHEAD_BYTES: Final = 64
 """An upper limit for everything in an answer except its results."""
 REFUSAL_OVERHEAD_BYTES: Final = 424
-"""The same for a refusal, which has the name and address of the leader."""
+"""Like `ANSWER_OVERHEAD_BYTES`, for a refusal, which has the name and address of the leader."""
 NUMBER_BYTES: Final = 9
 """The size of the longest CBOR integer."""
 WRITE_RESULT_BYTES: Final = 1 + NUMBER_BYTES + 1 + NUMBER_BYTES

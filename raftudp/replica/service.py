@@ -259,8 +259,8 @@ class ClientService:
             self.reads.note_applied(now_us)
 
     def update(self, status: ServerStatus, now_us: int) -> int:
-        """The server's status has changed. If it is no longer the leader of the same term, refuse
-        all pending writes. Returns the work.
+        """Called when the server's status has changed. If it is no longer the leader of the same
+        term, refuse all pending writes. Returns the work.
         """
         before = self.availability.status
         self.availability.note_status(status)
@@ -285,7 +285,9 @@ class ClientService:
         return work
 
     def drop_reading(self) -> None:
-        """The store was replaced. Reads that have begun on the old one can't continue."""
+        """Called when the store was replaced. Reads that have begun on the old one can't
+        continue.
+        """
         self.reading.clear()
         self.sender.large_messages.drop_pages()
 

@@ -15,7 +15,7 @@ from raftudp.store.state_machine import ReplicatedState
 
 
 class Upkeep:
-    """For one instance."""
+    """The background work on the store of one instance."""
 
     def __init__(
         self,
@@ -55,7 +55,9 @@ class Upkeep:
             self._clean_up.set()
 
     def _note_switch(self) -> None:
-        """A restore has replaced the store. Nothing may read the old one while it is freed."""
+        """Called when a restore has replaced the store. Nothing may read the old one while it is
+        freed.
+        """
         self._switched_at = self._state_machine.switched_at
         self._service.drop_reading()
         self._ttl_expiry.reload()

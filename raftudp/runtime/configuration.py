@@ -443,7 +443,7 @@ class _Checker:
         return number
 
     def _whole_number(self, option: str, least: int, most: int) -> int:
-        """The same for integers."""
+        """Like `_number`, for integers."""
         text = self._text(option) or ""
         if not text.isascii() or not text.isdigit() or not least <= int(text[:20]) <= most:
             self._problem(option, f"{text!r} is not a whole number from {least} to {most}")

@@ -51,7 +51,7 @@ class DiskStorage:
         self._note_snapshot(snapshot_bytes, at_cost_bytes=0)
 
     def take_identity(self, identity: ServerId) -> None:
-        """A new, empty instance starts."""
+        """Called when a new, empty instance starts."""
         self._identity = identity
         self._writer.begin(identity)
 
@@ -94,8 +94,8 @@ class DiskStorage:
         return self._own
 
     def finish_own(self, index: Index) -> None:
-        """The snapshot is complete. It replaces the log once the log is durable up to the end of
-        the snapshot, and so at least up to `index`.
+        """Called when the snapshot is complete. It replaces the log once the log is durable up to
+        the end of the snapshot, and so at least up to `index`.
         """
         stream, self._own = self._own, None
         assert stream is not None

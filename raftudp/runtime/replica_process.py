@@ -206,7 +206,8 @@ def _advice(
 
 
 def _marker_keeper(configuration: Configuration) -> MarkerKeeper:
-    """A pod reads the marker from a mounted file. Its environment names the ConfigMap itself."""
+    """Create the keeper of the marker file."""
+    # A pod reads the marker from a mounted file. Its environment names the ConfigMap itself.
     marker, place = configuration.marker, os.environ.get("RAFTUDP_MARKER", "")
     if marker is not None and namespace_of(place):
         with suppress(ConfigurationError):  # the pod has no token
@@ -223,7 +224,9 @@ def _stop_settings(configuration: Configuration) -> StopSettings:
 
 
 def _telemetry(configuration: Configuration) -> Telemetry:
-    """A member that is silent for two election timeouts is logged, but not before `SILENT_US`."""
+    """Create the writer of log lines. A member that is silent for two election timeouts is logged,
+    but not before `SILENT_US`.
+    """
     silent_us = max(SILENT_US, 2_000 * configuration.election_timeout_ms_maximum)
     return Telemetry(configuration.name, silent_us)
 
@@ -313,7 +316,7 @@ class _ReplicaData:
         return ReplicatedState(decode_command, history, machine)
 
     def _report_machine(self, method: str, error: Exception) -> None:
-        """The user's own state machine has a bug. The client hears of an exception too."""
+        """Log a bug in the user's own state machine. The client hears of an exception too."""
         if isinstance(error, MachineOutOfMemory):
             stopped = StoppedMachine(error.name, error.index)
             self._telemetry.log_event(

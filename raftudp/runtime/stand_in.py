@@ -16,7 +16,9 @@ CHECK_INTERVAL_S: Final = 0.025
 
 
 class StandIn:
-    """Create and use it in the loop's own thread."""
+    """Runs the event loop in a second thread while a call blocks. Create and use it in the loop's
+    own thread.
+    """
 
     def __init__(self, iterate: Callable[[], None], wake: Callable[[], None]) -> None:
         """`iterate` runs one iteration. `wake` makes an iteration that waits return soon."""

@@ -15,7 +15,6 @@ class Waker:
             end.setblocking(False)
 
     def fileno(self) -> int:
-        """The file descriptor, for a selector."""
         return self._reader.fileno()
 
     def wake(self) -> None:
@@ -30,6 +29,6 @@ class Waker:
             self._reader.recv(4_096)
 
     def close(self) -> None:
-        """The loop has ended."""
+        """Close the sockets, after the loop has ended."""
         self._reader.close()
         self._writer.close()

@@ -17,7 +17,9 @@ FULL_PAUSE_S: Final = 30.0
 
 
 def start_upkeep(gateway: Gateway, *, is_etcd: bool) -> None:
-    """Call this before the first request. Only etcd's API has default rights, and needs marks."""
+    """Start the background work on tokens and logins. Call this before the first request. Only
+    etcd's API has default rights, and needs marks.
+    """
     gateway.authenticator.users.name_file("etcd" if is_etcd else "http")
     gateway.keep_running(partial(_keep_logins, gateway))
     gateway.keep_running(partial(_keep_marks, gateway, is_etcd=is_etcd))
@@ -62,8 +64,9 @@ async def _keep_marks(gateway: Gateway, *, is_etcd: bool) -> None:
 
 
 async def _follow_restores(gateway: Gateway, since: int) -> int:
-    """A backup brings marks and logins, which a gateway otherwise reads only at its start. Takes
-    and returns a revision after the latest known restore, which is 0 at first.
+    """Read marks and logins again after a restore. A backup brings marks and logins, which a
+    gateway otherwise reads only at its start. Takes and returns a revision after the latest known
+    restore, which is 0 at first.
     """
     if since:
         if not await gateway.keyspace.was_replaced(since):
@@ -90,7 +93,8 @@ async def _check_tokens(gateway: Gateway) -> None:
 
 
 async def _after_failure(gateway: Gateway, error: ClientError) -> None:
-    """Other failures are those of the whole cluster, and have their own reports."""
+    """Pause after a failure, and log it if the store is full."""
+    # Other failures are those of the whole cluster, and have their own reports.
     if isinstance(error, StoreFull):
         message = "The store is full, so other gateways don't learn of ended logins and rights."
         gateway.log.warning("access_not_saved", message=message, error=str(error))

@@ -123,7 +123,8 @@ class Application:
             )
 
     def log_refusal(self, state: Mapping[str, Any], address: str, error: HttpError) -> None:
-        """Anybody can cause these lines, so their rate is limited. The metrics count them all."""
+        """Log a refused request."""
+        # Anybody can cause these lines, so their rate is limited. The metrics count them all.
         second = int(time.monotonic())
         self._lines_in_second = self._lines_in_second + 1 if second == self._second else 1
         self._second = second

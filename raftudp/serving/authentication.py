@@ -265,7 +265,9 @@ class Authenticator:
                 raise HttpError(503, _UNCHECKED) from error
 
     async def _token_named(self, name: str) -> ValidToken | None:
-        """A token that a user has hidden does not count: it may allow more than that user had."""
+        """The token with this name. A token that a user has hidden does not count: it may allow
+        more than that user had.
+        """
         found = await self._find_token(name, lambda _: True)
         if found is not None and self.limited.was_user(name):
             found = await self._find_token(name, lambda one: not self.limited.was_hidden(one))
@@ -317,7 +319,7 @@ class Authenticator:
         return identity
 
     async def find_to_end(self, name: str, matches: Callable[[bytes], bool]) -> ValidToken:
-        """The same, but a record of any age is enough. So a sign-out needs no quorum."""
+        """Like `find`, but a record of any age is enough. So a sign-out needs no quorum."""
         read = self._latest.get(name)
         return (read and _matching(read.record, matches)) or await self.find(name, matches)
 

@@ -82,7 +82,8 @@ class Certificate:
         self.expiries = {file: min(each) for file, each in found.items() if each}
 
     def load_revoked(self, path: Path) -> None:
-        """Apart from `load`, so that a faulty certificate does not hold back a revocation."""
+        """Read the revocation lists."""
+        # Apart from `load`, so that a faulty certificate does not hold back a revocation.
         is_shared = any(is_same_file(path, other) for other in self.paths)
         self._revoked = read_revoked(path, is_shared=is_shared)
         self.loads += 1
@@ -123,7 +124,8 @@ class Certificate:
         return None
 
     def _new_context(self) -> _Context:
-        """A new context each time: one that failed to load a key can't be used any more."""
+        """Create a context for TLS."""
+        # A new context each time: one that failed to load a key can't be used any more.
         context = _Context(ssl.PROTOCOL_TLS_SERVER)
         context.set_ciphers("ECDHE+AESGCM:ECDHE+CHACHA20")
         if self._settings.needs_tls_1_3:
@@ -204,7 +206,7 @@ def _chain(connection: ssl.SSLObject, method: str) -> list[bytes]:
 
 
 def _parsed(certificates: Iterable[bytes]) -> list[x509.Certificate]:
-    """Leaves out those that only OpenSSL accepts."""
+    """Parse certificates, and leave out those that only OpenSSL accepts."""
     found = []
     with warnings.catch_warnings(action="ignore"):  # they would not be lines of the log
         for certificate in certificates:
@@ -217,7 +219,7 @@ def _parsed(certificates: Iterable[bytes]) -> list[x509.Certificate]:
 
 
 def _expiries(certificates: Iterable[bytes], path: Path) -> list[Expiry]:
-    """Of all certificates in the file, in the order of their ends."""
+    """The expiries of all certificates in the file, the earliest first."""
     found = []
     for each in _parsed(certificates):
         end = each.not_valid_after_utc
@@ -229,7 +231,9 @@ def _expiries(certificates: Iterable[bytes], path: Path) -> list[Expiry]:
 
 @lru_cache(maxsize=256)
 def _is_signed_by(certificate: bytes, authorities: frozenset[bytes]) -> bool:
-    """It is also true for an authority that was renewed with the same name and key."""
+    """Whether an authority has signed a certificate. It is also true for an authority that was
+    renewed with the same name and key.
+    """
     for signed in _parsed([certificate]):
         for authority in _parsed(authorities):
             with suppress(ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):

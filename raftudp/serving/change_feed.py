@@ -128,7 +128,9 @@ class FeedReader(ABC):
 
     @abstractmethod
     def catch_up(self) -> None:
-        """It has left the feed. Read its changes for `take_own`, until it has joined again."""
+        """Called when it has left the feed. Read its changes for `take_own`, until it has joined
+        again.
+        """
 
     @property
     def is_current(self) -> bool:

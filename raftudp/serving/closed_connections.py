@@ -16,7 +16,9 @@ CloseReason: TypeAlias = Literal["protocol", "flood", "stalled", "memory", "conn
 
 
 class ClosedConnections(Collector):
-    """Anybody can cause these lines, so each reason gets one per second. The metric counts all."""
+    """Counts and logs the connections that the gateway closes. Anybody can cause these lines, so
+    each reason gets one per second. The metric counts all.
+    """
 
     def __init__(self, log: GatewayLog) -> None:
         self._log = log
@@ -35,7 +37,7 @@ class ClosedConnections(Collector):
             )
 
     def collect(self) -> Iterator[Metric]:
-        """Each reason has a series from the start, so that its first increase is seen."""
+        # Each reason has a series from the start, so that its first increase is seen.
         family = CounterMetricFamily(
             "raftudp_http_closed_connections",
             "Connections that were closed for a limit, or for an error of the caller.",

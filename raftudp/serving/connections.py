@@ -220,7 +220,7 @@ class Connection(asyncio.Protocol):
             self._connections.limit_unread_answers()
 
     def resume_writing(self) -> None:
-        """The caller has read what was waiting."""
+        """Called when the caller has read what was waiting."""
         self.writable.set()
 
     # -- parsing ----------------------------------------------------------------------------------
@@ -231,7 +231,9 @@ class Connection(asyncio.Protocol):
         return parser
 
     def _parse_arrived(self) -> None:
-        """The parser gets heads and bodies separately, and calls the methods named `on_`."""
+        """Parse the bytes that have arrived. The parser gets heads and bodies separately, and calls
+        the methods named `on_`.
+        """
         arrived, waiting = self._arrived, self._receiving
         while arrived and self._parser is not None and self._running is self._receiving:
             size = self._body_bytes_left or through_empty_line(arrived)
@@ -253,9 +255,9 @@ class Connection(asyncio.Protocol):
         self.control_reading()
 
     def _parse(self, parser: httptools.HttpRequestParser, part: bytearray) -> None:
-        """Java and `curl --http2` offer another protocol with `Upgrade`. The parser then stops
-        before the body. The gateway declines the offer, so a new parser gets the head without it.
-        """
+        """Give bytes to the parser."""
+        # Java and `curl --http2` offer another protocol with `Upgrade`. The parser then stops
+        # before the body. The gateway declines the offer, so a new parser gets the head without it.
         try:
             parser.feed_data(part)
         except httptools.HttpParserUpgrade:
@@ -267,7 +269,7 @@ class Connection(asyncio.Protocol):
             self._parser.feed_data(b"\r\n".join((*lines, b"", b"")))
 
     def on_url(self, part: bytes) -> None:
-        """A part of the URL has arrived."""
+        """Called when a part of the URL has arrived."""
         self._url += part
 
     def on_header(self, name: bytes, value: bytes) -> None:
@@ -313,7 +315,7 @@ class Connection(asyncio.Protocol):
         self._receiving.body += part
 
     def on_message_complete(self) -> None:
-        """The body is complete."""
+        """Called when the body is complete."""
         if (exchange := self._receiving) is not None:
             exchange.has_whole_body = True
             if not exchange.is_body_begun and len(exchange.body) <= HTTP_SMALL_BYTES:
@@ -323,7 +325,9 @@ class Connection(asyncio.Protocol):
     # -- state ------------------------------------------------------------------------------------
 
     def source(self, address: str) -> AttemptSource:
-        """For the limits on passwords. `address` is the caller's, which a proxy may have told."""
+        """Where the request comes from, for the limits on passwords. `address` is the caller's,
+        which a proxy may have told.
+        """
         return AttemptSource(address, self.common_scope["client"], self.is_connected)
 
     def is_connected(self) -> bool:
@@ -446,7 +450,8 @@ class Connection(asyncio.Protocol):
     # -- callers that stall -----------------------------------------------------------------------
 
     def _check_later(self) -> None:
-        """One timer serves all requests of a connection, because a new one for each is slow."""
+        """Set the timer that checks the connection's progress."""
+        # One timer serves all requests of a connection, because a new one for each is slow.
         if self._timer is not None:
             self._timer.cancel()
         interval_s = HTTP_TRANSFER_TIMEOUT_S / CHECKS_PER_TIMEOUT

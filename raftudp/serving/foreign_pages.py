@@ -28,7 +28,8 @@ def _check(
     is_start_page: bool,
     allowed_hosts: frozenset[str],
 ) -> None:
-    """Nearly all requests have the same arguments."""
+    """Check the headers, with a cache."""
+    # Nearly all requests have the same arguments.
     host, origin, relation = (None if each is None else each.decode("latin-1") for each in sent)
     host = (host or "localhost").lower()
     # A site can point its own name to 127.0.0.1 (DNS rebinding). Then only Host shows it.
@@ -55,7 +56,8 @@ def _check(
 
 
 def _is_known(host: str, allowed_hosts: frozenset[str]) -> bool:
-    """The port does not matter here, and some proxies remove it."""
+    """Whether a host is one of the gateway's own."""
+    # The port does not matter here, and some proxies remove it.
     name = _PORT.sub("", host)
     names = {"localhost", *(_PORT.sub("", each) for each in allowed_hosts)}
     return name in names or ip_address_in(name) is not None

@@ -140,7 +140,8 @@ class Gateway:
             await asyncio.sleep(MONITOR_INTERVAL_S)
 
     async def _check_servers(self) -> None:
-        """A client stays with its first cluster. A gateway must follow when that is replaced."""
+        """Ask the replicas for their status."""
+        # A client stays with its first cluster. A gateway must follow when that is replaced.
         self.statuses = {one.server: one.answer for one in await self.client.status() if one.answer}
         answers = self.statuses.values()
         self.cluster = next((one.cluster for one in answers if one.role == "leader"), self.cluster)

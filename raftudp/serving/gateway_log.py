@@ -15,7 +15,7 @@ from raftudp.runtime.log.telemetry import LogOutput, is_console, new_logger, sta
 
 
 class GatewayLog:
-    """It has the methods of a logger of structlog, and writes audit lines."""
+    """A logger with the methods of structlog's, which also writes audit lines."""
 
     def __init__(self, log_format: str, log_level: str, descriptor: int | None = None) -> None:
         """Without a `descriptor`, it writes to standard output."""
@@ -48,7 +48,7 @@ class GatewayLog:
     def audit_change(
         self, change: tuple[str, str, str, str], keys: Sequence[bytes], size_bytes: int
     ) -> None:
-        """The same line with `keys` and `bytes`. `change` has the first arguments of `audit`.
+        """Like `audit`, line with `keys` and `bytes`. `change` has the first arguments of `audit`.
 
         structlog would take four times as long for it.
         """

@@ -97,9 +97,9 @@ class _Change:
         self._size_bytes = size_bytes
 
     def __enter__(self) -> None:
-        """A caller that has gone may have repeated its request elsewhere, and made later changes.
-        So its change does not begin, and one that has begun is not sent to the cluster again.
-        """
+        """Begin the change, unless the caller has gone."""
+        # A caller that has gone may have repeated its request elsewhere, and made later changes. So
+        # its change does not begin, and one that has begun is not sent to the cluster again.
         caller = self._caller
         if not caller._connection.is_connected():
             self.__exit__(None, ClientDisconnect(), None)

@@ -30,7 +30,7 @@ class LimitedNames:
             self.is_loaded = True
 
     def add_users(self, names: Iterable[str]) -> None:
-        """The users file has these names."""
+        """Called when the users file has these names."""
         for name in names:
             self._add(_user_mark(name))
 
@@ -39,7 +39,7 @@ class LimitedNames:
         return _user_mark(name) in self._marks
 
     def add_hidden(self, record: TokenRecord) -> None:
-        """A user has the name of this token."""
+        """Called when a user has the name of this token."""
         for token in record.hashes:
             self._add(_hidden_mark(token.sha256))
 
@@ -52,7 +52,9 @@ class LimitedNames:
         self._add(TOKEN_MARK_PREFIX + name.encode())
 
     async def had_token(self, name: str) -> bool:
-        """Call this after the record was found absent: its mark is written before it is deleted."""
+        """Whether there was a token with this name. Call this after the record was found absent:
+        its mark is written before it is deleted.
+        """
         mark = TOKEN_MARK_PREFIX + name.encode()
         if mark not in self._marks and await self._client.get(mark) is not None:
             self._marks.add(mark)
@@ -64,7 +66,7 @@ class LimitedNames:
             self._unsaved.add(mark)
 
     def save_again(self) -> None:
-        """The cluster may have lost marks."""
+        """Write all marks again, because the cluster may have lost some."""
         self._unsaved |= self._marks
 
     async def save(self) -> None:

@@ -38,7 +38,9 @@ class _Copy:
 
 
 class LoginRecords:
-    """By name. Callers pass only the names of real users and tokens."""
+    """A gateway's copies of the login records, by name. Callers pass only the names of real users
+    and tokens.
+    """
 
     def __init__(self, client: AsyncClient, start_task: StartTask) -> None:
         self._client = client
@@ -105,7 +107,7 @@ class LoginRecords:
             self._unsaved.discard(name)
 
     async def read_all(self) -> list[str]:
-        """Returns the names that have a record. Raises ClientError."""
+        """Read all records. Returns the names that have a record. Raises ClientError."""
         names = []
         for item in await self._client.list(LOGIN_RECORD_PREFIX):
             names.append(item.key.removeprefix(LOGIN_RECORD_PREFIX).decode(errors="replace"))
@@ -113,7 +115,7 @@ class LoginRecords:
         return names
 
     def save_again(self) -> None:
-        """The cluster may have lost records."""
+        """Write all records again, because the cluster may have lost some."""
         self._unsaved.update(self._copies)
 
     async def save(self) -> None:

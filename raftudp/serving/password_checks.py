@@ -121,7 +121,7 @@ class PasswordChecks:
         self._digests = {one: self._digests[one] for one in self._digests if one in passwords}
 
     async def digest_of(self, password: Password) -> bytes:
-        """The slow hash. That of a plain password is made when it is first needed."""
+        """The slow hash of a password. That of a plain password is made when it is first needed."""
         while password.is_plain and password not in self._digests:
             async with self._turn(password):
                 if password not in self._digests:
@@ -146,7 +146,7 @@ class PasswordChecks:
                 return is_right
 
     async def _attempt(self, password: Password, text: bytes, source: AttemptSource) -> bool:
-        """It counts as a failure until it has succeeded."""
+        """Make one attempt. It counts as a failure until it has succeeded."""
         clock, key = asyncio.get_running_loop().time, (source.address, password)
         while self._due_s and next(iter(self._due_s.values())) <= clock():
             self._due_s.popitem(last=False)

@@ -62,13 +62,12 @@ class Answers(Collector):
         self._by_labels: defaultdict[tuple[str, str, int], _Durations] = defaultdict(_Durations)
 
     def count(self, route: str, method: str, status: int, duration_s: float) -> None:
-        """Count one."""
         durations = self._by_labels[route, method, status]
         durations.counts[bisect_left(BOUNDS_S, duration_s)] += 1
         durations.sum_s += duration_s
 
     def collect(self) -> Iterator[Metric]:
-        """The same series as a `Counter` and a `Histogram` of the library have."""
+        """The series that a `Counter` and a `Histogram` of the library would have."""
         switch = os.environ.get("PROMETHEUS_DISABLE_CREATED_SERIES", "")
         has_created = switch.lower() not in ("true", "1", "t")
         requests = CounterMetricFamily(

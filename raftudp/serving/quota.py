@@ -147,7 +147,8 @@ class Memory:
 
 
 class _Part(Memory):
-    """The calls of one connection get half of the memory, or more if it is only one call.
+    """The memory of one connection. The calls of one connection get half of the memory, or more if
+    it is only one call.
 
     The last quarter is for connections that have nothing. So callers that stall, however many calls
     they have, leave the others room for one call at a time.
@@ -170,7 +171,9 @@ class _Part(Memory):
         super()._set(claim, size)
 
     def _admit(self) -> None:
-        """What it does not need itself goes to the other parts in turn."""
+        """Give free memory to the calls that wait. What it does not need itself goes to the other
+        parts in turn.
+        """
         blocked = self.whole._blocked
         if self._waiting or blocked:
             self._admit_own()
@@ -178,7 +181,7 @@ class _Part(Memory):
             pass
 
     def _admit_own(self) -> bool:
-        """Returns whether no call waits any more."""
+        """Give memory to this part's calls. Returns whether no call waits any more."""
         super()._admit()
         self.whole._blocked.pop(self, None)
         if self._waiting:

@@ -79,7 +79,9 @@ def check_head(
 
 
 def head_too_large(url: bytes) -> HttpError:
-    """The status says whether the URL alone is too long (section 3)."""
+    """The error for a head that is too large. The status says whether the URL alone is too long
+    (section 3).
+    """
     text = f"URL and headers have more than {HTTP_HEAD_BYTES_MAXIMUM:,} bytes: send less"
     return HttpError(414 if len(url) > HTTP_HEAD_BYTES_MAXIMUM else 431, text)
 

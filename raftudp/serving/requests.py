@@ -57,8 +57,8 @@ def release_body(request: Request) -> None:
 
 
 async def _receive_body(request: Request, bytes_maximum: int) -> bytes:
-    """When a body becomes large, it waits for the memory for all of it. `Application` gives that
-    back.
+    """Receive the body. When a body becomes large, it waits for the memory for all of it.
+    `Application` gives that back.
     """
     state, body, more = request.scope["state"], bytearray(), True
     timer: StallTimer | None = None

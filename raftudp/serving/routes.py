@@ -16,7 +16,7 @@ OpenHandler: TypeAlias = Callable[[Request], Awaitable[Response]]
 
 
 def open_route(path: str, **handlers: OpenHandler) -> Route:
-    """As in `open_route("/livez", GET=live)`. It checks no token."""
+    """A route without a token, as in `open_route("/livez", GET=live)`. It checks no token."""
     methods = [*handlers]
     if "GET" in handlers:
         handlers["HEAD"] = handlers["GET"]
@@ -31,7 +31,9 @@ class RouteTable:
         self._with_parameters = [each for each in routes if each.param_convertors]
 
     def find(self, scope: Scope) -> Endpoint | ASGIApp:
-        """Parameters are added to the scope as text. Raises HTTPException with 404 or 405."""
+        """Find the route of a request. Parameters are added to the scope as text. Raises
+        HTTPException with 404 or 405.
+        """
         route = self._by_path.get(scope["path"])
         if route is None:
             for route in self._with_parameters:

@@ -108,7 +108,8 @@ def _log_failure(
 
 
 def _raise_file_limit() -> None:
-    """Each connection is an open file, and the usual limit is 1,024."""
+    """Raise the limit of open files."""
+    # Each connection is an open file, and the usual limit is 1,024.
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = 2 * HTTP_CONNECTIONS_MAXIMUM
     if 0 <= soft < wanted:

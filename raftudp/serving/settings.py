@@ -30,7 +30,9 @@ class TokenLimits(NamedTuple):
     by_name: Mapping[str, int]
 
     def of(self, token_name: str) -> int | None:
-        """None means no limit. The default does not apply to the administrator."""
+        """The limit of a token. None means no limit. The default does not apply to the
+        administrator.
+        """
         return self.by_name.get(token_name, None if token_name == ADMINISTRATOR else self.default)
 
 

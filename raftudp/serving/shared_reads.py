@@ -13,7 +13,8 @@ _Callers: TypeAlias = dict[asyncio.Future[ResultT], None]
 
 
 class SharedReads(Generic[RequestT, ResultT]):
-    """Many clients often read the same keys, such as the name of a leader.
+    """Lets equal reads share one request. Many clients often read the same keys, such as the name
+    of a leader.
 
     A read joins only a request that has not been sent yet. So it stays linearizable: the cluster
     answers it at a moment after it has arrived.
@@ -48,8 +49,8 @@ class SharedReads(Generic[RequestT, ResultT]):
             raise
 
     async def read_short(self, request: RequestT) -> ResultT:
-        """The same for one key. There, a request with one caller is cheaper without sharing. So a
-        read shares only while an equal one runs, or if the last shared one was equal.
+        """Like `read`, for one key. There, a request with one caller is cheaper without sharing. So
+        a read shares only while an equal one runs, or if the last shared one was equal.
         """
         if request in self._alone or request == self._popular:
             return await self.read(request)

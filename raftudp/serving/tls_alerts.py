@@ -33,7 +33,7 @@ _SECRET: Final = re.compile(rb"SERVER_TRAFFIC_SECRET_0 \w+ (\w+)")
 
 
 class AlertWriter:
-    """For one handshake."""
+    """Makes the alert for one handshake."""
 
     def __init__(self, tls: ssl.SSLObject) -> None:
         self._tls = tls
@@ -41,9 +41,9 @@ class AlertWriter:
 
     @contextmanager
     def noting_secret(self) -> Iterator[None]:
-        """TLS 1.3 encrypts alerts, and OpenSSL tells the key only to a file. That is a pipe, which
-        exists only during this step of the handshake.
-        """
+        """Learn the handshake's secret in this block."""
+        # TLS 1.3 encrypts alerts, and OpenSSL tells the key only to a file. That is a pipe, which
+        # exists only during this step of the handshake.
         with ExitStack() as stack:
             if not self._secret:
                 with suppress(OSError):  # too many open files
@@ -61,7 +61,8 @@ class AlertWriter:
                 self._secret = bytes.fromhex(found[1].decode())
 
     def record(self, reason: TlsReason) -> bytes:
-        """It replaces the output of the handshake's last step, and nothing may follow it.
+        """The alert as a record of TLS. It replaces the output of the handshake's last step, and
+        nothing may follow it.
 
         Empty if it needs a key that is not known. See RFC 8446, sections 5.2 and 7.3.
         """

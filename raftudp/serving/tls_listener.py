@@ -54,7 +54,8 @@ class _Handshake:
         self._is_refused = False
 
     def step(self) -> None:
-        """For the event loop, a refused handshake never ends. So it sends the alert."""
+        """Do one step of the handshake."""
+        # For the event loop, a refused handshake never ends. So it sends the alert.
         if self._incoming.pending and not self._is_refused:
             if (refusal := self._continue()) is None:
                 del vars(self._tls)["do_handshake"]
@@ -65,7 +66,7 @@ class _Handshake:
         raise ssl.SSLWantReadError
 
     def _continue(self) -> TlsRefusal | None:
-        """Raises SSLWantReadError until the handshake has a result."""
+        """Continue the handshake. Raises SSLWantReadError until the handshake has a result."""
         try:
             with self._alerts.noting_secret() if self._certificate.has_rules else nullcontext():
                 ssl.SSLObject.do_handshake(self._tls)

@@ -75,7 +75,7 @@ class TlsRefusals:
         self._interval_end_s = float("-inf")
 
     def note(self, refusal: TlsRefusal, address: str, now_s: float) -> None:
-        """`now_s` is monotonic."""
+        """Count a refusal. `now_s` is monotonic."""
         self.counts[refusal.reason] += 1
         if now_s >= self._interval_end_s:
             self._interval_end_s = now_s + LOG_INTERVAL_S

@@ -24,7 +24,7 @@ PIECE_WORK: Final = 1_024
 CALL_WORK: Final = 96
 """The start of a request, and again its answer."""
 SMALL_CALL_WORK: Final = 16
-"""The same for a call in gRPC that needs no task."""
+"""Like `CALL_WORK`, for a call in gRPC that needs no task."""
 CREDIT_WORK: Final = 4 * CALL_WORK
 """With so much, a caller that has been quiet goes before all that are busy."""
 MESSAGE_WORK: Final = 8
@@ -61,7 +61,7 @@ class Turns:
         return True
 
     def wait(self, place: int, work: int) -> asyncio.Future[None]:
-        """The future ends when the work may begin. Lower places go first."""
+        """Queue for a turn. The future ends when the work may begin. Lower places go first."""
         if not self._is_renewing:
             self._renew_soon()
         turn = asyncio.get_running_loop().create_future()

@@ -38,7 +38,7 @@ class LoginKeys:
         self._other_key = other_key
 
     def present(self) -> tuple[bytes, ...]:
-        """One, or two during a change of the cluster key."""
+        """The present keys: one, or two during a change of the cluster key."""
         if (ring := self._cluster_keys.take_change(boot_us())) is not None:
             self._keys = tuple(ring.keys_for(_PURPOSE))
         return self._keys or (self._other_key(),)
@@ -53,7 +53,9 @@ class LoginKeys:
         return [_id_of(key) + _mac(key, b"password " + digest)[:16] for key in self.present()]
 
     def ids(self) -> tuple[str, ...]:
-        """The IDs of passwords begin with these. A gateway can't judge those of other keys."""
+        """The IDs of the keys, with which the IDs of passwords begin. A gateway can't judge those
+        of other keys.
+        """
         return tuple(map(_id_of, self.present()))
 
 
@@ -66,7 +68,9 @@ def _id_of(key: bytes) -> str:
 
 
 class _Fingerprint(NamedTuple):
-    """It holds until the users file, the record or the keys change."""
+    """A cached result of `Users.fingerprint`. It holds until the users file, the record or the keys
+    change.
+    """
 
     record: LoginRecord
     keys: tuple[bytes, ...]
@@ -74,7 +78,7 @@ class _Fingerprint(NamedTuple):
 
 
 class Users:
-    """Without a file, there are none."""
+    """The declared users. Without a file, there are none."""
 
     def __init__(self, path: Path | None, keys: LoginKeys, records: LoginRecords) -> None:
         """There are none before `read`."""
@@ -93,7 +97,8 @@ class Users:
         """Whether the records were searched for passwords that left before the start."""
 
     def name_file(self, api: str) -> None:
-        """Gateways with the same API and path are taken to have the same users."""
+        """Set the name under which the file's users are recorded."""
+        # Gateways with the same API and path are taken to have the same users.
         self._file_id = hash_of(f"{api} {self._path}")[:4].hex()
 
     def read(self) -> None:
@@ -158,7 +163,8 @@ class Users:
         self._retired.pop(name, None)
 
     def compare_again(self) -> None:
-        """A restore may have brought records of passwords that the file does not have."""
+        """Compare the records with the file once more."""
+        # A restore may have brought records of passwords that the file does not have.
         self._is_compared = self._path is None
 
     async def end_old_logins(self) -> None:

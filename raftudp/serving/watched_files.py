@@ -83,7 +83,8 @@ class WatchedFiles:
         return True
 
     def _load_again(self) -> None:
-        """To open a pipe again could block the gateway."""
+        """Load the files again, unless one is no regular file."""
+        # To open a pipe again could block the gateway.
         pipes = [*filter(_is_pipe, self._paths)]
         if not pipes:
             self._load()
@@ -101,7 +102,7 @@ class WatchedFiles:
 
 
 def _digest_of(path: Path) -> bytes | None:
-    """None if it is not a regular file that can be read."""
+    """The hash of a file; None if it is not a regular file that can be read."""
     try:
         if not path.is_file():
             return None

@@ -24,7 +24,7 @@ class Contents:
 
 
 def contents_of(slices: Iterable[object]) -> Contents:
-    """Slices without data are ignored."""
+    """What these slices contain. Slices without data are ignored."""
     contents = Contents()
     for one in slices:
         if isinstance(one, RecordsSlice):

@@ -22,7 +22,8 @@ from raftudp.timeline.page import Timeline
 
 
 def has_timeline(bug: PlantedBug) -> bool:
-    """Schedules in Python test single parts, such as a file, so they have none."""
+    """Whether a bug can be shown as a timeline."""
+    # Schedules in Python test single parts, such as a file, so they have none.
     return bug.script is None or bool(bug.script_name)
 
 
@@ -57,7 +58,8 @@ def _of_scene(scene: Scene) -> tuple[Timeline, str]:
 
 
 def _of_script(name: str, caught: Caught, title: str) -> Timeline:
-    """Such a script has no explanations, so each command is a step."""
+    """The timeline of a script."""
+    # Such a script has no explanations, so each command is a step.
     blocks = [block.partition(SEPARATOR)[0] for block in read_script(name).split("\n\n")]
     stage, lines = Stage(caught.seed), "\n".join(blocks).splitlines()
     first, *commands = (line for line in lines if line and line[0] not in "#>")

@@ -174,7 +174,7 @@ class SimulatedCaller(ABC):
 
     @abstractmethod
     def _complete(self, handle: int, value: Value | ClientError, cluster: Cluster | None) -> None:
-        """An operation has ended. `cluster` is the epoch that answered, or None."""
+        """Called when an operation has ended. `cluster` is the epoch that answered, or None."""
 
     # ---- sending and receiving
 

@@ -42,7 +42,7 @@ class CoroutineCaller(SimulatedCaller):
 
     @property
     def cluster(self) -> Cluster | None:
-        """As of a client."""
+        """The cluster that answered last, as in a client."""
         return self._session.roster.cluster
 
     async def _result_of(

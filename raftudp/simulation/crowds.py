@@ -231,7 +231,9 @@ def _check_long_read(answer: Executed, model: Model) -> None:
 
 
 def _check_list(wanted: ListKeys, listing: Listing, model: Model) -> None:
-    """It has the keys of the revision that it names, also if it had several pages."""
+    """Check that a list has the keys of the revision that it names, also if it had several
+    pages.
+    """
     assert wanted.after is not None
     index = model.index_at(listing.revision)
     keys = model.keyspace.between(index, index)[0].keys

@@ -65,7 +65,7 @@ class SimulatedFile:
         return len(self._data)
 
     def reserve(self, size_bytes: int) -> bool:
-        """For readers, and in a crash, this is like writing zeros."""
+        # For readers, and in a crash, this is like writing zeros.
         self.write(0, bytes(size_bytes))
         return True
 
@@ -126,19 +126,16 @@ class SimulatedFiles:
     # ---- operations that the log uses
 
     def names(self) -> list[str]:
-        """All files, sorted."""
         return sorted(self._names)
 
     def folders(self) -> list[str]:
-        """All folders, sorted."""
         return sorted(self._folders)
 
     def open(self, name: str) -> SimulatedFile:
-        """Open an existing file."""
         return self._names[name]
 
     def create(self, name: str) -> SimulatedFile:
-        """A loss of power before `sync_names` can undo this."""
+        # A loss of power before `sync_names` can undo this.
         self._change()
         file = self._names[name] = SimulatedFile(self)
         return file
@@ -149,7 +146,7 @@ class SimulatedFiles:
         self._names[new_name] = self._names.pop(name)
 
     def remove(self, name: str) -> None:
-        """The file can come back if the power fails before `sync_names`."""
+        # The file can come back if the power fails before `sync_names`.
         self._change()
         del self._names[name]
 
@@ -159,17 +156,15 @@ class SimulatedFiles:
         self._history.clear()
 
     def make_folder(self, folder: str) -> None:
-        """Create an empty folder."""
         self._change()
         self._folders[folder] = {}
 
     def move(self, name: str, folder: str) -> None:
-        """Move a file into a folder."""
         self._change()
         self._folders[folder] = {**self._folders[folder], name: self._names.pop(name)}
 
     def remove_folder(self, folder: str) -> None:
-        """Its files go with it. A loss of power before `sync_names` can undo this."""
+        # Its files go with it. A loss of power before `sync_names` can undo this.
         self._change()
         del self._folders[folder]
 

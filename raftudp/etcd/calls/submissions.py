@@ -33,12 +33,14 @@ class SharedRequest:
         self.cancel: Callable[[], None] | None = None
 
     def receive(self, outcome: Value | Exception) -> None:
-        """The request has ended."""
+        """Called when the request has ended."""
         self.cancel = None
         self._owner.note_end(self, outcome)
 
     def remove(self, waiter: Waiter) -> None:
-        """A call was cancelled. The request ends with its last call, and is not sent again."""
+        """Called when a call was cancelled. The request ends with its last call, and is not sent
+        again.
+        """
         del self.waiters[waiter]
         if not self.waiters and self.cancel is not None:
             self.cancel()
@@ -46,7 +48,9 @@ class SharedRequest:
 
 
 class Submissions:
-    """A read joins only a request that the client does not have yet. So it stays linearizable."""
+    """Collects the plans of calls, and gives them to the client together. A read joins only a
+    request that the client does not have yet. So it stays linearizable.
+    """
 
     def __init__(self, gateway: Gateway) -> None:
         self._space = gateway.keyspace
@@ -58,7 +62,9 @@ class Submissions:
         self._will_submit = False
 
     def add(self, plan: Plan, waiter: Waiter, connection: Connection) -> SharedRequest:
-        """It is submitted with the present batch, or else after this event-loop iteration."""
+        """Add a call's plan. It is submitted with the present batch, or else after this event-loop
+        iteration.
+        """
         if plan.change is not None:
             submission = SharedRequest(self)
             self._writes.append((plan.operation, submission, connection))
@@ -73,7 +79,7 @@ class Submissions:
         return submission
 
     def begin_batch(self) -> None:
-        """The caller will call `submit` itself."""
+        """Begin a batch. The caller will call `submit` itself."""
         self._will_submit = True
 
     def submit(self) -> None:
@@ -102,13 +108,16 @@ class Submissions:
                 _complete(submission, error)
 
     def note_end(self, submission: SharedRequest, outcome: Value | Exception) -> None:
-        """Its calls are answered after this event-loop iteration."""
+        """Record that a request has ended. Its calls are answered after this event-loop
+        iteration.
+        """
         if not self._ended:
             self._loop.call_soon(self._answer)
         self._ended.append((submission, outcome))
 
     def _answer(self) -> None:
-        """Sockets are written after this, so each audit line is in the log before its answer."""
+        """Answer the calls whose requests have ended."""
+        # Sockets are written after this, so each audit line is in the log before its answer.
         ended, self._ended = self._ended, []
         self._log.hold_changes()
         try:

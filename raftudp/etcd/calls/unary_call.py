@@ -27,8 +27,9 @@ _Wait: TypeAlias = Callable[[], Awaitable[None]]
 
 
 class UnaryCall:
-    """Each step calls the next one. A step that has to wait gives `_wait` a coroutine function,
-    which goes on afterwards. Every call reaches `end` once. Public methods raise nothing.
+    """A call with one request and one response. Each step calls the next one. A step that has to
+    wait gives `_wait` a coroutine function, which goes on afterwards. Every call reaches `end`
+    once. Public methods raise nothing.
     """
 
     def __init__(
@@ -64,7 +65,7 @@ class UnaryCall:
     # -- the request ------------------------------------------------------------------------------
 
     def begin(self) -> None:
-        """Its token was checked just now."""
+        """Begin the call, whose token was checked just now."""
         self.leave_batch = None
         try:
             self._limits.open(self._earlier_calls)
@@ -126,7 +127,8 @@ class UnaryCall:
             self.pace.running += 1
 
     async def _run_long(self, later: Later) -> None:
-        """A call without a plan is more work."""
+        """Run a call that has no plan."""
+        # A call without a plan is more work.
         if (more_work := CALL_WORK - self._work) and (turn := self._take_turn(more_work)):
             await turn
         if self.method.needs_token:
@@ -184,7 +186,7 @@ class UnaryCall:
     # -- the end ----------------------------------------------------------------------------------
 
     def cancel(self) -> None:
-        """Nobody waits for the answer any more."""
+        """Called when nobody waits for the answer any more."""
         if self._task is None:
             self.end(asyncio.CancelledError())
         else:
@@ -257,7 +259,7 @@ class UnaryCallInTask(UnaryCall):
             self._error = None  # its traceback has this call
 
     def end(self, error: Exception | asyncio.CancelledError | None) -> None:
-        """`follow` tells the caller."""
+        # `follow` tells the caller.
         super().end(error)
         self._error = error
         self._wake()
@@ -272,7 +274,7 @@ class UnaryCallInTask(UnaryCall):
 
 
 def only_request(requests: list[Proto]) -> Proto:
-    """Raises EtcdError unless there is exactly one."""
+    """The call's request. Raises EtcdError unless there is exactly one."""
     if len(requests) != 1:
         raise EtcdError(Code.INVALID_ARGUMENT, "raftudp: this call takes one request")
     return requests[0]

@@ -19,7 +19,9 @@ _MESSAGE: Final = f"A certificate with an unknown name has all rights. {ALL_RIGH
 
 
 async def warn_of_all_rights(gateway: Gateway, settings: EtcdSettings) -> None:
-    """Ends at once if they don't. Otherwise it runs until it is cancelled."""
+    """Warn while unknown certificates get all rights. Ends at once if they don't. Otherwise it runs
+    until it is cancelled.
+    """
     authenticator, clock = gateway.authenticator, asyncio.get_running_loop().time
     default = settings.default_name(has_users_file=authenticator.has_users_file)
     if default != ADMINISTRATOR or not authenticator.takes_certificates:

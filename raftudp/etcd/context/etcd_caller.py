@@ -115,18 +115,21 @@ class EtcdCaller:
         )
 
     async def wait_for_memory(self, size_bytes: int) -> None:
-        """Drop the answer before this, and read it again afterwards."""
+        """Wait until so much memory is reserved. Drop the answer before this, and read it again
+        afterwards.
+        """
         self.release_slot()
         await self._reservation_for(size_bytes).wait_for(size_bytes)
         await self.known.confirm()
 
     def release_memory(self) -> None:
-        """The answer was sent or dropped."""
+        """Give back the memory of an answer that was sent or dropped."""
         if self._reservation is not None:
             self._reservation.release()
 
     def release_slot(self) -> None:
-        """A call that waits for its own connection must not keep out the calls of others."""
+        """Give back the call's slot, if it has one."""
+        # A call that waits for its own connection must not keep out the calls of others.
         if self.slots is not None:
             self.slots.release()
             self.slots = None
@@ -184,7 +187,7 @@ class EtcdCaller:
         self._known.finishes_changes = origin.is_grpc  # such a connection cancels its calls itself
 
     def accept_like(self, other: EtcdCaller) -> None:
-        """The same, if another call of the same origin was accepted just now."""
+        """Like `accept`, if another call of the same origin was accepted just now."""
         self._known = other._known
 
     async def confirm(self) -> None:
@@ -192,12 +195,13 @@ class EtcdCaller:
         self.known.identity = await self.gateway.authenticator.confirm(self.token)
 
     async def take_new_rights(self) -> None:
-        """A user can get further rights while its stream is open. This needs no quorum."""
+        """Take the present rights of a declared user."""
+        # A user can get further rights while its stream is open. This needs no quorum.
         if self.token.name in self.gateway.authenticator.users.by_name:
             await self.confirm()
 
     async def confirm_with_patience(self) -> None:
-        """The same. Without a quorum, this waits until the token can be checked again."""
+        """Like `confirm`. Without a quorum, this waits until the token can be checked again."""
         while True:
             try:
                 return await self.confirm()

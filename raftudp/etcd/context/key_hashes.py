@@ -46,8 +46,8 @@ class _Checksum:
 
 
 class KeyHashes:
-    """A hash reads the whole store, and keeps none of it. A gateway computes one at a time, and
-    callers that wait meanwhile share the next one.
+    """Computes the hashes of all keys. A hash reads the whole store, and keeps none of it. A
+    gateway computes one at a time, and callers that wait meanwhile share the next one.
     """
 
     def __init__(self, client: AsyncClient) -> None:

@@ -15,7 +15,7 @@ PATIENCE_S: Final = 1.0
 
 
 class LatestRevision:
-    """All streams share its reads, of which one runs at a time."""
+    """Follows the cluster's revision. All streams share its reads, of which one runs at a time."""
 
     def __init__(self, gateway: Gateway, on_new_cluster: Callable[[], None]) -> None:
         self._gateway = gateway
@@ -37,12 +37,14 @@ class LatestRevision:
         self.revision = max(self.revision, revision)
 
     def forget(self) -> None:
-        """Nobody calls `refresh` for now, so what is known about the cluster becomes old."""
+        """Called when nobody calls `refresh` for now, so what is known about the cluster becomes
+        old.
+        """
         self.is_late = self._is_recent = False
 
     async def refresh(self, *, requires_leader: bool) -> None:
-        """Afterwards, `revision` includes every write that any gateway has answered before the
-        call.
+        """Read the revision. Afterwards, `revision` includes every write that any gateway has
+        answered before the call.
 
         Without a quorum, this raises ClientError if it requires a leader, or if no revision is
         known. Otherwise it returns with what is known.
@@ -59,7 +61,8 @@ class LatestRevision:
                 raise self._failure.with_traceback(None)
 
     def _knows_this_cluster(self) -> bool:
-        """The first read from a new cluster cancels all watches. A new watch must wait for it."""
+        """Whether the revision was read from the client's present cluster."""
+        # The first read from a new cluster cancels all watches. A new watch must wait for it.
         return self._is_recent and self._cluster_id == self._gateway.client.cluster_id
 
     async def _read(self) -> None:

@@ -20,7 +20,7 @@ CHECKS_MAXIMUM: Final = 64
 
 
 class LeaseRights:
-    """For tokens that may write only some prefixes."""
+    """Checks the renewals of tokens that may write only some prefixes."""
 
     def __init__(self, space: Keyspace) -> None:
         self._space = space

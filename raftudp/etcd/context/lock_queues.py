@@ -50,24 +50,20 @@ class QueuePlaces:
         return (await space.read_into(self, ReadRange(wanted))).revision
 
     def begin(self) -> None:
-        """Drop all keys."""
         self._created.clear()
         self._heap.clear()
 
     def add(self, page: Page) -> bool:
-        """Take the next keys."""
         for item in map(key_value_of, page.keys, page.records):
             self.put(QueuePlace(item.create_revision, item.key))
         return True
 
     def put(self, place: QueuePlace) -> None:
-        """A key was written."""
         if place not in self:
             self._created[place.key] = place.create_revision
             heapq.heappush(self._heap, place)
 
     def delete(self, key: bytes) -> None:
-        """A key was deleted."""
         self._created.pop(key, None)
         if len(self._heap) > 2 * len(self._created):
             self._heap = [*filter(self.__contains__, self._heap)]
@@ -146,7 +142,7 @@ class LockQueue(FeedReader):
             self._observers.remove(observer)
 
     def has_room_for(self, _batch: Batch) -> bool:
-        """It keeps no changes."""
+        # It keeps no changes.
         return True
 
     def post(self, batch: Batch, after: int) -> None:
@@ -193,7 +189,7 @@ class LockQueue(FeedReader):
                 pause_s = RETRY_S
 
     async def _read_changes(self) -> float:
-        """Returns the pause before the next read."""
+        """Read the next changes, and return the pause before the next read."""
         missing = Missing(self.key_range, self.revision, with_previous=False, is_new=False)
         batch = await self._queues.catch_ups.read(missing)
         self.take_own(batch)
@@ -211,7 +207,7 @@ class LockQueue(FeedReader):
         return 0
 
     def stop(self) -> None:
-        """Nobody uses it any more."""
+        """Called when nobody uses it any more."""
         super().stop()
         self._reader.cancel()
 

@@ -102,7 +102,7 @@ class MemberUrls:
         return sorted({used_url, *others})
 
     async def _ips_of(self, host: str) -> list[str]:
-        """Empty if they are not known."""
+        """The IP addresses of a host; empty if they are not known."""
         if (ip := ip_address_in(host)) is not None:
             return [str(ip)]
         if (now_s := asyncio.get_running_loop().time()) >= self._look_ups_end_s:

@@ -92,9 +92,9 @@ class OpenStreams:
         return [stream for streams in self._by_token.values() for stream in streams]
 
     async def _check_token(self, token: ValidToken, streams: set[OpenStream]) -> None:
-        """A stream outlasts a time in which its token can't be checked. It must check the token
-        itself before it sends keys or renews leases.
-        """
+        """End the streams of a token that is no longer valid."""
+        # A stream outlasts a time in which its token can't be checked. It must check the token
+        # itself before it sends keys or renews leases.
         try:
             while streams:
                 await asyncio.sleep(CHECK_INTERVAL_S)
@@ -130,7 +130,8 @@ class OpenStreams:
             await asyncio.sleep(LEADER_INTERVAL_S)
 
     async def _is_leader_busy(self) -> bool:
-        """A read also times out behind a long command, but the read of a token does not."""
+        """Whether there is a leader, although a read has timed out."""
+        # A read also times out behind a long command, but the read of a token does not.
         try:
             await self._gateway.client.get(TOKEN_RECORD_PREFIX, timeout=BUSY_LEADER_TIMEOUT_S)
         except ClientError:

@@ -30,7 +30,7 @@ JOIN_S: Final = 0.005
 
 
 class SharedState:
-    """Services reach it through their `EtcdCaller`."""
+    """The state that all calls share. Services reach it through their `EtcdCaller`."""
 
     def __init__(self, gateway: Gateway, settings: EtcdSettings) -> None:
         space = gateway.keyspace

@@ -19,7 +19,9 @@ READS_MAXIMUM: Final = 64
 
 
 class _Tally:
-    """Streams share the events of a reading, so it counts with its own size at most."""
+    """Counts the memory of unsent events. Streams share the events of a reading, so it counts with
+    its own size at most.
+    """
 
     def __init__(self) -> None:
         self.size_bytes = 0
@@ -33,7 +35,7 @@ class _Tally:
 
 
 class UnsentEvents:
-    """Those of one gateway."""
+    """The unsent events of one gateway."""
 
     def __init__(self, maximum: int) -> None:
         self.maximum = maximum
@@ -42,7 +44,7 @@ class UnsentEvents:
         self._parts: WeakValueDictionary[Hashable, ConnectionEvents] = WeakValueDictionary()
 
     def part_of(self, connection: Hashable) -> ConnectionEvents:
-        """Those of one connection."""
+        """The unsent events of one connection."""
         if (part := self._parts.get(connection)) is None:
             part = self._parts[connection] = ConnectionEvents(self)
         return part
@@ -57,7 +59,9 @@ class UnsentEvents:
 
 
 class ConnectionEvents:
-    """A connection gets half of the gateway's memory at most, and a little in any case."""
+    """The unsent events of one connection. A connection gets half of the gateway's memory at most,
+    and a little in any case.
+    """
 
     def __init__(self, whole: UnsentEvents) -> None:
         self._whole = whole
@@ -81,7 +85,7 @@ class ConnectionEvents:
         )
 
     def add(self, reading: Reading, size_bytes: int) -> None:
-        """A stream keeps so much of a reading."""
+        """Count so much of a reading, which a stream keeps."""
         self._tally.add(reading, size_bytes)
         self._whole.tally.add(reading, size_bytes)
 

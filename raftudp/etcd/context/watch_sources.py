@@ -64,8 +64,8 @@ class _Read:
 
 
 class CatchUps:
-    """Watches of the same keys often fall behind together. They share their reads, and so also the
-    memory and the encoding of the events.
+    """Reads changes for watches that are behind the feed. Watches of the same keys often fall
+    behind together. They share their reads, and so also the memory and the encoding of the events.
     """
 
     def __init__(self, client: AsyncClient) -> None:

@@ -44,7 +44,7 @@ def fill_item(message: Proto, item: KeyValue) -> None:
 
 
 class Format(Protocol):
-    """The functions that take parts may change that list."""
+    """Encodes answers in parts. The functions that take parts may change that list."""
 
     def items(self, field: Field, keys: tuple[bytes, ...], records: tuple[bytes, ...], /) -> bytes:
         """Keys as elements of a field of KeyValue messages."""
@@ -83,7 +83,7 @@ def _head(number: int, size_bytes: int) -> bytes:
 
 
 class _Protobuf(Format):
-    """Fields may come in any order."""
+    # Fields may come in any order.
 
     def items(self, field: Field, keys: tuple[bytes, ...], records: tuple[bytes, ...]) -> bytes:
         return (native.encode_key_values or encode_key_values)(field.number, keys, records)
@@ -103,7 +103,9 @@ class _Protobuf(Format):
 
 
 class _Json(Format):
-    """The text is that of protobuf's own encoder. Each element begins with a separator."""
+    """Encodes answers as JSON. The text is that of protobuf's own encoder. Each element begins with
+    a separator.
+    """
 
     def items(self, _field: Field, keys: tuple[bytes, ...], records: tuple[bytes, ...], /) -> bytes:
         return b"".join(map(_item_in_json, map(key_value_of, keys, records)))

@@ -97,7 +97,7 @@ def _value(value: object, field: _Field, depth: int) -> object:
 
 @cache
 def _fields_by_name(kind: Descriptor) -> dict[str, _Field]:
-    """A field has two names, such as `range_end` and `rangeEnd`."""
+    """The fields of a message, under both their names, such as `range_end` and `rangeEnd`."""
     fields = {}
     for each in kind.fields:
         is_choice = each.containing_oneof is not None
@@ -127,7 +127,7 @@ def _plain(kind: type, description: str, value: object) -> object:
 
 
 def _integer(valid: range, value: object) -> int:
-    """It may have quotation marks, and any form of a JSON number."""
+    """Parse an integer. It may have quotation marks, and any form of a JSON number."""
     if type(value) is str and _NUMBER.fullmatch(value):
         value = _decimal(value)
     if type(value) is Decimal and valid[0] <= value <= valid[-1] and value == int(value):
@@ -142,7 +142,9 @@ def _enum(numbers: dict[str, int], value: object) -> int | None:
 
 
 def _bytes(value: object) -> bytes:
-    """Either alphabet is valid, with whole padding or without any, and with line breaks."""
+    """Decode base64. Either alphabet is valid, with whole padding or without any, and with line
+    breaks.
+    """
     if type(value) is str:
         text = value.replace("\r", "").replace("\n", "")
         digits = text.removesuffix("=").removesuffix("=")

@@ -19,7 +19,7 @@ class Encoded(NamedTuple):
 
 
 class JsonParts(NamedTuple):
-    """The same for a call in JSON. Together the parts are the text of one object."""
+    """Like `parts`, for a call in JSON. Together the parts are the text of one object."""
 
     parts: list[bytes]
 
@@ -53,7 +53,7 @@ class UnaryStream(MessageStream, Protocol):
         """Send the response. If that has to wait, returns what does the rest."""
 
     def end(self, error: Exception | None) -> None:
-        """The call is over. The error is ClientDisconnect if it was cancelled."""
+        """Called when the call is over. The error is ClientDisconnect if it was cancelled."""
 
 
 async def until_first_ends(*works: Coroutine[Any, Any, None]) -> None:

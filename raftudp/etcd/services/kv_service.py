@@ -85,7 +85,7 @@ def _key_found(caller: EtcdCaller, wanted: Range, stale: bool, outcome: Value) -
 
 
 async def _read_key(caller: EtcdCaller, wanted: Range, stale: bool, needed_bytes: int) -> Proto:
-    """For a read that waits for memory."""
+    """Read one key, for a call that waits for memory."""
     while True:
         await caller.wait_for_memory(needed_bytes)
         response = _key_response(caller, await caller.shared.reads.read((wanted, stale)))
@@ -182,7 +182,7 @@ async def _transact_large(caller: EtcdCaller, request: Proto, step_work: int) ->
 
 
 async def _transact_in_steps(caller: EtcdCaller, request: Proto, step_work: int) -> Proto:
-    """A large transaction waits for a turn before each of its steps."""
+    """Execute a large transaction, and wait for a turn before each step."""
     if step_work:
         await caller.share.take(step_work)
     earlier: _Earlier = {}
@@ -224,7 +224,8 @@ async def compact(caller: EtcdCaller, request: Proto) -> Proto:
 
 
 def _put(request: Proto) -> tuple[Step, ...]:
-    """The previous value is read by a step before the change."""
+    """Translate a put."""
+    # The previous value is read by a step before the change.
     key = key_of(request)
     step = PutKey(key, request.value, request.lease, request.ignore_value, request.ignore_lease)
     if step.keeps_value and step.value:
@@ -240,7 +241,8 @@ def _delete(request: Proto) -> tuple[Step, ...]:
 
 
 def _read(request: Proto, earlier: _Earlier) -> Step:
-    """A command can't read at an earlier revision. It only learns whether that read has failed."""
+    """Translate a range."""
+    # A command can't read at an earlier revision. It only learns whether that read has failed.
     wanted = range_of(request)
     outcome = earlier.setdefault(wanted, None) if wanted.revision else None
     if outcome is None:
@@ -275,7 +277,8 @@ def _count_parts(request: Proto, room: int) -> int:
 
 
 def _transaction(request: Proto, earlier: _Earlier) -> Txn:
-    """A slice of a repeated field is a list. Iterating over the field itself takes longer."""
+    """Translate a transaction."""
+    # A slice of a repeated field is a list. Iterating over the field itself takes longer.
     return Txn(
         tuple(map(_comparison, request.compare[:])),
         tuple([step for each in request.success[:] for step in _steps(each, earlier)]),

@@ -68,7 +68,9 @@ class Answer:
             self.size_bytes, self._needed_bytes, self.is_measuring = 0, 0, False
 
     def _finish(self, parts: Parts) -> Parts:
-        """The answer is complete. It keeps as much memory as it needs. This may end the attempt."""
+        """Called when the answer is complete. It keeps as much memory as it needs. This may end the
+        attempt.
+        """
         size_bytes = sum(map(len, parts))
         kept_bytes = min(size_bytes, max(self.caller.reserved_bytes, HTTP_SMALL_BYTES))
         if not self.caller.reserve(kept_bytes):
@@ -115,7 +117,6 @@ class Keys:
         self._parts: Parts = []
 
     def begin(self) -> None:
-        """Drop all keys."""
         self._answer.size_bytes -= self._size_bytes
         self._size_bytes = self._count = 0
         self._parts.clear()
@@ -147,8 +148,8 @@ class Keys:
 
 
 class SortedKeys(Keys):
-    """The same for a range that is filtered or sorted. With a limit, it keeps only the keys that
-    can still be among the first.
+    """Like `AnswerKeys`, for a range that is filtered or sorted. With a limit, it keeps only the
+    keys that can still be among the first.
     """
 
     def __init__(self, answer: Answer, field: Field, wanted: Range) -> None:
@@ -156,7 +157,6 @@ class SortedKeys(Keys):
         self._items: list[KeyValue] = []
 
     def begin(self) -> None:
-        """Drop all keys."""
         super().begin()
         self._items.clear()
 
@@ -200,7 +200,7 @@ class SortedKeys(Keys):
 
 
 def _memory_of(items: list[KeyValue]) -> int:
-    """At least their size in either format. Base64 adds a third."""
+    """The memory for these keys: at least their size in either format. Base64 adds a third."""
     size_bytes = sum([len(item.key) + len(item.value) for item in items])
     return size_bytes * 4 // 3 + ITEM_BYTES * len(items)
 

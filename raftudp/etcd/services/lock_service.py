@@ -148,7 +148,9 @@ async def _send_leader(
     revision: int,
     sent: tuple[bytes, int],
 ) -> tuple[bytes, int]:
-    """Takes and returns the key and the revision of the latest response, which is not repeated."""
+    """Send the leader of an election. Takes and returns the key and the revision of the latest
+    response, which is not repeated.
+    """
     unsent = caller.shared.unsent_events.part_of(caller.share)
     while True:
         async with unsent.turn_to_read() as has_room:
@@ -222,7 +224,9 @@ async def _leave_on_error(
 
 
 async def _enter(caller: EtcdCaller, operation: str, prefix: bytes, put: PutKey) -> _Entry:
-    """A key that exists keeps its place. It is written anyway: see `_leave`."""
+    """Write the caller's key. A key that exists keeps its place. It is written anyway: see
+    `_leave`.
+    """
     own = commands.GetRange(put.key, keys_only=True)
     count = commands.GetRange(prefix, prefix_end(prefix), 0)
     result = await _write(caller, operation, put, Txn((), (put, own, count)))
@@ -328,7 +332,7 @@ async def _read(
 async def _read_with_patience(
     caller: EtcdCaller, place: QueuePlace, revision: int
 ) -> tuple[KeyValue | None, int]:
-    """The same, whenever the cluster answers. The present replaces a compacted revision."""
+    """Like `_read`, whenever the cluster answers. The present replaces a compacted revision."""
     while True:
         try:
             return await _read(caller, place, revision)

@@ -17,7 +17,9 @@ from raftudp.store.keys.records import KeyValue, key_value_of
 def small_response(
     caller: EtcdCaller, request: Proto, receipt: Receipt, pages: list[Page | None]
 ) -> Proto | None:
-    """For a put, a delete or a TxnRequest. None if it needs more keys, or must reserve memory."""
+    """The response to a put, a delete or a TxnRequest. None if it needs more keys, or must reserve
+    memory.
+    """
     found: list[list[KeyValue]] = []
     size_bytes = 0
     for page in pages:
@@ -47,7 +49,9 @@ class _ResponseBuilder:
         self._at = -1
 
     def _next_step(self) -> int:
-        """Returns its revision: the new one from the transaction's first change on."""
+        """Go to the next step, and return its revision: the new one from the transaction's first
+        change on.
+        """
         self._at += 1
         receipt = self._receipt
         return receipt.revision if receipt.changes[self._at] else receipt.before

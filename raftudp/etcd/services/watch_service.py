@@ -118,7 +118,7 @@ class _Outbox:
         self._add(response, OVERHEAD_BYTES)
 
     async def send(self, response: Proto) -> None:
-        """The same, but if nothing waits, this task sends it. That saves a switch of tasks."""
+        """Like `post`, but if nothing waits, this task sends it. That saves a switch of tasks."""
         if self._is_sending or self._unsent:
             self.post(response)
             return
@@ -162,7 +162,7 @@ class _Outbox:
             await self._sent.wait()
 
     def close(self) -> None:
-        """The stream has ended."""
+        """Called when the stream has ended."""
         self._unsent.clear()
         while self._counted:
             self.of_connection.remove(*self._counted.pop())
@@ -249,14 +249,16 @@ class _Watches:
         self._end_if_unused()
 
     def _end_if_unused(self) -> None:
-        """Watches go on after the caller's last request. Java's client cancels its watch, sends no
-        more, and never resets the stream.
-        """
+        """End the stream if nothing more can happen on it."""
+        # Watches go on after the caller's last request. Java's client cancels its watch, sends no
+        # more, and never resets the stream.
         if self._has_all_requests and not self._running:
             self._open.start(self.outbox.wait_until_sent(), is_last=True)
 
     async def _handle(self, requests: list[Proto]) -> bool:
-        """Returns whether there were any. They take no memory while the next ones are awaited."""
+        """Handle the caller's requests. Returns whether there were any. They take no memory while
+        the next ones are awaited.
+        """
         is_recent = time.monotonic() < self._burst_ends_s
         for request in requests:
             await self.caller.share.take(2 * MESSAGE_WORK)
@@ -284,7 +286,9 @@ class _Watches:
         return bool(requests)
 
     def _create(self, request: Proto, current: int) -> Proto:
-        """Returns the answer. Send it before any other task runs, so that it precedes events."""
+        """Create a watch, and return the answer. Send it before any other task runs, so that it
+        precedes events.
+        """
         response = self.caller.response(pb.WatchResponse, current)
         response.created = True
         key_range, watch_id = (request.key or b"\0", request.range_end), request.watch_id
@@ -353,7 +357,8 @@ class _Watches:
         self._add_reader()
 
     def _add_reader(self) -> None:
-        """A caller that does not keep up needs only one."""
+        """Start a task that reads for the watches that are behind."""
+        # A caller that does not keep up needs only one.
         most = READERS_MAXIMUM if self.outbox.room_bytes > 0 else 1
         if self._behind and self._reader_count < most:
             self._reader_count += 1
@@ -376,8 +381,9 @@ class _Watches:
         self._reader_count -= 1
 
     async def _read_for(self, behind: _Watch) -> float | None:
-        """Returns the pause before its next read. None if other readers have used up the room
-        meanwhile: then the events are dropped, and the stream needs fewer readers.
+        """Read changes for a watch, and return the pause before its next read. None if other
+        readers have used up the room meanwhile: then the events are dropped, and the stream needs
+        fewer readers.
         """
         form = behind.form
         missing = Missing(behind.key_range, behind.revision, form.with_previous, behind.is_new)
@@ -403,9 +409,9 @@ class _Watches:
     # -- progress ---------------------------------------------------------------------------------
 
     async def _answer_progress_requests(self) -> None:
-        """The answer is for all watches: each must have sent all events up to its revision, and no
-        later one. Otherwise a caller that connects again would miss or repeat events.
-        """
+        """Answer the requests for progress."""
+        # The answer is for all watches: each must have sent all events up to its revision, and no
+        # later one. Otherwise a caller that connects again would miss or repeat events.
         while count := self._progress_requests:  # one answer serves all that have arrived
             await self._latest.refresh(requires_leader=self._open.requires_leader)
             wanted = 0 if self._latest.is_late else self._latest.revision

@@ -61,14 +61,14 @@ class GrpcApi(Protocol):
     """What answers the calls."""
 
     def begin_grpc(self, call: GrpcCall) -> None:
-        """Use `call.run_lasting` or set `call.cancel`. Raises EtcdError."""
+        """Start to answer a call. Use `call.run_lasting` or set `call.cancel`. Raises EtcdError."""
 
     def end_grpc(self, call: GrpcCall, error: Exception | None) -> EtcdError | None:
         """Count a call. Returns its error as the caller gets it."""
 
 
 class GrpcCall(StreamCall):
-    """Its methods raise EtcdError."""
+    """One call in gRPC. Its methods raise EtcdError."""
 
     def __init__(
         self,
@@ -136,7 +136,7 @@ class GrpcCall(StreamCall):
         self._leave()
 
     def abandon(self) -> None:
-        """The caller has reset the stream or has gone, or the deadline has passed."""
+        """Called when the caller has reset the stream or has gone, or the deadline has passed."""
         if self.cancel is not None:
             self.cancel()
         elif self.task is not None:
@@ -152,7 +152,7 @@ class GrpcCall(StreamCall):
         self._socket.remove(self._stream)
 
     def _refuse_other_protocols(self) -> None:
-        """Such a caller does not read the status of gRPC, so that of HTTP says it too."""
+        # Such a caller does not read the status of gRPC, so that of HTTP says it too.
         text = "raftudp: gRPC needs POST and application/grpc. Send JSON to the paths below /v3/"
         if not _CONTENT_TYPE.fullmatch(self.headers.get(b"content-type", b"")):
             self._finish(EtcdError(Code.INVALID_ARGUMENT, text), b"415")
@@ -172,7 +172,8 @@ class GrpcCall(StreamCall):
         return loop.call_later(left_s + TIMER_ERROR_S, self._expire)
 
     def _require_time(self) -> None:
-        """After a long iteration, the work of a call could begin before its timer runs."""
+        """Raise an error if the call's deadline has passed."""
+        # After a long iteration, the work of a call could begin before its timer runs.
         if self._timer is not None and self._socket.loop.time() > self._deadline_s + TIMER_ERROR_S:
             self._finish(EtcdError(*TOO_LATE))
             raise ClientDisconnect
@@ -243,7 +244,8 @@ class GrpcCall(StreamCall):
             self._acknowledge()
 
     def _acknowledge(self, buffer_bytes: int = DEFAULT_WINDOW_BYTES) -> None:
-        """Requests without a token are small. Together they stay within the connection's window."""
+        """Let the caller send more."""
+        # Requests without a token are small. Together they stay within the connection's window.
         if self.token_name:
             super()._acknowledge(buffer_bytes)
 
@@ -264,7 +266,9 @@ class GrpcCall(StreamCall):
         await self._wait_for_size(_PREFIX.size + length)
 
     async def _wait_for_size(self, size_bytes: int) -> None:
-        """Also returns if nothing has arrived, and nothing will."""
+        """Wait until so many bytes have arrived. Also returns if nothing has arrived, and nothing
+        will.
+        """
         stream = self._stream
         while len(stream.received) < size_bytes:
             next_bytes = min(size_bytes, len(stream.received) + HTTP_PROGRESS_BYTES)
@@ -329,7 +333,7 @@ class GrpcCall(StreamCall):
             await rest()
 
     def send_now(self, *responses: Proto | Encoded) -> Callable[[], Awaitable[None]] | None:
-        """The same. If bytes are left, returns what waits for them."""
+        """Like `send`, without waiting. If bytes are left, returns what waits for them."""
         if not self._has_sent:
             self._has_sent = True
             self._http2.send_headers(self._stream, _HEADERS)
@@ -338,7 +342,8 @@ class GrpcCall(StreamCall):
         return self._wait_until_sent if self._stream.unsent_bytes else None
 
     def _finish(self, error: EtcdError | None, http_status: bytes = b"200", *more: Field) -> None:
-        """The status is written when the call leaves its socket."""
+        """Set the status of the call."""
+        # The status is written when the call leaves its socket.
         block = _OK
         if error is not None:
             text = quote(str(error), _UNESCAPED, errors="backslashreplace").encode()

@@ -45,7 +45,7 @@ class Http2Request(StreamCall):
         self._may_continue = stream.head.by_name.get(b"expect", b"").lower() == b"100-continue"
 
     def source(self, address: str) -> AttemptSource:
-        """The limits on passwords count all streams of a connection together."""
+        # The limits on passwords count all streams of a connection together.
         return self._connection.source(address)._replace(is_connected=self.is_connected)
 
     def is_connected(self) -> bool:
@@ -53,7 +53,7 @@ class Http2Request(StreamCall):
         return not self.closed.done() and self._connection.is_connected()
 
     def abandon(self) -> None:
-        """The application learns it as it does of a closed connection."""
+        # The application learns it as it does of a closed connection.
         if not self.closed.done():
             self.closed.set_result(None)
         self.wake()
@@ -103,9 +103,9 @@ class Http2Request(StreamCall):
         return {"type": "http.disconnect"}
 
     async def _discard_body(self) -> None:
-        """An answer before the end of its request is followed by a reset, and curl then shows only
-        that. A body without a length may be a stream, which never ends.
-        """
+        """Read and drop the rest of the body."""
+        # An answer before the end of its request is followed by a reset, and curl then shows only
+        # that. A body without a length may be a stream, which never ends.
         stream = self._stream
         if (
             self._may_continue

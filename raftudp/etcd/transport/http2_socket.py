@@ -57,11 +57,11 @@ class StreamCall(ABC):
         """Read the request, and end the stream with an answer."""
 
     def start(self) -> None:
-        """Its headers have arrived."""
+        """Called when its headers have arrived."""
         self.task = self._socket.loop.create_task(self.run())
 
     async def run(self) -> None:
-        """The task. An answer that is not complete at its end is reset."""
+        """Answer the call in a task. An answer that is not complete at its end is reset."""
         try:
             await self.answer()
         except asyncio.CancelledError:
@@ -71,17 +71,17 @@ class StreamCall(ABC):
             self._socket.remove(self._stream)
 
     def keep(self) -> None:
-        """It may stay open for ever. See `Http2Socket.keep`."""
+        """Mark the call as one that may stay open for ever. See `Http2Socket.keep`."""
         if not self.is_lasting and self._stream in self._socket.calls:
             self._socket.keep(self)
 
     def abandon(self) -> None:
-        """The caller has reset the stream, or has gone."""
+        """Called when the caller has reset the stream, or has gone."""
         assert self.task is not None, "it is created with the call"
         self.task.cancel()
 
     def wake(self) -> None:
-        """The stream has changed."""
+        """Called when the stream has changed."""
         if self._arrival is not None and not self._arrival.done():
             self._arrival.set_result(None)
         if not (self._departure is None or self._departure.done() or self._stream.unsent_bytes):
@@ -97,8 +97,9 @@ class StreamCall(ABC):
         await self._arrival
 
     async def _wait_until_sent(self) -> None:
-        """A caller that takes nothing of an answer for a long time loses the stream, so that the
-        memory is free for others. A lasting call may wait while its connection has room for events.
+        """Wait until the stream's data is sent. A caller that takes nothing of an answer for a long
+        time loses the stream, so that the memory is free for others. A lasting call may wait while
+        its connection has room for events.
         """
         stream, sender = self._stream, self._http2.sender
         while stream.unsent_bytes:
@@ -116,7 +117,9 @@ class StreamCall(ABC):
 
 
 class Http2Socket:
-    """`new_call` makes the call for each new stream. `on_stall` is told of `end_stalled`."""
+    """Connects a socket with its calls in HTTP/2. `new_call` makes the call for each new stream.
+    `on_stall` is told of `end_stalled`.
+    """
 
     def __init__(
         self,
@@ -169,7 +172,8 @@ class Http2Socket:
         self._control_reading()
 
     async def _parse_in_turns(self) -> None:
-        """The work of a turn is known only afterwards, so the next turn pays for it."""
+        """Parse the frames that wait, in turns."""
+        # The work of a turn is known only afterwards, so the next turn pays for it.
         if self.lasting_calls or self.loop.time() > self._unpaid_until_s:
             self._unpaid_work = 0  # a renewal must not wait because of earlier calls
         while self._can_parse():
@@ -183,8 +187,8 @@ class Http2Socket:
         return self.http2.has_frames and not (self.is_paused or self._transport.is_closing())
 
     def _parse(self) -> int:
-        """Returns the work. A connection with many calls is parsed no faster than calls are
-        answered, so further ones wait in its socket. Renewals must not wait there.
+        """Parse some frames, and return the work. A connection with many calls is parsed no faster
+        than calls are answered, so further ones wait in its socket. Renewals must not wait there.
         """
         http2, calls = self.http2, len(self.calls)
         work = http2.parse(self.loop.time())
@@ -217,9 +221,9 @@ class Http2Socket:
         self.flush_soon()
 
     def _control_reading(self) -> None:
-        """A little is read also while the socket is full. Otherwise a long answer, which fills it
-        again at once, would keep all further requests out.
-        """
+        """Pause or resume reading."""
+        # A little is read also while the socket is full. Otherwise a long answer, which fills it
+        # again at once, would keep all further requests out.
         is_wanted = self.http2.unparsed_bytes <= HTTP_SMALL_BYTES
         if is_wanted != self._is_reading and not self._transport.is_closing():
             self._is_reading = is_wanted
@@ -228,8 +232,8 @@ class Http2Socket:
     # -- calls ------------------------------------------------------------------------------------
 
     def keep(self, call: StreamCall) -> None:
-        """A lasting call does not count for the connection's limit. Java's client has one for each
-        watch. The gateway's limit of streams counts them instead.
+        """Mark a call as lasting. A lasting call does not count for the connection's limit. Java's
+        client has one for each watch. The gateway's limit of streams counts them instead.
         """
         call.is_lasting = True
         self.lasting_calls += 1
@@ -238,8 +242,9 @@ class Http2Socket:
             self.flush_soon()
 
     def end_stalled(self, stream: Stream, *, with_others: bool) -> None:
-        """The caller has not read this stream for a long time. If it has read no other one either,
-        the calls that have waited as long end too. Otherwise each would take the memory in turn.
+        """Called when the caller has not read this stream for a long time. If it has read no other
+        one either, the calls that have waited as long end too. Otherwise each would take the memory
+        in turn.
         """
         if (call := self.calls.get(stream)) is None or (
             call.is_lasting and self._events.has_room()
@@ -260,7 +265,7 @@ class Http2Socket:
         self._on_stall()
 
     def remove(self, stream: Stream) -> None:
-        """Its call has ended."""
+        """Called when its call has ended."""
         if (call := self.calls.pop(stream, None)) is not None:
             self.lasting_calls -= call.is_lasting
             self.flush_soon()
@@ -307,11 +312,11 @@ class Http2Socket:
         return self.http2.sender.has_data and not (self.is_paused or self._transport.is_closing())
 
     def pause(self) -> None:
-        """The socket is full."""
+        """Called when the socket is full."""
         self.is_paused = True
 
     def resume(self) -> None:
-        """The socket has room again."""
+        """Called when the socket has room again."""
         self.is_paused = False
         self._parse_or_wait()
         self.flush_soon()

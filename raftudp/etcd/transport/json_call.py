@@ -61,7 +61,8 @@ class JsonCall:
 
     @property
     def token_name(self) -> str:
-        """It is in the state of the request, for the log and the memory of the body."""
+        """The name of the caller's token."""
+        # It is in the state of the request, for the log and the memory of the body.
         return self._request.scope["state"]["token_name"] or ""
 
     @token_name.setter
@@ -97,7 +98,7 @@ class JsonCall:
         """A body is read and parsed in turns, so only `receive` has it."""
 
     def send_now(self, response: Proto) -> Callable[[], Awaitable[None]]:
-        """A response is encoded in turns too."""
+        # A response is encoded in turns too.
         return partial(self.send, response)
 
     def end(self, error: Exception | None) -> None:
@@ -137,7 +138,9 @@ class JsonCall:
         return found
 
     def _parse_requests(self) -> list[Proto]:
-        """An invalid request raises its error when those before it were returned."""
+        """Parse the requests that have arrived. An invalid request raises its error when those
+        before it were returned.
+        """
         found: list[Proto] = []
         text, at = self._unparsed, 0
         while len(found) < STREAM_OBJECTS_MAXIMUM and (start := _NO_SPACE.search(text, at)):
@@ -203,7 +206,8 @@ class JsonCall:
         await self._send_chunk(f"{text}\n".encode() if text else b"")
 
     async def _send_chunk(self, body: bytes) -> None:
-        """Each object is one chunk, because some clients parse each chunk by itself."""
+        """Send one object."""
+        # Each object is one chunk, because some clients parse each chunk by itself.
         if not self.has_sent:
             self.has_sent = True
             await self._send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
@@ -211,7 +215,7 @@ class JsonCall:
 
 
 def _pieces_of(parts: list[bytes], size_bytes: int) -> Iterator[bytes]:
-    """The same bytes in pieces of this size. Each part leaves the list when it is used."""
+    """Divide bytes into pieces of this size. Each part leaves the list when it is used."""
     parts.reverse()
     rest = b""
     while parts:
@@ -223,7 +227,7 @@ def _pieces_of(parts: list[bytes], size_bytes: int) -> Iterator[bytes]:
 
 
 async def json_of(message: Proto, share: Share) -> str:
-    """The same text as protobuf's own encoder gives, but a large message takes many turns."""
+    """Encode a message as protobuf's own encoder does, but a large one in many turns."""
     size_bytes = message.ByteSize()
     if size_bytes <= WHOLE_BYTES_MAXIMUM:
         await share.take(MESSAGE_WORK + size_bytes // MESSAGE_WORK)

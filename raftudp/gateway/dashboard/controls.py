@@ -140,4 +140,5 @@ class Controls:
 
 
 def _confirmed(_cluster_id: bytes, _plan: Sequence[str]) -> None:
-    """The page has asked already. The commands still refuse while newer data may exist."""
+    """Confirm without a question."""
+    # The page has asked already. The commands still refuse while newer data may exist.

@@ -29,7 +29,8 @@ _TIME: Final = attrgetter("at_us")
 
 
 def role_of(answer: StatusAnswer, history: HistoryAnswer | None) -> str:
-    """A status says `candidate` for a server that asks for pre-votes too. The history tells."""
+    """The role of a server."""
+    # A status says `candidate` for a server that asks for pre-votes too. The history tells.
     if answer.role != CANDIDATE or history is None:
         return answer.role
     attempts = [e for e in history.events if e.action in {Action.PRE_CAMPAIGN, Action.TIMEOUT}]
@@ -44,7 +45,7 @@ class Recorder:
         self._records: dict[str, _ServerRecord] = {}
 
     def events(self) -> list[Event]:
-        """In order of time."""
+        """All events, in order of time."""
         records = self._records.values()
         events = sorted((e for each in records for e in (*each.events, *each.commits)), key=_TIME)
         return in_causal_order(events, len(records), TOLERANCE_US)
@@ -76,7 +77,9 @@ class Recorder:
         return self._records.setdefault(server, _ServerRecord(server))
 
     def _discard_oldest(self) -> None:
-        """All lanes begin at the same time. Otherwise an outage could lose its end."""
+        """Drop the oldest events. All lanes begin at the same time. Otherwise an outage could lose
+        its end.
+        """
         times_us = sorted(e.at_us for record in self._records.values() for e in record.events)
         if len(times_us) > PAGE_EVENTS_MAXIMUM:
             for record in self._records.values():
@@ -118,7 +121,9 @@ class _ServerRecord:
             self._set_role(self._answer, at_us)
 
     def handle_silence(self, asked_us: int) -> None:
-        """One missing answer is no failure. The second one is."""
+        """Record that the server has not answered. One missing answer is no failure. The second one
+        is.
+        """
         if self._absence is None and (self._is_silent or self._answer is None):
             self.note("unreachable", self.last_seen_us(asked_us))
         self._is_silent = True

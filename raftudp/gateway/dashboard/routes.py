@@ -51,7 +51,7 @@ def page_routes(shared: HttpState, cluster: LocalCluster | None) -> list[Route]:
 
 
 async def _page(page: Bundle, _request: Request) -> Response:
-    """The page has no data in it."""
+    """Serve the page. The page has no data in it."""
     return HTMLResponse(page.html, headers={"Content-Security-Policy": f"{page.policy}; {POLICY}"})
 
 

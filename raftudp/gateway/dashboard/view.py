@@ -21,7 +21,7 @@ _PASSING: Final = {"election", "catching-up", "members-catching-up"}
 
 
 def cluster_view(evidence: Evidence, faults: Faults | None) -> JsonObject:
-    """`faults` is None if the page has no buttons."""
+    """The JSON of the page. `faults` is None if the page has no buttons."""
     finding = judge(evidence)
     leader = None if finding.cause in _WITHOUT_MAJORITY else evidence.leader
     cluster = evidence.newest[0].cluster if evidence.newest else None

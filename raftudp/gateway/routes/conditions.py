@@ -34,8 +34,9 @@ def etag_template(cluster: Cluster) -> str:
 
 
 def version_in(etag: str) -> Position | None:
-    """None if no key can have this ETag. A shell may have removed the quotation marks, and a proxy
-    that compresses may have added `W/` (nginx) or an ending such as `-gzip` (Apache, Caddy).
+    """The version that an ETag names; None if no key can have this ETag. A shell may have removed
+    the quotation marks, and a proxy that compresses may have added `W/` (nginx) or an ending such
+    as `-gzip` (Apache, Caddy).
     """
     with suppress(InvalidRequest):
         version = position_from(_COMPRESSION.sub("", etag.removeprefix("W/").strip('"')))
@@ -82,7 +83,7 @@ class Conditions:
 
 
 def conditions_of(request: Request) -> Conditions | None:
-    """None if the request has none."""
+    """The conditions in the headers; None if the request has none."""
     headers = request.scope["state"]["headers"]
     return Conditions(request) if b"if-match" in headers or b"if-none-match" in headers else None
 

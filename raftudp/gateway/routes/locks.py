@@ -54,7 +54,8 @@ async def _take(request: Request, caller: Caller) -> Response:
 
 
 async def _take_again(request: Request, caller: Caller, earlier: Response) -> Response:
-    """The lock of an earlier attempt may have ended. Renew it, so that `left_s` is true."""
+    """Answer a repeated request for a lock."""
+    # The lock of an earlier attempt may have ended. Renew it, so that `left_s` is true.
     fields, began_us = json.loads(bytes(earlier.body)), boot_us()
     ttl_s = Query(request, "ttl", "wait", "owner").ttl_s() or LOCK_TTL_S
     await caller.renew_lock(LockClaim(path_after(request, _PATH), fields["token"]), ttl_s)

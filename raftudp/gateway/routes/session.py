@@ -68,7 +68,8 @@ async def _sign_in(request: Request) -> Response:
 
 
 def _require_token(request: Request) -> None:
-    """A cookie can't be exchanged for a newer one. Otherwise it would never end."""
+    """Refuse a request that has only a cookie."""
+    # A cookie can't be exchanged for a newer one. Otherwise it would never end.
     has_users = shared_of(request).gateway.authenticator.has_users_file
     schemes = ("bearer ", "basic ") if has_users else ("bearer ",)
     if not (header(request, b"authorization") or "").lower().startswith(schemes):

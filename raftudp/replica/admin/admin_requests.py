@@ -192,7 +192,7 @@ class Administration:
     def _enable(
         self, known: _Challenge, action: RaiseLevel | StartMachine, token: bytes
     ) -> list[Input]:
-        """A client wants to use what not all versions and replicas have.
+        """Called when a client wants to use what not all versions and replicas have.
 
         If the log uses the state machine already, accept the request. Then the leader still tries
         to change to the version that it has itself, if that is later.
@@ -212,8 +212,8 @@ class Administration:
     def handle_core_answer(
         self, proposal: Proposal, leader: LeaderHint = _NOBODY, member: LeaderHint | None = None
     ) -> None:
-        """The core accepted or refused a request. `member`: the member that is the reason, if there
-        is one.
+        """Called when the core accepted or refused a request. `member`: the member that is the
+        reason, if there is one.
         """
         assert isinstance(proposal.token, bytes), "the token of an administrative request"
         self._changing.pop(proposal.token, None)

@@ -41,7 +41,8 @@ def readable_count(keys: Sequence[bytes], records: Sequence[bytes]) -> int:
 
 
 def _refusal(request: int, reason: RefusalReason = RefusalReason.TOO_LARGE) -> wire.RequestRefused:
-    """All versions end a read at once when they get TOO_LARGE."""
+    """The refusal of a read whose answer the client can't decode."""
+    # All versions end a read at once when they get TOO_LARGE.
     return wire.RequestRefused((request,), reason, wire.LeaderHint("", ""))
 
 
@@ -51,7 +52,7 @@ def _refusal(request: int, reason: RefusalReason = RefusalReason.TOO_LARGE) -> w
 def range_answer(
     request: old.List | old.ListPages | old.RangeRequest, page: wire.RangePage
 ) -> old.ListAnswer | old.ListPage | old.RangeAnswer | wire.RequestRefused | None:
-    """None if the client must ask again."""
+    """A page in the form for an old client; None if it must ask again."""
     total, keys, records = page.page
     count = readable_count(keys, records)
     if keys and not count:
@@ -74,7 +75,9 @@ def range_answer(
 
 
 def watch_answer(page: wire.WatchPage) -> old.WatchAnswer:
-    """Changes that the client can't decode count as lost. After a refusal it would ask again."""
+    """Changes in the form for an old client. Changes that the client can't decode count as lost.
+    After a refusal it would ask again.
+    """
     number, loss, current, (reached, _, _), data = page
     data, lost_at = _changes_in(data) if data else (b"", 0)
     if loss or lost_at:
@@ -96,7 +99,7 @@ def _changes_in(data: bytes) -> tuple[bytes, int]:
 
 
 def events_answer(answer: wire.EventsAnswer) -> wire.EventsAnswer:
-    """The same for etcd's API."""
+    """Like `watch_answer`, for etcd's API."""
     for revision, key, record, previous in reversed(answer.events):
         if len(key) > KEY_BYTES_OLD or len(record) + len(previous) > VALUE_BYTES_OLD:
             if not (can_read(key, record) and can_read(key, previous)):
@@ -118,7 +121,8 @@ def _session(opened: wire.SessionOpened) -> wire.WriteAnswer:
 
 
 def _known(reason: RefusalReason) -> RefusalReason:
-    """After NOT_READY, all versions ask again with growing pauses until their time is over."""
+    """A reason for a refusal that old clients know."""
+    # After NOT_READY, all versions ask again with growing pauses until their time is over.
     return RefusalReason.NOT_READY if reason is RefusalReason.RESTORING else reason
 
 
@@ -135,7 +139,8 @@ def _write_refusal(refused: wire.WriteRefused) -> wire.WriteRefused:
 
 
 def _results(answer: wire.WriteAnswer) -> wire.WriteAnswer:
-    """INVALID is the only old outcome that says "not done" for every kind of write."""
+    """The results of writes, with outcomes that old clients know."""
+    # INVALID is the only old outcome that says "not done" for every kind of write.
     results = [
         one._replace(outcome=Outcome.INVALID) if one.outcome is Outcome.RESTORING else one
         for one in answer.results

@@ -71,7 +71,7 @@ class Door:
     def note_command(
         self, origin: Origin, key: CommandKey, operation: Operation, now_us: int
     ) -> None:
-        """A command of an old client is proposed."""
+        """Called when a command of an old client is proposed."""
         if type(operation) is PutWithTtl:
             if operation.token_minimum == 0:  # versions after 0.3.0 want a token from 1 on
                 self.locks.note_attempt(operation.key, now_us)

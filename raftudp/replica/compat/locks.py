@@ -42,7 +42,9 @@ class OldWaiter:
         return request.after == released_at and 0 < request.wait_ms <= SPREAD_MS
 
     def answer(self, request: WatchRequest, asked_us: int, page: WatchPage) -> WatchAnswer:
-        """If a prompt is due, the answer ends with its last release."""
+        """The answer to this client's watch. If a prompt is due, the answer ends with its last
+        release.
+        """
         answer = watch_answer(page)
         if asked_us < self._due_us or not answer.changes:
             return answer
@@ -65,7 +67,7 @@ class OldLocks:
         """By process and key, the oldest one first."""
 
     def note_attempt(self, key: bytes, now_us: int) -> None:
-        """A client that does not know queues tries to get a lock."""
+        """Called when a client that does not know queues tries to get a lock."""
         self._tried_us.pop(key, None)
         self._tried_us[key] = now_us
         while self._tried_us[first := next(iter(self._tried_us))] + OLD_CLIENT_US <= now_us:

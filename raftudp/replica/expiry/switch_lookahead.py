@@ -45,7 +45,7 @@ class EarlyResult(NamedTuple):
 
 
 class SwitchLookahead:
-    """For one switch that is being applied, and can no longer fail."""
+    """Looks at the entries after a switch that is being applied, and can no longer fail."""
 
     def __init__(self, state_machine: ReplicatedState) -> None:
         restore = state_machine.restore
@@ -128,7 +128,8 @@ class SwitchLookahead:
         return is_unchanged and self.inherited_index < self.switch
 
     def _follow(self, command: Command, index: Index) -> EarlyResult | None:
-        """The session decides whether a command is executed, as in the store."""
+        """Take one command."""
+        # The session decides whether a command is executed, as in the store.
         if type(command.operation) is commands.OpenSession:
             return EarlyResult(self._sessions.open(command.client_id, index).revision)
         if command.sequence:
@@ -187,7 +188,7 @@ class SwitchLookahead:
         return EarlyResult(copies.revision) if outcome is Outcome.DONE else None
 
     def _note_revision(self, operation: Operation, index: Index) -> None:
-        """For a command whose keys are not in `copies`."""
+        """Follow the revision for a command whose keys are not in `copies`."""
         match operation:
             case commands.RenewTtl() | keyspace.KeepLease():
                 pass

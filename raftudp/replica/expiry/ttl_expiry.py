@@ -108,7 +108,7 @@ class TtlExpiry:
         self.alarm.reset()
 
     def stop(self) -> None:
-        """This replica is no longer the leader."""
+        """Called when this replica is no longer the leader."""
         self._is_leading = self._is_loading = False
         self._loaded = None
         self._unused += [one for one in (self._ends, self._queue, self._queued) if one]
@@ -227,8 +227,8 @@ class Renewal(NamedTuple):
 
 
 class LeaseExpiry(TtlExpiry):
-    """The same for leases, with their names in place of keys. They last as long as in etcd,
-    because its clients count on that.
+    """Like `TtlExpiry`, for leases, with their names in place of keys. They last as long as in
+    etcd, because its clients count on that.
     """
 
     _takeover_us = TAKEOVER_US

@@ -39,7 +39,9 @@ _ANY_TOKEN: Final = (_TOKEN, b"")
 
 
 class UnappliedCommands:
-    """Its answers hold for the log up to `searched`. A command counts even if it will fail."""
+    """Searches the commands that are committed and not applied yet. Its answers hold for the log up
+    to `searched`. A command counts even if it will fail.
+    """
 
     def __init__(self, state_machine: ReplicatedState, latest_entries: LatestEntries) -> None:
         self._state_machine = state_machine
@@ -61,7 +63,7 @@ class UnappliedCommands:
 
     @property
     def revision(self) -> int:
-        """The latest one that this replica may have told."""
+        """The latest revision that this replica may have told."""
         return max(self.early_revision, self._state_machine.store.revision)
 
     def knows_revision(self, index: Index) -> bool:

@@ -108,7 +108,8 @@ class DataLimit:
         return True
 
     def _fits_alone(self, operation: BeginRestore | RestoreBlock) -> bool:
-        """Restored data replaces the present data. A backup may have used the reserve too."""
+        """Whether restored data is within the limit."""
+        # Restored data replaces the present data. A backup may have used the reserve too.
         if isinstance(operation, BeginRestore):
             size_bytes = operation.memory_bytes
         else:
@@ -117,18 +118,19 @@ class DataLimit:
         return size_bytes <= self.bytes_maximum + SYSTEM_RESERVE_BYTES
 
     def forget(self, command: CommandKey) -> None:
-        """This write was applied, or was not accepted for another reason."""
+        """Called when this write was applied, or was not accepted for another reason."""
         self._pending_bytes -= self.pending.pop(command, 0)
 
     def forget_all(self) -> None:
-        """Leadership is lost."""
+        """Called when leadership is lost."""
         self._leads = False
         self.pending.clear()
         self._pending_bytes = 0
 
 
 def _reserve_for(operation: Operation) -> int:
-    """Any token can cause records of requests and logins. So they get only half of the reserve."""
+    """How far a write may exceed the limit."""
+    # Any token can cause records of requests and logins. So they get only half of the reserve.
     key = operation.key if isinstance(operation, Put | CompareAndSet | PutWithTtl) else b""
     if key == RESTORE_LOCK:  # a restore must be possible however far the data is above the limit
         return UNLIMITED

@@ -21,7 +21,7 @@ class TokenAudit:
         """Reports that wait for the outcome of their command."""
 
     def begin(self, origin: Origin, command: CommandKey, operation: Operation) -> None:
-        """A command is proposed."""
+        """Called when a command is proposed."""
         client_id, _, sequence = command
         for key, is_deleted in self._changes(operation):
             if key.startswith(TOKEN_RECORD_PREFIX):
@@ -31,11 +31,13 @@ class TokenAudit:
                 self.pending.setdefault(command, []).append(report)
 
     def end(self, key: CommandKey, outcome: str) -> None:
-        """A command is `done` or `not done`, or its outcome is `unknown`."""
+        """Called when a command is `done` or `not done`, or its outcome is `unknown`."""
         self._reports += (one._replace(outcome=outcome) for one in self.pending.pop(key, ()))
 
     def cancel(self, key: CommandKey) -> None:
-        """The command did not reach the log, for example because another replica leads."""
+        """Called when the command did not reach the log, for example because another replica
+        leads.
+        """
         self.pending.pop(key, None)
 
     def _changes(self, operation: Operation) -> list[tuple[bytes, bool]]:

@@ -37,7 +37,7 @@ class _Hold(NamedTuple):
 
 
 class HistoryRelease:
-    """For one instance. Revisions are log indexes here."""
+    """Frees the history of one instance after a `Compact`. Revisions are log indexes here."""
 
     def __init__(self, state_machine: ReplicatedState) -> None:
         self._state_machine = state_machine
@@ -59,7 +59,9 @@ class HistoryRelease:
         self.alarm.set()
 
     def note_page(self, reader: Hashable, revision: int, *, is_first: bool, has_more: bool) -> None:
-        """A page of a list was read. The last one may be lost, and be asked for again."""
+        """Called when a page of a list was read. The last one may be lost, and be asked for
+        again.
+        """
         hold, soon_us = self._readers.get((reader, revision)), self.now_us + REPEATED_WITHIN_US
         if hold is None and not has_more:
             return
@@ -68,7 +70,7 @@ class HistoryRelease:
         self._hold((reader, revision), _Hold(revision, until_us, is_shared))
 
     def note_watch(self, after: int) -> None:
-        """A watch has got only a part of the changes after this revision."""
+        """Called when a watch has got only a part of the changes after this revision."""
         interval = self.now_us // INTERVAL_US  # its watches count as one reader
         if earlier := self._readers.get(interval):
             after = min(after, earlier.after)

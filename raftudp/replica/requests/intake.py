@@ -34,7 +34,7 @@ from raftudp.wire.codec import decode_request
 SMALL_COMMAND_BYTES: Final = 1_536
 """A Write with one such command, such as the renewal of a lock, never waits for its turn."""
 SMALL_GETS: Final = 8
-"""The same for a Read of so many keys."""
+"""Like `SMALL_COMMAND_BYTES`, for a Read of so many keys."""
 
 
 class Handler(Protocol):
@@ -118,7 +118,9 @@ class Intake:
     def admit_joined(
         self, origin: Origin, body: bytes, cluster: Cluster | None, now_us: int
     ) -> None:
-        """The handler has got the last part of a request. All parts name the same cluster."""
+        """Called when the handler has got the last part of a request. All parts name the same
+        cluster.
+        """
         self._left -= work_of(0, len(body))
         request = decode_request(body)
         if isinstance(request, Part | PartsArrived):

@@ -85,7 +85,7 @@ class KeyspaceRequests:
         """`AdvanceEpoch.confirmed` by epoch, if this replica is the survivor."""
 
     def note_status(self, status: ServerStatus) -> None:
-        """The server's status has changed."""
+        """Called when the server's status has changed."""
         self.epoch = self.epoch if status.cluster is None else status.cluster.epoch
         self._is_leader = status.role is Role.LEADER
         self._is_open = status.is_open
@@ -244,9 +244,9 @@ class KeyspaceRequests:
 
 
 def _lease_page_keys(request: LeaseRequest | LeaseCheck) -> int:
-    """A check of rights needs only one key of each prefix. So a page is long only if it continues
-    a listing.
-    """
+    """How many keys a page of a lease may have."""
+    # A check of rights needs only one key of each prefix. So a page is long only if it continues a
+    # listing.
     is_long = request.first_key and type(request) is LeaseRequest
     return LIST_ITEMS_MAXIMUM if is_long else SHORT_LEASE_PAGE_KEYS
 

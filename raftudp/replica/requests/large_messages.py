@@ -83,7 +83,7 @@ class _Client:
         return request in self.latest_transfer or request in self.lists
 
     def note_transfer(self, transfer: int, requests: Sequence[int]) -> None:
-        """This transfer answers these requests."""
+        """Record which requests a transfer answers."""
         self.requests_of[transfer] = requests
         self.latest_transfer.update(dict.fromkeys(requests, transfer))
 
@@ -196,7 +196,7 @@ class LargeMessages:
     def receive_acknowledgement(
         self, origin: Origin, acknowledgement: PartsArrived, now_us: int
     ) -> None:
-        """A client acknowledges parts of answers."""
+        """Called when a client acknowledges parts of answers."""
         client = self._clients.get(origin.process)
         if client is not None:
             client.origin = origin
@@ -252,7 +252,7 @@ class LargeMessages:
                 client.note_transfer(new, client.requests_of.pop(old))
 
     def _client_for(self, origin: Origin) -> _Client | None:
-        """None if there is no room for another client."""
+        """The state of a client; None if there is no room for another one."""
         client = self._clients.get(origin.process)
         if client is None:
             if len(self._clients) >= TRANSFERS_MAXIMUM:
@@ -287,7 +287,9 @@ class LargeMessages:
         self.outgoing_bytes += len(body)
 
     def _add_page(self, client: _Client, allowance: int, now_us: int) -> int:
-        """The lists of a client take turns. Without memory, a list ends early. Returns the work."""
+        """Send the next page of a list. The lists of a client take turns. Without memory, a list
+        ends early. Returns the work.
+        """
         request, pages = client.lists.popitem(last=False)
         if not self._has_room(client, MESSAGE_BYTES_MAXIMUM):
             return 0

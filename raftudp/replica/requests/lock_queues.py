@@ -87,7 +87,9 @@ class LockQueues:
         return min(self._ticks, default=NEVER)
 
     def receive(self, origin: Origin, request: LockWait, now_us: int) -> None:
-        """A client waits for its turn. It is told in this iteration if the lock is free."""
+        """Called when a client waits for its turn. It is told in this iteration if the lock is
+        free.
+        """
         if self._count >= WATCHES_MAXIMUM:
             self._budget.dropped += 1
             self._responses.add_refused(origin, RefusalReason.OVERLOADED, request.request)
@@ -106,8 +108,9 @@ class LockQueues:
         self.alarm.set()
 
     def expect_releases(self, keys: Sequence[bytes], now_us: int) -> None:
-        """These keys are about to be deleted. If one is a lock, tell the next client already: its
-        attempt comes after the release in the log. Without budget, it is told after the release.
+        """Called when these keys are about to be deleted. If one is a lock, tell the next client
+        already: its attempt comes after the release in the log. Without budget, it is told after
+        the release.
         """
         for key in keys:
             queue = self.by_key.get(key)

@@ -47,8 +47,8 @@ def series(
     wanted: RangePages,
     release: HistoryRelease | None = None,
 ) -> Series:
-    """Each page is read when it is needed, at the revision of the first one. So it needs no other
-    read index, even if this replica no longer leads.
+    """The pages of a list. Each page is read when it is needed, at the revision of the first one.
+    So it needs no other read index, even if this replica no longer leads.
     """
     view, counts = _view(origin, wanted), wanted.for_etcd
     while True:
@@ -77,7 +77,8 @@ def _keep_history(
     wanted: RangePages,
     page: RangePage,
 ) -> None:
-    """`Compact` must not stop a list that has begun."""
+    """Keep the history that the next pages need."""
+    # `Compact` must not stop a list that has begun.
     total, keys, _ = page.page
     # A range of etcd's API ends at its limit. Other lists use the limit for their pages.
     has_more = 0 < len(keys) < total and not (wanted.for_etcd and len(keys) == wanted.fetch.limit)

@@ -12,7 +12,9 @@ from raftudp.store.state_machine import ReplicatedState
 
 
 class SwitchRenewals:
-    """It needs no alarm: a replica that applies a switch never waits."""
+    """Answers renewals while the switch of a restore is applied. It needs no alarm: a replica that
+    applies a switch never waits.
+    """
 
     def __init__(
         self,
@@ -34,8 +36,8 @@ class SwitchRenewals:
         """The last entry that was looked at in advance. 0 once it is applied."""
 
     def advance(self, committed: Index, allowance: int, now_us: int, *, leads: bool) -> int:
-        """Call this after commands were applied, while a restore is pending or `followed` is set.
-        Returns the work.
+        """Follow the log. Call this after commands were applied, while a restore is pending or
+        `followed` is set. Returns the work.
         """
         machine, lookahead = self._state_machine, self._unapplied.lookahead
         if machine.last_applied >= self.followed:

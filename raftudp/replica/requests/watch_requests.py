@@ -205,7 +205,7 @@ class Watches:
         return len(watches) // 2
 
     def _let_wait(self, watch: _Watch) -> None:
-        """There are no changes yet."""
+        """Let a watch wait for changes."""
         prefix = watch.prefix
         if prefix not in self._without_changes:
             self._without_changes[prefix] = {}
@@ -213,7 +213,7 @@ class Watches:
         self._without_changes[prefix][watch] = None
 
     def _stop_waiting(self, watch: _Watch) -> bool:
-        """Returns False if the watch was not waiting for changes."""
+        """End the wait of a watch. Returns False if the watch was not waiting for changes."""
         group = self._without_changes.get(watch.prefix)
         if group is None or watch not in group:
             return False

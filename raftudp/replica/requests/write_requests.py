@@ -382,7 +382,7 @@ class WriteRequests:
         return [CommandsProposed(PROPOSAL, gathered)]
 
     def handle_core_answer(self, refusal: Refusal | None) -> None:
-        """The core accepted all commands of this iteration, or refused all.
+        """Called when the core accepted all commands of this iteration, or refused all.
 
         Some may already have their result, because an earlier copy can be committed in the same
         step.
@@ -490,7 +490,7 @@ class WriteRequests:
         now_us: int,
         operation: Operation | None = None,
     ) -> int:
-        """Returns the work for the bytes of the answer."""
+        """Answer a command. Returns the work for the bytes of the answer."""
         self.served += 1
         client_id, _, sequence = key
         outcome, index = result

@@ -27,7 +27,7 @@ class Alarm:
         self.due_us = NEVER
 
     def set(self, due_us: int = NOW) -> None:
-        """The part has new work at this time. An earlier time stays."""
+        """Announce that the part has new work at this time. An earlier time stays."""
         self.due_us = min(self.due_us, due_us)
 
     def reset(self) -> None:

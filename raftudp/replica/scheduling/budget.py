@@ -64,7 +64,7 @@ class WorkBudget:
         """The most work of an iteration since the latest call of `load`."""
 
     def begin_iteration(self) -> None:
-        """The first three shares are full again. The others keep what they owe."""
+        """Fill the first three shares again. The others keep what they owe."""
         share, self._peak = self.share, max(self._peak, self.work)
         self.requests = self.commands = self.answers = share
         self.reads = 0 if self.reads >= 0 else max(self.reads, -share)

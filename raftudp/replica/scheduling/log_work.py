@@ -29,7 +29,7 @@ class LogWork:
         return self.work < self._work_maximum
 
     def add(self, work: int) -> None:
-        """A long command is proposed in the core's next step."""
+        """Called when a long command is proposed in the core's next step."""
         self.work += work
         self._proposed += work
 
@@ -42,6 +42,6 @@ class LogWork:
             self.work -= self._appended.popleft()[1]
 
     def clear(self) -> None:
-        """This replica no longer leads, so its entries may be replaced."""
+        """Called when this replica no longer leads, so its entries may be replaced."""
         self.work = self._proposed = 0
         self._appended.clear()

@@ -83,7 +83,7 @@ class WorkQueues:
         return len(self.jobs)
 
     def repeat(self, name: Hashable, now_us: int) -> bool:
-        """A caller asks again. Returns False if there is no such job."""
+        """Called when a caller asks again. Returns False if there is no such job."""
         job = self.jobs.get(name)
         if job is not None:
             job.asked_us = now_us
@@ -176,8 +176,8 @@ class WorkQueues:
         return max(work, 1)
 
     def _enqueue(self, key: tuple[Hashable, bool], job: _Job, work: int) -> None:
-        """`work`: a new queue waits until the others have had so much. Otherwise callers who ask
-        for one thing after the other would always be first.
+        """Put a queue in line. `work`: a new queue waits until the others have had so much.
+        Otherwise callers who ask for one thing after the other would always be first.
         """
         queue = self._queues.get(key)
         if queue is None:

@@ -73,7 +73,9 @@ class Digests:
         return self._current is not None
 
     def begin(self, *, is_frozen: bool) -> None:
-        """The store has applied `next_index`. `is_frozen`: somebody else reads it now."""
+        """Called when the store has applied `next_index`. `is_frozen`: somebody else reads it
+        now.
+        """
         index = self._state_machine.last_applied
         assert index == self.next_index
         if is_frozen:
@@ -106,7 +108,9 @@ class Digests:
             self._current = None
 
     def skip_to(self, index: Index) -> None:
-        """The store was replaced by a newer one, so that it never applies the indexes before."""
+        """Called when the store was replaced by a newer one, so that it never applies the indexes
+        before.
+        """
         for skipped in [each for each in self._digests if each < index]:
             if not self._digests[skipped].has_begun:
                 del self._digests[skipped]

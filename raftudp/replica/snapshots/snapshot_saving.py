@@ -34,8 +34,8 @@ class SnapshotFiles(Protocol):
         """Start to save a snapshot of this replica."""
 
     def finish_own(self, index: Index) -> None:
-        """All bytes of this replica's snapshot were written. It includes everything up to
-        `index`.
+        """Called when all bytes of this replica's snapshot were written. It includes everything up
+        to `index`.
         """
 
     def begin_received(self) -> SnapshotStream:

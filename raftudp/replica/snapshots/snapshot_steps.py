@@ -291,7 +291,8 @@ class _Transfer:
             raise DecodeError("an incomplete snapshot")
 
     def _shared(self, arrived: Slice) -> Slice:
-        """Done for each snapshot, because only its end shows whether it has a restore."""
+        """Let a slice share memory with the present store."""
+        # Done for each snapshot, because only its end shows whether it has a restore.
         present = self._present
         if present is None:
             return arrived

@@ -196,7 +196,9 @@ class SnapshotWork:
         return has_backup or has_ended
 
     def _drop_with_blocks(self) -> None:
-        """A restore has ended. Its snapshots would keep a third copy of the data in memory."""
+        """Called when a restore has ended. Its snapshots would keep a third copy of the data in
+        memory.
+        """
         self._abandon_saving()
         self._is_wanted = self._is_wanted or self._outgoing.index is not None
         self._outgoing.release()
@@ -226,7 +228,9 @@ class SnapshotWork:
         return (last + 1 - first) // PASSED_PER_KEY
 
     def _begin_saving(self, files: SnapshotFiles) -> None:
-        """The log on disk is long. Saving a snapshot shortens it."""
+        """Begin to save a snapshot, because the log on disk is long. Saving a snapshot shortens
+        it.
+        """
         head = self._server.snapshot_head(self._state_machine.last_applied)
         self._source = SnapshotSource(self._state_machine, head)
         self._stream = files.begin_own()
@@ -243,7 +247,7 @@ class SnapshotWork:
         self.alarm.reset()
 
     def begin_digest(self) -> None:
-        """The store has applied an index at which a client wants a digest."""
+        """Called when the store has applied an index at which a client wants a digest."""
         self.digests.begin(is_frozen=not self._can_freeze)
         self.alarm.reset()
 

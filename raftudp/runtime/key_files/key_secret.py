@@ -45,7 +45,9 @@ def fill_secret(place: str, api: KubernetesApi | None = None, replicas: Iterable
 
 
 def _was_deleted(place: str, namespace: str, name: str, running: list[str]) -> str:
-    """The key is gone, and replicas still have it in the file that was mounted at their start."""
+    """Whether the key is gone, and replicas still have it in the file that was mounted at their
+    start.
+    """
     read = kubectl_command(namespace, "exec", running[0], "--", "cat", "/etc/raftudp/key/key")
     create = kubectl_command(
         namespace, "create", "secret", "generic", name, "--from-file=key=/dev/stdin"

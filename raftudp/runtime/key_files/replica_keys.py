@@ -31,7 +31,9 @@ class ReplicaKeys:
             self._latest_stamp = stamp_of(self._path)
 
     def replace_if_changed(self, transport: DatagramTransport, telemetry: Telemetry) -> None:
-        """A refused file is tried again each time: the reason may not be in the file."""
+        """Use the keys of a changed file. A refused file is tried again each time: the reason may
+        not be in the file.
+        """
         before, self._stamp = self._stamp, self._latest_stamp
         if self._path is None or (self._stamp == before and not self.problem and before):
             return

@@ -39,7 +39,9 @@ class RestoreLog:
         self._placeholder_updates = 0
 
     def update(self, state: ReplicatedState, cluster_id: bytes | None = None) -> None:
-        """Call this only while the replica is ready. Before, it replays restores of the past."""
+        """Log what has changed. Call this only while the replica is ready. Before, it replays
+        restores of the past.
+        """
         restore, before_advance = state.restore, state.store.revisions.before_advance
         if restore is not None and restore.begin == PLACEHOLDER:
             self._placeholder_updates += 1

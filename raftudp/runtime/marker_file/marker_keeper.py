@@ -48,7 +48,9 @@ class MarkerKeeper:
     def update(
         self, telemetry: Telemetry, status: ServerStatus, seen: MarkerContent | None
     ) -> None:
-        """`seen`: the content as the replica last read it. On Kubernetes it may be a minute old."""
+        """Bring the marker file up to date. `seen`: the content as the replica last read it. On
+        Kubernetes it may be a minute old.
+        """
         marker = self._marker
         is_settled = status.is_open and status.is_caught_up and status.membership_committed
         is_writer = status.role is Role.LEADER or (self._is_own and status.leader is not None)

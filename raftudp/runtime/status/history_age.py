@@ -16,7 +16,9 @@ class HistoryAge:
         self._samples: deque[tuple[int, int]] = deque()
 
     def seconds(self, begins_after: int, applied: int, now_us: int) -> int:
-        """For at least so long, the history has all changes. Call this several times a second."""
+        """For how many seconds at least the history has all changes. Call this several times a
+        second.
+        """
         samples = self._samples
         if samples and applied < samples[-1][0]:  # the replica has started again without data
             samples.clear()

@@ -75,7 +75,7 @@ class PodEvents:
         self._start(create)
 
     def _event(self, namespace: str, reason: str, message: str, now: datetime.datetime) -> Object:
-        """The same format as the kubelet's own Events."""
+        """An Event in the format of the kubelet's own ones."""
         end = ""
         if reason in STOPPING:
             # `kubectl delete --grace-period` does not help: before Kubernetes 1.22 it changes

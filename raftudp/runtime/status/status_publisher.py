@@ -45,7 +45,9 @@ DROPS_TOLD_US: Final = 10_000_000
 
 
 class StatusPublisher:
-    """The event loop updates the public attributes, and calls `publish` several times a second."""
+    """Publishes the status of a replica. The event loop updates the public attributes, and calls
+    `publish` several times a second.
+    """
 
     def __init__(
         self,

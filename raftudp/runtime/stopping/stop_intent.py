@@ -31,7 +31,7 @@ ASK_INTERVAL_US: Final = 10_000_000
 RETRY_US: Final = (500_000, 1_000_000, 2_000_000, 5_000_000, 10_000_000, 30_000_000)
 """The pause after each consecutive failure. The last value is used for all further ones."""
 WATCH_RETRY_S: Final = (1.0, 2.0, 5.0, 15.0, 60.0)
-"""The same for the watch of the StatefulSet, which runs as long as the replica."""
+"""Like `RETRY_US`, for the watch of the StatefulSet, which runs as long as the replica."""
 
 _ORPHAN: Final = "orphan"
 """The finalizer of an object that is deleted without the objects that it owns."""

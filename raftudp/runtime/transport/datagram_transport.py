@@ -128,7 +128,7 @@ class DatagramTransport:
         """Messages that were not sent because the address of the receiver is unknown."""
 
     def take_identity(self, identity: ServerId) -> None:
-        """This replica now runs as another instance, which belongs to no cluster."""
+        """Called when this replica now runs as another instance, which belongs to no cluster."""
         self._identity = identity
         self.cluster = None
 
@@ -168,7 +168,9 @@ class DatagramTransport:
     def _take_message(
         self, opened: DecryptedDatagram, address: SocketAddress, arrivals: Arrivals, now_us: int
     ) -> None:
-        """A server's message must be for this instance, or for any instance with its name."""
+        """Accept or refuse a message. A server's message must be for this instance, or for any
+        instance with its name.
+        """
         _, sender, receiver, cluster, process, _, _, _, message = opened
         message_class, count = datagram_count(message)
         me = self._identity
@@ -226,7 +228,9 @@ class DatagramTransport:
         count_by_class(valid, self.received)
 
     def _handle_here(self, origin: Origin, request: Request, now_us: int) -> bool:
-        """Returns False if the request is for the replica."""
+        """Answer a request that is for the transport. Returns False if the request is for the
+        replica.
+        """
         answer: Answer
         if isinstance(request, PartsArrived):
             return self._client_paths.acknowledge(origin, request, now_us)
@@ -319,7 +323,6 @@ class DatagramTransport:
         self._socket.send_batch(encrypt_messages(self._encryptor, messages))
 
     def send_answers(self, answers: Sequence[AnswerTo]) -> None:
-        """Send answers to clients."""
         datagrams = self._encrypt_answers(answers)
         self._socket.send_batch(datagrams)
         count_by_class([answer for _, answer in answers], self.sent)
@@ -382,7 +385,8 @@ class DatagramTransport:
         return next(iter(split_segments(self._encrypt_answers([AnswerTo(origin, probe)]))), None)
 
     def _probe_for_peer(self, name: str, probe: Part) -> Datagram | None:
-        """It is a client's request, because every version of a replica acknowledges that."""
+        """A probe of the path to another replica."""
+        # It is a client's request, because every version of a replica acknowledges that.
         address = self._addresses.address_of(ServerId(name, ANY_INSTANCE))
         return None if address is None else (self._encrypt_request(name, probe), address)
 

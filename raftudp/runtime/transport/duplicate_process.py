@@ -38,7 +38,7 @@ class DuplicateProcessWatch:
         self._found: list[ServerId] = []
 
     def observe(self, sender: ServerId, process: bytes, now_us: int) -> None:
-        """A message of this sender came from this process."""
+        """Called when a message of this sender came from this process."""
         processes = self._processes.get(sender)
         if processes is None:
             if len(self._processes) >= SENDING_PROCESSES_MAXIMUM:

@@ -71,7 +71,9 @@ class PeerVersions:
         address: SocketAddress,
         now_us: int,
     ) -> None:
-        """A process that is not `accepted` was heard. These messages wait for its version."""
+        """Called when a process that is not `accepted` was heard. These messages wait for its
+        version.
+        """
         known = self._processes.get(process)
         if known is None:
             if len(self._processes) == PROCESSES_MAXIMUM:

@@ -89,7 +89,9 @@ def add_token(client: Client, name: str, rights: Rights, expires_s: int | None =
 
 
 def _mark(client: Client, name: str) -> None:
-    """From now on, a certificate with this name never gets the default rights."""
+    """Mark a name as limited. From now on, a certificate with this name never gets the default
+    rights.
+    """
     client.update(TOKEN_MARK_PREFIX + name.encode(), lambda value: value or b"")
 
 

@@ -31,7 +31,7 @@ class Password:
 
 
 def slow_hash(text: bytes, salt: bytes) -> bytes:
-    """Other threads run meanwhile. Don't call this in an event loop."""
+    """Hash a password. Other threads run meanwhile. Don't call this in an event loop."""
     return hashlib.scrypt(text, salt=salt, n=1 << 14, r=8, p=1, dklen=_DIGEST_BYTES)
 
 
@@ -53,8 +53,8 @@ def hashed_password(text: str) -> Password:
 
 
 def plain_password(name: str, text: str) -> Password:
-    """The salt is the same at all gateways, so that they accept each other's logins. The hash is
-    never stored or sent. Raises ConfigurationError.
+    """A password that is given as plain text. The salt is the same at all gateways, so that they
+    accept each other's logins. The hash is never stored or sent. Raises ConfigurationError.
     """
     return Password(f"raftudp user {name}".encode(), _checked(text), is_plain=True)
 

@@ -79,7 +79,9 @@ def encode_record(record: TokenRecord) -> bytes:
 
 
 def decode_record(name: str, value: bytes) -> TokenRecord | None:
-    """None if the value is damaged or has a later format. Such a record allows nothing."""
+    """Decode a record; None if the value is damaged or has a later format. Such a record allows
+    nothing.
+    """
     try:
         match json.loads(value):
             case {

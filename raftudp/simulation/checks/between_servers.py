@@ -117,7 +117,7 @@ class Checks:
         seen.check_recovered(identity, kept, pending)
 
     def resume(self, identity: ServerId, state: State) -> None:
-        """An instance continues in a new process, with its durable state only.
+        """Called when an instance continues in a new process, with its durable state only.
 
         Votes that were neither durable nor sent are removed from the records.
         """
@@ -143,7 +143,7 @@ class Checks:
         self._may_be_created.add(cluster_id)
 
     def before_step(self, identity: ServerId, read: ReadRequested) -> None:
-        """A server is about to receive a read request."""
+        """Called when a server is about to receive a read request."""
         self._instances[identity].reads[read.token] = self.moment()
 
     def after_step(self, state: State, outputs: Outputs) -> None:
@@ -194,10 +194,10 @@ class Checks:
         return 0 if seen is None else seen.durable_index
 
     def _check_event(self, state: State, outputs: Outputs, event: TraceEvent) -> None:
-        """One step handles several messages.
-
-        The event has its own term; the state may have a later one.
-        """
+        """Check one event of a server."""
+        # One step handles several messages.
+        #
+        # The event has its own term; the state may have a later one.
         match event.action:
             case Action.PRE_CAMPAIGN:
                 _check_campaign(state)
@@ -314,7 +314,7 @@ class Checks:
             )
 
     def _check_adoption(self, state: State, index: Index) -> None:
-        """A surviving replica starts a new epoch, whose membership is at `index`."""
+        """Check a surviving replica that starts a new epoch, whose membership is at `index`."""
         cluster, before = state.cluster, self._instances[state.identity].cluster
         assert cluster is not None and before is not None
         number = (cluster.cluster_id, cluster.epoch)
@@ -342,7 +342,7 @@ class Checks:
     # ---- logs
 
     def _check_base(self, seen: InstanceState, epoch_record: EpochRecord, outputs: Outputs) -> None:
-        """The log has a new base.
+        """Check the new base of a log.
 
         The removed entries must be committed, and the snapshot must match them.
         """
@@ -525,22 +525,22 @@ class Checks:
     # ---- durability
 
     def after_write(self, identity: ServerId, outputs: Outputs) -> None:
-        """The writes of a step are durable now."""
+        """Called when the writes of a step are durable now."""
         self._instances[identity].write(outputs)
 
     def before_send(self, addressed: AddressedMessage) -> None:
-        """A message leaves its server. Everything that it promises must be durable."""
+        """Check a message that leaves its server. Everything that it promises must be durable."""
         self._instances[addressed.sender].check_promise(addressed)
 
     def lose_entries_after(self, identity: ServerId, index: Index) -> None:
-        """A disk lost the log entries after `index` without an error."""
+        """Called when a disk lost the log entries after `index` without an error."""
         seen = self._instances[identity]
         del seen.durable[index - seen.durable_base :]
 
     # ---- state machines
 
     def after_apply(self, identity: ServerId, machine: ReplicatedState) -> None:
-        """A replica applied an entry."""
+        """Called when a replica applied an entry."""
         index = machine.last_applied
         if index % DIGEST_INTERVAL == 0:
             self.compare_digest(identity, machine)

@@ -68,7 +68,9 @@ class Figure3:
         """Each entry, with the server that committed it first, and that server's term."""
 
     def breach(self, servers: Mapping[str, ServerView]) -> Breach | None:
-        """Call this after each step. None if all properties hold."""
+        """The property that does not hold, if there is one. Call this after each step. None if all
+        properties hold.
+        """
         found = [*self._of_commits(servers), *self._of_leaders(servers), *_of_logs(servers)]
         return found[0] if found else None
 

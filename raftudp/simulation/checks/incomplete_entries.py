@@ -23,7 +23,7 @@ class IncompleteEntries:
         """By the names of the fields of `Counts`."""
 
     def before_message(self, state: State, received: object) -> None:
-        """A server is about to get this message or run."""
+        """Called when a server is about to get this message or run."""
         piece = message_of(received)
         if type(piece) is not EntryPiece:
             return
@@ -37,11 +37,11 @@ class IncompleteEntries:
             self.counts["pieces_of_other_sizes"] += 1
 
     def note_end(self, state: State) -> None:
-        """The process of this server ends."""
+        """Called when the process of this server ends."""
         self.counts["crashes_with_pieces"] += bool(state.incoming_entries._entries)
 
     def after_step(self, state: State, outputs: Outputs, had_pieces: bool) -> None:
-        """The pieces are within the limit, and none is of an entry that the server has accepted."""
+        """Check that the pieces are within the limit, and that none is of an accepted entry."""
         if had_pieces:
             self.counts["terms_with_pieces"] += outputs.hard_state is not None
             self.counts["snapshots_with_pieces"] += outputs.installed is not None

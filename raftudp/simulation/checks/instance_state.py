@@ -77,7 +77,7 @@ class InstanceState:
         return self.durable_base + len(self.durable)
 
     def write(self, outputs: Outputs) -> None:
-        """The writes of a step are durable now."""
+        """Called when the writes of a step are durable now."""
         if outputs.hard_state is not None:
             self._check_vote(outputs.hard_state)
             self.hard_state = outputs.hard_state
@@ -128,7 +128,7 @@ class InstanceState:
         )
 
     def restart(self, state: State) -> None:
-        """Its process was restarted. Only the durable state is left."""
+        """Called when its process was restarted. Only the durable state is left."""
         self.state, self.role, self.term = state, Role.EMPTY, state.current_term
         self.cluster, self.commit_index, self.base = state.cluster, 0, NOTHING
         self.delivered_index = state.delivered_index

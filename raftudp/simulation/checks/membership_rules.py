@@ -47,11 +47,11 @@ class MembershipChecks:
         """
 
     def died(self, identity: ServerId) -> None:
-        """An instance has ended. Its data is lost, or is only on its disk."""
+        """Called when an instance has ended. Its data is lost, or is only on its disk."""
         self._died_us[identity] = self._now_us()
 
     def returned(self, identity: ServerId) -> None:
-        """An instance continues with the data of its disk."""
+        """Called when an instance continues with the data of its disk."""
         self._died_us.pop(identity, None)
 
     # ---- when a membership is appended

@@ -36,7 +36,7 @@ class Decoder:
         """While this number stays the same, the same block has the same fields."""
 
     def decode(self, block: bytes) -> list[Field]:
-        """Raises Violation."""
+        """Decode a block of headers. Raises Violation."""
         fields: list[Field] = []
         at = 0
         try:

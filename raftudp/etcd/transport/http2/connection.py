@@ -53,7 +53,9 @@ _TOO_LARGE: Final = encode([(b":status", b"431")])
 
 
 class Http2Connection:
-    """An error of the client ends its stream or the connection. No method raises one."""
+    """One connection of HTTP/2. An error of the client ends its stream or the connection. No method
+    raises one.
+    """
 
     def __init__(self, streams_maximum: int, head_bytes_maximum: int) -> None:
         self.streams: dict[int, Stream] = {}
@@ -262,7 +264,9 @@ class Http2Connection:
         self._at = at
 
     def _stream(self, stream_id: int) -> Stream | None:
-        """None if it is closed. Frames may have been on their way then, so they are ignored."""
+        """The stream with this number; None if it is closed. Frames may have been on their way
+        then, so they are ignored.
+        """
         stream = self.streams.get(stream_id)
         if stream is None and (stream_id > self._last_stream_id or not stream_id & 1):
             raise ProtocolViolation(
@@ -342,7 +346,8 @@ class Http2Connection:
             self._read_block(first_flags, stream_id, block + payload)
 
     def _read_block(self, flags: int, stream_id: int, block: bytes) -> None:
-        """Also a block for a closed stream is decoded, because it can change the table."""
+        """Decode a complete block of headers."""
+        # Also a block for a closed stream is decoded, because it can change the table.
         if (head := self._heads.known.get(block)) is None:
             head = self._heads.read(block)
             self._work += STREAM_WORK + len(block) // 2

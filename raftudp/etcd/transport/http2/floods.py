@@ -41,11 +41,13 @@ class Credit:
         self._cancelled_at_s = 0.0
 
     def begin(self, now_s: float) -> None:
-        """The client's first bytes have arrived."""
+        """Called when the client's first bytes have arrived."""
         self._cancelled_at_s = now_s
 
     def spend_on_cancel(self, now_s: float) -> None:
-        """The client has reset a stream early. Raises Violation if neither credit is left."""
+        """Called when the client has reset a stream early. Raises Violation if neither credit is
+        left.
+        """
         if (quiet_s := now_s - self._cancelled_at_s) >= QUIET_S:
             earned = quiet_s * CANCELS_PER_SECOND
             self._cancels_left = min(self._cancels_left + earned, CANCELS_MAXIMUM)
@@ -56,7 +58,7 @@ class Credit:
             self.spend(RESET_COST, now_s)
 
     def spend(self, cost: int, now_s: float) -> None:
-        """Raises Violation if nothing is left."""
+        """Use up some credit. Raises Violation if nothing is left."""
         earned = self.earned + (now_s - self._spent_at_s) * CREDIT_PER_SECOND
         self._left = min(self._left + earned, self.maximum) - cost
         self.earned, self._spent_at_s = 0, now_s

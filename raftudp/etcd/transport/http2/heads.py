@@ -49,7 +49,9 @@ class Heads:
         """The ordinary fields of the last block. Often only the deadline is new in the next one."""
 
     def read(self, block: bytes) -> Head:
-        """Raises Violation. A malformed request is none, because it ends only its stream."""
+        """Decode and check a block of headers. Raises Violation. A malformed request is none,
+        because it ends only its stream.
+        """
         changes = self._decoder.changes
         head = _head_of(self._decoder.decode(block), self._bytes_maximum, self._valid)
         self._valid = set(head.fields)
@@ -90,9 +92,9 @@ def _is_ordinary(name: bytes, value: bytes) -> bool:
 
 
 def _is_request(by_name: dict[bytes, bytes]) -> bool:
-    """The gateway is no proxy, so CONNECT is refused. The authority may be anything: etcd's client
-    for Go has named a list of endpoints there.
-    """
+    """Whether the headers are those of a valid request."""
+    # The gateway is no proxy, so CONNECT is refused. The authority may be anything: etcd's client
+    # for Go has named a list of endpoints there.
     host = by_name.get(b"host")
     return bool(
         by_name.get(b":method") not in (None, b"", b"CONNECT")

@@ -29,7 +29,9 @@ OUTPUT_BYTES: Final = 63 * 1_024
 
 
 class Sender:
-    """Streams with much data take turns, frame by frame, so a small answer waits for none."""
+    """Turns answers into frames. Streams with much data take turns, frame by frame, so a small
+    answer waits for none.
+    """
 
     def __init__(self, changed: dict[Stream, None], credit: Credit) -> None:
         """A stream is added to `changed` when its last waiting byte has become a frame."""
@@ -145,7 +147,9 @@ class Sender:
         return stream.send_window <= NUMBER_MAXIMUM
 
     def set_initial_window(self, size_bytes: int, streams: Iterable[Stream]) -> None:
-        """The difference counts for the open streams too. Raises Violation."""
+        """Change the first window of streams. The difference counts for the open streams too.
+        Raises Violation.
+        """
         difference, self.initial_window = size_bytes - self.initial_window, size_bytes
         if difference and not all(self.widen_stream(each, difference) for each in streams):
             raise ProtocolViolation(
@@ -153,6 +157,7 @@ class Sender:
             )
 
     def limit_table(self, size_bytes: int) -> None:
-        """The gateway uses no table of headers, but must confirm a smaller one (RFC 7541, 4.2)."""
+        """Handle the client's limit for the table of headers."""
+        # The gateway uses no table of headers, but must confirm a smaller one (RFC 7541, 4.2).
         if size_bytes < self._table_bytes:
             self._table_bytes, self._block_start = 0, EMPTY_TABLE
