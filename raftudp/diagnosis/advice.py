@@ -61,7 +61,7 @@ STORE_FULL = Case(
     "store-full",
     "The store is full: it uses {used} of {maximum}, and writes that don't fit are refused.",
     "Delete keys that are not needed, or restart the replicas with more memory or a higher"
-    " --data-bytes-maximum.",
+    " --data-bytes-maximum. `raftudp du` shows the largest prefixes.",
 )
 CERTIFICATE_EXPIRED = Case(
     "certificate-expired",
@@ -183,7 +183,7 @@ DATA_DIFFERS_HERE = Case(
 NEARLY_FULL = Case(
     "",
     "The store is nearly full, and then refuses writes that add data: delete keys that are not"
-    " needed, or give all replicas more memory.",
+    " needed, or give all replicas more memory. `raftudp du` shows the largest prefixes.",
 )
 SLOW_MEMBER = Case(
     "slow-member",
@@ -425,6 +425,7 @@ NEWER_COPY_POSSIBLE = QUORUM_LOST._replace(
     " data.",
     command=None,
 )
+SAVE_COPY = Case("", "", "", "To save the data of {survivor} first", commands.member_backup)
 NO_ROLLOUT = Case("", "Do not restart or deploy replicas until the cluster is recovered.")
 SET_ASIDE = Case("", "Data that was set aside is still in {folders}")
 _EMPTY = "The servers that answer are empty."

@@ -213,14 +213,20 @@ def client_command(site: Site, *words: str) -> CommandLine:
     return _line(["raftudp", *words, "--servers", _addresses(servers), *key])
 
 
-def backup(it: Subject) -> CommandLine:
-    """`raftudp backup` into the file `backup`."""
+def backup(it: Subject, *options: str, file: str = NEW_BACKUP) -> CommandLine:
+    """`raftudp backup` into a file on the user's machine."""
     servers, places = it.site
     if places.known_in_pod is not None:
-        words = ("exec", places.pod, "--", "raftudp", "backup", "-")
-        return kubectl_command(places.namespace, *words, redirect=f" > {NEW_BACKUP}")
+        words = ("exec", places.pod, "--", "raftudp", "backup", *options, "-")
+        return kubectl_command(places.namespace, *words, redirect=f" > {shlex.quote(file)}")
     key = [] if places.key_file is None else ["--key-file", places.key_file]
-    return _line(["raftudp", "backup", "--servers", _addresses(servers), *key, NEW_BACKUP])
+    return _line(["raftudp", "backup", "--servers", _addresses(servers), *key, *options, file])
+
+
+def member_backup(it: Subject) -> CommandLine:
+    """`raftudp backup --from`, into a file whose name no earlier backup is likely to have."""
+    member = it.survivor or UNKNOWN_NAME
+    return backup(it, "--from", member, file=f"{NEW_BACKUP}-of-{member}")
 
 
 def restore(it: Subject) -> CommandLine:

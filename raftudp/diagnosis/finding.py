@@ -27,6 +27,8 @@ class Finding(NamedTuple):
     """Whether `status` shows it. `why` shows every finding."""
     footnote: str = ""
     """Follows the command, for people only. It may have a command that gives up silent servers."""
+    advises_recovery: bool = False
+    """Whether the command or the footnote begins a recovery. `why` then suggests a backup."""
 
     def then(self, other: Finding | None) -> Finding:
         """This finding, continued by another one, whose cause and command win if it has any."""

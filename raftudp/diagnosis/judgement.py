@@ -261,7 +261,7 @@ def _quorum_lost(evidence: Evidence) -> Finding:
         found = _or_recover(found, evidence)
     else:
         found = advice.QUORUM_LOST.found(site, survivor=best.name, log=best, check=check)
-    return _without_rollout(found, site)
+    return _without_rollout(found._replace(advises_recovery=True), site)
 
 
 def _without_rollout(found: Finding, site: Site) -> Finding:
@@ -283,7 +283,7 @@ def _blocking_recovery(evidence: Evidence) -> list[str]:
 def _or_recover(found: Finding, evidence: Evidence) -> Finding:
     silent = _blocking_recovery(evidence)
     last = advice.RECOVER_WITHOUT.found(evidence.site, silent, survivor=evidence.newest[0].name)
-    return found._replace(footnote=str(last))
+    return found._replace(footnote=str(last), advises_recovery=True)
 
 
 def _no_majority(evidence: Evidence, voters: Voters) -> Finding:

@@ -117,7 +117,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.job }} is nearly full, or fills quickly. A full store refuses writes that add data."
-          description: Delete keys that are not needed, or give all replicas more memory.
+          description: Delete keys that are not needed, or give all replicas more memory. `raftudp du` shows the largest prefixes.
 
       # A member that is down lags too, but has an alert of its own.
       - alert: RaftudpMemberLagging

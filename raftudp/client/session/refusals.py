@@ -99,7 +99,7 @@ TEXTS: Final = {
     RefusalReason.STORE_FULL: (
         "the store is full, and this write adds data. Delete keys that are not needed, or restart"
         " the replicas with more memory or a higher --data-bytes-maximum ('status' shows how much"
-        " is used)"
+        " is used, and `raftudp du` the largest prefixes)"
     ),
     RefusalReason.RESTORING: (
         "the cluster is being restored from a backup. Try again when the restore has ended."

@@ -78,7 +78,8 @@ FIRST_FIELDS: Final = ("timestamp", "event", "level", "server", "message")
 """Each line begins with these, in this order."""
 MAKE_ROOM: Final = (
     "delete keys that are not needed, or give all replicas more memory"
-    " (or a higher --data-bytes-maximum, if they have enough)"
+    " (or a higher --data-bytes-maximum, if they have enough); `raftudp du` shows the largest"
+    " prefixes"
 )
 DATA_EVENTS: Final = {
     Fullness.NORMAL: (logging.INFO, "data_has_room", "The store has enough room again.", ""),

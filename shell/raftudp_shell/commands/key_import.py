@@ -215,7 +215,8 @@ def _steps_that_fit(context: CommandContext, source: str, plan: ImportPlan) -> l
         raise NotDone(
             f"nothing was imported from {source}: it needs {size_text(needed)}, and the store has"
             f" room for {size_text(max(room, 0))} ({use.text}). Delete keys that are not needed,"
-            " or give all replicas more memory (--data-bytes-maximum)"
+            " or give all replicas more memory (--data-bytes-maximum). `raftudp du` shows the"
+            " largest prefixes"
         )
     return [False, True]  # values that become shorter make the room for the others
 

@@ -6,6 +6,7 @@ from typing import Final
 
 from raftudp.client.inspection.explanation import investigate
 from raftudp.client.inspection.json_fields import JsonObject, why_fields
+from raftudp.diagnosis.advice import SAVE_COPY
 from raftudp.diagnosis.commands import ANOTHER_TERMINAL
 from raftudp.diagnosis.finding import for_prompt
 from raftudp.diagnosis.judgement import judge
@@ -28,9 +29,11 @@ def run(context: CommandContext, *, check: str = "") -> CommandResult:
     explanation = explanation_of(evidence, found)
     servers = [f"  {each.name}: {each.text}" for each in explanation.servers]
     steps = []
+    if found.advises_recovery and evidence.newest:
+        steps.append(str(SAVE_COPY.found(evidence.site, survivor=evidence.newest[0].name)))
     if (remedy := found.remedy) is not None:
         where = f" {ANOTHER_TERMINAL}" if remedy.needs_terminal else ""
-        steps = [f"Next, run{where}:", remedy.command, remedy.note]
+        steps += [f"Next, run{where}:", remedy.command, remedy.note]
     steps.append(found.footnote)
     # People look for the command first. Scripts take it from the end.
     is_command_first = context.is_terminal and remedy is not None and servers

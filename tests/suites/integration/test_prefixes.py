@@ -1,0 +1,65 @@
+"""`du` measures prefixes, and `export --from` brings one back."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from raftudp import LocalCluster
+from raftudp.limits import KEY_MEMORY_BYTES
+from tests.suites.integration.replicas import TIMEOUT_S
+from tests.suites.integration.test_backups import raftudp
+from tests.suites.integration.test_backups_without_quorum import backup, where
+
+pytestmark = pytest.mark.timeout(180)
+FLAT = {b"id_%04d" % number: b"" for number in range(1_500)}
+OTHERS = {
+    b"/registry/pods/a": bytes(9_000),
+    b"app/a/1": bytes(3_000),
+    b"app/\xff": bytes(2_000),
+    b"raftudp/system/x": bytes(1_000),
+    b"user:1": b"",
+    b"user:2": b"",
+}
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    with LocalCluster(1) as running:
+        running.client(timeout=TIMEOUT_S).transact(put=FLAT | OTHERS)
+        yield running
+
+
+def test_du(cluster: LocalCluster) -> None:
+    """The largest come first, a prefix can span pages, and the total has all keys."""
+    lines = ("du --count 4", "du app/", "du id --length 2", "du --separators _ --count 1", "du no")
+    lines += ("du --count 0", "d absent")
+    done = raftudp("shell", *where(cluster), "--json", *(f"-c{line}" for line in lines))
+    *results, wrong, deleted = map(json.loads, done.stdout.splitlines())
+    assert [[(one["prefix"], one["keys"]) for one in each["prefixes"]] for each in results] == [
+        [("/registry/", 1), ("app/", 2), ("raftudp/", 1), ("user:", 2)],
+        [("app/a/", 1), ({"base64": "YXBwL/8="}, 1)],
+        [("id_0", 1_000), ("id_1", 500)],
+        [("id_", 1_500)],
+        [],
+    ]
+    sizes = [len(key + value) + KEY_MEMORY_BYTES for key, value in (FLAT | OTHERS).items()]
+    assert (results[0]["data_memory_bytes"], results[0]["others"]["keys"]) == (sum(sizes), 1_500)
+    assert wrong.keys() == {*results[0], "error"} and deleted["operation"] == "delete"
+    text = raftudp("du", *where(cluster))
+    assert text.stdout.split()[-2:] == ["1,506", "(total)"] and "--separators" in text.stderr
+
+
+def test_one_prefix_comes_back(cluster: LocalCluster, tmp_path: Path) -> None:
+    """Later changes of other keys stay."""
+    client, saved, keys = cluster.client(timeout=TIMEOUT_S), tmp_path / "monday", tmp_path / "keys"
+    client.put("later", "1")
+    backup(saved, *where(cluster))
+    client.delete_prefix("app/")
+    client.delete("later")
+    lines = (f"export app/ --from {saved} --file {keys}", f"import {keys} --yes")
+    assert raftudp("shell", *where(cluster), *(f"-c{line}" for line in lines)).returncode == 0
+    assert {item.key: item.value for item in client.list()} == FLAT | OTHERS
