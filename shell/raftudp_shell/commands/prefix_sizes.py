@@ -97,7 +97,7 @@ def _group_pattern(prefix: bytes, separators: str | None, length: int | None) ->
         raise WrongUsage("--separators needs ASCII characters, for example: --separators ._")
     ends = re.escape(bytes_of(separators or SEPARATORS))
     # Leading separators are skipped, because `/` would be the only prefix of most stores of etcd.
-    return re.compile(b"%b[%b]*+[^%b]*+[%b]" % (re.escape(prefix), ends, ends, ends))
+    return re.compile(b"%b[%b]*[^%b]+[%b]" % (re.escape(prefix), ends, ends, ends))
 
 
 def _paced_items(context: CommandContext, prefix: bytes) -> Iterator[Item]:
