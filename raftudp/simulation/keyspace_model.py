@@ -81,7 +81,7 @@ class KeyspaceModel:
             self.note_moment(index)
 
     def note_change(self, key: bytes, index: int, value: bytes | None) -> None:
-        """Any command has changed a key."""
+        """Called when any command has changed a key."""
         revision, before = index + self.offset, self.keys.pop(key, None)
         if value is not None:
             counted = before if self._is_enabled else None

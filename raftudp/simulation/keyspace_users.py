@@ -179,7 +179,7 @@ class KeyspaceUser(CoroutineCaller):
         await self._result_of(DeletePrefix(b"e"), self._timeout_s)
 
     async def _read_key(self) -> None:
-        """The client sends a get for it."""
+        # The client sends a get for it.
         await self._read(api.Range(self._random.choice((*KEYS, b"g%d" % self._lease, b"k0"))))
 
     async def _read_range(self) -> None:

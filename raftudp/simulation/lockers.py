@@ -67,7 +67,8 @@ class Resource:
         return self._checks.moment().cluster
 
     def grant(self, locker: Locker, token: int, earlier: int, cluster: Cluster | None) -> None:
-        """A client got the lock. `earlier` is the highest token that was given out before it asked.
+        """Called when a client got the lock. `earlier` is the highest token that was given out
+        before it asked.
 
         Raises Violation if the token is not higher, or if another client can still rely on the
         lock. After a recovery that is possible, because the replicas may have lost the lock. Only
@@ -89,7 +90,7 @@ class Resource:
         self.highest_granted = max(self.highest_granted, token)
 
     def renew(self, locker: Locker, token: int, earlier: int, cluster: Cluster | None) -> None:
-        """A client renewed its lock. `earlier` is as in `grant`.
+        """Called when a client renewed its lock. `earlier` is as in `grant`.
 
         Raises Violation if another client had got the lock since.
         """
@@ -97,7 +98,9 @@ class Resource:
             raise Violation("lock", f"{locker.name} renewed {token} after {earlier} was given out")
 
     def use(self, locker: Locker, token: int) -> None:
-        """A client that holds the lock, or did so a moment ago, changes the resource."""
+        """Called when a client that holds the lock, or did so a moment ago, changes the
+        resource.
+        """
         if token < self._highest_accepted:
             return  # the resource refuses it
         if self._grants[token].locker is not locker:

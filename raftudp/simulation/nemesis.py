@@ -248,7 +248,7 @@ class Nemesis:
             EntryInterrupter(self._schedule, self._random, self._network, self._interrupt)
 
     def _interrupt(self, leader: str, follower: str) -> None:
-        """The follower has some pieces of an entry of this leader."""
+        """Cause a fault while the follower has some pieces of an entry of this leader."""
         if not self._is_active:
             return
         random, sizes = self._random, self._network.path_sizes

@@ -223,7 +223,7 @@ class Operator(SimulatedCaller):
     def ask_diagnosis(
         self, servers: Iterable[str], *, timeout: float
     ) -> Mapping[str, DiagnosisAnswer]:
-        """The same for their diagnoses."""
+        """Like `ask_status`, for their diagnoses."""
         return calls.answers(self._ask_all(servers, DiagnosisRequest(0), timeout), DiagnosisAnswer)
 
     def _ask_all(

@@ -85,7 +85,9 @@ class Pods:
         return [*self.running(), *twins]
 
     def crashed(self, process: Process) -> None:
-        """A process has ended. It is restarted with the same name, as Kubernetes does."""
+        """Called when a process has ended. It is restarted with the same name, as Kubernetes
+        does.
+        """
         if process.shutdown is None:
             self.crashes += 1
         else:

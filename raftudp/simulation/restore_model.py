@@ -195,7 +195,8 @@ class RestoreModel:
     def raised(
         self, advance: keyspace.AdvanceEpoch, next_revision: int, epoch: int
     ) -> keyspace.AdvanceEpoch:
-        """A recovery from this epoch passes the revisions of a switch that it may have lost."""
+        """The revision at which a recovery continues."""
+        # A recovery from this epoch passes the revisions of a switch that it may have lost.
         begin, clock = self._pending, advance.minimum - 2**20 * advance.epoch
         if begin is None or (least := _revision_minimum(begin, next_revision, 0)) is None:
             return advance
@@ -252,8 +253,8 @@ class RestoreModel:
         return any(is_closed and index <= up_to for index, is_closed in self._closings)
 
     def check_open(self, first: int, last: int, read: object) -> None:
-        """Data was read at some log index from `first` to `last`. Raises Violation if the store was
-        closed at all of them.
+        """Check that reads were allowed at some log index from `first` to `last`. Raises Violation
+        if the store was closed at all of them.
         """
         start, end = (bisect_right(self._closings, at, key=itemgetter(0)) for at in (first, last))
         since, is_closed = self._closings[start - 1]

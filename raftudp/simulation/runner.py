@@ -61,7 +61,7 @@ def run_seed(settings: Settings, seed: int) -> RunResult | Failed:
 
 
 def run_world(world: World) -> RunResult | Failed:
-    """The same for a caller that reads the events of the run afterwards."""
+    """Like `run_seed`, for a caller that reads the events of the run afterwards."""
     try:
         return world.run()
     except Exception as error:  # every failure of a run is a result here
@@ -172,7 +172,6 @@ class Report:
         self._digest = sha256()
 
     def add(self, outcome: RunResult | Failed) -> None:
-        """Add one run."""
         self.seeds += 1
         if isinstance(outcome, Failed):
             self.failed.append(outcome)

@@ -241,7 +241,7 @@ def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
 
 
 def _draw_link(random: Random) -> Uplink:
-    """The slowest link is so slow that a few large values fill its queue."""
+    """Draw an uplink. The slowest link is so slow that a few large values fill its queue."""
     return Uplink(
         rtt_us=random.choice((2_000, 30_000, 150_000)),
         bytes_per_second=random.choice((125_000, 1_250_000)),

@@ -33,6 +33,5 @@ class SimulatedClock:
         return self._since_us - (-ahead * MILLION // self._rate_ppm)
 
     def jump(self, ahead_us: int) -> None:
-        """Move the clock ahead."""
         assert ahead_us >= 0, "a monotonic clock never goes back"
         self._base_us += ahead_us

@@ -81,7 +81,7 @@ class DiskUser(Protocol):
         """End the process."""
 
     def report_durable(self, count: int) -> None:
-        """So many more writes are durable."""
+        """Called when so many more writes are durable."""
 
 
 class Disk:
@@ -202,7 +202,7 @@ class SimulatedWriter:
         return len(batch)
 
     def stop(self, *, with_power: bool) -> None:
-        """The process ends during the current job, with or without a power failure."""
+        """Called when the process ends during the current job, with or without a power failure."""
         disk, random = self._disk, self._process.environment.random
         disk.pending = tuple(job[1:] for job in self._jobs if isinstance(job, tuple))
         if self._is_busy and self._jobs:
@@ -240,7 +240,6 @@ class SimulatedStream:
         self._file = _guarded(lambda: SnapshotWriter(files, aside))
 
     def write(self, data: bytes) -> None:
-        """Add bytes."""
         self.given_bytes += len(data)
         _guarded(lambda: self._file.write(data))
 

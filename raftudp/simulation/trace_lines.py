@@ -52,7 +52,7 @@ def _from(source: str, what: object) -> str:
 
 
 def lost_message(destination: str, packet: object) -> Incident:
-    """The network lost this packet."""
+    """The event for a packet that the network has lost."""
     content = packet.content if isinstance(packet, EncryptedPacket) else packet
     what = _tell_message(content) if isinstance(content, AddressedMessage) else "a message"
     return Incident("lost", f"lost on the way to {destination}: {what}")

@@ -92,15 +92,13 @@ class PlainTransport:
         self._source = AnswerSource(address_of(process.name), nobody, process.process_id, None)
 
     def take_identity(self, identity: ServerId) -> None:
-        """The process continues as another server, which belongs to no cluster."""
+        """Called when the process continues as another server, which belongs to no cluster."""
         self._source = self._source._replace(identity=identity, cluster=None)
 
     def send_messages(self, addressed: AddressedMessage) -> None:
-        """Send a message to a server."""
         self._send(addressed.sender.name, addressed.receiver.name, addressed)
 
     def send_answers(self, answers: Sequence[AnswerTo]) -> None:
-        """Send answers to clients."""
         if self._source.cluster is not self._process.state.cluster:
             self._source = self._source._replace(cluster=self._process.state.cluster)
         for origin, answer in cut_runs(answers):
@@ -126,7 +124,7 @@ class PlainTransport:
         return join_runs(addressed_messages), join_runs(requests, 1)
 
     def _take(self, received: ReceivedRequest, requests: list[ReceivedRequest]) -> None:
-        """Like the product's transport, this one answers the question for a diagnosis itself."""
+        # Like the product's transport, this one answers the question for a diagnosis itself.
         if not isinstance(received.request, DiagnosisRequest):
             requests.append(received)
             return
@@ -159,7 +157,7 @@ class EncryptedTransport:
         )
 
     def take_identity(self, identity: ServerId) -> None:
-        """The process continues as another server."""
+        """Called when the process continues as another server."""
         self._transport.take_identity(identity)
 
     def send_batch(self, datagrams: Sequence[Datagrams]) -> None:
@@ -187,13 +185,11 @@ class EncryptedTransport:
         """Ignored."""
 
     def send_messages(self, addressed: AddressedMessage) -> None:
-        """Send a message to a server."""
         self._content = addressed
         self._transport.send_messages((addressed,))
         self._content = None
 
     def send_answers(self, answers: Sequence[AnswerTo]) -> None:
-        """Send answers to clients."""
         self._transport.cluster = self._process.state.cluster
         self._transport.send_answers(answers)
 

@@ -369,7 +369,7 @@ def _values_written(operation: Operation | Get | AskMachine) -> tuple[bytes, ...
 def _check_write(
     model: Model, done: Done, value: Written | Deleted | Swapped | Transacted | Renewed
 ) -> int:
-    """Returns the index of its entry."""
+    """Check a write, and return the index of its entry."""
     before, after = done.committed_before, done.committed_after
     index = model.indexes.get(value.request_id, 0)
     found = model.applied.get(index)

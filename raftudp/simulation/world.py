@@ -152,7 +152,7 @@ class Counts(NamedTuple):
     pieces_of_other_terms: int = 0
     """Pieces for the index of an incomplete entry that came from the leader of another term."""
     pieces_of_other_sizes: int = 0
-    """The same from the same leader, which has cut the entry again."""
+    """Like `pieces_of_other_terms`, from the same leader, which has cut the entry again."""
     too_large: int = 0
     """Datagrams that their path did not carry."""
     restores_of_same_cluster: int = 0
@@ -395,7 +395,7 @@ class World:
         return self.network.links
 
     def _tell_path(self, source: str, destination: str) -> None:
-        """Callers need not be told: they ask before they send."""
+        # Callers need not be told: they ask before they send.
         for process in self.pods.all_running():
             if process.name == source and destination not in self._callers:
                 process.note_path(destination)

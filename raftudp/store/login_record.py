@@ -16,7 +16,7 @@ from raftudp.limits import SIGN_OUTS_MAXIMUM
 
 @dataclass(frozen=True, slots=True)
 class LoginRecord:
-    """It has no secrets."""
+    """Which logins and sessions of one name have ended. It has no secrets."""
 
     counters: Mapping[tuple[str, str], int] = field(default_factory=dict)
     """By the ID of a password, and the ID of the users file that has it. Half of a counter says how
@@ -32,7 +32,9 @@ class LoginRecord:
         )
 
     def is_signed_out(self, session: int) -> bool:
-        """Sessions before those of a full record count too, because they may have been in it."""
+        """Whether a session has signed out. Sessions before those of a full record count too,
+        because they may have been in it.
+        """
         ended = self.signed_out
         return session in ended or (len(ended) >= SIGN_OUTS_MAXIMUM and session < ended[0])
 
@@ -50,7 +52,9 @@ def encode_logins(record: LoginRecord) -> bytes:
 
 
 def decode_logins(value: bytes | None) -> LoginRecord:
-    """An absent or damaged record is empty, so servers replace it by their copies."""
+    """Decode a record. An absent or damaged one is empty, so gateways replace it by their
+    copies.
+    """
     with suppress(ValueError, TypeError, LookupError, OverflowError, RecursionError):
         fields = json.loads(value or b"")
         return LoginRecord(

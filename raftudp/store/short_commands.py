@@ -126,7 +126,9 @@ def _renew(store: KeyValueStore, renewal: RenewTtl) -> _Translation:
 
 
 def _expire(store: KeyValueStore, expiry: ExpireKey) -> _Translation:
-    """The key stays if it was written or renewed since the leader decided this."""
+    """Delete a key whose time to live is over. The key stays if it was written or renewed since the
+    leader decided this.
+    """
     ttl = store.ttls.get(expiry.key)
     if ttl is None or ttl.renewed_at != expiry.renewed_at:
         return _DIFFERENT

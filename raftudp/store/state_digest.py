@@ -47,7 +47,6 @@ class StateDigest:
         """The number of keys so far."""
 
     def add(self, content: Slice) -> None:
-        """Add the next slice."""
         match content:
             case SessionsSlice(sessions):
                 self.add_sessions(sessions)

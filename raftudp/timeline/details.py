@@ -48,7 +48,7 @@ class LogEnd(NamedTuple):
 
 
 class Details(NamedTuple):
-    """Each list is in order of time."""
+    """The messages, timers and logs of a timeline. Each list is in order of time."""
 
     arrows: Sequence[Arrow] = ()
     ramps: Sequence[Ramp] = ()

@@ -130,7 +130,6 @@ class _Servers:
         self._returned_us: dict[str, int] = {}
 
     def handle(self, event: Event) -> None:
-        """Take the next event."""
         server = event.other if event.name.startswith("member_") else event.server
         if event.name in FAILURES:
             if event.name == "member_silent" and self._is_explained(server, event.at_us):
@@ -198,7 +197,6 @@ class _Leadership:
         self._loss = ""
 
     def handle(self, event: Event) -> None:
-        """Take the next event."""
         if event.name == "become_leader":
             self._new_leader(event.server, event)
         elif event.name == "follow" or (event.name == OBSERVED and event.state == LEADER):

@@ -176,7 +176,7 @@ class DatagramEncryptor:
         return self.encrypt_after(self.prefixes[kind, sender, receiver, cluster], body)
 
     def encrypt_after(self, prefix: bytes, body: bytes) -> bytes:
-        """The same as `encrypt`, with one of this encryptor's prefixes."""
+        """Like `encrypt`, with one of this encryptor's prefixes."""
         counter = self.take_counters(1).to_bytes(_COUNTER_BYTES)
         header = prefix + counter
         return header + self.cipher.encrypt(_NONCE_HEAD + counter, body, header)

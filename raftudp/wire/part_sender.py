@@ -156,9 +156,9 @@ class PartSender:
     def resize(
         self, body_bytes: int, next_transfer: Callable[[], int], now_us: int
     ) -> dict[int, int]:
-        """The path carries another size. Messages that have not begun use it. Those that have
-        begun with larger parts begin again as new transfers. Returns their new numbers, by the old
-        ones.
+        """Called when the path carries another size. Messages that have not begun use it. Those
+        that have begun with larger parts begin again as new transfers. Returns their new numbers,
+        by the old ones.
         """
         self.body_bytes = body_bytes
         self.path.resize(part_bytes := self._part_bytes)
@@ -231,9 +231,9 @@ class PartSender:
             self._repeat_missing(acknowledgement.transfers[0].transfer, missing, now_us)
 
     def _repeat_missing(self, transfer: int, missing: Iterable[int], now_us: int) -> None:
-        """An acknowledgement that lists gaps says nothing about the parts after the last one. So it
-        may never show that the repetition of a missing part was overtaken.
-        """
+        """Mark the parts that an acknowledgement lists as missing."""
+        # An acknowledgement that lists gaps says nothing about the parts after the last one. So it
+        # may never show that the repetition of a missing part was overtaken.
         message = self._messages.get(transfer)
         if (
             message is None
@@ -300,7 +300,7 @@ class PartSender:
         return limit_bytes - path.in_flight_bytes
 
     def _take_lost(self, room_bytes: int, now_us: int) -> tuple[OutgoingParts, range]:
-        """No numbers if the message was given up."""
+        """The next lost parts. No numbers if the message was given up."""
         message = next(iter(self._with_lost))
         if now_us - max(message.began_us, message.progress_us) >= TRANSFER_SILENCE_US:
             # The receiver acknowledges only other messages. An old one that has dropped this
@@ -314,7 +314,9 @@ class PartSender:
         return message, numbers
 
     def _take_new(self, room_bytes: int, now_us: int) -> tuple[OutgoingParts, range]:
-        """If short and long messages wait, each kind gets half of the bytes."""
+        """The next parts that were never sent. If short and long messages wait, each kind gets half
+        of the bytes.
+        """
         short, long = self._queues
         is_shared = bool(short and long)
         queue = long if not short or (long and self._long_lead_bytes < 0) else short

@@ -198,7 +198,6 @@ class Unacknowledged(Generic[PeerT]):
         """When `take` must be called."""
 
     def add(self, peer: PeerT, transfer: int, size_bytes: int, now_us: int) -> None:
-        """Record parts."""
         self._transfers.setdefault(peer, {})[transfer] = None
         self._size_bytes += size_bytes
         is_due = self._size_bytes >= ACKNOWLEDGEMENT_BYTES

@@ -361,7 +361,9 @@ def parse(root: Node, line: str | Words) -> CommandCall | HelpWanted | None:
 def _parsed(
     root: Node, line: Words, common: Collection[str], texts: Sequence[str]
 ) -> CommandCall | HelpWanted | None:
-    """`common`: the names of the common options. `texts`: the other words."""
+    """Parse the words of a line. `common`: the names of the common options. `texts`: the other
+    words.
+    """
     words, problem = line
     wanted = _help_wanted(root, words)
     if wanted is not None:
@@ -389,7 +391,7 @@ def _without_common_options(texts: Sequence[str]) -> tuple[set[str], list[str]]:
 
 
 def _call(root: Node, texts: Sequence[str], *, has_options: bool = False) -> CommandCall:
-    """`has_options`: there were common options too."""
+    """The call at a position in the tree. `has_options`: there were common options too."""
     position = locate(root, texts)
     command = position.node.command
     if command is None:
@@ -458,7 +460,9 @@ def _wrong_arguments(
 
 
 def _is_short_option(text: str) -> bool:
-    """Such as `-r` in `del -r app/`. No command has one, so it was taken for the key."""
+    """Whether a word is a short option, such as `-r` in `del -r app/`. No command has one, so it
+    was taken for the key.
+    """
     return text.startswith("-") and text[1:].isalpha()
 
 

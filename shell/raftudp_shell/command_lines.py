@@ -39,7 +39,6 @@ class CommandLines:
         return self._length > CHARACTERS_MAXIMUM
 
     def add(self, line: str | Undecodable) -> None:
-        """Add the next line."""
         text = line.text if isinstance(line, Undecodable) else line
         if isinstance(line, Undecodable) and not self._cause:
             where = f"in line {len(self._texts) + 1} of this command, " if self._texts else ""

@@ -36,7 +36,9 @@ def prefix_hint(context: CommandContext, absent: bytes, purpose: str, command: s
 
 
 def star_hint(context: CommandContext, prefix: bytes, purpose: str, command: str) -> str | None:
-    """The same for a command that takes a prefix, if no key begins with `app/*` itself."""
+    """Like `prefix_hint`, for a command that takes a prefix, if no key begins with `app/*`
+    itself.
+    """
     if not prefix.endswith(b"*"):
         return None
     with suppress(ClientError):

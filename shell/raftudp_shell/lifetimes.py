@@ -26,7 +26,7 @@ EXPIRY_HINT_TIMEOUT_S: Final = 0.3
 
 
 def time_left_text(seconds: float) -> str:
-    """In at most two units, as `--ttl` reads them: `45s`, `1h12m`. It is rounded up."""
+    """The time in at most two units, as `--ttl` reads them: `45s`, `1h12m`. It is rounded up."""
     smallest_s = 3_600 if seconds > 86_400 else 60 if seconds > 3_600 else 1
     rest = ceil(seconds / smallest_s) * smallest_s
     text = ""
@@ -44,8 +44,9 @@ def expiry_text(item: Item, left_s: float) -> str:
 
 
 def expiry_hint(context: CommandContext, *keys: bytes) -> str | None:
-    """Call this before an ordinary write. If that ends a key's lease or time to live, it returns
-    a note for afterwards. Scripts don't pay for the question.
+    """The hint that a write ends a key's expiry. Call this before an ordinary write. If that ends a
+    key's lease or time to live, it returns a note for afterwards. Scripts don't pay for the
+    question.
     """
     if not context.is_terminal:
         return None

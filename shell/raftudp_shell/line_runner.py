@@ -70,7 +70,9 @@ class Runner:
         return not result.ends_shell and not self._is_ended
 
     def _error(self, failed: FailedCommand) -> CommandResult:
-        """A failed command has the JSON fields of a successful one, and `error`."""
+        """Print the error of a command. A failed command has the JSON fields of a successful one,
+        and `error`.
+        """
         fields: JsonObject = {}
         if failed.words:
             module = _load_module(
@@ -91,7 +93,7 @@ class Runner:
             self._epoch = None
 
     def _note_own_recovery(self, result: CommandResult) -> None:
-        """The result of `recover` tells the new epoch already."""
+        # The result of `recover` tells the new epoch already.
         if result.status is ExitStatus.DONE:
             self._epoch = None
 

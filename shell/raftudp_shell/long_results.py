@@ -59,7 +59,7 @@ class KeyPages:
             page = self._next_page(cursor)
 
     def _next_page(self, cursor: ListCursor) -> Listing:
-        """The list can't begin again, because its first keys are printed already."""
+        # The list can't begin again, because its first keys are printed already.
         try:
             page = self._client.read_page(
                 self._prefix,

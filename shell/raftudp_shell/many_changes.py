@@ -23,7 +23,7 @@ def summary(head: str, changes: Iterable[ConditionalChange]) -> str:
 
 
 def summary_of_counts(head: str, *kinds: ChangeCount) -> str:
-    """The same for changes that were counted already."""
+    """Like `summary`, for changes that were counted already."""
     return "\n".join((head, *(visible(f"- {kind}") for kind in kinds if kind.keys)))
 
 

@@ -31,7 +31,9 @@ class ProgramArguments(NamedTuple):
 def separate(
     arguments: Iterable[str], behind: Container[str] = CONNECTION_OPTIONS
 ) -> ProgramArguments:
-    """`behind`: the options that belong to the program also after the command's first word."""
+    """Separate the program's options from the command. `behind`: the options that belong to the
+    program also after the command's first word.
+    """
     found = ProgramArguments([], [])
     remaining = iter(arguments)
     for text in remaining:

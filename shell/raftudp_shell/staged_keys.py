@@ -29,7 +29,9 @@ _TABLES: Final = """
 
 
 class StagedKeys:
-    """All methods raise `sqlite3.Error` if the file can't be written."""
+    """The keys of an import, in a temporary database. All methods raise `sqlite3.Error` if the file
+    can't be written.
+    """
 
     def __init__(self, database: sqlite3.Connection, prefix: bytes) -> None:
         self.prefix: Final = prefix

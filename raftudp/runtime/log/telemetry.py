@@ -259,14 +259,14 @@ class Telemetry:
         self._log.log(level, event, **facts)
 
     def handle_instance(self, identity: ServerId, now_us: int) -> None:  # noqa: ARG002  # the protocol's argument
-        """The replica starts an instance."""
+        """Called when the replica starts an instance."""
         whole = identity.instance_id.hex()
         self._log = self._log.bind(incarnation=whole[:8])
         message = f"This replica runs as instance {whole[:8]}."
         self.log_event(logging.INFO, "incarnation", message=message, incarnation_whole=whole)
 
     def handle_trace(self, event: TraceEvent, now_us: int) -> None:
-        """The core reports an event."""
+        """Called when the core reports an event."""
         if event.action in (Action.FOLLOW, Action.BECOME_LEADER):
             self.leader_changes += 1
         facts: dict[str, object] = {
@@ -382,7 +382,7 @@ class Telemetry:
         )
 
     def handle_request(self, report: RequestReport, now_us: int) -> None:
-        """A client's request failed, was slow, or is for the audit log."""
+        """Called when a client's request failed, was slow, or is for the audit log."""
         if report.audited_key:
             self._audit(report)
             return
@@ -403,7 +403,9 @@ class Telemetry:
         self.log_event(logging.WARNING, "client_request", **facts, **suppressed)
 
     def _audit(self, report: RequestReport) -> None:
-        """These lines have no limit. Only clients with the cluster key can cause them."""
+        """Write an audit line. These lines have no limit. Only clients with the cluster key can
+        cause them.
+        """
         key = report.audited_key.decode(errors="backslashreplace")
         self.log_event(
             logging.INFO,
@@ -417,7 +419,7 @@ class Telemetry:
         )
 
     def handle_duplicate_process(self, identity: ServerId) -> None:
-        """Two processes send messages with the same instance ID."""
+        """Called when two processes send messages with the same instance ID."""
         self.log_event(
             logging.ERROR,
             "two_processes_under_one_identity",
@@ -429,8 +431,8 @@ class Telemetry:
         )
 
     def handle_last_copy(self, what_to_do: str, now_us: int) -> None:
-        """This replica was told to stop, and may have the only copy of the data. The line is
-        repeated, because an administrator must act.
+        """Called when this replica was told to stop, and may have the only copy of the data. The
+        line is repeated, because an administrator must act.
         """
         if now_us - self._last_copy_logged_us >= LAST_COPY_INTERVAL_US:
             self._last_copy_logged_us = now_us
@@ -442,7 +444,9 @@ class Telemetry:
             )
 
     def handle_overdue(self, why: str, waited_us: int, durability: str) -> None:
-        """The stop timeout ended before the others could continue without this replica."""
+        """Called when the stop timeout ended before the others could continue without this
+        replica.
+        """
         means = "the cluster may have to wait until this replica is back"
         if durability == "memory":
             means = (
@@ -464,7 +468,7 @@ class Telemetry:
         )
 
     def handle_path(self, change: PathChange) -> None:
-        """The largest datagram that reaches another replica has changed."""
+        """Called when the largest datagram that reaches another replica has changed."""
         facts: dict[str, object] = {
             "message": f"Datagrams of up to {change.datagram_bytes} bytes reach {change.peer}.",
             "peer": change.peer,
@@ -480,8 +484,8 @@ class Telemetry:
         self.log_event(logging.WARNING, "path_too_narrow", **facts)
 
     def handle_gso_refusal(self, refusal: GsoRefusal, now_us: int) -> None:
-        """The kernel refused several datagrams in one call, so they are sent one by one for a
-        minute.
+        """Called when the kernel refused several datagrams in one call, so they are sent one by one
+        for a minute.
         """
         facts = {
             "message": f"Datagrams to {refusal.host} are sent one by one for a minute.",
@@ -492,7 +496,7 @@ class Telemetry:
         self._log_limited(logging.INFO, "segmentation_offload_refused", facts, now_us)
 
     def handle_refusals(self, refused: Mapping[str, int], now_us: int) -> None:
-        """Datagrams were refused since the last such line."""
+        """Called when datagrams were refused since the last such line."""
         facts = {"message": refusals_message(refused), "refused": dict(refused)}
         self._log_limited(logging.WARNING, "datagrams_refused", facts, now_us)
 

@@ -17,7 +17,9 @@ class Links:
     def changes(
         self, at_us: int, servers: Sequence[str], is_cut: Callable[[str, str], bool]
     ) -> Iterator[Event]:
-        """A server is cut off if it can't talk with a majority. Others may lack single links."""
+        """The changes of links since the last call. A server is cut off if it can't talk with a
+        majority. Others may lack single links.
+        """
         apart = {a: [b for b in servers if is_cut(a, b) or is_cut(b, a)] for a in servers}
         cut_off = {name for name in servers if 2 * len(apart[name]) >= len(servers)}
         for name in servers:

@@ -29,7 +29,9 @@ _ROLES: Final = {
 
 
 class RunRecorder:
-    """It sets no timer of its own, so a seed gives the same run with and without it."""
+    """Records a run for its timeline. It sets no timer of its own, so a seed gives the same run
+    with and without it.
+    """
 
     def __init__(
         self, schedule: EventQueue, network: Network, processes: Mapping[str, Process]
@@ -45,7 +47,7 @@ class RunRecorder:
         self._faults: list[Event] = []
 
     def events(self) -> list[Event]:
-        """They come after the run's own events of the same time."""
+        """The recorded events. They come after the run's own events of the same time."""
         return [*self._faults, *self._samples.events]
 
     def details(self) -> Details:
@@ -60,29 +62,29 @@ class RunRecorder:
         self._network.send(source, destination, packet)
 
     def lost(self, packet: object) -> None:
-        """The network drops a packet."""
+        """Called when the network drops a packet."""
         if addressed := message_in(packet):
             self._traffic.lost(self._schedule.now_us + LOST_AFTER_US, addressed)
 
     def arrived(self, process: Process, packets: Sequence[object]) -> None:
-        """Packets reach the address of a server, which may not be running."""
+        """Called when packets reach the address of a server, which may not be running."""
         record = self._traffic.arrived if process.is_alive else self._traffic.lost
         for addressed in filter(None, map(message_in, packets)):
             record(self._schedule.now_us, addressed)
 
     def observe(self, name: str) -> None:
-        """A server has done something."""
+        """Called when a server has done something."""
         process = self._processes.get(name)
         if process is not None and process.is_alive:
             self._samples.observe(self._schedule.now_us, name, process.state, process.now_us())
 
     def ended(self, process: Process) -> None:
-        """A process has ended."""
+        """Called when a process has ended."""
         self._paused.pop(process.name, None)
         self._samples.end(self._schedule.now_us, process.name, keeps_log=process.disk is not None)
 
     def violated(self, violation: Violation) -> None:
-        """A check ends the run."""
+        """Called when a check ends the run."""
         self._faults += violation_events(self._schedule.now_us, violation)
         self.observe(violation.server)
 

@@ -45,7 +45,7 @@ class Traffic:
         self._sent_before: set[Hashable] = set()
 
     def sent(self, at_us: int, addressed: AddressedMessage) -> None:
-        """A message leaves its sender."""
+        """Called when a message leaves its sender."""
         journey = _Journey(addressed, at_us, *message_label(addressed.message), [])
         self._journeys[id(addressed)] = journey
         if _name_of(addressed.message).endswith(_ANSWER_SUFFIX):
@@ -57,7 +57,7 @@ class Traffic:
         self._sent_before |= contents
 
     def sent_us(self, addressed: AddressedMessage) -> int | None:
-        """None if a script made this message up."""
+        """When a message was sent; None if a script made it up."""
         journey = self._journeys.get(id(addressed))
         return None if journey is None else journey.sent_us
 
@@ -67,7 +67,7 @@ class Traffic:
         return journey is not None and not journey.ends_us
 
     def arrived(self, at_us: int, addressed: AddressedMessage) -> None:
-        """A message reaches its receiver."""
+        """Called when a message reaches its receiver."""
         if (journey := self._journeys.get(id(addressed))) is None:
             return
         if "lost" in journey.marks:  # that was a copy
@@ -79,7 +79,7 @@ class Traffic:
             self._unanswered[addressed.sender.name, addressed.receiver.name, name].append(journey)
 
     def lost(self, at_us: int, addressed: AddressedMessage) -> None:
-        """The network drops a message, or its receiver is not running."""
+        """Called when the network drops a message, or its receiver is not running."""
         journey = self._journeys.get(id(addressed))
         if journey is not None and not journey.ends_us:
             journey.marks.append("lost")

@@ -63,7 +63,7 @@ def _only_with_keys(self: Switch) -> Stepwise[None]:
 @bug("held-key-gets-new-revision", WRONG_DATA, script=EACH_KIND)
 @replaces(Switch, "_keep")
 def _write_again(self: Switch, key: bytes, record: bytes) -> None:
-    """The conditions of its holder fail."""
+    """The switch writes a kept key again, so the conditions of its holder fail."""
     _keep(self, key, restamped([record], self._index, self._new.revision)[0])
 
 
@@ -78,7 +78,7 @@ def _unless_leased(self: Switch, key: bytes, record: bytes) -> None:
 @bug("held-key-gets-saved-timer", ["store"], script=EACH_KIND)
 @replaces(Switch, "_keep")
 def _only_record(self: Switch, key: bytes, record: bytes) -> None:
-    """It expires with the time to live that it had in the backup."""
+    """A kept key expires with the time to live that it had in the backup."""
     self._new.adopt(key, record)
 
 
@@ -114,7 +114,9 @@ def _always_live(self: Switch, *arguments: Any) -> None:
 @bug("leases-backup-keeps-leases", WRONG_DATA, script=schedules.only_a_prefix_stays)
 @replaces(Keeping, "has_living_leases")
 def _with_any_rule(_: Keeping) -> bool:
-    """This also changes what the logs of earlier releases mean."""
+    """Living leases are kept whatever the rule says. This also changes what the logs of earlier
+    releases mean.
+    """
     return True
 
 
@@ -152,7 +154,7 @@ def _without_leases(self: Switch, prefix: bytes) -> Stepwise[None]:
 @bug("switch-loses-fencing-counter", ["token"], script=EACH_KIND)
 @replaces(Switch, "__init__")
 def _without_counter(self: Switch, *arguments: Any) -> None:
-    """Only the time of day keeps tokens rising."""
+    """The switch drops the counter of fencing tokens. Only the time of day keeps tokens rising."""
     _new_switch(self, *arguments)
     self._new.ttls.latest_token = 0
 
@@ -160,7 +162,9 @@ def _without_counter(self: Switch, *arguments: Any) -> None:
 @bug("switch-ignores-saved-fencing-counter", ["token"], script=falling_tokens)
 @replaces(Switch, "__init__")
 def _own_counter(self: Switch, present: KeyValueStore, *arguments: Any) -> None:
-    """Resources refuse new holders, because they have seen the tokens of the backup's cluster."""
+    """The switch ignores the backup's counter of fencing tokens. Resources refuse new holders,
+    because they have seen the tokens of the backup's cluster.
+    """
     _new_switch(self, present, *arguments)
     self._new.ttls.latest_token = present.ttls.latest_token
 
@@ -171,19 +175,19 @@ def _own_counter(self: Switch, present: KeyValueStore, *arguments: Any) -> None:
 @bug("renewals-wait-for-switch", ["holder"], script=schedules.long_switch)
 @replaces(WriteRequests, "answer_early")
 def _answer_no_commands(*_: object) -> None:
-    """Holders must give up by their own clocks."""
+    """No renewal is answered during a switch, so holders must give up by their own clocks."""
 
 
 @bug("reads-of-locks-wait-for-switch", ["holder"], script=schedules.long_switch)
 @replaces(Reads, "_answer_early")
 def _answer_no_reads(*_: object) -> None:
-    """The same for holders that use the gateway."""
+    """No read is answered during a switch, so holders that use the HTTP gateway must give up."""
 
 
 @bug("leases-wait-for-inherited-switch", ["holder"], script=schedules.new_leader_in_switch)
 @replaces(UnappliedCommands, "knows_revision")
 def _only_if_applied(self: UnappliedCommands, index: int) -> bool:
-    """The same for etcd's clients, if the leader changes."""
+    """A new leader renews no lease during a switch, so etcd's clients must give up."""
     return self._state_machine.last_applied >= index
 
 
@@ -197,27 +201,29 @@ def _always_known(_: SwitchLookahead) -> bool:
 @bug("expired-lock-is-renewed-early", ["renewal"], script=schedules.expiry_in_switch)
 @replaces(SwitchLookahead, "_execute")
 def _ignore_expired_keys(self: SwitchLookahead, operation: Operation, index: int) -> object:
-    """Its holder relies on a lock that the next client gets."""
+    """An expired lock is renewed during a switch, so its holder relies on a lock that the next
+    client gets.
+    """
     return None if isinstance(operation, ExpireKey) else _execute(self, operation, index)
 
 
 @bug("expired-lease-is-renewed-early", ["lease"], script=schedules.expiry_in_switch)
 @replaces(SwitchLookahead, "_execute")
 def _ignore_expired_leases(self: SwitchLookahead, operation: Operation, index: int) -> object:
-    """The same for a lease."""
+    """An expired lease is renewed during a switch."""
     return None if isinstance(operation, ExpireLease) else _execute(self, operation, index)
 
 
 @bug("deleted-lock-is-renewed-early", ["renewal"], script=schedules.locks_end_in_switch)
 @replaces(SwitchLookahead, "_execute")
 def _ignore_deletions(self: SwitchLookahead, operation: Operation, index: int) -> object:
-    """The same for a lock that an administrator has deleted."""
+    """A lock that an administrator has deleted is renewed during a switch."""
     return None if isinstance(operation, Delete) else _execute(self, operation, index)
 
 
 @bug("replaced-lease-is-renewed-early", ["lease"], script=schedules.locks_end_in_switch)
 @replaces(SwitchLookahead, "__init__")
 def _ignore_rule(self: SwitchLookahead, *arguments: Any) -> None:
-    """The same for a lease that `--leases backup` ends."""
+    """A lease that `--leases backup` ends is renewed during the switch."""
     _new_lookahead(self, *arguments)
     self._keeps_leases = True

@@ -82,7 +82,7 @@ def level_long_before_opening(seed: int) -> None:
 @bug("new-cluster-is-read-early", ["closed store"], script=level_long_before_opening)
 @replaces(Availability, "_is_readable")
 def _before_opening(self: Availability) -> bool:
-    """It answers stale reads before it is open."""
+    """A new cluster answers stale reads before it is open."""
     return self._state_machine.level >= SERVING_LEVEL
 
 
@@ -95,7 +95,7 @@ def _note_nothing(*_: object) -> None:
 @bug("snapshot-lacks-revoked-tokens", ["equal states", *WRONG_DATA], script=schedules.revoked_token)
 @replaces(ReplicatedState, "_restore_slices")
 def _without_revoked(self: ReplicatedState) -> Sequence[object]:
-    """The same, only at a replica that has loaded a snapshot."""
+    """A revoked token is valid again at a replica that has loaded a snapshot."""
     return [
         one if isinstance(one, RestoreBlock) else one._replace(revoked=())
         for one in _restore_slices(self)

@@ -80,7 +80,9 @@ def _check_whole_file(command: RestoreCommand, switched: Switched) -> None:
 
 
 def _check_options(command: RestoreCommand, switched: Switched) -> None:
-    """The switch has the options of its command, or the defaults that the manual names."""
+    """Check that the switch has the options of its command, or the defaults that the manual
+    names.
+    """
     options, rule = command.options, command.options.leases
     if rule is None:
         is_in_use = not switched.was_closed and command.file.facts.etcd is None
@@ -92,7 +94,7 @@ def _check_options(command: RestoreCommand, switched: Switched) -> None:
 
 
 def _check_saved(command: RestoreCommand, switched: Switched, cluster: Cluster) -> None:
-    """Each value that the switch replaces is in the saved data."""
+    """Check that each value that the switch replaces is in the saved data."""
     files = [command.file] if command.saved is None else [command.file, command.saved]
     safe = {(item.key, item.value) for file in files for item in file.contents.keys.values()}
     is_recovered = any(file.facts.cluster != cluster for file in command.fetched)
@@ -115,7 +117,8 @@ def with_restores(history: list[Recorded], commands: Iterable[SimulatedCommand])
 
 
 def _without_revision_of_etcd(one: Recorded) -> Recorded:
-    """A key from etcd keeps its old revision. The witness checks that."""
+    """Remove a revision of etcd from an operation's result."""
+    # A key from etcd keeps its old revision. The witness checks that.
     is_of_etcd = isinstance(one.result, bytes) and one.result.startswith(ETCD_NAME.encode())
     return one._replace(revision=None) if is_of_etcd else one
 

@@ -75,7 +75,7 @@ class SimulatedCommand(CoroutineCaller):
 
     @abstractmethod
     async def _work(self) -> None:
-        """Raises ClientError if the command fails."""
+        """Do the command's work. Raises ClientError if the command fails."""
 
     async def _run(self) -> None:
         with suppress(ClientError):
@@ -112,7 +112,7 @@ class SimulatedCommand(CoroutineCaller):
         return result
 
     async def _execute(self, *operations: RestoreOperation) -> Outcome:
-        """Send them at once. Returns the first outcome that is not DONE, or else DONE."""
+        """Send the commands at once. Returns the first outcome that is not DONE, or else DONE."""
         await self._before_request()
         now_us = self._schedule.now_us
         for operation in operations:
@@ -306,7 +306,7 @@ class RestoreCommand(SimulatedCommand):
         return None
 
     async def _send_blocks(self, blocks: Sequence[RestoreBlock]) -> Outcome:
-        """In any order, because replicas must not rely on one."""
+        # In any order, because replicas must not rely on one.
         blocks = self._random.sample(blocks, len(blocks))[self.options.omits_block :]
         for at in range(0, len(blocks), self.options.window):
             outcome = await self._execute(*blocks[at : at + self.options.window])

@@ -205,7 +205,7 @@ class Restores:
         return "replaced data was not freed" if any(one.dropped.parts for one in stores) else ""
 
     def end_all(self) -> None:
-        """The run is over."""
+        """End all programs, because the run is over."""
         for caller in (*self._users, *self.commands):
             caller.end()
 

@@ -48,11 +48,9 @@ class SimulatedBackup:
         return self._name
 
     def slices(self) -> Iterator[Slice]:
-        """See `CheckedBackup`."""
         return iter(self._slices)
 
     def leased_keys(self) -> Iterator[bytes]:
-        """See `CheckedBackup`."""
         return iter(sorted(self.contents.timed))
 
 

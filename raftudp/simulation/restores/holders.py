@@ -81,7 +81,9 @@ class EtcdHolder(RenewingUser):
         return bool(self._lease)
 
     async def _renew_at_leader(self, lease: int) -> api.LeaseInfo:
-        """Like the etcd gateway, it asks again until the leader knows the answer."""
+        """Renew the lease. Like the etcd gateway, it asks again until the leader knows the
+        answer.
+        """
         while (result := (await self._space.renew([lease])).get(lease)) is None:
             await self._sleep(RENEWAL_US // 6)
         if isinstance(result, ClientError):
@@ -110,7 +112,7 @@ class EtcdHolder(RenewingUser):
 
 
 class LoggingEtcdHolder(EtcdHolder):
-    """The same with `KeepLease`."""
+    """Like `EtcdHolder`, with `KeepLease`."""
 
     async def _renew_lease(self) -> bool:
         await self._renew(TTL_S, in_log=True)
@@ -122,7 +124,7 @@ class LockHolder(RenewingUser):
 
     @property
     def key(self) -> bytes:
-        """Of its lock."""
+        """The key of its lock."""
         return LOCK_PREFIX + self.name.encode()
 
     async def _act(self) -> None:
@@ -136,7 +138,7 @@ class LockHolder(RenewingUser):
         return bool(await self._call(RenewTtl(self.key, value, TTL_MS)))
 
     async def _call(self, operation: Operation) -> Value:
-        """Raises ClientError. Each answer is compared with the log later."""
+        """Run an operation. Raises ClientError. Each answer is compared with the log later."""
         began, invoked_us, seen = self._checks.moment(), self._schedule.now_us, self._seen
         result = await self._result_of(operation)
         if isinstance(result, ClientError):

@@ -77,7 +77,7 @@ class Reader(RestoreUser):
 
 
 def _check_read(read: Operation, result: Value | ClientError, committed: int, model: Model) -> None:
-    """It shows the keys of one moment, at which the store was open."""
+    """Check that a read shows the keys of one moment, at which the store was open."""
     match result:
         case RestoreInProgress() if not model.restores.was_ever_closed(committed):
             raise Violation("restore refusal", f"{read} was refused by a store that has data")

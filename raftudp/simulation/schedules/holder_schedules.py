@@ -29,7 +29,7 @@ ENDLESS: Final = 2**60
 
 
 class HolderWorld(RestoreWorld):
-    """Only the schedule and the holders write."""
+    """A cluster in which only the schedule and the holders write."""
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed, is_in_use=False)
@@ -38,7 +38,7 @@ class HolderWorld(RestoreWorld):
         self.holders: Sequence[RenewingUser] = ()
 
     def execute(self, *operations: Operation) -> None:
-        """One after the other."""
+        """Execute commands, one after the other."""
         results = self.caller.results
         for operation in operations:
             (handle,) = self.caller.send(operation)
@@ -71,7 +71,7 @@ class HolderWorld(RestoreWorld):
         self.run_until(lambda: all(one.is_switching for one in replicas), step_us=1_000)
 
     def end_switch(self, *processes: Process) -> None:
-        """At these replicas, or else at all."""
+        """Let the switch end at these replicas, or else at all."""
         for process in processes or self.pods.running():
             process.state_machine.switch_work = 0
 
@@ -115,12 +115,12 @@ def leases_of_each_kind(seed: int, **options: Any) -> None:
 
 
 def no_lease_returns(seed: int) -> None:
-    """The same with `--leases none`."""
+    """Like `leases_of_each_kind`, with `--leases none`."""
     leases_of_each_kind(seed, leases=LeaseRule.NONE)
 
 
 def only_a_prefix_stays(seed: int) -> None:
-    """The same with `--leases backup --keep r`."""
+    """Like `leases_of_each_kind`, with `--leases backup --keep r`."""
     leases_of_each_kind(seed, leases=LeaseRule.BACKUP, kept_prefixes=(b"r",))
 
 
@@ -135,7 +135,7 @@ def long_switch(seed: int) -> None:
 
 
 def new_leader_in_switch(seed: int) -> None:
-    """The same, but another lock is released and the leader fails during the switch."""
+    """Like `long_switch`, but another lock is released and the leader fails during the switch."""
     with HolderWorld(seed) as world:
         world.begin_switch()
         world.caller.send(Transaction(((OTHER_LOCK, b""),), (), (OTHER_LOCK,)))

@@ -76,7 +76,7 @@ class RestoreWorld(ScriptedWorld):
         return command
 
     def kill(self, victim: Victim, end_command: Callable[[], None]) -> None:
-        """Replicas come back with their disks."""
+        """Kill the victim. Replicas come back with their disks."""
         if victim is Victim.COMMAND:
             end_command()
             return
@@ -91,7 +91,7 @@ class RestoreWorld(ScriptedWorld):
 
 
 class NewClusterWorld(RestoreWorld):
-    """The same, but the cluster is left for a restore to create."""
+    """Like `RestoreWorld`, but the cluster is left for a restore to create."""
 
     def create_cluster(self) -> None:
         """Only start the replicas."""
@@ -194,7 +194,9 @@ def restart_during_restore(seed: int, *, is_in_use: bool = True) -> None:
 
 
 def restart_of_closed_store(seed: int) -> None:
-    """The same in an empty cluster, whose clients start during the restore."""
+    """Like `restart_during_restore`, in an empty cluster, whose clients start during the
+    restore.
+    """
     restart_during_restore(seed, is_in_use=False)
 
 

@@ -141,7 +141,7 @@ class Machine:
                 yield AddressedMessage(self.identity, piece.receiver, self.state.cluster, message)
 
     def note_damage(self) -> None:
-        """The pieces that it has received are no snapshot. It will get them again."""
+        """Called when the pieces that it has received are no snapshot. It will get them again."""
         self.damaged_snapshots += 1
         self._pieces.clear()
 
@@ -545,11 +545,9 @@ class ScriptedCluster:
     # ---- state
 
     def status(self, name: str) -> ServerStatus:
-        """The status of the server."""
         return self.machines[name].server.status(self.clock_us(name))
 
     def role(self, name: str) -> Role:
-        """The role of the server."""
         return self.status(name).role
 
     def leader(self) -> str:

@@ -29,7 +29,9 @@ def syncs_become_slow(seed: int) -> None:
 
 
 def round_trips_become_long(seed: int) -> None:
-    """The same with the network. A follower that loses its data then becomes a member again."""
+    """Like `syncs_become_slow`, with the network. A follower that loses its data then becomes a
+    member again.
+    """
     with running_cluster(3, seed) as world, world.steady_leader.required():
         world.slow_down_links(ROUND_TRIP_US, *world.names)
         world.run_s(4)

@@ -228,7 +228,9 @@ class Stage(Script):
         return lines
 
     def _record_losses(self) -> None:
-        """A message is lost if it is gone from the network, and has not arrived."""
+        """Record the lost messages. A message is lost if it is gone from the network, and has not
+        arrived.
+        """
         cluster, recording = self.cluster, self._recording
         assert isinstance(cluster, _RecordedCluster)
         held = (addressed for some in self._held.values() for addressed in some)

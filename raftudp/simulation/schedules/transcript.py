@@ -135,7 +135,6 @@ def render_logs(cluster: ScriptedCluster) -> Iterator[str]:
 
 
 def render_roles(cluster: ScriptedCluster) -> Iterator[str]:
-    """The role of each server."""
     for name, machine in sorted(cluster.machines.items()):
         status = cluster.status(name)
         seen = " (knows that a cluster exists)" if status.cluster_seen else ""

@@ -206,7 +206,9 @@ class RevokeLease(NamedTuple):
 
 
 class ExpireLease(NamedTuple):
-    """The same, unless the lease was renewed since. Only a leader proposes this, in no session."""
+    """Like `RevokeLease`, unless the lease was renewed since. Only a leader proposes this, in no
+    session.
+    """
 
     lease: int
     renewed_at: int
@@ -227,7 +229,9 @@ class AdvanceRevision(NamedTuple):
 
 
 class AdvanceEpoch(NamedTuple):
-    """The same, once after each recovery. The survivor or a leader appends it, in no session."""
+    """Like `AdvanceRevision`, once after each recovery. The survivor or a leader appends it, in no
+    session.
+    """
 
     minimum: int
     epoch: int
@@ -283,7 +287,8 @@ KEYSPACE_OPERATIONS: Final = frozenset(get_args(KeyspaceOperation))
 
 
 def is_keyspace_operation(operation: object) -> "TypeIs[KeyspaceOperation]":
-    """In a tenth of the time of `isinstance`."""
+    """Whether this is one of the commands of this module."""
+    # In a tenth of the time of `isinstance`.
     return type(operation) in KEYSPACE_OPERATIONS
 
 

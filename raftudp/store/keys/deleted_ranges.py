@@ -26,7 +26,7 @@ class DeletedRange:
         self.size_bytes = 0
         """The size of the keys and records that were visited so far."""
         self.keys_bytes = 0
-        """The same for the keys alone."""
+        """Like `size_bytes`, for the keys alone."""
         self.visited_blocks = 0
 
 
@@ -41,7 +41,7 @@ class Leftovers:
         """Records whose values are not needed, each with the next block that still has them."""
 
     def add(self, deleted: DeletedRange) -> None:
-        """A range was deleted."""
+        """Called when a range was deleted."""
         self.unvisited.append(deleted)
         self.unvisited_keys += len(deleted.records)
 

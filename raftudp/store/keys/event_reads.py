@@ -74,7 +74,8 @@ def read_events(
 def read_revisions(
     store: KeyValueStore, intervals: Sequence[Interval], place: Place, bytes_maximum: int
 ) -> Stepwise[tuple[list[StoredEvent], Place]]:
-    """The same without previous records, for clients that can't continue within a revision.
+    """Like `read_events`, without previous records, for clients that can't continue within a
+    revision.
 
     The first revision may be larger than `bytes_maximum`. Raises ChangesMissing also if that
     revision has deleted too many keys.

@@ -34,7 +34,7 @@ class FrozenKeys:
         They are in order and don't overlap, because there may be thousands.
         """
         self._covered: list[Interval] = []
-        """The same intervals, joined where they touch."""
+        """The intervals of `_deleted`, joined where they touch."""
         self._read_up_to: bytes | None = None
         self._is_read = False
         self._slices: deque[RecordsSlice] = deque()

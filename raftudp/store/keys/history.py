@@ -134,8 +134,8 @@ class ChangeHistory:
     # ---- old values
 
     def count_range(self, deleted: DeletedRange, leftovers: Leftovers) -> None:
-        """The size of a deleted range is known now. One that is too large by itself must not push
-        out all other values. Only its keys are kept then, if they fit.
+        """Called when the size of a deleted range is known now. One that is too large by itself
+        must not push out all other values. Only its keys are kept then, if they fit.
         """
         bytes_maximum = self._old_values_bytes_maximum
         if deleted.keys_bytes + KEY_MEMORY_BYTES * len(deleted.records) > bytes_maximum:

@@ -147,13 +147,13 @@ class KeyValueStore:
         self.put(item.key, item.value, index, item.lease, record_of(index, item))
 
     def _count(self, key: bytes, lease: int) -> None:
-        """The key has got a long record."""
+        """Count a long record that the key has got."""
         self.long_heads_bytes += LONG_HEAD_BYTES - REVISION_BYTES
         if lease:
             self.leases.attach(lease, key)
 
     def _uncount(self, key: bytes, record: bytes) -> None:
-        """The key has lost this long record."""
+        """Stop counting a long record that the key has lost."""
         self.long_heads_bytes -= LONG_HEAD_BYTES - REVISION_BYTES
         if lease := lease_of(record):
             self.leases.detach(lease, key)

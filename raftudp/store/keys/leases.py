@@ -48,11 +48,11 @@ class Leases:
         return self.times.get(lease_name(lease))
 
     def attach(self, lease: int, key: bytes) -> None:
-        """The key was written with this lease."""
+        """Called when the key was written with this lease."""
         self.index.put(lease_name(lease) + key, b"")
 
     def detach(self, lease: int, key: bytes) -> None:
-        """A record of the key with this lease was replaced or deleted."""
+        """Called when a record of the key with this lease was replaced or deleted."""
         if not self._has(key, lease):
             self.index.delete(lease_name(lease) + key)
 

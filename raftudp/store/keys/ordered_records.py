@@ -141,7 +141,7 @@ class OrderedRecords:
         return None
 
     def items_between(self, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-        """The same keys with their records."""
+        """Like `keys_between`, with their records."""
         return chain.from_iterable(self._blocks_between(start, end))
 
     def _blocks_between(self, start: bytes, end: bytes) -> Iterator[Iterator[tuple[bytes, bytes]]]:

@@ -54,7 +54,7 @@ class TimesToLive:
         self._renewed[key] = None
 
     def end(self, key: bytes) -> None:
-        """The key was deleted, or written without a time to live."""
+        """Called when the key was deleted, or written without a time to live."""
         if not self.records.key_count:
             return
         if self._frozen is not None:
@@ -63,7 +63,9 @@ class TimesToLive:
             self._renewed.pop(key, None)
 
     def end_between(self, start: bytes, end: bytes) -> OrderedRecords:
-        """A large range of keys was deleted. Returns their records, which the caller frees."""
+        """Called when a large range of keys was deleted. Returns their records, which the caller
+        frees.
+        """
         ended = self.records.cut(start, end)
         if self._frozen is not None and len(ended):
             self._frozen.save_range((start, end), ended)

@@ -13,7 +13,9 @@ COMMAND_OVERHEAD_BYTES: Final = 64
 
 
 class MachineJournal:
-    """Begins with a saved state, or with a new object."""
+    """What a machine has executed since its state was saved. Begins with a saved state, or with a
+    new object.
+    """
 
     def __init__(
         self, version: UseMachine | None = None, saved: Sequence[bytes] | None = None

@@ -97,7 +97,7 @@ class OwnMachine:
         return CallAnswer(CallStatus.FAILED, b"MemoryError")
 
     def report_out_of_memory(self, error: MachineOutOfMemory, index: int) -> None:
-        """The command at this index has failed."""
+        """Report that the command at this index has failed."""
         self._running().report_out_of_memory(error, index)
 
     def restore(self, piece: RestoreMachine) -> CallAnswer:

@@ -64,12 +64,12 @@ class MachineRunner:
         check_identity(self.latest)
 
     def report_difference(self, index: int) -> None:
-        """This machine had other results than that of the leader, or another state."""
+        """Report that this machine had other results than that of the leader, or another state."""
         text = f"{self.latest.name} is not deterministic: it differs from the leader at {index}"
         self._report("", MachineError(text))
 
     def report_out_of_memory(self, error: MachineOutOfMemory, index: int) -> None:
-        """The command at this index has failed."""
+        """Report that the command at this index has failed."""
         error.index = index
         self._report("apply", error)
 

@@ -103,7 +103,7 @@ class RestoreBlock(NamedTuple):
 
     @property
     def work(self) -> int:
-        """To decode it, or to count its keys (`store.work`), without its bytes."""
+        """The work to decode it, or to count its keys (`store.work`), without its bytes."""
         return 4 * len(self.slices) + self.records // 4
 
 

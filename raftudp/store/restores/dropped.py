@@ -9,7 +9,9 @@ from raftudp.store.restores.pending import PendingRestore
 
 
 class DroppedData:
-    """It is not part of the replicated state."""
+    """Data that a restore has left, and that is freed in steps. It is not part of the replicated
+    state.
+    """
 
     def __init__(self) -> None:
         self.parts: Final[list[KeyValueStore | PendingRestore]] = []

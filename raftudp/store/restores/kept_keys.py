@@ -67,8 +67,8 @@ def merged_access(key: bytes, present: bytes, saved: bytes) -> bytes:
 
 
 def _logins(value: bytes) -> LoginRecord:
-    """Only the form that servers write counts. Versions of Python may read other JSON differently,
-    for example if it is deeply nested.
+    """Decode a record of logins. Only the form that gateways write counts. Versions of Python may
+    read other JSON differently, for example if it is deeply nested.
     """
     record = decode_logins(value)
     return record if encode_logins(record) == value else LoginRecord()

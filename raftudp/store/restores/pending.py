@@ -28,7 +28,9 @@ def memory_of(block: RestoreBlock) -> int:
 
 
 class PendingRestore:
-    """It is part of the replicated state. Blocks never change, so a freeze copies none."""
+    """A restore that has begun, with its blocks. It is part of the replicated state. Blocks never
+    change, so a freeze copies none.
+    """
 
     def __init__(
         self, begin: BeginRestore, begun_at: int, is_closed: bool, revoked: Iterable[bytes]

@@ -166,12 +166,15 @@ class Switch:
         return returns_with_lease(key, lease, self._keeping, is_alive=is_alive)
 
     def _note_difference(self) -> None:
-        """The keys are not exactly those of etcd's revision, so nobody may continue from it."""
+        """Record that the keys differ from those of etcd's revision, so nobody may continue from
+        it.
+        """
         if self._new.revisions.restored:
             self._new.revisions = self._new.revisions._replace(restored=0)
 
     def _with_unchanged(self, keys: Sequence[bytes], written: list[bytes]) -> list[bytes]:
-        """A key that does not change keeps its record, because clients may hold its revision."""
+        """Use the present record for each key that does not change."""
+        # A key that does not change keeps its record, because clients may hold its revision.
         present, new = self._present, self._new
         chosen = earlier_if_same(present.records.get_sorted(keys), written)
         interval = keys[0], keys[-1] + b"\0"

@@ -23,7 +23,7 @@ class PartReceiver(current.PartReceiver):
     """It acknowledges each transfer in the form that its sender knows."""
 
     def _is_repetition(self, key: current.TransferKey, now_us: int) -> bool:
-        """An old replica counts from 1 again when its process starts another instance."""
+        # An old replica counts from 1 again when its process starts another instance.
         if key[1] < PACED and (completed := self._completed.get(key)):
             if now_us - completed[1] >= TRANSFER_SILENCE_US:
                 del self._completed[key]
@@ -41,10 +41,11 @@ class PartReceiver(current.PartReceiver):
 
 
 class Unacknowledged(current.Unacknowledged[PeerT]):
-    """The acknowledgement for an old sender is due at once."""
+    """The transfers that wait for an acknowledgement. The acknowledgement for an old sender is due
+    at once.
+    """
 
     def add(self, peer: PeerT, transfer: int, size_bytes: int, now_us: int) -> None:
-        """Record parts."""
         super().add(peer, transfer, size_bytes, now_us)
         if transfer < PACED:
             self.due_us = min(self.due_us, now_us)

@@ -47,7 +47,9 @@ def about(node: Node, width: int) -> CommandResult:
 
 
 def _overview(root: Node, width: int) -> CommandResult:
-    """The list fits a terminal of 24 lines and 80 columns. JSON has all commands."""
+    """List all commands. The list fits a terminal of 24 lines and 80 columns. JSON has all
+    commands.
+    """
     commands = [command for command in root.commands() if not command.alias_of]
     rows = [_overview_row(command) for command in commands if command.is_in_overview]
     objects = [{"usage": command.usage, "help": command.description} for command in commands]

@@ -188,7 +188,9 @@ def _explaining_errors(file: str) -> Iterator[None]:
 
 
 def _save(path: Path, texts: Iterable[str]) -> None:
-    """The file gets its name when it is complete. Only the user can read it."""
+    """Write the export to a file. The file gets its name when it is complete. Only the user can
+    read it.
+    """
     descriptor, name = tempfile.mkstemp(dir=path.parent, prefix=".raftudp-export-")
     try:
         with os.fdopen(descriptor, "wb") as file:

@@ -187,7 +187,8 @@ def _check_sizes(prefix: bytes, key: bytes, value: bytes) -> None:
 def _check_values_exist(
     context: CommandContext, source: str, found: KeyFile, plan: ImportPlan
 ) -> None:
-    """A warning alone would come too late for a script with --yes."""
+    """Refuse a file that has keys without values."""
+    # A warning alone would come too late for a script with --yes.
     if not found.lacks_values:
         return
     cause = "no key in it has a value, as after `etcdctl get --keys-only`"

@@ -55,7 +55,8 @@ def run(
 
 @contextmanager
 def _advice_for_the_shell() -> Iterator[None]:
-    """The client's advice names the parameter `after`, which the shell does not have."""
+    """The error with advice for the shell."""
+    # The client's advice names the parameter `after`, which the shell does not have.
     try:
         yield
     except ChangesLost as error:

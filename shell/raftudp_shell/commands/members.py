@@ -85,7 +85,9 @@ def _of_member(member: Member, answer: StatusAnswer | None, *, runs_twice: bool)
 
 
 def _is_learner(answer: StatusAnswer, best: StatusAnswer) -> bool:
-    """A member's new instance, a server that is not added yet, or one above the limit of voters."""
+    """Whether this is a member's new instance, a server that is not added yet, or one above the
+    limit of voters.
+    """
     member = best.membership.member(answer.name)
     return (
         answer.cluster == best.cluster

@@ -17,7 +17,9 @@ from raftudp_shell.texts import counted
 
 
 def delete_prefix(context: CommandContext, prefix: bytes, *, is_confirmed: bool) -> CommandResult:
-    """A script must confirm only the empty prefix, which may be a variable that is not set."""
+    """Delete the keys with a prefix. A script must confirm only the empty prefix, which may be a
+    variable that is not set.
+    """
     pages = KeyPages(context.client, prefix, is_one_moment=False)
     has_keys = any(_deletions(pages, prefix))
     if has_keys and not is_confirmed and (context.ask is not None or not prefix):

@@ -80,7 +80,8 @@ def _data_use(use: DataUse) -> str:
 
 
 def _with_known_state(report: ServerReport, evidence: Evidence, found: Finding) -> ServerReport:
-    """A replica may not know that a majority has lost its data, or that it is left behind."""
+    """The report with the state that the other servers show."""
+    # A replica may not know that a majority has lost its data, or that it is left behind.
     if report.answer and not found.is_loss and report.name in versions.left_behind(evidence):
         return report._replace(answer=report.answer._replace(state=OUTDATED))
     if found.is_loss and evidence.gone and report.answer is not None:

@@ -191,7 +191,9 @@ def _plain_value_at(text: str, start: int) -> tuple[str, int, str]:
 
 
 def _in_double_quotes(inner: str) -> str:
-    """A backslash at the end of a line joins the lines. Unknown sequences, such as `\\d`, stay."""
+    """Read a value in double quotes. A backslash at the end of a line joins the lines. Unknown
+    sequences, such as `\\d`, stay.
+    """
     return _ESCAPE.sub(lambda match: match[1] or ("" if match[2] else unescaped(match[0])), inner)
 
 

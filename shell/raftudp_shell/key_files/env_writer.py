@@ -53,7 +53,8 @@ def line_of(key: bytes, value: bytes, warnings: FileWarnings) -> str:
 
 
 def _written_name(name: str) -> str:
-    """A name stays on one line, because no other program knows quotes around it."""
+    """A name as it is written."""
+    # A name stays on one line, because no other program knows quotes around it.
     return _written(name)[0] if name.isprintable() else _escaped(name)
 
 

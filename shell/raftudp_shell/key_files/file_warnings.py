@@ -20,7 +20,9 @@ class FileWarnings:
         self._places: dict[str, list[str]] = {}
 
     def add(self, reason: str, name: str | None = None) -> None:
-        """`name`: the key or field that it is about. None if it is about the whole file."""
+        """Add a warning. `name`: the key or field that it is about. None if it is about the whole
+        file.
+        """
         places = self._places.setdefault(reason, [])
         if name is not None:
             self._counts[reason] += 1

@@ -186,7 +186,7 @@ def _listed_entries(window: TextWindow) -> Iterator[tuple[int, Any]]:
 def _etcd_entries(
     window: TextWindow, warnings: FileWarnings, *, needs_header: bool
 ) -> Iterator[tuple[int, Any]]:
-    """The object is an answer of etcd, or one of its entries."""
+    """The entries in a file of etcd. The object is an answer of etcd, or one of its entries."""
     line, has_list = window.line(), False
     fields: dict[str, object] = {}
     for field in field_names(window):

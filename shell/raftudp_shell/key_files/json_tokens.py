@@ -112,7 +112,8 @@ def _skip_comma(window: TextWindow, closing: str) -> None:
 
 
 def _decoding_error(window: TextWindow, error: json.JSONDecodeError) -> ValueError:
-    """Only Python 3.13 and later name a last comma. Earlier ones report the bracket after it."""
+    """The error for invalid JSON."""
+    # Only Python 3.13 and later name a last comma. Earlier ones report the bracket after it.
     start, window.position = window.position, error.pos
     if "trailing comma" in error.msg:
         return _last_comma(window, "}" if "object" in error.msg else "]")

@@ -8,7 +8,9 @@ from raftudp.limits import IMPORT_ENTRY_CHARACTERS_MAXIMUM
 
 
 class TextWindow:
-    """Readers match in `text`, and move `position` forward. Lines end with LF."""
+    """The part of a long text that is being read. Readers match in `text`, and move `position`
+    forward. Lines end with LF.
+    """
 
     def __init__(self, pieces: Iterable[str]) -> None:
         self._pieces = iter(pieces)

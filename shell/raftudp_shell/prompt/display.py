@@ -61,7 +61,6 @@ class PromptDisplay:
         self._menu: CompletionState | None = None
 
     def clear(self) -> None:
-        """Clear the screen."""
         self._terminal.write("\n" if self._terminal.is_dumb else _CLEAR)
         self._forget()
 

@@ -93,7 +93,7 @@ class LineEditor:
         self._runner.close()
 
     def read(self, prompt: str) -> str:
-        """Raises `LineCancelled` for Ctrl-C, `EOFError` for Ctrl-D, and `Ended`."""
+        """Read a command. Raises `LineCancelled` for Ctrl-C, `EOFError` for Ctrl-D, and `Ended`."""
         self._prompt, self._is_accepted, self._shows_hints = prompt, False, False
         try:
             self._in_application(self._reset)
@@ -151,7 +151,8 @@ class LineEditor:
         self._application.key_processor.process_keys()
 
     def _drop_mark(self) -> None:
-        """After Ctrl-Space, the library would ignore all typed text."""
+        """Remove the mark of a selection."""
+        # After Ctrl-Space, the library would ignore all typed text.
         if emacs_mode() and not shift_selection_mode():
             self._buffer.exit_selection()
 
@@ -225,7 +226,7 @@ class LineEditor:
             self._is_accepted = True
 
     def _end_input(self, _event: KeyPressEvent) -> None:
-        """Ctrl-D in an open quote ends only this command."""
+        """Handle Ctrl-D. Ctrl-D in an open quote ends only this command."""
         if not self._buffer.text:
             raise EOFError
         self._is_accepted = True

@@ -99,7 +99,9 @@ def _locked(path: Path) -> Iterator[BinaryIO]:
 
 
 def _lock(file: BinaryIO, kind: int) -> None:
-    """Raises OSError after a short time, because a suspended shell may have the lock."""
+    """Lock the file. Raises OSError after a short time, because a suspended shell may have the
+    lock.
+    """
     for _ in range(round(LOCK_WAIT_S / _LOCK_POLL_S)):
         with suppress(BlockingIOError):
             fcntl.flock(file, kind | fcntl.LOCK_NB)

@@ -52,7 +52,7 @@ class Keyboard:
         self._command_bytes = 0
 
     def begin_command(self) -> None:
-        """A new prompt is shown."""
+        """Called when a new prompt is shown."""
         self._command_bytes = 0
 
     @property

@@ -24,7 +24,7 @@ _HINTED_CHARACTERS_MAXIMUM: Final = 10_000
 
 
 class Suggestions:
-    """Each method takes the line up to the cursor."""
+    """Hints and completions for the prompt. Each method takes the line up to the cursor."""
 
     def __init__(self, root: Node, lookups: Lookups) -> None:
         self._root = root

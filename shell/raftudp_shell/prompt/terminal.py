@@ -78,7 +78,9 @@ class PromptTerminal:
                 self._take()
 
     def set_mode(self, *, has_signals: bool) -> None:
-        """`has_signals`: the kernel handles Ctrl-C, Ctrl-Z and Ctrl-S. Otherwise they are read."""
+        """Set the terminal's mode. `has_signals`: the kernel handles Ctrl-C, Ctrl-Z and Ctrl-S.
+        Otherwise they are read.
+        """
         settings = [*self._original[: tty.CC], list(self._original[tty.CC])]
         settings[tty.LFLAG] &= ~(termios.ECHO | termios.ICANON | termios.IEXTEN)
         settings[tty.IFLAG] &= ~(termios.ICRNL | termios.INLCR | termios.IGNCR)
@@ -112,6 +114,7 @@ class PromptTerminal:
             signal.signal(signal.SIGTSTP, self._suspend)
 
     def _resume(self, _number: int, _frame: FrameType | None) -> None:
-        """The user's own shell may have changed the settings while this process was stopped."""
+        """Set the terminal's mode again."""
+        # The user's own shell may have changed the settings while this process was stopped.
         if self._is_taken:
             self._take()
