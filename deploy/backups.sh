@@ -74,6 +74,7 @@ changes='{"op": "add", "path": "/metadata/ownerReferences", "value": []},
   {"op": "add", "path": "/spec/activeDeadlineSeconds", "value": 86400},
   {"op": "add", "path": "/spec/ttlSecondsAfterFinished", "value": 60},
   {"op": "add", "path": "'$pod'/terminationGracePeriodSeconds", "value": 1},
+  {"op": "add", "path": "'$pod'/initContainers", "value": []},
   {"op": "add", "path": "'$pod'/containers/0/command", "value": ["sleep", "infinity"]}'
 [[ $action != restore ]] || changes+=',
   {"op": "add", "path": "'$pod'/serviceAccountName", "value": "'$name'-operator"},

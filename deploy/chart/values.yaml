@@ -216,6 +216,18 @@ backup:
   enabled: false
   schedule: 15 2 * * *
   keep: 14
+  # Also upload each backup, encrypted: see raftudp/docs/offsite-backups.md.
+  restic:
+    # A Secret with restic's variables, such as RESTIC_PASSWORD. It turns uploads on.
+    existingSecret: ""
+    # Such as s3:https://s3.example.com/backups/raftudp. Default: RESTIC_REPOSITORY in the Secret.
+    repository: ""
+    # A Secret with the store's private CA in its field `ca.crt`.
+    caSecret: ""
+    # After a restore: the ID of the lost cluster, whose repository this one takes over.
+    replaces: ""
+    # With the fields of `image`. Default: docker.io/restic/restic:0.18.1.
+    image: {}
   podLabels: {}
   podAnnotations: {}
   serviceAccountName: ""

@@ -68,6 +68,12 @@ _SERVERS: Final = "ss-0=10.0.0.1:6000,ss-1=10.0.0.2:6000,ss-2=10.0.0.3:6000"
     "--metrics", metavar="HOST:PORT", help="Serve /metrics at this TCP port, such as [::]:9600."
 )
 @click.option("--backups", is_flag=True, help="Take a backup every night, and keep 14.")
+@click.option(
+    "--restic",
+    metavar="FILE",
+    help="As --backups, and upload each backup with restic. FILE has its variables, such as"
+    " RESTIC_REPOSITORY and RESTIC_PASSWORD.",
+)
 @click.option("--gateway", is_flag=True, help="Run the HTTP gateway at 127.0.0.1:8080.")
 @click.option(
     "--etcd", is_flag=True, help="Serve etcd's API at this machine's address in --servers."
@@ -98,6 +104,7 @@ def setup(
     key_file: str | None,
     metrics: str | None,
     backups: bool,
+    restic: str | None,
     gateway: bool,
     etcd: bool,
     etcd_port: int | None,
@@ -128,7 +135,8 @@ def setup(
             metrics=checked.http and str(checked.http),
             has_gateway=gateway,
             token=_read("--token-file", token_file),
-            has_backups=backups,
+            has_backups=backups or restic is not None,
+            restic=_read("--restic", restic),
             has_etcd=etcd,
             etcd_port=etcd_port,
         )
@@ -168,6 +176,8 @@ def _read(option: str, path: str | None) -> str | None:
 
 def _set_up(wanted: MachineSettings) -> None:
     installation.require_suitable_machine(wanted.programs)
+    if wanted.restic is not None:
+        installation.require_restic()
     root = Path("/")
     files = machine_files(root, wanted)
     etcd_settings = files[f"{SETTINGS}/{ETCD}.env"].text if wanted.has_etcd else ""
@@ -191,6 +201,8 @@ def _set_up(wanted: MachineSettings) -> None:
     )
     if etcd_address:
         _tell_of_etcd(etcd_address, etcd_settings)
+    if wanted.restic is not None:
+        click.echo("When the cluster has its data, try the upload:\nsystemctl start raftudp-backup")
     if TOKEN in files:
         users = "the gateway" if f"{SETTINGS}/http.env" in files else "etcd's API"
         click.echo(f"The administrator's token for {users} is in /{TOKEN}.")

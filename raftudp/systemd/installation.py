@@ -7,6 +7,7 @@ import os
 import pwd
 import re
 import shlex
+import shutil
 import subprocess
 import sys
 from collections.abc import Mapping
@@ -20,6 +21,8 @@ from raftudp.systemd.machine_files import GATEWAY_UNITS, UNITS, USER, MachineFil
 
 HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108  # nothing is put there
 """The units hide these directories from the services."""
+SERVICE_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
+"""Where a service of systemd finds programs."""
 
 
 def require_suitable_machine(programs: Path) -> None:
@@ -41,6 +44,15 @@ def require_suitable_machine(programs: Path) -> None:
                 "umask 022 && python3 -m venv /opt/raftudp"
                 " && /opt/raftudp/bin/pip install '.[etcd]'"
             )
+
+
+def require_restic() -> None:
+    """Raises ConfigurationError if the service for backups would not find restic."""
+    if shutil.which("restic", path=SERVICE_PATH) is None:
+        raise ConfigurationError(
+            "--restic needs the program restic in /usr/bin or /usr/local/bin. Install it, for"
+            " example with:\napt install restic"
+        )
 
 
 def create_user() -> int:

@@ -11,6 +11,7 @@ from importlib import resources
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from raftudp.administration.restic import missing_settings
 from raftudp.common.user_text import decode
 from raftudp.errors import ConfigurationError
 from raftudp.network.addresses import HostPort, parse_host_port
@@ -21,6 +22,7 @@ USER: Final = "raftudp"
 SETTINGS: Final = "etc/raftudp"
 KEY: Final = f"{SETTINGS}/key"
 TOKEN: Final = f"{SETTINGS}/token"
+RESTIC: Final = f"{SETTINGS}/restic.conf"
 MARKER: Final = "var/lib/raftudp-marker/marker"
 UNITS: Final = "etc/systemd/system"
 COMMANDS: Final = "usr/local/bin"
@@ -69,6 +71,8 @@ class MachineSettings(NamedTuple):
     has_etcd: bool = False
     etcd_port: int | None = None
     """None: the one that the machine has."""
+    restic: str | None = None
+    """The text of restic's settings. None: those that the machine has, if any."""
 
     @property
     def gateways(self) -> dict[str, bool]:
@@ -113,6 +117,8 @@ def machine_files(root: Path, wanted: MachineSettings) -> dict[str, MachineFile]
     if has_part(root, "backup", is_wanted=wanted.has_backups):
         settings["backup"] = servers
         units += ["raftudp-backup.service", "raftudp-backup.timer", "raftudp-backup-retry.service"]
+    if wanted.restic is not None:
+        files[RESTIC] = MachineFile(_restic_settings(wanted.restic), 0o600)  # systemd reads it
     for name, values in settings.items():
         path = f"{SETTINGS}/{name}.env"
         text = _existing(root, path)
@@ -177,6 +183,20 @@ def _key(root: Path, wanted: MachineSettings) -> str:
             " not the key of this cluster, delete it first"
         )
     return texts[0]
+
+
+def _restic_settings(text: str) -> str:
+    """The text in the form that systemd reads. Errors quote no line, because it may be a secret."""
+    lines = [line.strip().removeprefix("export ") for line in text.splitlines()]
+    variables = {}
+    for number, line in enumerate(lines, 1):
+        if found := re.fullmatch(r"(\w+)=(.*)", line, re.ASCII):
+            variables[found[1]] = found[2].strip("\"'")
+        elif line and not line.startswith("#"):
+            raise ConfigurationError(f"--restic: write line {number} of the file as NAME=VALUE")
+    if missing := missing_settings(variables):
+        raise ConfigurationError(f"--restic: add {' and '.join(missing)} to the file")
+    return "".join(f"{line}\n" for line in lines)
 
 
 def _existing(root: Path, path: str) -> str:

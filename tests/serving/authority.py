@@ -23,7 +23,7 @@ class Authority:
         self._key = ec.generate_private_key(ec.SECP256R1())
         self.file, _ = self.issue(name)
 
-    def issue(self, name: str, days: Days = (-1, 1)) -> tuple[Path, Path]:
+    def issue(self, name: str, days: Days = (-1, 1), host: str = "127.0.0.1") -> tuple[Path, Path]:
         """With the authority's own name, this renews its certificate and keeps its key."""
         is_authority = name == self._name
         key = self._key if is_authority else ec.generate_private_key(ec.SECP256R1())
@@ -35,13 +35,13 @@ class Authority:
         now = datetime.now(UTC)  # OpenSSL checks certificates by the real clock
         self.issued_s = now.timestamp()
         start, end = (now + timedelta(each) for each in days)
-        loopback = x509.IPAddress(ipaddress.ip_address("127.0.0.1"))
+        address = x509.IPAddress(ipaddress.ip_address(host))
         certificate = (
             x509.CertificateBuilder(
                 issuer, subject, key.public_key(), x509.random_serial_number(), start, end
             )
             .add_extension(x509.BasicConstraints(is_authority, None), critical=True)
-            .add_extension(x509.SubjectAlternativeName([loopback]), critical=False)
+            .add_extension(x509.SubjectAlternativeName([address]), critical=False)
             .sign(signer._key, hashes.SHA256())
         )
         pem, form = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8

@@ -147,6 +147,34 @@ def test_wrong_options_write_nothing(
     assert error in " ".join(result.output.split())
 
 
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_only_root_can_read_the_settings_of_restic(tmp_path: Path, encoding: str) -> None:
+    """They turn backups on, get the form that systemd reads, and stay in a second run."""
+    text = "export RESTIC_REPOSITORY=s3:x\r\n# mine\r\nRESTIC_PASSWORD=a=b"
+    (tmp_path / "given").write_text(text, encoding)
+    assert set_up(tmp_path, "--new-key", "--restic", str(tmp_path / "given")).exit_code == 0
+    assert "raftudp-backup.timer" in set_up(tmp_path).output
+    file = tmp_path / "etc/raftudp/restic.conf"
+    assert file.read_bytes() == b"RESTIC_REPOSITORY=s3:x\n# mine\nRESTIC_PASSWORD=a=b\n"
+    assert file.stat().st_mode & 0o777 == 0o600
+
+
+@pytest.mark.parametrize(
+    ("text", "error"),
+    [
+        ("hunter2", "write line 1"),
+        ("RESTIC_PASSWORD=hunter2", "add RESTIC_REPOSITORY"),
+        ("RESTIC_REPOSITORY=s3:x\nRESTIC_PASSWORD=''", "add RESTIC_PASSWORD"),
+    ],
+)
+def test_wrong_settings_of_restic_write_nothing(tmp_path: Path, text: str, error: str) -> None:
+    """The error does not show the password."""
+    (tmp_path / "given").write_text(text)
+    result = set_up(tmp_path / "root", "--new-key", "--restic", str(tmp_path / "given"))
+    assert (result.exit_code, contents(tmp_path / "root")) == (2, {})
+    assert error in result.output and "hunter2" not in result.output
+
+
 def test_a_masked_unit_is_refused(tmp_path: Path) -> None:
     """It is a link to /dev/null, which must not be replaced. A pipe stands in for that device."""
     set_up(tmp_path, "--new-key", "--backups")

@@ -146,7 +146,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.job }} had no backup for 26 hours."
-          description: Take one now with `raftudp backup`. Then read the log of the CronJob or the timer that should have taken it.
+          description: The backup or its upload has failed. Read the log of the CronJob or of raftudp-backup.service, and start it again.
 
       - alert: RaftudpFileRefused
         expr: |

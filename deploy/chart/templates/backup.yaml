@@ -1,4 +1,11 @@
 {{- $names := include "raftudp.names" . | fromYaml -}}
+{{- $restic := .Values.backup.restic | default dict -}}
+{{- if and $restic.repository (not $restic.existingSecret) -}}
+{{- fail "backup.restic.repository needs a Secret with RESTIC_PASSWORD. Add --set backup.restic.existingSecret=NAME." -}}
+{{- end -}}
+{{- if and $restic.existingSecret (not .Values.backup.enabled) -}}
+{{- fail "backup.restic uploads the regular backups, which are off. Add --set backup.enabled=true, or make backup.restic.existingSecret empty." -}}
+{{- end -}}
 {{- if .Values.backup.enabled -}}
 # Regular backups, on a volume of their own: see "Back up and restore" in deploy/README.md.
 # Needs Kubernetes 1.21 or later. deploy/backups.sh lists, fetches and restores them.
@@ -35,6 +42,19 @@ spec:
           automountServiceAccountToken: false
           restartPolicy: Never
           {{- include "raftudp.pod" . | nindent 10 }}
+          {{- if $restic.existingSecret }}
+          {{- /* The defaults are here, because `helm upgrade --reuse-values` does not add new ones. */}}
+          {{- $image := merge (dict) ($restic.image | default dict) (dict "repository" "docker.io/restic/restic" "tag" "0.18.1") }}
+          initContainers:
+            # restic is one static program, so it also runs in raftudp's image.
+            - name: restic
+              {{- include "raftudp.image" (dict "Values" (dict "image" $image "global" .Values.global)) | nindent 14 }}
+              command: [sh, -ec, 'cp "$(command -v restic)" /opt/restic']
+              {{- include "raftudp.container" .Values.backup.resources | nindent 14 }}
+              volumeMounts:
+                - name: restic
+                  mountPath: /opt/restic
+          {{- end }}
           containers:
             - name: backup
               {{- include "raftudp.clientImage" . | nindent 14 }}
@@ -43,21 +63,82 @@ spec:
                 - sh
                 - -ec
                 - |
+                  {{- if $restic.existingSecret }}
+                  PATH=$PATH:/opt/restic raftudp offsite-backup --keep "$KEEP" /backups
+                  {{- else }}
                   raftudp backup "/backups/raftudp-$(date -u +%Y%m%dT%H%M%SZ)"
+                  {{- end }}
                   ls -1 /backups/raftudp-* | sort -r | tail -n "+$((KEEP + 1))" | xargs -r rm --
                   ls -l /backups
               env:
                 - name: KEEP
                   value: {{ .Values.backup.keep | quote }}
                 {{- include "raftudp.env.client" $names | nindent 16 }}
+              {{- if $restic.existingSecret }}
+                # restic's memory grows with the number of processors that it uses.
+                - name: GOMAXPROCS
+                  value: "2"
+                {{- with $restic.repository }}
+                - name: RESTIC_REPOSITORY
+                  value: {{ quote . }}
+                {{- end }}
+                {{- with $restic.replaces }}
+                - name: RAFTUDP_REPLACES
+                  value: {{ quote . }}
+                {{- end }}
+                {{- if $restic.caSecret }}
+                - name: RESTIC_CACERT
+                  value: /etc/raftudp/restic-ca/ca.crt
+                {{- end }}
+              # If a Secret is missing, the local backup is still made, and the upload fails.
+              envFrom:
+                - secretRef:
+                    name: {{ quote $restic.existingSecret }}
+                    optional: true
+              {{- end }}
               {{- include "raftudp.container" .Values.backup.resources | nindent 14 }}
               volumeMounts:
                 {{- include "raftudp.keyMount" $names | nindent 16 }}
                 - name: backups
                   mountPath: /backups
+                {{- if $restic.existingSecret }}
+                - name: restic
+                  mountPath: /opt/restic
+                  readOnly: true
+                - name: scratch
+                  mountPath: /tmp
+                - name: restic-settings
+                  mountPath: /etc/raftudp/restic
+                  readOnly: true
+                {{- if $restic.caSecret }}
+                - name: restic-ca
+                  mountPath: /etc/raftudp/restic-ca
+                  readOnly: true
+                {{- end }}
+                {{- end }}
           volumes:
             {{- include "raftudp.keyVolume" $names | nindent 12 }}
             - name: backups
               persistentVolumeClaim:
                 claimName: {{ $names.prefix }}-backups
+            {{- if $restic.existingSecret }}
+            - name: restic
+              emptyDir: {}
+            - name: scratch
+              emptyDir: {}
+            - name: restic-settings
+              secret:
+                secretName: {{ quote $restic.existingSecret }}
+                defaultMode: 0440
+                optional: true
+            {{- with $restic.caSecret }}
+            - name: restic-ca
+              secret:
+                secretName: {{ quote . }}
+                optional: true
+                items:
+                  - key: ca.crt
+                    path: ca.crt
+            {{- end }}
+            {{- end }}
 {{- end }}

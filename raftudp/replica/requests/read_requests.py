@@ -230,12 +230,11 @@ class Reads:
         return work_of(0, len(block.data))
 
     def receive_saved_backup(self, origin: Origin, request: BackupSaved) -> None:
-        """A client reports that it has saved its backup."""
-        if self._backups.is_known(request):
-            self._has_saved_backup = True
-            self._responses.add(origin, BackupNoted(request.request))
-        else:
-            self._responses.add_refused(origin, RefusalReason.NO_BACKUP, request.request)
+        """A client reports that it has saved a backup. Its token need not be known any more:
+        an upload can take long, and the leader can change meanwhile.
+        """
+        self._has_saved_backup = True
+        self._responses.add(origin, BackupNoted(request.request))
 
     def take_saved_backup(self) -> bool:
         """Whether a client has reported since the last call that it saved its backup."""

@@ -24,7 +24,7 @@ from raftudp.replica.snapshots.snapshot_steps import SnapshotSource
 from raftudp.store.keys.visibility import RESTORE_LOCK
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import work_of
-from raftudp.wire.client_messages import Backup, BackupBlock, BackupSaved, MemberBackup
+from raftudp.wire.client_messages import Backup, BackupBlock, MemberBackup
 
 SILENCE_US: Final = 2_000_000
 """A download that has stood still for so long gives way to a restore."""
@@ -70,7 +70,7 @@ class Backups:
 
     # ---- requests of the client
 
-    def is_known(self, request: Backup | MemberBackup | BackupSaved) -> bool:
+    def is_known(self, request: Backup | MemberBackup) -> bool:
         """Whether the request belongs to the current backup."""
         return self.token == request.token
 

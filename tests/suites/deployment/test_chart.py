@@ -43,6 +43,7 @@ EVERYTHING = (
     "commonLabels.team=shop,commonLabels.year=2026,commonAnnotations.owner=me",
     "gateway.replicaCount=2,gateway.usersSecret=users,etcd.usersSecret=users",
     "etcd.tlsSecret=tls,etcd.clientCertAuth=true,etcd.clientCrlSecret=crl",
+    "backup.restic.existingSecret=restic,backup.restic.caSecret=ca,backup.restic.repository=s3:x",
 )
 
 
@@ -354,7 +355,28 @@ def test_the_values_of_the_released_chart_are_enough(tmp_path: Path) -> None:
     values += ",etcd.enabled=true"
     # These were the defaults. The chart can't tell them from limits that a user has set.
     limits = [f"{part}.resources.limits.memory=512Mi" for part in ("gateway", "shell")]
-    assert templated(values, chart=tmp_path) == templated(values, *limits)
+    for chosen in (values, f"{values},backup.restic.existingSecret=restic"):
+        assert templated(chosen, chart=tmp_path) == templated(chosen, *limits)
+
+
+def test_restic_gets_its_address_and_the_global_registry() -> None:
+    """Its image has a fixed version."""
+    found = templated(*EVERYTHING, "global.imageRegistry=mirror.example")
+    (pod,) = pod_templates([find(found, "CronJob", "a-raftudp-backup")])
+    assert pod["spec"]["initContainers"][0]["image"] == "mirror.example/restic/restic:0.18.1"
+    assert environment_of(pod["spec"])["RESTIC_REPOSITORY"] == "s3:x"
+
+
+@pytest.mark.parametrize(
+    ("values", "advice"),
+    [
+        ("backup.restic.existingSecret=restic", "--set backup.enabled=true"),
+        ("backup.enabled=true,backup.restic.repository=s3:x", "--set backup.restic.existingSecret"),
+    ],
+)
+def test_settings_that_would_upload_nothing_are_refused(values: str, advice: str) -> None:
+    """The user would believe that there are off-site backups."""
+    assert advice in run("helm", "template", str(CHART), "--set", values).stderr
 
 
 def test_etcd_is_two_pods_and_a_service() -> None:

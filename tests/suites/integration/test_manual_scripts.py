@@ -37,6 +37,7 @@ NOT_RUN = {
     r"--accept-data-loss|--after-total-loss|set-aside|raftudp skip": "needs a damaged cluster",
     r"--keep /registry/": "programs/test_kubernetes.py runs it, with an API server",
     r"--keep /service/": "tests/suites/programs runs it, with Patroni",
+    r"\brestic |restore raftudp\.backup": "test_offsite_backups.py runs it, with an S3 server",
     r"git worktree": "changes the clone",
     r"raftudp simulate": "takes too long; the simulator has its own tests",
 }

@@ -15,7 +15,7 @@ from tests.suites.kubernetes.cluster import REGISTRY, ROOT, TAG, TIMEOUT_S, Clus
 
 BURIAL_INTERVAL_S = 1.0
 LONGEST_FIRST = (
-    *("mistakes", "helm_changes", "volumes", "helm", "operations"),
+    *("mistakes", "helm_changes", "volumes", "helm", "offsite_backups", "operations"),
     *("upgrades", "changes", "losses", "clients"),
 )
 """These files run first, so that all workers end at about the same time."""
