@@ -33,7 +33,7 @@ def _explain_subcommand(name: str) -> None:
 
 
 def _run_with_lease(arguments: list[str]) -> NoReturn:
-    """Run `lease run` if the arguments ask for it."""
+    """Run `lease run` with these arguments."""
     # `lease run` forks before it has a client, so the shell can't run it. The arguments after its
     # name stay as they are: a `--timeout` there may belong to the user's program.
     from raftudp.cli import lease_run  # noqa: PLC0415 (other commands do not load it)

@@ -296,7 +296,7 @@ def _has_long_value(write: object) -> bool:
 
 
 def _has_long_part(branches: Txn) -> bool:
-    """Whether a transaction has a step that takes long."""
+    """Whether a transaction compares a range, or has a long value."""
     # A deletion of a range is not one: only the first of many finds its keys.
     return any(compare.end for compare in branches.compares) or any(
         _has_long_part(step) if type(step) is Txn else _has_long_value(step)

@@ -265,7 +265,7 @@ def _quorum_lost(evidence: Evidence) -> Finding:
 
 
 def _without_rollout(found: Finding, site: Site) -> Finding:
-    """Add the advice to stop a rollout."""
+    """In a pod, add the warning against a rollout."""
     # On Kubernetes, a rollout could end the pod with the last copy of the data.
     return found if site.places.known_in_pod is None else found.then(advice.NO_ROLLOUT.found())
 

@@ -209,7 +209,7 @@ def _read_state(
 
 
 def _start_empty(files: Files, found: Manifest, content: LogContent) -> None:
-    """Start without an instance."""
+    """Reset the data directory to one without an instance."""
     # The process ended before the first batch was durable, so there is nothing to keep.
     log_state = content.log_state
     if content.entries or log_state.last_index or log_state.hard_state.current_term:

@@ -99,7 +99,7 @@ def _write_aside(content: MarkerContent, place: Path, mode: int, owner: os.stat_
 
 
 def _give_to(descriptor: int, owner: os.stat_result) -> None:
-    """Set the owner and the permissions of a new file."""
+    """If root has made a file, give it to this owner."""
     # Root runs `init`, and a replica of another user must be able to change the file later.
     if os.geteuid() == 0:
         with suppress(OSError):  # some file systems have no owners

@@ -93,7 +93,7 @@ async def _check_tokens(gateway: Gateway) -> None:
 
 
 async def _after_failure(gateway: Gateway, error: ClientError) -> None:
-    """Pause after a failure, and log it if the store is full."""
+    """If the store is full, log that and pause."""
     # Other failures are those of the whole cluster, and have their own reports.
     if isinstance(error, StoreFull):
         message = "The store is full, so other gateways don't learn of ended logins and rights."

@@ -114,7 +114,7 @@ def is_running(unit: str) -> bool:
 
 
 def _run(*words: str, may_fail: bool = False) -> bool:
-    """Returns whether the program has succeeded."""
+    """Run a program, and return whether it has succeeded."""
     done = subprocess.run(words, capture_output=True, text=True, check=False)  # noqa: S603  # no shell
     if done.returncode and not may_fail:
         raise RaftudpError(

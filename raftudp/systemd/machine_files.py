@@ -86,7 +86,7 @@ class MachineSettings(NamedTuple):
 
     @property
     def servers_text(self) -> str:
-        """As in RAFTUDP_SERVERS."""
+        """The servers as in RAFTUDP_SERVERS."""
         return ",".join(f"{name}={address}" for name, address in self.servers.items())
 
 
@@ -139,7 +139,8 @@ def machine_files(root: Path, wanted: MachineSettings) -> dict[str, MachineFile]
 
 
 def has_part(root: Path, name: str, *, is_wanted: bool) -> bool:
-    """A gateway or a timer that was set up before gets the new list of servers too."""
+    """Whether a service is asked for, or was set up before."""
+    # A gateway or a timer that was set up before gets the new list of servers too.
     return is_wanted or (root / SETTINGS / f"{name}.env").exists()
 
 
@@ -160,7 +161,8 @@ def _require_only_replica(root: Path, name: str) -> None:
 
 
 def _require_unmasked(unit: Path) -> None:
-    """A masked unit is a link to /dev/null. Writing follows links, and would replace the device."""
+    """Refuse a unit that is masked."""
+    # A masked unit is a link to /dev/null. Writing follows links, and would replace the device.
     if unit.is_symlink() and unit.exists() and not unit.is_file():
         raise ConfigurationError(
             f"{unit.name} is masked, so it can't be updated. You can mask it again afterwards."
@@ -214,16 +216,17 @@ def listening_address(settings: str) -> HostPort | None:
 
 
 def _with_listening_port(text: str, port: int) -> str:
-    """The administrator may have chosen one address to listen on. It stays."""
+    """The settings with the replica's port."""
+    # The administrator may have chosen one address to listen on. It stays.
     chosen = listening_address(text)
     address = HostPort(chosen.host if chosen else _EVERYWHERE, port)
     return _with_values(text, {"RAFTUDP_LISTEN": str(address)})
 
 
 def _with_etcd_address(text: str, wanted: MachineSettings) -> str:
-    """The gateway listens only in the network of the replicas, unless the administrator has chosen
-    another address. A host name may stand for a loopback address on its own machine, so it means
-    all addresses.
+    """The settings with the etcd gateway's address. The gateway listens only in the network of the
+    replicas, unless the administrator has chosen another address. A host name may stand for a
+    loopback address on its own machine, so it means all addresses.
     """
     host = parse_host_port(wanted.servers[wanted.name]).host
     try:
@@ -247,7 +250,8 @@ def _with_values(text: str, values: Mapping[str, str]) -> str:
 
 
 def _is_free_for_command(path: Path) -> bool:
-    """The program itself may be installed there."""
+    """Whether `setup` may write the command at this path."""
+    # The program itself may be installed there.
     return not path.is_symlink() and (
         not path.exists() or path.read_bytes().startswith(_COMMAND_HEADER.encode())
     )

@@ -70,7 +70,7 @@ class Runner:
         return not result.ends_shell and not self._is_ended
 
     def _error(self, failed: FailedCommand) -> CommandResult:
-        """Print the error of a command. A failed command has the JSON fields of a successful one,
+        """The result for an error. A failed command has the JSON fields of a successful one,
         and `error`.
         """
         fields: JsonObject = {}

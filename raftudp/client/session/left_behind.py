@@ -104,7 +104,7 @@ class LeftBehindCheck:
             self._add_members(server, check, now_us)
 
     def _add_members(self, server: KnownServer, check: _Check, now_us: int) -> None:
-        """Add the members that a status names to the known servers."""
+        """Add all members to the known servers, after asking this server if necessary."""
         # A replica that is left behind knows no leader. The session may know no other server.
         roster = self._requests.roster
         if check.supported is None and server.trusted_process != check.process:

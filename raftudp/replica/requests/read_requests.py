@@ -203,8 +203,8 @@ class Reads:
         request: LifetimeRequest | LeaseRequest | LeaseCheck | LeasesRequest | RenewLeases,
         now_us: int,
     ) -> None:
-        """A client asks how long a key or a lease lives, or renews leases. Only the leader has
-        these times.
+        """Called when a client asks how long a key or a lease lives, or renews leases. Only the
+        leader has these times.
         """
         if isinstance(request, RenewLeases):
             renewal = self._keyspace.expiry.begin_renewal(request, now_us)
@@ -213,7 +213,9 @@ class Reads:
             self._gather(origin, [request], now_us)
 
     def receive_backup(self, origin: Origin, request: Backup | MemberBackup, now_us: int) -> int:
-        """A client asks for a block of the current backup, or for a new one. Returns the work."""
+        """Called when a client asks for a block of the current backup, or for a new one. Returns
+        the work.
+        """
         if not self._backups.is_known(request):
             if request.number:
                 self._refuse(origin, request, RefusalReason.NO_BACKUP, 0)
@@ -288,7 +290,7 @@ class Reads:
         return ReadRequested(self._next_token)
 
     def handle_grant(self, grant: ReadGrant, now_us: int) -> None:
-        """The core granted or refused the read index of a batch."""
+        """Called when the core granted or refused the read index of a batch."""
         assert isinstance(grant.token, int), "the core returns the token of ReadRequested"
         batch = self.batches[grant.token]
         batch.read_index = grant.read_index
@@ -327,7 +329,7 @@ class Reads:
             self.handle_grant(ReadGrant(token, Refusal.NOT_LEADER), now_us)
 
     def note_applied(self, now_us: int) -> None:
-        """The reads are due whose read index the store has applied."""
+        """Mark the reads as due whose read index the store has applied."""
         applied = self._state_machine.last_applied
         due = [
             token
@@ -371,7 +373,7 @@ class Reads:
         return work
 
     def answer_in_switch(self, lookahead: SwitchLookahead, allowance: int, now_us: int) -> int:
-        """Answer the reads that servers make for a renewal. Returns the work."""
+        """Answer the reads that gateways make for a renewal. Returns the work."""
         work = 1 + len(self.batches) // PASSED_PER_KEY
         for batch in self.batches.values():
             if batch.read_index is None or batch.read_index > lookahead.index:
@@ -389,7 +391,7 @@ class Reads:
     def _answer_early(
         self, lookahead: SwitchLookahead, origin: Origin, one: ReadItem, now_us: int
     ) -> int | None:
-        """Returns the work, or None if the read must wait."""
+        """Answer a read during a switch. Returns the work, or None if the read must wait."""
         machine, copies = self._state_machine, lookahead.copies
         if refuses_read(machine, one):
             return None
@@ -443,8 +445,8 @@ class Reads:
     def _answer_urgent(
         self, origin: Origin, one: ReadItem, is_early: bool, now_us: int
     ) -> int | None:
-        """Returns the work, or None if it must wait like an ordinary read. `is_early`: its read
-        index is not applied yet.
+        """Answer an urgent read. Returns the work, or None if it must wait like an ordinary read.
+        `is_early`: its read index is not applied yet.
         """
         machine, keyspace, unapplied = self._state_machine, self._keyspace, self._unapplied
         if is_early and machine.level < SERVING_LEVEL:
@@ -487,7 +489,7 @@ class Reads:
         return CHECK_WORK + encoding_work(answer)
 
     def _answer_get(self, origin: Origin, request: int, record: bytes | None, revision: int) -> int:
-        """`revision` is the current one. Returns the work."""
+        """Answer the read of one key. `revision` is the current one. Returns the work."""
         self.served += 1
         if record is None:
             self._responses.add_value(origin, revision, GetResult(request, value=None, revision=0))
@@ -522,7 +524,7 @@ class Reads:
         return COMMAND_WORK
 
     def _tell_lifetime(self, origin: Origin, one: LifetimeRequest, now_us: int) -> int:
-        """Returns the work."""
+        """Answer how long a key lives, and return the work."""
         self.served += 1
         if (left_us := self._ttl_expiry.left_us(one.key, now_us)) is not None:
             self._responses.add(origin, LifetimeAnswer(one.request, left_us))
@@ -535,7 +537,9 @@ class Reads:
         return COMMAND_WORK + FIND_WORK
 
     def _add_turn(self, origin: Origin, one: ReadItem, steps: Stepwise[int], now_us: int) -> int:
-        """A repeated read joins its earlier copy. That one has had a read index too."""
+        """Give a read a turn. A repeated read joins its earlier copy. That one has had a read index
+        too.
+        """
         size = work_of(1, len(one[-1])) if isinstance(one, TxnRequest | Ask) else 1
         caller = (origin.process, type(one))
         if not self._turns.add(caller, (origin, type(one), one), steps, now_us, size=size):
@@ -578,7 +582,8 @@ class Reads:
         return encoding_work(answer)
 
     def _ask(self, origin: Origin, one: Ask) -> Stepwise[Answer | None]:
-        """The work of a user's own code is not known. Only its bytes are counted."""
+        """Answer a query of the user's state machine."""
+        # The work of a user's own code is not known. Only its bytes are counted.
         yield 1
         applied, answer = (
             self._state_machine.last_applied,

@@ -187,7 +187,7 @@ def _check_sizes(prefix: bytes, key: bytes, value: bytes) -> None:
 def _check_values_exist(
     context: CommandContext, source: str, found: KeyFile, plan: ImportPlan
 ) -> None:
-    """Refuse a file that has keys without values."""
+    """If the file has no values, warn, or refuse it if it would empty keys."""
     # A warning alone would come too late for a script with --yes.
     if not found.lacks_values:
         return

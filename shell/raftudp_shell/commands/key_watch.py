@@ -55,7 +55,7 @@ def run(
 
 @contextmanager
 def _advice_for_the_shell() -> Iterator[None]:
-    """The error with advice for the shell."""
+    """In this block, `ChangesLost` gets advice for the shell."""
     # The client's advice names the parameter `after`, which the shell does not have.
     try:
         yield
