@@ -18,7 +18,7 @@ from raftudp.client.calls import (
 )
 from raftudp.client.keys import ranges, transactions
 from raftudp.client.keys.failures import LeaseExists, error_of
-from raftudp.client.keys.transactions import Reads
+from raftudp.client.keys.transactions import RangeReads
 from raftudp.client.keys.types import (
     LeaseInfo,
     LeaseList,
@@ -284,7 +284,9 @@ class Keyspace:
         these prefixes.
         """
 
-        async def with_keys(result: TxnResult, reads: Reads, pages: list[Page | None]) -> TxnResult:
+        async def with_keys(
+            result: TxnResult, reads: RangeReads, pages: list[Page | None]
+        ) -> TxnResult:
             steps = [*result.steps]
             for (at, read), first in zip(reads.items(), pages, strict=True):
                 total = await self.read_rest(sink := ranges.Pages(), read, first, timeout)
@@ -296,7 +298,7 @@ class Keyspace:
     async def txn_then(
         self,
         txn: Txn,
-        finish: Callable[[TxnResult, Reads, list[Page | None]], Awaitable[T]],
+        finish: Callable[[TxnResult, RangeReads, list[Page | None]], Awaitable[T]],
         *,
         within: Prefixes | None = None,
         stale: bool = False,

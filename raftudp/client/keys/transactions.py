@@ -34,7 +34,7 @@ from raftudp.store.keys.commands import (
 from raftudp.store.keys.visibility import USER_KEYS
 from raftudp.wire.client_messages import TxnRequest
 
-Reads: TypeAlias = dict[int, ReadRange]
+RangeReads: TypeAlias = dict[int, ReadRange]
 """What reads the keys of each range that a transaction has executed, by the number of its step."""
 
 
@@ -95,10 +95,10 @@ def receipt_of(outcome: Value | ClientError) -> tuple[Receipt, list[Page | None]
     return receipt, [*pages]
 
 
-def result_of(txn: Txn, receipt: Receipt) -> tuple[TxnResult, Reads]:
+def result_of(txn: Txn, receipt: Receipt) -> tuple[TxnResult, RangeReads]:
     """What a transaction did. The steps that read have no keys yet."""
     outcomes, results = iter(receipt.succeeded), list[StepResult]()
-    reads: Reads = {}
+    reads: RangeReads = {}
     steps = txn.steps(lambda _: next(outcomes))
     for step, changes, deleted in zip(steps, receipt.changes, receipt.numbers, strict=True):
         if isinstance(step, GetRange):

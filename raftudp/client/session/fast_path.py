@@ -32,7 +32,7 @@ assert min(KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM) >= SMALL_BYTES, "what is smal
 assert SMALL_BYTES + 128 <= BODY_BYTES_MINIMUM, "a request has some 100 bytes besides"
 
 
-Sender: TypeAlias = tuple[ServerId, bytes, Cluster | None]
+SenderIdentity: TypeAlias = tuple[ServerId, bytes, Cluster | None]
 """The sender of an answer: its identity, its process, and the cluster that it names."""
 
 
@@ -40,7 +40,7 @@ class _Route(NamedTuple):
     """The leader and session of the fast path."""
 
     leader: KnownServer
-    sender: Sender
+    sender: SenderIdentity
     """The sender of the leader's answers."""
     writes: WriteSession
 
@@ -182,7 +182,7 @@ class FastPathSession(Session):
         super().receive_answer(source, answer, now_us)
         self._source = source
 
-    def take_usual_answer(self, sender: Sender, answer: Answer, now_us: int) -> bool:
+    def take_usual_answer(self, sender: SenderIdentity, answer: Answer, now_us: int) -> bool:
         """Complete the request of the fast path if this is its answer. Returns whether it is.
 
         Otherwise nothing has changed. Then call `receive_answer`.

@@ -20,7 +20,7 @@ from raftudp.etcd.context.etcd_caller import EtcdCaller
 from raftudp.etcd.protocol.failures import Code, EtcdError
 from raftudp.etcd.protocol.messages import Proto
 from raftudp.etcd.protocol.streams import UnaryStream
-from raftudp.etcd.services.plans import Change, Later
+from raftudp.etcd.services.plans import AuditedChange, Later
 from raftudp.serving.turns import CALL_WORK, SMALL_CALL_WORK
 
 _Wait: TypeAlias = Callable[[], Awaitable[None]]
@@ -57,7 +57,7 @@ class UnaryCall:
         """Its part of `CallLimits.work`."""
         self._submitted: tuple[SharedRequest, Callable[[Value], Proto | Later]] | None = None
         """While it waits for the cluster."""
-        self._change: Change | None = None
+        self._change: AuditedChange | None = None
         """Until its audit line is written."""
         self._next_wait: _Wait | None = None
         self._task: asyncio.Task[None] | None = None

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from raftudp.etcd.context.etcd_caller import EtcdCaller
-from raftudp.etcd.services.plans import Change
+from raftudp.etcd.services.plans import AuditedChange
 from raftudp.limits import KEY_BYTES_MAXIMUM
 from raftudp.store.keys.commands import Compare, DeleteRange, PutKey, Step, Txn
 
 
-def change_of(operation: str, parts: Iterable[Compare | Step]) -> Change | None:
+def change_of(operation: str, parts: Iterable[Compare | Step]) -> AuditedChange | None:
     """None if the parts only read. A range is named by its start and its end."""
     keys, size_bytes = [], 0
     for part in parts:

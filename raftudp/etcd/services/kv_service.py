@@ -26,7 +26,7 @@ from raftudp.etcd.protocol.key_ranges import NO_END
 from raftudp.etcd.protocol.messages import Proto, pb
 from raftudp.etcd.services import kubernetes_compactor
 from raftudp.etcd.services.audit import change_of, note_outcomes
-from raftudp.etcd.services.plans import Change, Later, Plan
+from raftudp.etcd.services.plans import AuditedChange, Later, Plan
 from raftudp.etcd.services.range_service import (
     PART_WORK,
     SMALL_TRANSACTION_PARTS,
@@ -150,7 +150,7 @@ def transact(caller: EtcdCaller, request: Proto) -> Plan | Later:
 
 def _checked(
     caller: EtcdCaller, request: Proto, earlier: _Earlier
-) -> tuple[Txn, Prefixes | None, Change | None]:
+) -> tuple[Txn, Prefixes | None, AuditedChange | None]:
     """Translate a transaction, and refuse it if it is not valid or not allowed."""
     txn = _transaction(request, earlier)
     parts = [*txn.parts()]
@@ -161,7 +161,11 @@ def _checked(
 
 
 def _plan(
-    caller: EtcdCaller, txn: Txn, request: Proto, within: Prefixes | None, change: Change | None
+    caller: EtcdCaller,
+    txn: Txn,
+    request: Proto,
+    within: Prefixes | None,
+    change: AuditedChange | None,
 ) -> Plan:
     operation = transactions.request_of(txn, within)
     return Plan(operation, partial(_executed, caller, txn, request), change)

@@ -27,7 +27,7 @@ class _NoRoom(Exception):
     """Ends an attempt to build an answer."""
 
 
-class Answer:
+class LargeAnswer:
     """The memory of one answer. The call keeps it until the answer is sent."""
 
     def __init__(self, caller: EtcdCaller) -> None:
@@ -107,10 +107,10 @@ class Answer:
             raise _NoRoom
 
 
-class Keys:
+class AnswerKeys:
     """The sink for the pages of one range. It encodes each page, and keeps nothing else."""
 
-    def __init__(self, answer: Answer, field: Field, wanted: Range) -> None:
+    def __init__(self, answer: LargeAnswer, field: Field, wanted: Range) -> None:
         self._answer, self._field, self._wanted = answer, field, wanted
         self._size_bytes = 0
         self._count = 0
@@ -147,12 +147,12 @@ class Keys:
         return self._parts, not self._wanted.count_only and 0 < self._wanted.limit < total
 
 
-class SortedKeys(Keys):
+class SortedKeys(AnswerKeys):
     """Like `AnswerKeys`, for a range that is filtered or sorted. With a limit, it keeps only the
     keys that can still be among the first.
     """
 
-    def __init__(self, answer: Answer, field: Field, wanted: Range) -> None:
+    def __init__(self, answer: LargeAnswer, field: Field, wanted: Range) -> None:
         super().__init__(answer, field, wanted)
         self._items: list[KeyValue] = []
 
@@ -205,6 +205,6 @@ def _memory_of(items: list[KeyValue]) -> int:
     return size_bytes * 4 // 3 + ITEM_BYTES * len(items)
 
 
-def keys_for(answer: Answer, field: Field, wanted: Range) -> Keys:
+def keys_for(answer: LargeAnswer, field: Field, wanted: Range) -> AnswerKeys:
     """The sink for a range."""
-    return (SortedKeys if ranges.needs_all(wanted) else Keys)(answer, field, wanted)
+    return (SortedKeys if ranges.needs_all(wanted) else AnswerKeys)(answer, field, wanted)

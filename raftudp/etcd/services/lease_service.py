@@ -13,7 +13,7 @@ from raftudp.etcd.protocol.answer_formats import Parts, field_of
 from raftudp.etcd.protocol.failures import EtcdError
 from raftudp.etcd.protocol.messages import Proto, pb
 from raftudp.etcd.protocol.streams import MessageStream
-from raftudp.etcd.services.large_answers import Answer
+from raftudp.etcd.services.large_answers import LargeAnswer
 from raftudp.serving.turns import Share, pieces
 
 TTL_S_MINIMUM: Final = 2
@@ -111,7 +111,7 @@ class _KeepAlive:
 
 async def time_to_live(caller: EtcdCaller, request: Proto) -> Proto:
     """Lease.LeaseTimeToLive."""
-    answer, kind = Answer(caller), pb.LeaseTimeToLiveResponse
+    answer, kind = LargeAnswer(caller), pb.LeaseTimeToLiveResponse
 
     async def attempt() -> Parts:
         elements: Parts = []
@@ -141,7 +141,7 @@ async def time_to_live(caller: EtcdCaller, request: Proto) -> Proto:
 
 async def list_leases(caller: EtcdCaller, _request: Proto) -> Proto:
     """Lease.LeaseLeases."""
-    answer, kind = Answer(caller), pb.LeaseLeasesResponse
+    answer, kind = LargeAnswer(caller), pb.LeaseLeasesResponse
 
     async def attempt() -> Parts:
         elements: Parts = []

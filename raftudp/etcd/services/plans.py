@@ -14,7 +14,7 @@ from raftudp.client.requests import Operation
 from raftudp.client.results import Value
 from raftudp.etcd.protocol.messages import Proto
 
-Change: TypeAlias = tuple[str, tuple[bytes, ...], int]
+AuditedChange: TypeAlias = tuple[str, tuple[bytes, ...], int]
 """For the audit log: the operation, its keys, and the size of what it writes."""
 
 
@@ -29,5 +29,5 @@ class Plan:
     operation: Operation
     respond: Callable[[Value], Proto | Later]
     """Makes the response from the result. Raises ClientError."""
-    change: Change | None = None
+    change: AuditedChange | None = None
     """None if it only reads."""

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from raftudp.client.keys import Range, RangeResult, TxnResult, ranges
-from raftudp.client.keys.transactions import Reads
+from raftudp.client.keys.transactions import RangeReads
 from raftudp.client.requests import ReadRange
 from raftudp.client.results import Value
 from raftudp.etcd.context.etcd_caller import EtcdCaller
@@ -16,7 +16,7 @@ from raftudp.etcd.protocol.failures import EtcdError
 from raftudp.etcd.protocol.messages import Proto, pb
 from raftudp.etcd.protocol.streams import Response
 from raftudp.etcd.services.audit import note_outcomes
-from raftudp.etcd.services.large_answers import Answer, Keys, keys_for
+from raftudp.etcd.services.large_answers import AnswerKeys, LargeAnswer, keys_for
 from raftudp.limits import KEY_BYTES_MAXIMUM
 from raftudp.store.keys.commands import Page, Prefixes, Target, Txn
 from raftudp.store.keys.records import record_of
@@ -78,7 +78,7 @@ def range_of(request: Proto) -> Range:
 
 async def read_many(caller: EtcdCaller, wanted: Range, *, stale: bool) -> Response:
     """The response to a range that can be large."""
-    answer = Answer(caller)
+    answer = LargeAnswer(caller)
     read = ReadRange(ranges.fetch_of(wanted), wanted.revision, stale=stale)
 
     async def attempt() -> Parts:
@@ -98,7 +98,7 @@ async def read_many(caller: EtcdCaller, wanted: Range, *, stale: bool) -> Respon
 
 def one_large_key(caller: EtcdCaller, result: RangeResult) -> Response | int:
     """The response for a key that was read already, or else the memory for which it must wait."""
-    encoding, (item,) = Answer(caller).format, result.items
+    encoding, (item,) = LargeAnswer(caller).format, result.items
     part = encoding.items(_KVS, (item.key,), (record_of(0, item),))
     if not caller.reserve(len(part)):
         return len(part)
@@ -107,7 +107,7 @@ def one_large_key(caller: EtcdCaller, result: RangeResult) -> Response | int:
     return encoding.response(pb.RangeResponse, encoding.whole(response, _KVS, [part]))
 
 
-async def _range_parts(answer: Answer, response: Proto, keys: Keys, total: int) -> Parts:
+async def _range_parts(answer: LargeAnswer, response: Proto, keys: AnswerKeys, total: int) -> Parts:
     elements, response.more = await keys.finish(total)
     response.count = total
     return answer.format.whole(response, _KVS, elements)
@@ -125,9 +125,9 @@ async def execute(
     """
     kind, parts_of = _RESPONSES[type(request)]
 
-    async def respond(result: TxnResult, reads: Reads, pages: list[Page | None]) -> Proto:
+    async def respond(result: TxnResult, reads: RangeReads, pages: list[Page | None]) -> Proto:
         note_outcomes(caller, txn, result.outcomes)
-        answer = Answer(caller)
+        answer = LargeAnswer(caller)
 
         def attempt() -> Awaitable[Parts]:
             steps = _ResponseBuilder(answer, result, reads, pages[:])
@@ -145,7 +145,7 @@ class _ResponseBuilder:
     """
 
     def __init__(
-        self, answer: Answer, result: TxnResult, reads: Reads, pages: list[Page | None]
+        self, answer: LargeAnswer, result: TxnResult, reads: RangeReads, pages: list[Page | None]
     ) -> None:
         self._answer, self._format = answer, answer.format
         self._outcomes = iter(result.outcomes)
@@ -190,7 +190,7 @@ class _ResponseBuilder:
 
     async def _previous(self, field: Field) -> Parts:
         next(self._steps)
-        keys, space = Keys(self._answer, field, _ALL), self._answer.caller.space
+        keys, space = AnswerKeys(self._answer, field, _ALL), self._answer.caller.space
         total = await space.read_rest(keys, next(self._reads), next(self._pages, None))
         return (await keys.finish(total))[0]
 

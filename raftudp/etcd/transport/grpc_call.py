@@ -19,7 +19,7 @@ from raftudp.etcd.protocol.failures import Code, EtcdError
 from raftudp.etcd.protocol.messages import Proto
 from raftudp.etcd.protocol.streams import Encoded
 from raftudp.etcd.transport.deadlines import INVALID_TIMEOUT, TOO_LATE, seconds_of
-from raftudp.etcd.transport.http2.compression import Field, encode
+from raftudp.etcd.transport.http2.compression import HeaderField, encode
 from raftudp.etcd.transport.http2.frames import DEFAULT_WINDOW_BYTES, Reason
 from raftudp.etcd.transport.http2.stream import Stream
 from raftudp.etcd.transport.http2_socket import Http2Socket, StreamCall
@@ -341,7 +341,9 @@ class GrpcCall(StreamCall):
         self._socket.flush_soon()
         return self._wait_until_sent if self._stream.unsent_bytes else None
 
-    def _finish(self, error: EtcdError | None, http_status: bytes = b"200", *more: Field) -> None:
+    def _finish(
+        self, error: EtcdError | None, http_status: bytes = b"200", *more: HeaderField
+    ) -> None:
         """Set the status of the call."""
         # The status is written when the call leaves its socket.
         block = _OK

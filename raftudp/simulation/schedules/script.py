@@ -25,8 +25,8 @@ from raftudp.simulation.schedules import transcript
 from raftudp.simulation.schedules.scripted_cluster import (
     CLUSTER,
     Election,
-    Kind,
     Machine,
+    MessageType,
     ScriptedCluster,
 )
 from raftudp.store.commands import Command, OpenSession, Put
@@ -106,10 +106,10 @@ def schedule(name: str) -> Callable[[int], object]:
     return lambda seed: Script(seed).run(read_script(name))
 
 
-def selection(*words: str) -> tuple[str, str, Kind]:
+def selection(*words: str) -> tuple[str, str, MessageType]:
     """The senders, receivers and type of the messages that `[WAY] [KIND]` selects."""
     sender = receiver = ""
-    kind: Kind = object
+    kind: MessageType = object
     for word in words:
         if "->" in word:
             sender, receiver = word.replace("*", "").split("->")

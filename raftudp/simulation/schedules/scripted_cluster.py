@@ -73,7 +73,7 @@ HEARTBEAT_US = 50_000
 Entries = AppendEntries | EntryPiece
 PreVotes = RequestPreVote | RequestPreVoteResponse
 Election = PreVotes | RequestVote | RequestVoteResponse
-Kind = type[object] | UnionType
+MessageType = type[object] | UnionType
 
 
 class Machine:
@@ -334,7 +334,7 @@ class ScriptedCluster:
     # ---- messages
 
     def find_messages(
-        self, sender: str = "", receiver: str = "", kind: Kind = object
+        self, sender: str = "", receiver: str = "", kind: MessageType = object
     ) -> list[AddressedMessage]:
         """The messages in flight of this type. `sender` and `receiver` are names with commas
         between them; an empty one matches all.
@@ -351,7 +351,7 @@ class ScriptedCluster:
         return not names or not {identity.name, self.key(identity)}.isdisjoint(names.split(","))
 
     def take(
-        self, sender: str = "", receiver: str = "", kind: Kind = object
+        self, sender: str = "", receiver: str = "", kind: MessageType = object
     ) -> list[AddressedMessage]:
         """Remove these messages from the network and return them."""
         taken = self.find_messages(sender, receiver, kind)
@@ -360,7 +360,7 @@ class ScriptedCluster:
         return taken
 
     def deliver(
-        self, sender: str = "", receiver: str = "", kind: Kind = object, keep: bool = False
+        self, sender: str = "", receiver: str = "", kind: MessageType = object, keep: bool = False
     ) -> int:
         """Deliver these messages, and count them. With `keep`, copies of them stay in flight."""
         chosen = (self.find_messages if keep else self.take)(sender, receiver, kind)
@@ -515,7 +515,7 @@ class ScriptedCluster:
         self.campaign(name, *voters)
         self._poll(name, voters, Election)
 
-    def _poll(self, name: str, voters: Sequence[str], kind: Kind) -> None:
+    def _poll(self, name: str, voters: Sequence[str], kind: MessageType) -> None:
         for voter in voters:
             self.deliver(name, voter, kind)
         self.deliver("", name, kind)

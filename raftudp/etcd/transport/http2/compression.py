@@ -11,7 +11,7 @@ from hpack.table import HeaderTable
 
 from raftudp.etcd.transport.http2.frames import ProtocolViolation, Reason
 
-Field: TypeAlias = tuple[bytes, bytes]
+HeaderField: TypeAlias = tuple[bytes, bytes]
 """The name and the value of a header."""
 
 TABLE_BYTES: Final = 4_096
@@ -19,7 +19,7 @@ ENTRY_BYTES: Final = 32
 """A field counts with so much more than its name and value."""
 EMPTY_TABLE: Final = b"\x20"
 """At the start of a block, this says that the sender's table has the size 0."""
-_STATIC: Final[tuple[Field, ...]] = HeaderTable.STATIC_TABLE
+_STATIC: Final[tuple[HeaderField, ...]] = HeaderTable.STATIC_TABLE
 _STATIC_FIELDS: Final = {field: index for index, field in enumerate(_STATIC, 1)}
 _STATIC_NAMES: Final = {name: index for (name, _), index in _STATIC_FIELDS.items()}
 
@@ -35,9 +35,9 @@ class Decoder:
         self.changes = 0
         """While this number stays the same, the same block has the same fields."""
 
-    def decode(self, block: bytes) -> list[Field]:
+    def decode(self, block: bytes) -> list[HeaderField]:
         """Decode a block of headers. Raises Violation."""
-        fields: list[Field] = []
+        fields: list[HeaderField] = []
         at = 0
         try:
             while at < len(block):
@@ -67,7 +67,7 @@ class Decoder:
             raise _invalid() from None
         return fields
 
-    def _entry(self, index: int) -> Field:
+    def _entry(self, index: int) -> HeaderField:
         if not index:
             raise _invalid()
         return self._table[index - 1]
@@ -104,7 +104,7 @@ def _invalid() -> ProtocolViolation:
     return ProtocolViolation(Reason.COMPRESSION_ERROR, "a block of headers can't be decoded")
 
 
-def encode(fields: Iterable[Field]) -> bytes:
+def encode(fields: Iterable[HeaderField]) -> bytes:
     """A block that uses only the static table. So it can be made once, for all connections."""
     parts = []
     for name, value in fields:

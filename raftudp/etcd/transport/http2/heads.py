@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from raftudp.etcd.transport.http2.compression import ENTRY_BYTES, Decoder, Field
+from raftudp.etcd.transport.http2.compression import ENTRY_BYTES, Decoder, HeaderField
 
 KNOWN_BLOCKS_MAXIMUM: Final = 16
 KNOWN_BLOCK_BYTES_MAXIMUM: Final = 512
@@ -22,7 +22,7 @@ _LENGTH: Final = re.compile(rb"[0-9]{1,18}")
 class Head(NamedTuple):
     """A block of headers. Requests may share one, so nobody changes it."""
 
-    fields: list[Field]
+    fields: list[HeaderField]
     by_name: dict[bytes, bytes]
     """The last value of each name, also of `:path` and the like."""
     is_request: bool = False
@@ -45,7 +45,7 @@ class Heads:
         self._decoder = Decoder()
         self.known: dict[bytes, Head] = {}
         """The blocks that need not be read again."""
-        self._valid: set[Field] = set()
+        self._valid: set[HeaderField] = set()
         """The ordinary fields of the last block. Often only the deadline is new in the next one."""
 
     def read(self, block: bytes) -> Head:
@@ -62,7 +62,7 @@ class Heads:
         return head
 
 
-def _head_of(fields: list[Field], bytes_maximum: int, valid: set[Field]) -> Head:
+def _head_of(fields: list[HeaderField], bytes_maximum: int, valid: set[HeaderField]) -> Head:
     # First the size: a small block can name a large field thousands of times.
     if sum([len(name) + len(value) + ENTRY_BYTES for name, value in fields]) > bytes_maximum:
         return Head([], {}, is_too_large=True)
