@@ -119,7 +119,7 @@ class Served:
 
     async def start(self, settings: GatewaySettings, api: Api) -> None:
         self.client = MemoryClient(self._world.store, settings.timeout_s)
-        await self.client.get("a")  # then it knows the cluster
+        await self.client.get("a", timeout=60)  # then it knows the cluster
         self.gateway = Gateway(settings, self.client, self._world.log)
         self.connections = api(self.gateway)
         self._listener = await self._world.loop.create_server(self.connections.new, "127.0.0.1", 0)
