@@ -31,7 +31,7 @@ class CertificateReport(NamedTuple):
 
 
 class RefusedFile(NamedTuple):
-    """A file that a running gateway can't use."""
+    """A file that a running gateway can't use. Version 0.6.0 ignores these reports."""
 
     file: str
     """The label of the metric, such as `users_file`."""

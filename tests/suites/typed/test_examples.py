@@ -16,15 +16,13 @@ import pytest
 from raftudp import Client
 
 ROOT = Path(__file__).resolve().parents[3]
-PAGES = [
-    ROOT / "README.md",
-    ROOT / "raftudp/docs/python-client.md",
-    ROOT / "raftudp/docs/locks.md",
-    ROOT / "raftudp/docs/watches.md",
-    ROOT / "raftudp/docs/local-clusters.md",
-    ROOT / "raftudp/docs/state-machines.md",
-]
 EXAMPLE = re.compile(r"^```python\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+PAGES = [
+    page
+    for page in (ROOT / "README.md", *sorted(ROOT.glob("raftudp/docs/**/*.md")))
+    if EXAMPLE.search(page.read_text())
+    if page.stem != "recipes"  # these import other packages
+]
 
 
 @pytest.fixture(scope="module")
