@@ -30,7 +30,7 @@ class PemError(ValueError):
     """Says why a file is refused. The text has none of its contents, which may be secret."""
 
 
-class Block(NamedTuple):
+class PemBlock(NamedTuple):
     """One certificate, key or list."""
 
     label: str
@@ -42,7 +42,7 @@ class Block(NamedTuple):
         return f"-----BEGIN {self.label}-----\n{lines}\n-----END {self.label}-----\n"
 
 
-def parse(data: bytes, labels: Collection[str]) -> list[Block]:
+def parse(data: bytes, labels: Collection[str]) -> list[PemBlock]:
     """All blocks, of which there is at least one. Raises PemError, also for any other label.
 
     Descriptions may stand between the blocks. A line that begins with `#` is a comment.
@@ -54,12 +54,12 @@ def parse(data: bytes, labels: Collection[str]) -> list[Block]:
             raise PemError(f"it has binary data {where}, such as DER or text in another encoding")
         if _REST_OF_BLOCK.search(between):
             raise PemError(f"it has a damaged, incomplete or encrypted block {where}")
-    blocks: list[Block] = []
+    blocks: list[PemBlock] = []
     for label, body in zip(map(bytes.decode, parts[1::3]), parts[2::3], strict=True):
         if label not in labels:
             raise PemError(f"block {len(blocks) + 1} is of the kind {label}, which is not used")
         try:
-            blocks.append(Block(label, b64decode(body.translate(None, b" \t\n"), validate=True)))
+            blocks.append(PemBlock(label, b64decode(body.translate(None, b" \t\n"), validate=True)))
         except ValueError:
             raise PemError(f"block {len(blocks) + 1} is damaged") from None
     if not blocks:

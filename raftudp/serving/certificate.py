@@ -158,7 +158,7 @@ class Certificate:
             raise refusal(what, error, _PAIR_ADVICE) from None
         return [block.der for block in chain]
 
-    def _read(self, path: Path, labels: tuple[str, ...]) -> list[pem.Block]:
+    def _read(self, path: Path, labels: tuple[str, ...]) -> list[pem.PemBlock]:
         """The blocks of one kind. Raises OSError or PemError."""
         blocks = read_blocks(path)
         has_list = any(block.label == pem.REVOCATION_LIST for block in blocks)
@@ -180,7 +180,7 @@ def _fault_of_key(key: bytes, certificate: bytes) -> str | None:
     return None
 
 
-def _ask_for_certificates(context: _Context, authorities: list[pem.Block]) -> None:
+def _ask_for_certificates(context: _Context, authorities: list[pem.PemBlock]) -> None:
     """Let callers show a certificate of these authorities. Raises OSError."""
     context.verify_mode = ssl.CERT_OPTIONAL
     # As in etcd, an intermediate authority in the file does not need its root.

@@ -23,7 +23,7 @@ def read_file(path: Path) -> bytes:
     return read_limited(path, REVOCATION_LIST_BYTES_MAXIMUM)
 
 
-def read_blocks(path: Path) -> list[pem.Block]:
+def read_blocks(path: Path) -> list[pem.PemBlock]:
     """Raises OSError or PemError."""
     return pem.parse(read_file(path), ALL_LABELS)
 
@@ -41,7 +41,7 @@ def refusal(what: str, error: OSError | ValueError, advice: str) -> Configuratio
 
 
 @contextmanager
-def as_path(blocks: Iterable[pem.Block]) -> Iterator[str]:
+def as_path(blocks: Iterable[pem.PemBlock]) -> Iterator[str]:
     """A path from which the blocks can be read once. Raises OSError.
 
     The module `ssl` loads a key only from a path. A pipe keeps the key off the disk.
