@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from raftudp import native
+from raftudp.common.allocator import reuse_large_blocks
 from raftudp.common.clock import monotonic_us, time_of_day_us
 from raftudp.common.program import FAILED
 from raftudp.common.start import start_again
@@ -233,6 +234,7 @@ def _telemetry(configuration: Configuration) -> Telemetry:
 
 def _run(loop: Loop, data: _ReplicaData, udp_socket: UdpSocket) -> None:
     _exclude_from_collection()
+    reuse_large_blocks()
     loop.run()
     data.close()
     udp_socket.close()

@@ -19,6 +19,7 @@ from raftudp.client.session.fast_path import FastPathSession
 from raftudp.client.session.refusals import TEXTS
 from raftudp.client.session.request_transport import Outgoing
 from raftudp.client.session.roster import AnswerSource
+from raftudp.common.allocator import reuse_large_blocks
 from raftudp.common.clock import monotonic_us
 from raftudp.congestion.path import NEVER
 from raftudp.congestion.runs import Run, split_segments
@@ -112,6 +113,7 @@ class Link:
         errors recommend. `wake` is called from another thread when `turn` must be called.
         `on_recovery` is called within `turn`.
         """
+        reuse_large_blocks()
         self._keys = ClientKeys(key, places.key_file, monotonic_us())
         self._fork_count = fork_count()
         self.servers = parse_servers(servers)
