@@ -272,6 +272,8 @@ COMMITTED_PER_STEP_MAXIMUM = 4_608
 """Entries that the core hands out in one step. After a restart, a whole log may be committed at
 once. The largest command has fewer entries.
 """
+SMALL_WRITE_PARTS_MAXIMUM = 16
+"""A transaction with more comparisons and steps is not admitted and applied in a batch."""
 PENDING_WRITES_MAXIMUM = 65_536
 """Writes that were proposed and not applied yet. More are refused as overload."""
 PENDING_READS_MAXIMUM = 65_536

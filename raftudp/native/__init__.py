@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 VARIABLE: Final = "RAFTUDP_NATIVE"
 """The environment variable that disables the module."""
-INTERFACE: Final = 12
+INTERFACE: Final = 13
 """Must be equal to INTERFACE in native.h, so that a module built from older source is not used."""
 REBUILD: Final = (
     "install a C compiler and Python's headers (apt install gcc python3-dev), then install raftudp"
@@ -63,7 +63,7 @@ _module, _why_not = _load()
 IS_ACTIVE: Final = _module is not None
 Codec: Final[type[_native.Codec] | None] = getattr(_module, "Codec", None)
 ReplayWindow: Final[type[_native.ReplayWindow] | None] = getattr(_module, "ReplayWindow", None)
-PutApplier: Final[type[_native.PutApplier] | None] = getattr(_module, "PutApplier", None)
+WriteApplier: Final[type[_native.WriteApplier] | None] = getattr(_module, "WriteApplier", None)
 DatagramSocket: Final[type[_native.DatagramSocket] | None] = getattr(
     _module, "DatagramSocket", None
 )

@@ -71,22 +71,25 @@ class DatagramSocket:
     def forget_senders(self) -> None: ...
 
 @final
-class PutApplier:
-    """Applies ordinary writes to the store. See `ReplicatedState.apply_puts`."""
+class WriteApplier:
+    """Applies small writes to the store. See `ReplicatedState.apply_small_writes`."""
 
-    def __new__(cls) -> PutApplier: ...
+    def __new__(cls, receipt_class: type, no_failure: int, /) -> WriteApplier: ...
     def apply(
         self,
         sessions: object,
-        store: object,
+        executor: object,
         offset: int,
+        only_puts: bool,
         outstanding_maximum: int,
         results_maximum: int,
         entries: list[Any],
         position: int,
         kind: int,
         index: int,
+        allowance: int,
         applied: list[Any] | None,
         /,
-    ) -> int: ...
+    ) -> tuple[int, int]: ...
+    def parts_of(self, data: bytes, /) -> int: ...
     def key_of(self, data: bytes, /) -> tuple[bytes, int, int] | None: ...

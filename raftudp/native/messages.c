@@ -73,16 +73,7 @@ PyObject *instance_from(PyObject *class, PyObject *fields)
 
 /* ---- reading CBOR */
 
-typedef struct {
-    const unsigned char *at, *end;
-} Reader;
-
-enum major { NUMBER = 0, BYTES = 2, TEXT = 3, ARRAY = 4, SIMPLE = 7 };
-enum { FALSE_BYTE = 0xF4, TRUE_BYTE = 0xF5, NULL_BYTE = 0xF6 };
-
-/* Read the head of a value of this type: a number, a length or a count. Returns 0 if it is another
-   type, incomplete, or greater than `maximum`. */
-static int read_head(Reader *reader, enum major major, uint64_t maximum, uint64_t *value)
+int read_head(Reader *reader, enum major major, uint64_t maximum, uint64_t *value)
 {
     if (reader->at >= reader->end || *reader->at >> 5 != major)
         return 0;
@@ -503,9 +494,6 @@ int read_piece(const unsigned char *body, Py_ssize_t size, Piece *piece)
 
 /* ---- transactions; encoding/keyspace.py has their format */
 
-enum element { TXN, COMPARE, RANGE, PUT_KEY, DELETE_RANGE, ELEMENT_COUNT };
-enum { FIRST_TARGET = 1, VALUE_TARGET = 4 };
-
 typedef struct {
     Reader reader;
     PyObject *classes[ELEMENT_COUNT], *targets, *relations; /* borrowed */
@@ -552,14 +540,13 @@ static PyObject *decode_element(Transaction *self, int is_compare)
         PyObject *limit = end == NULL ? NULL : read_limit(reader);
         return instance_of(class, 4, key, end, limit, read_boolean(reader));
     }
-    PyObject *target = read_member(reader, self->targets, FIRST_TARGET, &target_number);
+    PyObject *target = read_member(reader, self->targets, VERSION_TARGET, &target_number);
     PyObject *relation = read_member(reader, self->relations, 0, &relation_number);
     PyObject *operand = end == NULL ? NULL
         : target_number == VALUE_TARGET ? read_bytes(reader, 0, self->value_bytes) : read_integer(reader);
     return instance_of(class, 5, key, end, target, relation, operand);
 }
 
-static Py_ssize_t size_of_head(uint64_t value);
 static Py_ssize_t size_of_value(PyObject *value, int depth);
 
 /* Read so many elements, and add the size of their count and their shortest encoding to `size`. */
@@ -751,7 +738,7 @@ PyObject *encode_message(Codec *codec, PyObject *message)
     return finish(&writer, written);
 }
 
-static Py_ssize_t size_of_head(uint64_t value)
+Py_ssize_t size_of_head(uint64_t value)
 {
     return value < 24 ? 1 : value <= UINT8_MAX ? 2 : value <= UINT16_MAX ? 3 : value <= UINT32_MAX ? 5 : 9;
 }

@@ -13,7 +13,7 @@ void free_instance(PyObject *self)
 static int add_types(PyObject *module)
 {
     PyType_Spec *const specs[] = {
-        &codec_spec, &replay_window_spec, &datagram_socket_spec, &put_applier_spec,
+        &codec_spec, &replay_window_spec, &datagram_socket_spec, &write_applier_spec,
     };
     for (size_t i = 0; i < sizeof specs / sizeof specs[0]; i++) {
         PyObject *type = PyType_FromModuleAndSpec(module, specs[i], NULL);

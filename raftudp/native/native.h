@@ -11,7 +11,7 @@
 #include <stdint.h>
 
 /* Must be equal to INTERFACE in __init__.py. Increase both if a function or its arguments change. */
-#define INTERFACE 12
+#define INTERFACE 13
 
 /* Names that are looked up often: attributes, methods, and reasons for a refusal. */
 enum name_index {
@@ -78,6 +78,71 @@ int read_piece(const unsigned char *body, Py_ssize_t size, Piece *piece);
 /* Return the body of a piece. */
 PyObject *encode_piece(const Piece *piece, const char *data);
 
+/* Reading CBOR. */
+typedef struct {
+    const unsigned char *at, *end;
+} Reader;
+
+enum major { NUMBER = 0, BYTES = 2, TEXT = 3, ARRAY = 4, SIMPLE = 7 };
+enum { FALSE_BYTE = 0xF4, TRUE_BYTE = 0xF5, NULL_BYTE = 0xF6 };
+
+/* Read the head of a value of this type: a number, a length or a count. Returns 0 if it is another
+   type, incomplete, or greater than `maximum`. */
+int read_head(Reader *reader, enum major major, uint64_t maximum, uint64_t *value);
+/* The size of the shortest head with this number. */
+Py_ssize_t size_of_head(uint64_t value);
+
+/* Commands. The numbers are those of encoding/records.py, encoding/keyspace.py and
+   store/keys/commands.py. Only EXISTS_TARGET is in no format: it is 1 for a key that exists. */
+enum code {
+    PUT_CODE = 1, DELETE_CODE, COMPARE_AND_SET_CODE, TRANSACTION_CODE, PLAIN_PUT_CODE = 12, TXN_CODE
+};
+enum element { TXN, COMPARE, RANGE, PUT_KEY, DELETE_RANGE, ELEMENT_COUNT };
+enum target { VERSION_TARGET = 1, CREATE_TARGET, MOD_TARGET, VALUE_TARGET, LEASE_TARGET, EXISTS_TARGET };
+enum relation { EQUAL, GREATER, LESS, NOT_EQUAL };
+enum {
+    CLIENT_BYTES = 16,
+    SMALL_WRITE_PARTS = 16,   /* SMALL_WRITE_PARTS_MAXIMUM in limits.py */
+    SMALL_RECORD_BYTES = 8192 /* for larger values, copying takes most of the time */
+};
+
+typedef struct {
+    const char *data; /* borrowed */
+    Py_ssize_t size;
+} Bytes;
+
+/* A comparison or a step. */
+typedef struct {
+    int kind;             /* an `element` */
+    int target, relation; /* of a comparison */
+    Bytes key, value;
+    uint64_t number;      /* the operand of a comparison, or the lease of a put */
+} WritePart;
+
+/* Any small write, as a transaction: its comparisons, the steps if all hold, and the steps if not. */
+typedef struct {
+    const char *client_id;
+    uint64_t opened_at, sequence, first_incomplete;
+    int code;
+    int compares, success, failure; /* how many parts of each there are, in this order */
+    WritePart parts[SMALL_WRITE_PARTS];
+} SmallWrite;
+
+static inline int count_parts(const SmallWrite *write)
+{
+    return write->compares + write->success + write->failure;
+}
+
+static inline int is_put(const SmallWrite *write)
+{
+    return write->code == PUT_CODE || write->code == PLAIN_PUT_CODE;
+}
+
+/* Returns 0 if the command is not a valid small write. `write` refers to the bytes of `data`. */
+int read_small_write(PyObject *data, SmallWrite *write);
+/* Negative, zero or positive, in the order of Python's bytes. */
+int compare_bytes(Bytes one, Bytes other);
+
 /* A buffer that grows. */
 typedef struct {
     unsigned char *data;
@@ -111,7 +176,7 @@ void write_big_endian(unsigned char *data, uint64_t value, int size);
 /* A type's destructor: release its memory, and the type itself, which is allocated on the heap. */
 void free_instance(PyObject *self);
 
-extern PyType_Spec codec_spec, replay_window_spec, datagram_socket_spec, put_applier_spec;
+extern PyType_Spec codec_spec, replay_window_spec, datagram_socket_spec, write_applier_spec;
 PyObject *codec_decrypt(PyObject *self, PyObject *arguments);
 PyObject *codec_encrypt(PyObject *self, PyObject *arguments);
 PyObject *decode_transaction(PyObject *module, PyObject *arguments);

@@ -37,6 +37,7 @@ from raftudp.wire.compat.parts import FIRST_TRANSFER, PartReceiver, Unacknowledg
 SMALL: Final = frozenset(
     {
         wire.WriteAnswer,
+        wire.CalledBatch,
         wire.WriteRefused,
         wire.RequestRefused,
         wire.SessionOpened,

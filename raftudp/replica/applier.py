@@ -13,14 +13,14 @@ from typing import Final
 from raftudp.consensus.vocabulary import Entry, EntryKind, Index
 from raftudp.replica.requests.write_requests import WriteRequests
 from raftudp.replica.snapshots.snapshot_work import SnapshotWork
-from raftudp.store.commands import Command, CommandKey, Result
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.commands import Command, Result
+from raftudp.store.state_machine import AppliedWrite, ReplicatedState
 from raftudp.store.work import COMMAND_WORK, Stepwise, work_of
 
 PUT_WORK: Final = 2
-"""To apply a put that the native module knows, and to answer it, without its bytes."""
-PUTS_PER_STEP: Final = 256
-"""Such a put has up to 9 KiB, so these take less than a share."""
+"""The least work of a small write: to apply a put and to answer it, without its bytes."""
+ENTRIES_PER_STEP: Final = 256
+"""A small write has up to 9 KiB, so the bytes of these take less than a share."""
 AT_ONCE: Final = 2**62
 """The allowance to apply all entries without a pause."""
 _DATA: Final = itemgetter(2)
@@ -64,7 +64,7 @@ class Applier:
             if self._command is None:
                 if digests.next_index == index - 1:
                     self._snapshots.begin_digest()
-                count = min(1 + (allowance - self.work) // PUT_WORK, PUTS_PER_STEP)
+                count = min(1 + (allowance - self.work) // PUT_WORK, ENTRIES_PER_STEP)
                 stop = min(end, index + count)
                 if digests.next_index is not None:
                     stop = min(stop, digests.next_index + 1)
@@ -81,16 +81,18 @@ class Applier:
         """Apply entries until the allowance is used up, maybe in the middle of a command."""
         state_machine, writes = self._state_machine, self._writes
         # Results are collected only if a client waits here. On a follower, none does.
-        puts: list[CommandKey] | None = [] if writes.pending else None
+        applied: list[AppliedWrite] | None = [] if writes.pending else None
         position = 0
         while position < len(entries) and self.work < allowance:
-            count = state_machine.apply_puts(entries, position, EntryKind.COMMAND, puts)
+            count, work = state_machine.apply_small_writes(
+                entries, position, EntryKind.COMMAND, applied, allowance - self.work
+            )
             if count:
-                if puts:
-                    writes.puts_applied(puts, index + position, now_us)
-                    puts = []
+                if applied:
+                    writes.small_writes_applied(applied, now_us)
+                    applied = []
                 size_bytes = sum(map(len, map(_DATA, entries[position : position + count])))
-                self.work += work_of(PUT_WORK * count, size_bytes)
+                self.work += work_of(work, size_bytes)
                 position += count
                 continue
             term, kind, data = entries[position]

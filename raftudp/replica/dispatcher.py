@@ -14,7 +14,7 @@ from raftudp.replica.answer_sender import AnswerSender
 from raftudp.replica.compat.door import TRANSLATED
 from raftudp.replica.guards.application_rights import ApplicationRights
 from raftudp.replica.guards.availability import Availability, OnStore
-from raftudp.replica.received import Origin, ReceivedRequest
+from raftudp.replica.received import Origin, ReceivedRequest, UnversionedOrigin
 from raftudp.replica.requests.intake import Intake, intake_work
 from raftudp.replica.requests.lock_queues import LockQueues
 from raftudp.replica.requests.read_requests import Reads
@@ -77,7 +77,7 @@ class Dispatcher:
         self._lock_queues = lock_queues
         self._administration = administration
         self._self_report = self_report
-        self.intake = Intake(budget, log_work, self._handle, self._accept_puts)
+        self.intake = Intake(budget, log_work, self._handle, self._accept_small_writes)
         self._has_writes = False
         """Whether a request of this iteration is a Write."""
         self.malformed = 0
@@ -95,7 +95,7 @@ class Dispatcher:
             self._has_writes = True
             self._writes.data_limit.begin_iteration(leads=self._availability.leads)
 
-    def _accept_puts(
+    def _accept_small_writes(
         self, requests: Sequence[ReceivedRequest], allowance: int, now_us: int
     ) -> tuple[Sequence[ReceivedRequest], int]:
         """See `intake.Acceptor`."""
@@ -103,7 +103,7 @@ class Dispatcher:
         if cluster is None or Write not in [type(request) for _, request, _ in requests]:
             return requests, 0
         self._begin_writes()
-        return self._writes.accept_puts(requests, cluster, allowance, now_us)
+        return self._writes.accept_small_writes(requests, cluster, allowance, now_us)
 
     def _handle(
         self,
@@ -115,7 +115,7 @@ class Dispatcher:
     ) -> int:
         """See `intake.Handler`."""
         try:
-            if type(origin) is not Origin or type(request) in TRANSLATED:
+            if isinstance(origin, UnversionedOrigin) or type(request) in TRANSLATED:
                 origin, request = self._door.translate(origin, request, now_us)
             if type(request) is Write:
                 return self._write(origin, request, cluster, now_us, may_be_long)

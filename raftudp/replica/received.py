@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.trace import TraceEvent
@@ -29,13 +29,19 @@ class Origin(NamedTuple):
         return len(self.process) > IDENTIFIER_BYTES
 
 
+class Protocol2Origin(Origin):
+    """A client of version 0.7.0. It does not know `CalledBatch`."""
+
+    __slots__ = ()
+
+
 class UnversionedOrigin(Origin):
     """A client whose envelope does not say the version of its protocol."""
 
     __slots__ = ()
 
 
-class AdaptedOrigin(Origin):
+class AdaptedOrigin(UnversionedOrigin):
     """The origin of a translated request. It stays with the request until the answer, so a replica
     needs no table of its clients.
     """
@@ -44,6 +50,10 @@ class AdaptedOrigin(Origin):
     """Returns an answer in the form that the client expects. None if it must ask again."""
     wants_whole_revisions = False
     """Whether its watch can't continue within a revision."""
+
+
+EARLIER_ORIGINS: Final[dict[str, type[Origin]]] = {"": UnversionedOrigin, "p2": Protocol2Origin}
+"""By the sender's name in the envelope. All other clients have an `Origin`."""
 
 
 class ReceivedRequest(NamedTuple):

@@ -8,7 +8,7 @@ from itertools import compress
 from typing import Final, TypeVar
 
 from raftudp.consensus.state import NEVER
-from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM
+from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM, IDENTIFIER_BYTES
 from raftudp.replica.received import AnswerTo, Origin
 from raftudp.replica.scheduling.alarms import NOW, Alarm
 from raftudp.store.keys.records import NUMBERS
@@ -17,6 +17,7 @@ from raftudp.wire.client_messages import (
     Answer,
     AskAnswer,
     Called,
+    CalledBatch,
     EventsAnswer,
     GetResult,
     LeaderHint,
@@ -41,6 +42,7 @@ REFUSAL_OVERHEAD_BYTES: Final = 424
 NUMBER_BYTES: Final = 9
 """The size of the longest CBOR integer."""
 WRITE_RESULT_BYTES: Final = 1 + NUMBER_BYTES + 1 + NUMBER_BYTES
+CALLED_OVERHEAD_BYTES: Final = WRITE_RESULT_BYTES + 1 + IDENTIFIER_BYTES + 3
 GET_RESULT_OVERHEAD_BYTES: Final = 1 + NUMBER_BYTES + 5 + NUMBER_BYTES
 GET_OVERHEAD_BYTES: Final = {
     3: GET_RESULT_OVERHEAD_BYTES,
@@ -62,6 +64,7 @@ class ResponseBatcher:
         self._body_bytes = body_bytes
         self._answers: list[AnswerTo] = []
         self._write_results: dict[tuple[Origin, bytes], list[WriteResult]] = {}
+        self._calls: dict[tuple[Origin, bytes], list[Called]] = {}
         self._write_refused: dict[tuple[Origin, bytes, int, RefusalReason], list[int]] = {}
         self._read_results: dict[tuple[Origin, int], list[GetResult | LongGetResult]] = {}
         self._refused: dict[tuple[Origin, RefusalReason], list[int]] = {}
@@ -77,9 +80,17 @@ class ResponseBatcher:
     def add(self, origin: Origin, answer: Answer) -> None:
         """Add an answer that is not combined with others."""
         self.is_empty = False
-        if type(answer) is not Called or len(answer.data) > _SURELY_SMALL_BYTES:
-            self.has_large = True
+        self.has_large = True
         self._answers.append(AnswerTo(origin, answer))
+
+    def add_called(self, origin: Origin, called: Called) -> None:
+        """Add the receipt of a command, or the answer of a user's state machine."""
+        knows_batches = type(origin) is Origin
+        if knows_batches and len(called.data) <= _SURELY_SMALL_BYTES:
+            self.is_empty = False
+            self._calls.setdefault((origin, called.client_id), []).append(called)
+        else:
+            self.add(origin, called)
 
     def add_written(self, results: Sequence[tuple[Origin, bytes, WriteResult]]) -> None:
         """Add results of commands, each with its origin and its client ID."""
@@ -138,6 +149,8 @@ class ResponseBatcher:
             room = self._body_bytes(origin) - ANSWER_OVERHEAD_BYTES
             for some in _cut(written, [WRITE_RESULT_BYTES] * len(written), room):
                 taken.append(AnswerTo(origin, WriteAnswer(client_id, some)))
+        for (origin, _), calls in self._calls.items():
+            taken += [AnswerTo(origin, answer) for answer in self._group_calls(origin, calls)]
         for (origin, applied_index), gotten in self._read_results.items():
             if len(gotten) == 1:
                 found_one = ReadAnswer(applied_index, (gotten[0],))
@@ -159,12 +172,20 @@ class ResponseBatcher:
                 taken.append(AnswerTo(origin, RequestRefused(group, reason, leader)))
         for gathered in (
             self._write_results,
+            self._calls,
             self._read_results,
             self._write_refused,
             self._refused,
         ):
             gathered.clear()
         return taken
+
+    def _group_calls(self, origin: Origin, calls: list[Called]) -> Sequence[Answer]:
+        if len(calls) == 1:
+            return calls
+        sizes = [CALLED_OVERHEAD_BYTES + len(called.data) for called in calls]
+        room = self._body_bytes(origin) - ANSWER_OVERHEAD_BYTES
+        return [CalledBatch(group) for group in _cut(calls, sizes, room)]
 
 
 def encoding_work(answer: Answer) -> int:

@@ -31,7 +31,7 @@ from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.errors import ClientError, EnvelopeError, NotDone, OutcomeUnknown, StoreFull
 from raftudp.feature_level import SERVING_LEVEL
 from raftudp.limits import TTL_MS_MINIMUM
-from raftudp.replica.received import Origin, ReceivedRequest
+from raftudp.replica.received import EARLIER_ORIGINS, Origin, ReceivedRequest
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.epoch_record import is_before
 from raftudp.simulation.checks.instance_state import Moment
@@ -39,7 +39,7 @@ from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.simulation.network import EncryptedPacket
 from raftudp.simulation.path_sizes import PathSizes
-from raftudp.simulation.previous_release import as_read
+from raftudp.simulation.previous_release import PREVIOUS_CLIENT_NAME, as_read
 from raftudp.simulation.settings import BODY_BYTES
 from raftudp.simulation.tested_machine import TestedMachine
 from raftudp.simulation.transport import AnswerPacket, RequestPacket, Send, address_of, name_at
@@ -151,7 +151,8 @@ class SimulatedCaller(ABC):
     def _start_process(self) -> None:
         """Run as a new process, which knows nothing of the previous one."""
         self._process = self._random.randbytes(16)
-        self._origin = Origin((self.name, 0), self._process)
+        self._sender_name = PREVIOUS_CLIENT_NAME if self._runs_previous_release else CLIENT_NAME
+        self._origin = EARLIER_ORIGINS.get(self._sender_name, Origin)((self.name, 0), self._process)
         self._encryptor = (
             None if self._keys is None else DatagramEncryptor(self._keys, self._process)
         )
@@ -242,7 +243,7 @@ class SimulatedCaller(ABC):
                 self._sent, ReceivedRequest(self._origin, request, cluster)
             )
         else:
-            me, anyone = ServerId(CLIENT_NAME, self._process), ServerId("", ANY_INSTANCE)
+            me, anyone = ServerId(self._sender_name, self._process), ServerId("", ANY_INSTANCE)
             data = self._encryptor.encrypt(Kind.REQUEST, me, anyone, cluster, body)
             packet = EncryptedPacket(self.name, data, request)
         self._network_send(self.name, name_at(server), packet)

@@ -60,7 +60,7 @@ from raftudp.store.commands import Command, Result
 from raftudp.store.keys.history import HistoryLimits
 from raftudp.store.machines.runner import MachineRunner
 from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import Stepwise
+from raftudp.store.work import STEP_WORK, Stepwise
 from raftudp.wire import client_messages as wire
 
 RECEIVE_BUFFER_PACKETS: Final = 512
@@ -156,18 +156,24 @@ class WatchedStateMachine(LongSwitchState):
         self._checks.after_apply(self.identity, self)
         return applied
 
-    def apply_puts(
-        self, entries: Sequence[Any], position: int, kind: int, applied: Any = None
-    ) -> int:
-        """Apply one put after the other, and compare after each."""
-        count = 0
-        while position + count < len(entries):
+    def apply_small_writes(
+        self,
+        entries: Sequence[Any],
+        position: int,
+        kind: int,
+        applied: Any = None,
+        allowance: int = STEP_WORK,
+    ) -> tuple[int, int]:
+        """Apply one write after the other, and compare after each."""
+        count = work = 0
+        while position + count < len(entries) and work <= allowance:
             one = [entries[position + count]]
-            if not super().apply_puts(one, 0, kind, applied):
+            is_applied, more_work = super().apply_small_writes(one, 0, kind, applied)
+            if not is_applied:
                 break
-            count += 1
+            count, work = count + 1, work + more_work
             self._checks.after_apply(self.identity, self)
-        return count
+        return count, work
 
 
 class Process:

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import chain
-from typing import Any, Final, assert_never
+from typing import Any, Final, TypeAlias, assert_never
 
 from raftudp import native
 from raftudp.compat.formats import format_at
@@ -42,7 +42,13 @@ from raftudp.store.commands import (
 )
 from raftudp.store.compat.entries import CommandParts, raise_level
 from raftudp.store.during_restore import is_executed, is_release, revoked_token
-from raftudp.store.keys.commands import AdvanceEpoch, PlainPut, is_keyspace_operation
+from raftudp.store.keys.commands import (
+    AdvanceEpoch,
+    Failure,
+    PlainPut,
+    Receipt,
+    is_keyspace_operation,
+)
 from raftudp.store.keys.executor import KeyspaceExecutor
 from raftudp.store.keys.history import ChangeHistory, HistoryLimits
 from raftudp.store.keys.items import Item
@@ -77,11 +83,13 @@ from raftudp.store.slices import (
     Slice,
 )
 from raftudp.store.state_digest import StateDigest
-from raftudp.store.work import CHANGE_WORK, Stepwise, finish, work_of
+from raftudp.store.work import CHANGE_WORK, STEP_WORK, Stepwise, finish, work_of
 
 _FOR_MACHINES: Final = (Call, RestoreMachine)
-APPLIER: Final = None if native.PutApplier is None else native.PutApplier()
-"""Applies ordinary puts. None if the native module is not active."""
+AppliedWrite: TypeAlias = tuple[CommandKey, int, Receipt | None]
+"""A command with the outcome DONE, the revision after it, and its receipt if it has one."""
+APPLIER: Final = None if native.WriteApplier is None else native.WriteApplier(Receipt, Failure.NONE)
+"""Applies small writes. None if the native module is not active."""
 assert not int(Outcome.DONE), "so the native module stores a result as its shifted revision"
 
 
@@ -139,35 +147,43 @@ class ReplicatedState:
         self._advance(index)
         self._parts.add(term, data, self.level)
 
-    def apply_puts(
-        self, entries: list[Any], position: int, kind: int, applied: list[CommandKey] | None = None
-    ) -> int:
-        """Apply entries from `position` on, until one of them is not an ordinary put. Returns how
-        many were applied. Without the native module it is always 0.
+    def apply_small_writes(
+        self,
+        entries: list[Any],
+        position: int,
+        kind: int,
+        applied: list[AppliedWrite] | None = None,
+        allowance: int = STEP_WORK,
+    ) -> tuple[int, int]:
+        """Apply entries from `position` on with the native module, until one needs `command_steps`
+        or the work exceeds `allowance`. Returns their number, and the work without their bytes.
 
         An entry is a tuple of its term, its kind and its bytes. `kind` is that of whole commands.
-        Their keys are appended to `applied`. Each has the outcome DONE.
+        Their results are appended to `applied`.
         """
         # A freeze holds the sessions until its end, also if a restore has replaced the store.
         if self._sessions.is_frozen or self.restore is not None:
-            return 0
+            return 0, 0
         if APPLIER is None or self._parts.term or self._sessions.call_results:
-            return 0  # the native module would not drop results of calls
-        count = APPLIER.apply(
+            return 0, 0  # the native module would not drop results of calls
+        revisions = self.store.revisions
+        only_puts = self.level < SERVING_LEVEL or not revisions.since
+        count, work = APPLIER.apply(
             self._sessions,
-            self.store,
-            self.store.revisions.offset if self.store.counts_versions else -1,
+            self.keyspace,
+            revisions.offset if self.store.counts_versions else -1,
+            only_puts,
             SESSION_OUTSTANDING_MAXIMUM,
             SESSION_RESULTS_MAXIMUM,
             entries,
             position,
             kind,
             self.last_applied + 1,
+            allowance,
             applied,
         )
-        if count:
-            self.store.changed_at = self.last_applied = self.last_applied + count
-        return count
+        self.last_applied += count
+        return count, work
 
     def apply_command(self, index: int, term: int, data: bytes) -> tuple[Command | None, Result]:
         """Do all steps of `command_steps` at once."""
@@ -262,17 +278,20 @@ class ReplicatedState:
 
     def read_command(self, data: bytes) -> tuple[CommandKey, Operation | None]:
         """Check the bytes of a command. Returns its key, and its operation. That is None if the
-        native module found an ordinary put. Raises DecodeError.
+        native module found a small put. Raises DecodeError.
         """
-        key = None if APPLIER is None else APPLIER.key_of(data)
-        if key is not None:
+        if APPLIER is not None and (key := APPLIER.key_of(data)) and not APPLIER.parts_of(data):
             return key, None
         command = self._decode(data)
         return command[:3], command[4]
 
-    def new_puts(self, commands: Sequence[bytes]) -> list[CommandKey] | None:
-        """The keys of these commands, if all are ordinary puts of one session, all differ, and none
-        has a result. Otherwise, and without the native module, None.
+    def new_small_writes(
+        self, commands: Sequence[bytes]
+    ) -> tuple[list[CommandKey], list[int]] | None:
+        """The keys of these commands, and the number of parts of each one that is not a put.
+
+        None unless all are small writes of one session, all differ, and none has a result. Without
+        the native module it is always None.
         """
         if APPLIER is None:
             return None
@@ -282,7 +301,9 @@ class ReplicatedState:
         sequences = {sequence for _, _, sequence in keys}
         session = self._sessions.by_client.get(keys[0][0])
         are_new = session is None or session.results.keys().isdisjoint(sequences)
-        return keys if are_new and len(sequences) == len(commands) else None
+        if not are_new or len(sequences) != len(commands):
+            return None
+        return keys, [*filter(None, map(APPLIER.parts_of, commands))]
 
     @property
     def keys_count(self) -> int:

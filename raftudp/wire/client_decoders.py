@@ -104,6 +104,12 @@ def _part(part: wire.Part) -> wire.Part:
     return part
 
 
+def _not_empty(batch: wire.CalledBatch) -> wire.CalledBatch:
+    if not batch.answers:
+        raise DecodeError("a batch without answers")
+    return batch
+
+
 def _leader_hint(value: object) -> LeaderHint:
     leader, leader_address = array(value, 2)
     if leader == "" and leader_address == "":
@@ -158,6 +164,12 @@ def _record_or_empty(value: object) -> bytes:
     return b"" if value == b"" else record_from(value)
 
 
+_called = record(
+    wire.Called,
+    client_id=identifier,
+    status=_call_status,
+    data=bytes_up_to(CALL_RESULT_BYTES_MAXIMUM),
+)
 _place = record(Place, key=or_none(key))
 _event = record(StoredEvent, key=key, record=_record_or_empty, previous=_record_or_empty)
 _wait_ms = in_range(0, WATCH_WAIT_MS_MAXIMUM)
@@ -313,12 +325,7 @@ ANSWERS: dict[int, DecoderRow[wire.Answer]] = {
         prefixes=array_of(bytes_up_to(KEY_BYTES_MAXIMUM), RESTORE_KEPT_PREFIXES_MAXIMUM),
     ),
     53: row(wire.DigestAnswer, is_expected=boolean, digest=bytes_up_to(DIGEST_BYTES)),
-    54: row(
-        wire.Called,
-        client_id=identifier,
-        status=_call_status,
-        data=bytes_up_to(CALL_RESULT_BYTES_MAXIMUM),
-    ),
+    54: (wire.Called, _called),
     55: row(wire.AskAnswer, status=_call_status, data=bytes_up_to(QUERY_RESULT_BYTES_MAXIMUM)),
     56: row(
         wire.HistoryAnswer,
@@ -360,5 +367,6 @@ ANSWERS: dict[int, DecoderRow[wire.Answer]] = {
     ),
     110: row(wire.SessionOpened, client_id=identifier, machine_version=or_none(integer)),
     111: row(wire.BackupNoted),
+    113: row(wire.CalledBatch, _not_empty, answers=array_of(_called, COMMANDS_PER_REQUEST_MAXIMUM)),
     **_IN_BOTH_DIRECTIONS,
 }

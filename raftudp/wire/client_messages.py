@@ -17,7 +17,7 @@ from raftudp.store.keys.changes import Loss, Place
 from raftudp.store.keys.commands import Failure, GetRange, Page, StoredEvent
 from raftudp.store.keys.intervals import range_after
 
-PROTOCOL: Final = 2
+PROTOCOL: Final = 3
 """The version of these messages. It rises with each release that adds a request or an answer."""
 
 
@@ -190,6 +190,12 @@ class Called(NamedTuple):
     status: CallStatus
     data: bytes
     """The result, or a text that says why there is none."""
+
+
+class CalledBatch(NamedTuple):
+    """Several small answers to the commands of one session, from protocol 3 on."""
+
+    answers: tuple[Called, ...]
 
 
 class Ask(NamedTuple):
@@ -952,6 +958,7 @@ Answer: TypeAlias = (
     | ReadAnswer
     | SessionOpened
     | Called
+    | CalledBatch
     | AskAnswer
     | LifetimeAnswer
     | BackupBlock

@@ -98,7 +98,10 @@ def test_puts_are_new_only_if_all_are():
     state.apply_command(2, 1, encode_command(first))
     second, third = first._replace(sequence=2), first._replace(sequence=3)
     third = third._replace(operation=PlainPut(b"k", b"v"))
-    assert state.new_puts([*map(encode_command, (second, third))]) == [second[:3], third[:3]]
+    assert state.new_small_writes([*map(encode_command, (second, third))]) == (
+        [second[:3], third[:3]],
+        [],
+    )
     for other in (first, second, third._replace(opened_at=7), third._replace(operation=TXN)):
-        assert state.new_puts([*map(encode_command, (second, other))]) is None
-    assert state.new_puts([]) is None
+        assert state.new_small_writes([*map(encode_command, (second, other))]) is None
+    assert state.new_small_writes([]) is None

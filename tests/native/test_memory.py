@@ -102,14 +102,17 @@ def test_store() -> None:
     """Puts that replace the value of the same key, one that is not new, and other entries."""
     machine = ReplicatedState(decode_command, HistoryLimits(size_bytes=2_000, block_changes=2))
     entries = entries_of([(0, 0, b"key", b"value")] * (20 + ROUNDS))
-    machine.apply_puts(entries, 0, COMMAND)  # none, because the first entries open sessions
+    machine.apply_small_writes(entries, 0, COMMAND)  # none, because the first entries open sessions
     for entry in entries[:2]:
         apply_plainly(machine, entry)
     position = iter(range(2, len(entries)))
 
     def work() -> None:
         place = next(position)
-        assert machine.apply_puts([*entries[place : place + 1], entries[2]], 0, COMMAND, []) == 1
+        assert (
+            machine.apply_small_writes([*entries[place : place + 1], entries[2]], 0, COMMAND, [])[0]
+            == 1
+        )
 
     assert growth_bytes(work) < GROWTH_BYTES_MAXIMUM
 

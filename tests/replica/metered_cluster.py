@@ -344,6 +344,8 @@ class MeteredCluster:
             numbers = [-one for one in answer.sequences] if is_write else answer.requests
             if answer.reason is not w.RefusalReason.OVERLOADED:
                 results.update({(origin, one): answer.reason for one in numbers})
+        elif isinstance(answer, w.CalledBatch):
+            results.update({(origin, -one.sequence): one for one in answer.answers})
         elif isinstance(answer, w.Called):
             results[origin, -answer.sequence] = answer
         elif isinstance(answer, old_wire.ListPage | w.RangePage) and not answer.is_last:

@@ -115,7 +115,7 @@ def apply_up_to(machine: ReplicatedState, log: list[Entry], last: int) -> None:
         _, kind, data = log[index - 1]
         if kind is EntryKind.LEVEL:
             machine.apply_level(index, data)
-        elif not machine.apply_puts(log[:last], index - 1, EntryKind.COMMAND):
+        elif not machine.apply_small_writes(log[:last], index - 1, EntryKind.COMMAND)[0]:
             machine.apply_command(index, 1, data)
 
 

@@ -23,7 +23,6 @@ from raftudp.store import sessions as sessions_module
 from raftudp.store import state_machine as state_machine_module
 from raftudp.store.commands import (
     Command,
-    CommandKey,
     CompareAndSet,
     Delete,
     ExpireKey,
@@ -41,7 +40,7 @@ from raftudp.store.keys import ordered_records
 from raftudp.store.keys.commands import PlainPut
 from raftudp.store.keys.history import HistoryLimits
 from raftudp.store.keys.items import Item
-from raftudp.store.state_machine import APPLIER, ReplicatedState
+from raftudp.store.state_machine import APPLIER, AppliedWrite, ReplicatedState
 from tests.store.applying import apply, changes_of, machine_with_session, write
 from tests.store.model import Model
 
@@ -217,11 +216,11 @@ class PutsFirst(ReplicatedState):
     """Applies each command as an ordinary put, if it is one."""
 
     def apply_command(self, index: int, term: int, data: bytes) -> tuple[Command | None, Result]:
-        applied: list[CommandKey] = []
-        if not self.apply_puts([(term, COMMAND, data)], 0, COMMAND, applied):
+        applied: list[AppliedWrite] = []
+        if not self.apply_small_writes([(term, COMMAND, data)], 0, COMMAND, applied)[0]:
             return super().apply_command(index, term, data)
         command = decode_command(data)
-        assert applied == [command[:3]]
+        assert [key for key, _, _ in applied] == [command[:3]]
         return command, Result(Outcome.DONE, index)
 
 
@@ -305,9 +304,11 @@ def test_the_native_module_applies_batches(
     position = 0
     with mock.patch.multiple(ordered_records, BLOCK_KEYS_MAXIMUM=2, _HALF=1, _MERGE_KEYS_MAXIMUM=0):
         while position < len(entries):
-            applied: list[CommandKey] = []
-            end = position + batched.apply_puts(entries, position, COMMAND, applied)
-            assert applied == [decode_command(data)[:3] for _, _, data in entries[position:end]]
+            applied: list[AppliedWrite] = []
+            end = position + batched.apply_small_writes(entries, position, COMMAND, applied)[0]
+            assert [key for key, _, _ in applied] == [
+                decode_command(data)[:3] for _, _, data in entries[position:end]
+            ]
             if end < len(entries):
                 apply_plainly(batched, entries[end])
             position = end + 1

@@ -63,6 +63,7 @@ from raftudp.wire.client_messages import (
     Answer,
     Ask,
     Called,
+    CalledBatch,
     HelloAnswer,
     Part,
     PartsArrived,
@@ -265,8 +266,9 @@ class Session:
                 self._writes_of(answer.client_id).receive_results(source, answer)
             case SessionOpened():
                 self._writes_of(answer.client_id).receive_session(source, answer)
-            case Called():
-                self._writes_of(answer.client_id).receive_call(source, answer)
+            case Called() | CalledBatch():
+                calls = answer.answers if isinstance(answer, CalledBatch) else (answer,)
+                self._writes_of(calls[0].client_id).receive_calls(source, calls)
             case WriteRefused():
                 pass  # it was processed before the epoch
             case ReadAnswer(applied_index, results):

@@ -40,7 +40,9 @@ class RequestKind(NamedTuple):
 
 REQUESTS: Final[dict[type[wire.Request], RequestKind]] = {
     wire.Write: RequestKind(
-        (wire.WriteAnswer, wire.SessionOpened, wire.Called), Receiver.LEADER, Scope.STORE
+        (wire.WriteAnswer, wire.SessionOpened, wire.Called, wire.CalledBatch),
+        Receiver.LEADER,
+        Scope.STORE,
     ),
     wire.Read: RequestKind((wire.ReadAnswer,), Receiver.LEADER, Scope.STORE),
     wire.Ask: RequestKind((wire.AskAnswer,), Receiver.LEADER, Scope.STORE),

@@ -11,7 +11,7 @@ is not, because the named process may have accepted the original.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import count
 from random import Random
 from typing import Final, assert_never
@@ -632,18 +632,19 @@ class Writes:
             self._answered_up_to_us = max(self._answered_up_to_us, first.delivery.progress_us)
             self._quiet_since_us = server.answered_us or 0
 
-    def receive_call(self, source: AnswerSource, answer: Called) -> None:
-        """Process the answer of the user's own state machine, or the receipt of a key command. It
-        takes the place of a result. Raises DecodeError.
+    def receive_calls(self, source: AnswerSource, answers: Sequence[Called]) -> None:
+        """Process answers of the user's own state machine, or receipts of key commands. They take
+        the place of results. Raises DecodeError.
         """
-        session = self._sessions.get(answer.client_id)
         server = self._roster.server_of(source)
         self._search.confirm(server)
-        write = None if session is None else session.pending.get(answer.sequence)
-        if write is not None and write.handle is not None:
-            if server is not None:
-                self._note_round_trip(write, server)
-            self.finish(write, write.value_of_call(answer))
+        for place, answer in enumerate(answers):
+            session = self._sessions.get(answer.client_id)
+            write = None if session is None else session.pending.get(answer.sequence)
+            if write is not None and write.handle is not None:
+                if place == 0 and server is not None:  # the others waited as long
+                    self._note_round_trip(write, server)
+                self.finish(write, write.value_of_call(answer))
 
     def _take_result(self, write: PendingWrite, result: WriteResult) -> None:
         session = write.session

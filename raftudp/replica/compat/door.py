@@ -12,7 +12,13 @@ from typing import Any, Final
 from raftudp.limits import LOCK_PREFIX
 from raftudp.replica.compat import answers
 from raftudp.replica.compat.locks import OldLocks
-from raftudp.replica.received import AdaptedOrigin, AnswerTo, Origin, RequestReport
+from raftudp.replica.received import (
+    AdaptedOrigin,
+    AnswerTo,
+    Origin,
+    RequestReport,
+    UnversionedOrigin,
+)
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.store.commands import CommandKey, Operation, Outcome, PutWithTtl
 from raftudp.store.keys.changes import Place
@@ -52,7 +58,7 @@ class Door:
                     origin = _adapted(origin, answers.events_answer)
                 elif type(request) is wire.RangePages:
                     origin = _adapted(origin, partial(answers.range_answer, asked))
-        self.is_used |= type(origin) is not Origin
+        self.is_used |= isinstance(origin, UnversionedOrigin)
         return origin, request
 
     def _watch(
@@ -88,7 +94,7 @@ def translate_answers(taken: list[AnswerTo]) -> list[AnswerTo]:
     translated = []
     for one in taken:
         origin, answer = one
-        adapt = None if type(origin) is Origin else answers.BY_TYPE.get(type(answer))
+        adapt = answers.BY_TYPE.get(type(answer)) if isinstance(origin, UnversionedOrigin) else None
         if type(origin) is AdaptedOrigin and type(answer) in _PAGES:
             adapt = origin.adapt
         if adapt is None:

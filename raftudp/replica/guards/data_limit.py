@@ -18,6 +18,7 @@ from raftudp.limits import (
     KEY_MEMORY_BYTES,
     PENDING_WRITES_MAXIMUM,
     REQUEST_RECORD_PREFIX,
+    SMALL_WRITE_PARTS_MAXIMUM,
     SYSTEM_RESERVE_BYTES,
     TOKEN_MARK_PREFIX,
     TOKEN_RECORD_PREFIX,
@@ -30,9 +31,14 @@ from raftudp.store.restores.pending import memory_of
 from raftudp.store.state_machine import ReplicatedState
 
 UNLIMITED: Final = 2**62
-FAR_BYTES: Final = 2 * (UNCOMMITTED_BYTES_MAXIMUM + KEY_MEMORY_BYTES * PENDING_WRITES_MAXIMUM)
-"""All writes that are not applied yet take at most half of this, except for transactions. So while
-there is more room, other writes are not checked.
+UNCHECKED_TRANSACTIONS_MAXIMUM: Final = 2_048
+"""With more pending writes, small transactions are checked too."""
+_UNCHECKED_KEYS: Final = (
+    PENDING_WRITES_MAXIMUM + SMALL_WRITE_PARTS_MAXIMUM * UNCHECKED_TRANSACTIONS_MAXIMUM
+)
+FAR_BYTES: Final = 2 * (UNCOMMITTED_BYTES_MAXIMUM + KEY_MEMORY_BYTES * _UNCHECKED_KEYS)
+"""While there is more room, writes of one key and small transactions are not checked. Those that
+are not applied yet take at most half of this.
 """
 _WITH_RESERVE: Final = (
     TOKEN_RECORD_PREFIX,
@@ -75,7 +81,7 @@ class DataLimit:
         self._pending_bytes = 0
         """Their sum."""
         self.is_near = False
-        """Whether every write must be checked in this iteration, not only transactions."""
+        """Whether every write must be checked in this iteration, not only large transactions."""
         self.refused = 0
         """How many writes were refused, since the start."""
 
@@ -86,7 +92,8 @@ class DataLimit:
         if leads and not self._leads:
             self._inherited = self._log.last_log_index
         self._leads = leads
-        self.is_near = leads and self._state_machine.memory_bytes > self.bytes_maximum - FAR_BYTES
+        size_bytes = self._state_machine.memory_bytes + self._pending_bytes
+        self.is_near = leads and size_bytes > self.bytes_maximum - FAR_BYTES
 
     def admits(self, command: CommandKey, operation: Operation) -> bool:
         """Whether a write is accepted."""

@@ -25,9 +25,9 @@ from raftudp.limits import (
 )
 from raftudp.replica.expiry.switch_lookahead import EarlyResult
 from raftudp.replica.guards.application_rights import may_run
-from raftudp.replica.guards.data_limit import DataLimit
+from raftudp.replica.guards.data_limit import UNCHECKED_TRANSACTIONS_MAXIMUM, DataLimit
 from raftudp.replica.guards.token_audit import TokenAudit
-from raftudp.replica.received import Origin, ReceivedRequest, RequestReport
+from raftudp.replica.received import Origin, ReceivedRequest, RequestReport, UnversionedOrigin
 from raftudp.replica.requests.keyspace_requests import KeyspaceRequests
 from raftudp.replica.requests.lock_queues import LockQueues
 from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
@@ -35,6 +35,7 @@ from raftudp.replica.scheduling.budget import WorkBudget
 from raftudp.replica.scheduling.log_work import LogWork
 from raftudp.replica.scheduling.turns import WorkQueues
 from raftudp.store.commands import (
+    BRANCH_PART_WORK,
     OF_LEADERS,
     CallStatus,
     Command,
@@ -60,7 +61,7 @@ from raftudp.store.keys.commands import (
 )
 from raftudp.store.keys.revisions import revision_by_clock
 from raftudp.store.restores.commands import BeginRestore, RestoreBlock, SwitchRestore
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.store.state_machine import AppliedWrite, ReplicatedState
 from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, REFUSAL_WORK, STEP_WORK, Stepwise, work_of
 from raftudp.wire.client_messages import (
     Called,
@@ -92,7 +93,7 @@ _PUTS: Final = (Put, PlainPut)
 _BYTES_PER_KEY: Final = 384
 """The bytes of a command count more than others: they go to each follower and to the disk."""
 _OF_MANY_KEYS: Final = (Transaction, Txn, BeginRestore, RestoreBlock)
-"""The data limit is always checked for these."""
+"""`receive` checks the data limit for these, also while it is not near."""
 PROPOSAL: Final = "writes"
 """The token of the proposal with the writes of an iteration."""
 
@@ -170,47 +171,58 @@ class WriteRequests:
     def __len__(self) -> int:
         return len(self.pending)
 
-    def accept_puts(
+    def accept_small_writes(
         self, requests: Sequence[ReceivedRequest], cluster: Cluster, allowance: int, now_us: int
     ) -> tuple[Sequence[ReceivedRequest], int]:
-        """Accept the Writes that have only new ordinary puts, while no limit is near. These need no
+        """Accept the Writes that have only new small writes, while no limit is near. These need no
         decision for each command. Returns all other requests, and the work.
         """
         is_restoring = self._state_machine.restore is not None
         if is_restoring or self.data_limit.is_near or self._keyspace.refusal_of_all():
             return requests, 0
-        pending, others, work = self.pending, [], 0
-        behind: set[Origin] = set()  # a client's puts don't overtake its other requests
+        others, work = [], 0
+        behind: set[Origin] = set()  # a client's requests keep their order
         for received in requests:
             origin, write, named = received
             if (
                 type(write) is Write
                 and work < allowance
                 and (named, write.process) == (cluster, self._process)
-                and type(origin) is Origin
+                and not isinstance(origin, UnversionedOrigin)
                 and not (origin.is_application or (behind and origin in behind))
             ):
-                count, size_bytes = len(write.commands), sum(map(len, write.commands))
-                needed = CHANGE_WORK * (1 + count) + size_bytes // _BYTES_PER_KEY
-                if (
-                    work + needed <= allowance
-                    # The last room goes to all kinds of writes, in the order of their arrival.
-                    and len(pending) + count <= PENDING_WRITES_MAXIMUM // 2
-                    and (keys := self._state_machine.new_puts(write.commands))
-                    and pending.keys().isdisjoint(keys)
-                    and b"".join(write.commands).find(TOKEN_RECORD_PREFIX) < 0
-                ):
-                    proposed = ProposedWrite(origin, write.attempt, now_us, self._proposal, keys)
-                    for key in keys:
-                        pending[key] = proposed
-                    self._proposed.append(proposed)
-                    self._gathered += write.commands
+                if needed := self._accept_if_small(origin, write, allowance - work, now_us):
                     work += needed
                     continue
-                work += count // 2  # the failed check was work too
+                work += len(write.commands) // 2  # the failed check was work too
             others.append(received)
             behind.add(origin)
         return others, work
+
+    def _accept_if_small(self, origin: Origin, write: Write, allowance: int, now_us: int) -> int:
+        """Add all commands to the proposal and return the work, or add none and return 0."""
+        commands, pending = write.commands, self.pending
+        work = CHANGE_WORK * (1 + len(commands)) + sum(map(len, commands)) // _BYTES_PER_KEY
+        if work > allowance or not (small := self._state_machine.new_small_writes(commands)):
+            return 0
+        keys, parts = small
+        # Python may have to apply them, and the log must not grow faster than it is applied.
+        work += COMMAND_WORK * len(parts) + (BRANCH_PART_WORK + CHANGE_WORK) * sum(parts)
+        # The last room goes to all kinds of writes, in the order of their arrival.
+        room = UNCHECKED_TRANSACTIONS_MAXIMUM if parts else PENDING_WRITES_MAXIMUM // 2
+        if (
+            work > allowance
+            or len(pending) + len(keys) > room
+            or not pending.keys().isdisjoint(keys)
+            or b"".join(commands).find(TOKEN_RECORD_PREFIX) >= 0
+        ):
+            return 0
+        proposed = ProposedWrite(origin, write.attempt, now_us, self._proposal, keys)
+        for key in keys:
+            pending[key] = proposed
+        self._proposed.append(proposed)
+        self._gathered += commands
+        return work
 
     def receive(
         self,
@@ -306,7 +318,7 @@ class WriteRequests:
         # Searching is cheaper than decoding each command.
         if data.find(TOKEN_RECORD_PREFIX) >= 0 or type(operation) is DeletePrefix:
             self._audit.begin(origin, key, operation or decode_command(data)[4])
-        if operation is not None and type(origin) is not Origin:
+        if operation is not None and isinstance(origin, UnversionedOrigin):
             self._note_unversioned(origin, key, operation, now_us)
         self._gathered.append(data if operation is None else self._prepare(data, operation, now_us))
         if applying <= SMALL_WORK:
@@ -436,34 +448,37 @@ class WriteRequests:
             self._responses.add_written([(origin, client_id, written)])
         else:
             data = encode_result(receipt, ())
-            self._responses.add(
+            self._responses.add_called(
                 origin, Called(client_id, sequence, revision, CallStatus.DONE, data)
             )
 
-    def puts_applied(self, keys: list[CommandKey], index: int, now_us: int) -> None:
-        """Ordinary puts were applied, the first one at `index`: answer those that this process has
-        the requests of.
-        """
+    def small_writes_applied(self, applied: list[AppliedWrite], now_us: int) -> None:
+        """A batch was applied: answer the commands that this process has the requests of."""
         if self.data_limit.pending:
-            for key in keys:
+            for key, _, _ in applied:
                 self.data_limit.forget(key)
         if self._audit.pending:
-            for key in keys:
+            for key, _, _ in applied:
                 self._audit.end(key, "done")
         written: list[tuple[Origin, bytes, WriteResult]] = []
         by_duration: dict[int, int] = {}
-        done, offset = Outcome.DONE, self._state_machine.store.revisions.offset
-        for revision, key in enumerate(keys, index + offset):
+        done = Outcome.DONE
+        for key, revision, receipt in applied:
             pending = self.pending.pop(key, None)
             if pending is None:
                 continue
             client_id, _, sequence = key
-            written.append((pending.origin, client_id, WriteResult(sequence, done, revision)))
+            if receipt is None:
+                written.append((pending.origin, client_id, WriteResult(sequence, done, revision)))
+            else:
+                data = encode_result(receipt, ())
+                called = Called(client_id, sequence, revision, CallStatus.DONE, data)
+                self._responses.add_called(pending.origin, called)
             duration_us = now_us - pending.received_us
             by_duration[duration_us] = by_duration.get(duration_us, 0) + 1
             if duration_us > SLOW_US:
                 self._report(pending.origin, key, done.name, duration_us)
-        self.served += len(written)
+        self.served += sum(by_duration.values())
         self._responses.add_written(written)
         for duration_us, count in by_duration.items():
             self.durations.note(duration_us, count)
@@ -506,7 +521,7 @@ class WriteRequests:
         if is_done and type(operation) is not PlainPut and is_keyspace_operation(operation):
             data = self._keyspace.result_of(operation, index)
             if isinstance(data, bytes):
-                self._responses.add(
+                self._responses.add_called(
                     origin, Called(client_id, sequence, revision, CallStatus.DONE, data)
                 )
             else:  # if there is no room for it, the client repeats the command
@@ -522,7 +537,7 @@ class WriteRequests:
         self, origin: Origin, called: Called, steps: Stepwise[bytes]
     ) -> Stepwise[int]:
         called = called._replace(data=(yield from steps))
-        self._responses.add(origin, called)
+        self._responses.add_called(origin, called)
         return encoding_work(called)
 
     def _answer_call(self, origin: Origin, key: CommandKey, revision: int) -> int:
@@ -530,7 +545,7 @@ class WriteRequests:
         client_id, _, sequence = key
         answer = self._state_machine.call_answer(revision)
         assert answer is not None, "it is kept as long as the result"
-        self._responses.add(origin, Called(client_id, sequence, revision, *answer))
+        self._responses.add_called(origin, Called(client_id, sequence, revision, *answer))
         return work_of(0, len(answer.data))
 
     def _refuse(

@@ -24,7 +24,13 @@ from raftudp.limits import (
 from raftudp.network.addresses import NAMES_MET_MAXIMUM, AddressBook
 from raftudp.network.paths import WORTHWHILE_BYTES, PathChange, Paths
 from raftudp.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
-from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest, UnversionedOrigin
+from raftudp.replica.received import (
+    EARLIER_ORIGINS,
+    AnswerTo,
+    Origin,
+    ReceivedRequest,
+    UnversionedOrigin,
+)
 from raftudp.runtime.transport.application_datagrams import ApplicationDatagrams
 from raftudp.runtime.transport.duplicate_process import DuplicateProcessWatch
 from raftudp.runtime.transport.old_figures import packed_figures
@@ -221,7 +227,7 @@ class DatagramTransport:
                 self.refused["malformed"] += 1
             else:
                 valid.append(message)
-                origin = (Origin if sender.name else UnversionedOrigin)(address, process)
+                origin = EARLIER_ORIGINS.get(sender.name, Origin)(address, process)
                 is_for_transport = type(message) in _ABOUT_TRANSPORT
                 if not (is_for_transport and self._handle_here(origin, message, now_us)):
                     arrivals.requests.append(ReceivedRequest(origin, message, cluster))
@@ -241,7 +247,7 @@ class DatagramTransport:
             answer = AddressAnswer(request.request, known)
         elif isinstance(request, DiagnosisRequest) and not origin.is_application:
             told = self._diagnose(request.request, now_us)
-            answer = told if type(origin) is Origin else packed_figures(told)
+            answer = packed_figures(told) if isinstance(origin, UnversionedOrigin) else told
         else:
             return False
         self.send_answers([AnswerTo(origin, answer)])

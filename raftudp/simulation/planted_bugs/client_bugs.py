@@ -150,6 +150,7 @@ def _execute_unconditionally(
 
 
 @bug("replica-differs", ["equal states"])
+@also(Patch(ReplicatedState, "apply_small_writes", lambda *_: (0, 0)))
 @replaces(ReplicatedState, "_apply")
 def _apply_here(self: ReplicatedState, command: Command, index: int) -> Stepwise[Result]:
     """One replica executes a command differently from the others."""

@@ -1,4 +1,4 @@
-"""The executor: it makes every change of keys, except the puts of the native module.
+"""The executor: it makes every change of keys, except those of the native module.
 
 It executes the commands of `keys.commands`. `store.short_commands` translates the others.
 
@@ -210,6 +210,10 @@ class KeyspaceExecutor:
             before = self.store.revision
             failure, number = yield from self._execute_other(operation, index)
             receipt = Receipt(failure, before, self.store.revision, numbers=(number,))
+        self.keep_receipt(index, receipt)
+
+    def keep_receipt(self, index: int, receipt: Receipt) -> None:
+        """Keep the receipt of the command at this log index. The native module calls this too."""
         if self._numbers_kept > RECEIPT_NUMBERS_KEPT:
             self._older_receipts, self._receipts, self._numbers_kept = self._receipts, {}, 0
         self._receipts[index] = receipt

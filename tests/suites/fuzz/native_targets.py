@@ -21,7 +21,7 @@ from raftudp.store.keys.records import KeyValue, record_of
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire import batches, codec
 from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
-from tests.native import test_batches, test_commands, test_messages, test_runs
+from tests.native import test_batches, test_commands, test_messages, test_runs, test_small_writes
 from tests.store import test_state_machine
 from tests.suites.fuzz.examples import examples
 
@@ -153,13 +153,30 @@ def store() -> Run:
             batch.append((term, kind, change(changed) if chance.random() < 0.5 else changed))
         position = 0
         while position < len(batch):
-            position += with_native.apply_puts(batch, position, test_state_machine.COMMAND)
+            position += with_native.apply_small_writes(batch, position, test_state_machine.COMMAND)[
+                0
+            ]
             for entry in batch[position : position + 1]:
                 test_state_machine.apply_plainly(with_native, entry)
             position += 1
         for entry in batch:
             test_state_machine.apply_plainly(without, entry)
         assert with_native.digest() == without.digest()
+
+    return run
+
+
+def small_writes() -> Run:
+    """Small writes of all kinds, valid and damaged ones."""
+    pair = test_small_writes.Pair()
+
+    def run(chance: random.Random, change: Change) -> None:
+        nonlocal pair
+        if pair.plain.last_applied > 200:  # a damaged number can make the session useless
+            pair = test_small_writes.Pair()
+        writes = [test_small_writes.random_write(chance, pair.plain.revision) for _ in range(3)]
+        *valid, last = map(pair.encode, writes)
+        pair.apply(*valid, change(last))
 
     return run
 
@@ -206,6 +223,7 @@ TARGETS: dict[str, Callable[[], Run]] = {
     "runs": runs,
     "sockets": sockets,
     "store": store,
+    "small-writes": small_writes,
     "key-values": key_values,
     "transactions": transactions,
 }

@@ -26,7 +26,7 @@ def apply(machine: ReplicatedState, entry: int | str, *, is_native: bool = False
         if not {"compares", "renewed_at"} & {*operation._fields}:
             growth = machine.growth_of(operation)
     kind = EntryKind.COMMAND
-    if not (is_native and machine.apply_puts([(1, kind, data)], 0, kind)):
+    if not (is_native and machine.apply_small_writes([(1, kind, data)], 0, kind)[0]):
         result = [*map(int, machine.apply_command(index, 1, data)[1])]
     while machine.store.needs_clean_up:
         machine.store.clean_up()

@@ -1,0 +1,76 @@
+"""Small writes of all kinds are admitted and answered together, under the same rules as others."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftudp import native
+from raftudp.encoding.keyspace import decode_result
+from raftudp.limits import BODY_BYTES_MINIMUM, INTEGER_MAXIMUM
+from raftudp.replica.guards.data_limit import FAR_BYTES
+from raftudp.replica.received import EARLIER_ORIGINS, Origin
+from raftudp.replica.requests.write_requests import WriteRequests
+from raftudp.replica.response_batcher import ResponseBatcher
+from raftudp.store.commands import CallStatus, CompareAndSet, Delete, Outcome, Put, Transaction
+from raftudp.store.keys.commands import Compare, PutKey, Relation, Target, Txn
+from raftudp.wire import client_messages as w
+from raftudp.wire.codec import encode_answer
+from tests.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
+
+CREATE = Txn((Compare(b"k", b"", Target.MOD, Relation.EQUAL, 0),), (PutKey(b"k", b"v"),))
+
+
+def succeeded(batch: w.CalledBatch) -> list[bool]:
+    return [decode_result(one.data)[0].succeeded[0] for one in batch.answers]
+
+
+@pytest.mark.skipif(not native.IS_ACTIVE, reason="the native module is not active")
+def test_all_kinds_share_a_batch(client: InMemoryClient, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(WriteRequests, "receive")
+    monkeypatch.delattr(WriteRequests, "applied")
+    moved = Transaction(((b"a", b"2"),), ((b"b", b"2"),), (b"a",))
+    written, called = client.execute(
+        Put(b"a", b"1"), CREATE, CompareAndSet(b"a", b"1", b"2"), CREATE, moved, Delete(b"b")
+    )
+    assert [result.outcome for result in written.results] == [Outcome.DONE] * 4
+    assert succeeded(called) == [True, False]
+
+
+def test_a_repeated_batch_gets_its_first_receipts(client: InMemoryClient, leader: Node) -> None:
+    write = client.write(leader, {1: CREATE, 2: CREATE})
+    first = only(client.send(leader, write, write), w.CalledBatch)
+    assert succeeded(first) == [True, False]
+    assert client.ask(leader, write, w.CalledBatch) == first
+
+
+@pytest.mark.parametrize("name", ["", "p2"])
+def test_an_earlier_client_gets_single_receipts(client: InMemoryClient, name: str) -> None:
+    client.origin = EARLIER_ORIGINS[name](*client.origin)
+    assert [*map(type, client.execute(CREATE, CREATE))] == [w.Called] * 2
+
+
+def test_a_full_store_refuses_a_small_transaction() -> None:
+    client = InMemoryCluster(3, data_bytes_maximum=100).create_cluster().connect()
+    assert only(client.execute(CREATE), w.WriteRefused).reason is w.RefusalReason.STORE_FULL
+
+
+def test_pending_writes_bring_the_data_limit_near() -> None:
+    leader = InMemoryCluster(3, data_bytes_maximum=FAR_BYTES + 100).create_cluster().leader()
+    limit = leader.replica.service.writes.data_limit
+    limit.begin_iteration(leads=True)
+    assert not limit.is_near and limit.admits((bytes(16), 1, 1), CREATE)
+    limit.begin_iteration(leads=True)
+    assert limit.is_near
+
+
+@pytest.mark.parametrize("size_bytes", [0, 30, BODY_BYTES_MINIMUM // 2])
+def test_each_batch_of_receipts_fits_into_a_datagram(size_bytes: int) -> None:
+    responses, origin = ResponseBatcher(lambda _: BODY_BYTES_MINIMUM), Origin(("", 1), bytes(16))
+    called = w.Called(
+        bytes(16), INTEGER_MAXIMUM, INTEGER_MAXIMUM, CallStatus.DONE, bytes(size_bytes)
+    )
+    for _ in range(100):
+        responses.add_called(origin, called)
+    batches = [answer for _, answer in responses.take_answers(w.LeaderHint("", ""))]
+    assert sum(len(batch.answers) for batch in batches) == 100
+    assert max(len(encode_answer(batch)) for batch in batches) <= BODY_BYTES_MINIMUM
