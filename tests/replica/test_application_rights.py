@@ -47,6 +47,7 @@ def application(cluster: InMemoryCluster, client: InMemoryClient) -> InMemoryCli
         k.PlainPut(SECRET, b"x"),
         k.DeletePrefix(SECRET),
         k.DeletePrefix(LOCK_PREFIX),
+        k.DeletePrefix(LOCK_PREFIX + LOCK.encode()),
         k.RestoreKey(b"k", None, b"x", 1, 1, 0),
         k.AdvanceRevision(5),
         k.FinishRestore(5, 0),
@@ -226,3 +227,18 @@ def test_a_range_has_the_keys_that_its_client_may_see(
     assert read(application, SECRET).reason is FORBIDDEN
     assert read(application, b"raftudp/system/", SECRET).reason is FORBIDDEN
     assert SECRET in read(InMemoryClient(cluster), SECRET).page.keys
+
+
+@pytest.mark.parametrize(
+    "operation",
+    [
+        k.Txn((), (k.PutKey(b"k"),)),
+        k.DeletePrefix(LOCK_PREFIX + b"raftudp-restord"),  # its range ends at the lock of restores
+    ],
+)
+def test_commands_that_spare_the_protected_keys_reach_the_log(
+    leader: Node, application: InMemoryClient, operation: c.Operation
+) -> None:
+    """They are not refused as a precaution."""
+    application.send(leader, application.write(leader, {1: operation}))
+    assert leader.replica.state_machine.last_applied == application.opened_at + 1

@@ -1,0 +1,149 @@
+"""How tokens are added, rotated and removed, and the limits of rights and passwords."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from raftudp.errors import ConfigurationError, NotDone
+from raftudp.limits import (
+    KEY_BYTES_MAXIMUM,
+    PASSWORD_BYTES_MAXIMUM,
+    TOKEN_MARK_PREFIX,
+    TOKEN_PREFIXES_MAXIMUM,
+    USER_NAME_BYTES_MAXIMUM,
+)
+from raftudp.serving.access.management import (
+    add_token,
+    list_tokens,
+    remove_one_token,
+    remove_token,
+    rights_from,
+    rotate_token,
+)
+from raftudp.serving.access.passwords import slow_hash
+from raftudp.serving.access.rights import ALL_RIGHTS, Right
+from raftudp.serving.access.token_file import create_token_file, read_token_file
+from raftudp.serving.access.tokens import TokenHash, hash_of, record_key
+from raftudp.serving.access.users_file import read_users_file
+from tests.gateway.world import Served, World
+
+RIGHTS = rights_from(["a"], ["b"], [Right.ASK])
+
+
+@pytest.fixture
+def client(world: World, http: Served) -> Any:
+    """A blocking client of the store in memory."""
+
+    class Blocking:
+        def __getattr__(self, name: str) -> Any:
+            method = getattr(http.client, name)
+            return lambda *arguments, **options: world.run(method(*arguments, **options))
+
+    return Blocking()
+
+
+def hashes(client: Any) -> list[bytes]:
+    return [one.sha256 for one in list_tokens(client)["app"].hashes]
+
+
+def test_a_name_is_added_and_removed_once(client: Any) -> None:
+    """Its mark stays, so that a certificate with this name gets no default rights."""
+    token = add_token(client, "app", RIGHTS)
+    with pytest.raises(NotDone, match="exists already"):
+        add_token(client, "app", RIGHTS)
+    assert hashes(client) == [hash_of(token)]
+    remove_token(client, "app")
+    assert not list_tokens(client) and client.get(TOKEN_MARK_PREFIX + b"app") is not None
+    for change in (remove_token, rotate_token):
+        with pytest.raises(NotDone, match="there is no token"):
+            change(client, "app")
+
+
+@pytest.mark.parametrize("is_old", [True, False])
+def test_a_rotation_has_two_tokens_and_leaves_one(client: Any, is_old: bool) -> None:
+    """An expired token does not count."""
+    add_token(client, "app", RIGHTS, expires_s=1)
+    old, new = (hash_of(rotate_token(client, "app")) for _ in range(2))
+    with pytest.raises(NotDone, match="two tokens already"):
+        rotate_token(client, "app")
+    assert hashes(client) == [old, new]
+    remove_one_token(client, "app", is_old=is_old)
+    with pytest.raises(NotDone, match="only one token"):
+        remove_one_token(client, "app", is_old=is_old)
+    assert hashes(client) == [new if is_old else old]
+
+
+def test_a_damaged_record_is_not_rotated(client: Any) -> None:
+    """It is still listed, so that it can be removed."""
+    client.put(record_key("app"), b"{")
+    with pytest.raises(NotDone, match="damaged"):
+        rotate_token(client, "app")
+    assert list_tokens(client) == {"app": None}
+
+
+def test_a_token_ends_at_its_second() -> None:
+    """One without an end never does."""
+    ending, lasting = TokenHash(b"", 60), TokenHash(b"")
+    assert ending.has_expired(60) and not ending.has_expired(59.9) and not lasting.has_expired(60)
+    assert (ending.expires, lasting.expires) == ("1970-01-01T00:01:00Z", None)
+
+
+def test_prefixes_have_limits() -> None:
+    """Those for reading and for writing count together."""
+    most = ["a" * KEY_BYTES_MAXIMUM] * TOKEN_PREFIXES_MAXIMUM
+    assert len(rights_from(most, [], []).read.prefixes) == len(most)
+    for read, error in ((most, "prefixes"), ([f"{most[0]}a"], "bytes"), (["a/*"], "keys: 'a/'$")):
+        with pytest.raises(ConfigurationError, match=error):
+            rights_from(read, ["b"], [])
+
+
+def test_rights_include_others_only_in_all_three_parts() -> None:
+    """All keys of users are less than the administrator's keys."""
+    assert RIGHTS.includes(RIGHTS) and RIGHTS.includes(rights_from(["a/"], ["b/"], [Right.ASK]))
+    for more in ((["b"], [], []), ([], ["a"], []), ([], [], [Right.CALL])):
+        assert not RIGHTS.includes(rights_from(*more))
+    assert not rights_from([""], [""], Right).includes(ALL_RIGHTS)
+
+
+def test_a_token_file_is_private_and_keeps_its_token(tmp_path: Path) -> None:
+    """Comments and empty lines are no tokens."""
+    create_token_file(path := tmp_path / "token")
+    (token,) = read_token_file(path)
+    assert path.stat().st_mode & 0o777 == 0o600
+    path.write_text(f"#{token}\n\n{token}\n")
+    create_token_file(path)
+    assert read_token_file(path) == [token]
+    path.write_text(f"{token}\n" * 2)
+    assert read_token_file(path) == [token] * 2
+
+
+@pytest.mark.parametrize("data", [None, b"", b"a" * 15, (b"a" * 16 + b"\n") * 3])
+def test_a_bad_token_file_is_explained(tmp_path: Path, data: bytes | None) -> None:
+    """It is missing or empty, or has a short token, or three."""
+    if data is not None:
+        (tmp_path / "token").write_bytes(data)
+    with pytest.raises(ConfigurationError, match="No such file" if data is None else "two lines"):
+        read_token_file(tmp_path / "token")
+
+
+def test_the_hash_of_a_password_never_changes() -> None:
+    """Users files have such hashes. This is the third test vector of RFC 7914."""
+    digest = slow_hash(b"pleaseletmein", b"SodiumChloride")
+    assert digest.hex() == "7023bdcb3afd7348461c06cd81fd38ebfda8fbba904f8e3ea9b543f6545da1f2"
+
+
+def test_the_shortest_and_longest_names_and_passwords_are_valid(tmp_path: Path) -> None:
+    """An empty name is not, nor one with a space at its end or an invisible character."""
+
+    def names(name: str, password: str = "p") -> list[str]:
+        (tmp_path / "users").write_text(f'[users."{name}"]\nread = [""]\npassword = "{password}"')
+        return [*read_users_file(tmp_path / "users")]
+
+    longest = "a" * USER_NAME_BYTES_MAXIMUM
+    assert names("a") + names(longest, "p" * PASSWORD_BYTES_MAXIMUM) == ["a", longest]
+    for name in ("", "a ", r"a\tb"):
+        with pytest.raises(ConfigurationError, match="a name has"):
+            names(name)
