@@ -104,7 +104,9 @@ def is_known_to_servers(addressed: AddressedMessage) -> bool:
 
 
 def level_needed(operation: Operation) -> int:
-    """In a log with a lower level, this operation has no effect."""
+    """The feature level of an operation. In a log with a lower level, this operation has no
+    effect.
+    """
     if isinstance(operation, AdvanceEpoch) and operation.confirmed is not None:
         return 6
     return _LEVELS.get(type(operation), 0)

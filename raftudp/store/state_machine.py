@@ -307,7 +307,6 @@ class ReplicatedState:
 
     @property
     def keys_count(self) -> int:
-        """The number of keys."""
         return self.store.records.key_count
 
     @property
@@ -605,7 +604,8 @@ class ReplicatedState:
     def _switch(
         self, restore: PendingRestore, switch: SwitchRestore, index: int
     ) -> Stepwise[Outcome]:
-        """All that can fail comes first. Readers see only the last step."""
+        """Execute a `SwitchRestore`."""
+        # All that can fail comes first. Readers see only the last step.
         if not (yield from restore.is_complete(switch.blocks)):
             return Outcome.DIFFERENT
         begin, machine = restore.begin, None

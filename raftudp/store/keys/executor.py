@@ -287,9 +287,9 @@ class KeyspaceExecutor:
         return CUT_WORK + CHANGE_WORK * min(count, SINGLY_DELETED_KEYS_MAXIMUM)
 
     def _growth_of_txn(self, txn: Txn, may_compare: bool) -> int:
-        """Comparisons of ranges take too long here, and so do those of a very large transaction.
-        Either branch may follow them.
-        """
+        """At most how much memory a transaction would add."""
+        # Comparisons of ranges take too long here, and so do those of a very large transaction.
+        # Either branch may follow them.
         may_fail = False
         for compare in txn.compares:
             if compare.end or not may_compare:
@@ -322,7 +322,7 @@ class KeyspaceExecutor:
             store.ttls.begin(key, index, ttl_ms)
 
     def change_in_steps(self, changes: KeyWrites, index: int) -> Stepwise[None]:
-        """The same for any number of puts and deletes."""
+        """Like `change`, for any number of puts and deletes."""
         assert not changes.times_to_live, "no command has many"
         put, delete = self.store.put, self.store.delete
         for key, value in changes.puts:
@@ -371,7 +371,7 @@ class KeyspaceExecutor:
         return Receipt(failure, before, store.revision, succeeded, tuple(changes), tuple(numbers))
 
     def _failure_of(self, steps: list[Step]) -> Failure:
-        """The first one in the order in which etcd checks: all writes, then all reads."""
+        """The first failure in the order in which etcd checks: all writes, then all reads."""
         refusal, keeps_values = Failure.NONE, False
         for step in steps:
             if isinstance(step, PutKey):
@@ -400,7 +400,7 @@ class KeyspaceExecutor:
         return size_bytes
 
     def _put(self, step: PutKey, index: int) -> int:
-        """Returns the work."""
+        """Write a key, and return the work."""
         store = self.store
         key, value, lease, keeps_value, keeps_lease = step
         own_ttl = store.ttls.get(key) if keeps_lease else None
@@ -414,7 +414,7 @@ class KeyspaceExecutor:
         return work_of(CHANGE_WORK, len(value))
 
     def _delete_intervals(self, intervals: list[Interval], index: int) -> Stepwise[int]:
-        """Returns the number of deleted keys."""
+        """Delete the keys in intervals, and return their number."""
         deleted, changes = 0, self.store.history.changes
         for start, end in intervals:
             first = changes.end
@@ -425,7 +425,9 @@ class KeyspaceExecutor:
     # ---- all other commands
 
     def _execute_other(self, operation: WithReceipt, index: int) -> Stepwise[tuple[Failure, int]]:
-        """Returns the failure and the number for the receipt."""
+        """Execute a command that is no transaction. Returns the failure and the number for the
+        receipt.
+        """
         store = self.store
         match operation:
             case DeletePrefix(prefix):
@@ -504,10 +506,10 @@ class KeyspaceExecutor:
         return Failure.NONE
 
     def _finish_restore(self, operation: FinishRestore, index: int) -> Stepwise[None]:
-        """Other clients or another restore may have written meanwhile, or a lease may have ended.
-
-        Revisions don't show that: a write before the advance may have one below the snapshot's.
-        """
+        """Execute a `FinishRestore`."""
+        # Other clients or another restore may have written meanwhile, or a lease may have ended.
+        #
+        # Revisions don't show that: a write before the advance may have one below the snapshot's.
         store, checksum = self.store, 0
         after, more = None, True
         while more:
