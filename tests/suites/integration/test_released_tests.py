@@ -35,6 +35,7 @@ MOVED = {
     "0.7.0": {
         "from raftudp.compat.clients.methods import RELEASED\n": "",
         "client.steps import Steps": "client.steps import AdminSteps as Steps",
+        "store.work import Steps": "store.work import Stepwise as Steps",
         "item_table import Row,": "item_table import ItemRow as Row,",
         "raftudp.compat.clients.messages import WatchRequest\n": (
             "raftudp.wire.client_messages import Watch as WatchRequest\n"

@@ -82,5 +82,6 @@ def test_a_wrong_timeout_is_refused(timeout: Any, silent_server: str) -> None:
 
 
 def test_a_low_level_method_has_a_timeout(silent_server: str) -> None:
+    """It raises the same error as the other reads."""
     with Client(silent_server) as client, pytest.raises(NoAnswer):
         client.list_page(None, 1, timeout=0.01)
