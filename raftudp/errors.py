@@ -85,6 +85,10 @@ class TextError(RaftudpError, ValueError):
     """Bytes from the user are not valid text. The message names the line and the reason."""
 
 
+class EncodeError(RaftudpError):
+    """A value does not fit the format of its message or snapshot. This is a bug in raftudp."""
+
+
 class StorageError(RaftudpError):
     """The data directory can't be read or written. The process ends (exit status 1)."""
 

@@ -17,7 +17,7 @@ from typing import Any, NoReturn
 
 import cbor2
 
-from raftudp.errors import DecodeError
+from raftudp.errors import DecodeError, EncodeError
 from raftudp.limits import CBOR_DEPTH_MAXIMUM
 from raftudp.native import encode_cbor
 
@@ -55,9 +55,17 @@ def encode(value: object) -> bytes:
     """Encode integers, booleans, None, bytes, text, and tuples of these.
 
     A NamedTuple is encoded as a tuple, and another object as the tuple of its `__match_args__`.
+    Raises `EncodeError` for values that CBOR can't hold.
     """
     if encode_cbor is not None and (encoded := encode_cbor(value)) is not None:
         return encoded
+    try:
+        return _encode_with_cbor2(value)
+    except (cbor2.CBOREncodeError, AttributeError, ValueError) as error:
+        raise EncodeError(f"a value can't be written as CBOR: {error}") from error
+
+
+def _encode_with_cbor2(value: object) -> bytes:
     try:
         # without `default` it is a third faster, and only memberships need it
         return cbor2.dumps(value)

@@ -16,7 +16,7 @@ from typing import Any, Final, TypeAlias
 from raftudp.encoding import cbor
 from raftudp.encoding.fields import array, array_up_to, boolean, each, integer, key, octets
 from raftudp.encoding.fields import stored_value as value_from
-from raftudp.errors import DecodeError
+from raftudp.errors import DecodeError, EncodeError
 from raftudp.limits import (
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
@@ -270,8 +270,13 @@ def _element_from(elements: Iterator[object], kinds: Sequence[type[Any]], depth_
 
 def encode_result(receipt: Receipt, pages: Sequence[Page | None]) -> bytes:
     """The answer to a command: its receipt, and the first page of each Range that was executed.
-    None if the client must ask for it.
+    None if the client must ask for it. Raises `EncodeError` if no client would accept the receipt.
     """
+    if type(receipt.failure) is not Failure:
+        raise EncodeError(f"a receipt has {receipt.failure!r} in place of a Failure")
+    for number in (receipt.before, receipt.revision, *receipt.changes, *receipt.numbers):
+        if type(number) is not int or not 0 <= number <= INTEGER_MAXIMUM:
+            raise EncodeError(f"a receipt has {number!r:.40}, not an integer from 0 to 2^63 - 1")
     return cbor.encode((*receipt, tuple(pages)))
 
 

@@ -49,12 +49,13 @@ from raftudp.encoding.fields import (
 )
 from raftudp.encoding.fields import key as key_from
 from raftudp.encoding.records import cluster_from, machine_from, membership_from
-from raftudp.errors import DecodeError
+from raftudp.errors import DecodeError, EncodeError
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import (
     ADVANCES_KEPT,
     CALL_BYTES_MAXIMUM,
     CALL_RESULT_BYTES_MAXIMUM,
+    KEY_BYTES_MAXIMUM,
     LEASE_ID_BYTES,
     LEASE_TTL_MS_MAXIMUM,
     MACHINE_NAME_BYTES_MAXIMUM,
@@ -66,9 +67,10 @@ from raftudp.limits import (
     SNAPSHOT_SLICE_BYTES,
     TTL_MS_MAXIMUM,
     TTL_MS_MINIMUM,
+    VALUE_BYTES_MAXIMUM,
 )
 from raftudp.store.commands import CallStatus, Outcome
-from raftudp.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, index_of
+from raftudp.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, head_bytes, index_of
 from raftudp.store.keys.revisions import Revisions
 from raftudp.store.keys.slices import RecordsSlice, TtlsSlice
 from raftudp.store.restores.commands import RestoreBlock
@@ -126,9 +128,21 @@ def encode_slice(content: Slice) -> bytes:
             return _record((_PLAIN_KINDS[type(content)], *content))
 
 
+def check_sizes(content: RecordsSlice) -> None:
+    """Raise `EncodeError` for a key or value that the decoder would reject as too long."""
+    keys, records = content
+    if len(longest := max(keys, key=len, default=b"")) > KEY_BYTES_MAXIMUM:
+        raise EncodeError(f"the key that begins with {longest[:100]!r} is too long")
+    if max(map(len, records), default=0) > VALUE_BYTES_MAXIMUM:
+        for key, record in zip(keys, records, strict=True):
+            if len(record) - head_bytes(record) > VALUE_BYTES_MAXIMUM:
+                raise EncodeError(f"the value of the key {key!r} is too long")
+
+
 def _record(value: tuple[object, ...]) -> bytes:
     encoded = cbor.encode(value)
-    assert len(encoded) <= SNAPSHOT_RECORD_BYTES_MAXIMUM
+    if len(encoded) > SNAPSHOT_RECORD_BYTES_MAXIMUM:
+        raise EncodeError(f"a record of the snapshot is too long: {len(encoded)} bytes")
     return len(encoded).to_bytes(_LENGTH_BYTES) + encoded
 
 

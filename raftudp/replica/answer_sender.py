@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from raftudp.errors import DecodeError, EncodeError
 from raftudp.limits import (
     MESSAGE_BYTES_MAXIMUM,
 )
@@ -31,7 +32,7 @@ from raftudp.wire.client_messages import (
     PartsArrived,
     ReadAnswer,
 )
-from raftudp.wire.codec import encode_answer
+from raftudp.wire.codec import decode_answer, encode_answer
 from raftudp.wire.compat.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged
 
 SMALL: Final = frozenset(
@@ -48,6 +49,22 @@ SMALL: Final = frozenset(
     }
 )
 """Frequent answers that always fit into a datagram."""
+_WITH_DATA: Final = frozenset(
+    {
+        ReadAnswer,
+        Called,
+        wire.RangePage,
+        wire.WatchPage,
+        wire.EventsAnswer,
+        wire.TxnAnswer,
+        wire.AskAnswer,
+        wire.LeaseAnswer,
+        wire.LeasesAnswer,
+        wire.LifetimeAnswer,
+        wire.BackupBlock,
+    }
+)
+"""Decoding these as a check would cost as much as reading their data."""
 
 
 class AnswerSender:
@@ -93,11 +110,28 @@ class AnswerSender:
             parts, work = self._take_parts(allowance, now_us)
             answers += parts
         if answers:
-            self._transport.send_answers(answers)
+            try:
+                self._transport.send_answers(answers)
+            except EncodeError:
+                self._send_singly(answers)
         for report in self.reports:
             self._observer.handle_request(with_plain_number(report), now_us)
         self.reports.clear()
-        return work
+        return work + self._send_failures(now_us) if self.responses.faults else work
+
+    def _send_singly(self, answers: list[AnswerTo]) -> None:
+        for one in answers:
+            try:
+                self._transport.send_answers([one])
+            except EncodeError as error:
+                self.responses.add_failure(*one, error)
+
+    def _send_failures(self, now_us: int) -> int:
+        """Log the answers that could not be encoded, and send their substitutes."""
+        faults, self.responses.faults = self.responses.faults, []
+        for fault in faults:
+            self._observer.handle_format_fault(fault, now_us)
+        return self.send(0, now_us)
 
     def _take_small(self, now_us: int) -> list[AnswerTo]:
         """Returns the answers that fit into a datagram, and begins to send the others in parts."""
@@ -124,10 +158,13 @@ class AnswerSender:
         body_bytes, large_messages = self._body_bytes(origin), self.large_messages
         if not _may_be_large(answer, body_bytes):
             return False
-        body = encode_answer(answer)
+        try:
+            body = _checked_body(origin, answer)
+        except EncodeError as error:
+            self.responses.add_failure(origin, answer, error)
+            return True
         if len(body) <= body_bytes:
             return False
-        assert len(body) <= MESSAGE_BYTES_MAXIMUM, "pages and values have lower limits"
         if isinstance(answer, ReadAnswer):
             # Repeated requests may share an answer with new ones, and with themselves.
             new = {
@@ -142,6 +179,19 @@ class AnswerSender:
         elif not large_messages.is_answered(origin, request := _request_of(answer), now_us):
             large_messages.send(origin, (request,), body, now_us)
         return True
+
+
+def _checked_body(origin: Origin, answer: Answer) -> bytes:
+    """Encode an answer. Raises EncodeError also if its client would reject it."""
+    body = encode_answer(answer)
+    if len(body) > MESSAGE_BYTES_MAXIMUM:
+        raise EncodeError(f"it has {len(body)} bytes, and the limit is {MESSAGE_BYTES_MAXIMUM}")
+    if type(origin) is Origin and type(answer) not in _WITH_DATA:
+        try:
+            decode_answer(body)
+        except DecodeError as error:
+            raise EncodeError(f"a field is invalid: {error}") from error
+    return body
 
 
 def _may_be_large(answer: Answer, body_bytes: int) -> bool:

@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple, Protocol
 from raftudp.consensus.messages import AddressedMessage
 from raftudp.consensus.trace import TraceEvent
 from raftudp.consensus.vocabulary import Cluster, ServerId
+from raftudp.errors import DecodeError, EncodeError
 from raftudp.limits import IDENTIFIER_BYTES
 from raftudp.network.udp import SocketAddress
 from raftudp.wire.client_messages import Answer, Request
@@ -89,6 +90,14 @@ class RequestReport(NamedTuple):
     """The key of a token's record, if this is for the audit log (`token_audit`)."""
 
 
+class FormatFault(NamedTuple):
+    """Data could not be encoded, or a leader's snapshot could not be decoded."""
+
+    message: str
+    """What has failed, and what the replica does about it."""
+    error: EncodeError | DecodeError
+
+
 class Transport(Protocol):
     """Sends messages and answers. Both may be lost."""
 
@@ -96,7 +105,7 @@ class Transport(Protocol):
         """Send messages to servers."""
 
     def send_answers(self, answers: Sequence[AnswerTo]) -> None:
-        """Send answers to clients."""
+        """Send answers to clients. If one can't be encoded, send none and raise EncodeError."""
 
     def take_identity(self, identity: ServerId) -> None:
         """The replica now runs as another instance."""
@@ -114,6 +123,9 @@ class Observer(Protocol):
         """Called when the replica starts an instance: at its start, and each time when the previous
         one has ended.
         """
+
+    def handle_format_fault(self, fault: FormatFault, now_us: int) -> None:
+        """Report data that does not fit its format."""
 
     def handle_request(self, report: RequestReport, now_us: int) -> None:
         """Called when a client's request failed or was slow."""

@@ -151,6 +151,7 @@ class Replica:
             make_state_machine=settings.make_state_machine,
             compaction=settings.compaction,
             files=settings.snapshot_files,
+            report=lambda fault: self._observer.handle_format_fault(fault, self._now_us),
         )
         schedule.loading.add(snapshots.load_alarm, lambda allowance, _: snapshots.load(allowance))
         self._self_report = SelfReport(
@@ -347,7 +348,9 @@ class Replica:
         if outputs.installed is not None:
             self._committed.abandon()
             self.service.drop_reading()
-        self.budget.upkeep -= self._snapshots.handle_outputs(outputs, self.budget.upkeep)
+        self.budget.upkeep -= self._snapshots.handle_outputs(
+            outputs, self.budget.upkeep, self._now_us
+        )
         self._load_snapshot()
         if outputs.pieces:
             identity, cluster = self.latest_status.identity, self.latest_status.cluster

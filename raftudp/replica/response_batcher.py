@@ -8,8 +8,10 @@ from itertools import compress
 from typing import Final, TypeVar
 
 from raftudp.consensus.state import NEVER
+from raftudp.errors import EncodeError
 from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM, IDENTIFIER_BYTES
-from raftudp.replica.received import AnswerTo, Origin
+from raftudp.replica.failed_answers import fault_of, substitute_for
+from raftudp.replica.received import AnswerTo, FormatFault, Origin
 from raftudp.replica.scheduling.alarms import NOW, Alarm
 from raftudp.store.keys.records import NUMBERS
 from raftudp.store.work import Stepwise, work_of
@@ -72,6 +74,8 @@ class ResponseBatcher:
         """See `add_later`."""
         self.alarm: Final = Alarm(lambda: NOW if self._later else NEVER)
         """For `add_some`."""
+        self.faults: list[FormatFault] = []
+        """For the log. `AnswerSender` empties the list."""
         self.has_large = False
         """Whether an answer may be too large for a datagram."""
         self.is_empty = True
@@ -91,6 +95,13 @@ class ResponseBatcher:
             self._calls.setdefault((origin, called.client_id), []).append(called)
         else:
             self.add(origin, called)
+
+    def add_failure(self, origin: Origin, answer: Answer, error: EncodeError) -> None:
+        """Tell the client and the log that this answer can't be encoded."""
+        self.is_empty = False
+        self.faults.append(fault_of(answer, error))
+        if (substitute := substitute_for(answer, error)) is not None:
+            self.add(origin, substitute)
 
     def add_written(self, results: Sequence[tuple[Origin, bytes, WriteResult]]) -> None:
         """Add results of commands, each with its origin and its client ID."""

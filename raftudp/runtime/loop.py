@@ -208,6 +208,8 @@ class Loop:
         self._addresses.refresh(now_us)
         self._publisher.publish(None if self._ended else self._shutdown, now_us)
         self._watch_gso(now_us)
+        if fault := self._transport.take_fault():
+            self._telemetry.handle_format_fault(fault, now_us)
         self._transport.versions.watch(now_us)
         # Kubernetes does not update the mounted files of a pod that is stopping. The periodic tasks
         # would take them for wrong.

@@ -24,9 +24,10 @@ from raftudp.consensus.vocabulary import ServerId
 from raftudp.diagnosis.level_figure import SUPPORTED_LEVEL, level_figure
 from raftudp.disk.recovery import StoredInstance
 from raftudp.encoding.records import decode_command
+from raftudp.errors import EncodeError
 from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED, SERVING_LEVEL
 from raftudp.limits import DATAGRAMS_PER_WAKEUP
-from raftudp.replica.received import AnswerTo, ReceivedRequest, RequestReport
+from raftudp.replica.received import AnswerTo, FormatFault, ReceivedRequest, RequestReport
 from raftudp.replica.replica import Instance, Replica
 from raftudp.replica.self_report import Identity
 from raftudp.replica.storage import Storage
@@ -567,6 +568,10 @@ class Process:
 
     def handle_instance(self, identity: ServerId, now_us: int) -> None:
         """The checks already know the new instance."""
+
+    def handle_format_fault(self, fault: FormatFault, now_us: int) -> None:
+        """End the run if the replica can't encode something."""
+        assert not isinstance(fault.error, EncodeError), f"at {now_us}: {fault}"
 
     def handle_request(self, report: RequestReport, now_us: int) -> None:
         """Ignored: the clients check requests that fail or take long."""

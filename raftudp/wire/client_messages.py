@@ -84,6 +84,8 @@ class RefusalReason(IntEnum):
     """The version of the replica does not have this request or administrative action."""
     RESTORING = 35
     """A restore has begun and not ended. See `replica.guards.restore_refusals`."""
+    NOT_ENCODED = 36
+    """Only for requests that change nothing: the replica can't encode its answer."""
 
     @property
     def label(self) -> str:

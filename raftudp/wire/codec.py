@@ -13,7 +13,7 @@ from typing import Any, TypeVar, cast
 from raftudp.consensus.messages import Message
 from raftudp.encoding import cbor
 from raftudp.encoding.fields import integer
-from raftudp.errors import DecodeError
+from raftudp.errors import DecodeError, EncodeError
 from raftudp.wire import client_decoders, server_decoders
 from raftudp.wire.client_decoders import ACTIONS
 from raftudp.wire.client_messages import Admin, Answer, Request, UnknownRequest
@@ -42,7 +42,7 @@ _TABLES: dict[Kind, Mapping[int, DecoderRow[Any]]] = {
 def encode_message(message: Message) -> bytes:
     """Encode a message between servers."""
     encoded = None if CODEC is None else CODEC.encode(message)
-    return encoded or cbor.encode((_MESSAGE_CODES[type(message)], *message))
+    return encoded or cbor.encode((code_of(type(message)), *message))
 
 
 def decode_message(data: bytes) -> Message:
@@ -80,7 +80,7 @@ def encode_answer(answer: Answer) -> bytes:
         required = len(answer) - len(answer._field_defaults)
         while len(fields) > required and not fields[-1]:
             fields = fields[:-1]
-    return cbor.encode((_ANSWER_CODES[type(answer)], *fields))
+    return cbor.encode((code_of(type(answer)), *fields))
 
 
 def decode_answer(data: bytes) -> Answer:
@@ -98,6 +98,8 @@ def decode_body(kind: Kind, data: bytes) -> object:
 
 def code_of(message_class: type) -> int:
     """The type code of a class of messages."""
+    if message_class not in _CODES:
+        raise EncodeError(f"{message_class.__name__} has no type code")
     return _CODES[message_class]
 
 

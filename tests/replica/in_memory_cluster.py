@@ -18,9 +18,10 @@ from raftudp.consensus.server import Server, ServerConfiguration
 from raftudp.consensus.trace import TraceEvent
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, Role, ServerId
 from raftudp.encoding.records import decode_command, encode_command
+from raftudp.errors import EncodeError
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.replica.guards.data_limit import UNLIMITED
-from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest, RequestReport
+from raftudp.replica.received import AnswerTo, FormatFault, Origin, ReceivedRequest, RequestReport
 from raftudp.replica.replica import Instance, Replica
 from raftudp.replica.self_report import Identity
 from raftudp.replica.snapshots.compaction import Compaction
@@ -80,6 +81,9 @@ class Watcher:
 
     def handle_trace(self, event: TraceEvent, now_us: int) -> None:
         self.events.append(event)
+
+    def handle_format_fault(self, fault: FormatFault, now_us: int) -> None:
+        assert not isinstance(fault.error, EncodeError), fault
 
     def handle_request(self, report: RequestReport, now_us: int) -> None:
         self.reports.append(report)

@@ -11,6 +11,7 @@ import pytest
 
 from raftudp.encoding.records import decode_command
 from raftudp.encoding.snapshots import SnapshotDecoder
+from raftudp.limits import VALUE_BYTES_MAXIMUM
 from raftudp.replica.snapshots import backup_requests
 from raftudp.replica.snapshots import backup_requests as module
 from raftudp.store import state_machine
@@ -157,3 +158,13 @@ def test_a_stalled_download_gives_way_only_to_a_new_restore() -> None:
     assert not backups.begin(OTHER, silence_us - 1)
     assert backups.begin(OTHER, silence_us)
     assert not backups.begin(TOKEN, 2 * silence_us)
+
+
+def test_a_backup_that_cannot_be_encoded_is_refused() -> None:
+    scene = Scene()
+    scene.leader.replica.state_machine.store.put(b"a", bytes(VALUE_BYTES_MAXIMUM + 1), 9)
+    with mock.patch.object(scene.leader.watcher, "handle_format_fault") as log:
+        scene.block(0)
+        scene.replicas.run(1_000)
+    assert reason(scene.ask(0)) is RefusalReason.NOT_ENCODED
+    assert str(log.call_args.args[0].error) == "the value of the key b'a' is too long"

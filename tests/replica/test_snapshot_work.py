@@ -14,11 +14,11 @@ from raftudp.consensus.outputs import Outputs, PieceReceived, PieceToSend
 from raftudp.consensus.server import Server, ServerConfiguration
 from raftudp.consensus.state import NEVER
 from raftudp.consensus.vocabulary import Member, Membership, ServerId, SnapshotHead
-from raftudp.limits import SNAPSHOT_BACKLOG_BYTES
+from raftudp.limits import KEY_BYTES_MAXIMUM, SNAPSHOT_BACKLOG_BYTES, VALUE_BYTES_MAXIMUM
 from raftudp.replica.scheduling.alarms import NOW
 from raftudp.replica.snapshots.compaction import Compaction
 from raftudp.replica.snapshots.snapshot_steps import OutgoingSnapshots
-from raftudp.replica.snapshots.snapshot_work import DISK_WAIT_US, SnapshotWork
+from raftudp.replica.snapshots.snapshot_work import DISK_WAIT_US, RETRY_US, SnapshotWork
 from raftudp.store import state_machine
 from raftudp.store.commands import Put
 from raftudp.store.state_machine import FrozenState, ReplicatedState
@@ -41,6 +41,7 @@ def work_for(machine: ReplicatedState, files: SlowDisk | None = None) -> Snapsho
         make_state_machine=empty_machine,
         compaction=Compaction(),
         files=files,
+        report=mock.Mock(),
     )
 
 
@@ -70,7 +71,7 @@ def step(work: SnapshotWork) -> list[Input]:
 
 def handle(work: SnapshotWork, outputs: Outputs) -> list[Input]:
     """The news for the core after these outputs."""
-    work.handle_outputs(outputs, 0)
+    work.handle_outputs(outputs, 0, NOW_US)
     work.load(4_096)
     return take_news(work)
 
@@ -116,7 +117,7 @@ def test_a_follower_that_lacks_the_state_comes_before_a_backup(work: SnapshotWor
 
 def test_an_overdrawn_iteration_produces_no_further_slice(work: SnapshotWork) -> None:
     """The core can ask for a new snapshot in each step. It gets it in the next iteration."""
-    assert not work.handle_outputs(Outputs(wants_snapshot=True), -STEP_WORK)
+    assert not work.handle_outputs(Outputs(wants_snapshot=True), -STEP_WORK, NOW_US)
     assert not take_news(work)
     assert is_pending(work) and isinstance(step(work)[0], SnapshotProduced)
 
@@ -299,3 +300,42 @@ def test_saving_waits_for_a_slow_disk(scene: Scene) -> None:
     step(scene.work)
     scene.finish()
     assert (scene.files.finish_own.called, scene.work.alarm.due_us) == (True, NEVER)
+
+
+@pytest.mark.parametrize(
+    "sizes",
+    [(KEY_BYTES_MAXIMUM + 1, 1), (1, VALUE_BYTES_MAXIMUM + 1), (1, 3 * VALUE_BYTES_MAXIMUM)],
+)
+def test_an_invalid_snapshot_never_replaces_the_log(
+    monkeypatch: pytest.MonkeyPatch, sizes: tuple[int, int]
+) -> None:
+    """A faulty command has written too much. Saving works again when the key is gone."""
+    scene, (key, value) = Scene(monkeypatch), map(bytes, sizes)
+    scene.machine.store.put(key, value, 2)
+    for _ in range(2):  # the second attempt is too early
+        scene.begin_saving()
+        scene.finish()
+    scene.files.finish_own.assert_not_called()
+    scene.own.abandon.assert_called_once()
+    assert "is too long" in str(scene.work._report.call_args)
+    scene.machine.store.delete(key, 2)
+    scene.files.is_due = True
+    scene.work.begin_due(NOW_US + RETRY_US)
+    scene.finish()
+    scene.files.finish_own.assert_called_once()
+
+
+def test_an_invalid_snapshot_is_not_sent(monkeypatch: pytest.MonkeyPatch) -> None:
+    scene = Scene(monkeypatch)
+    scene.machine.store.put(b"large", bytes(VALUE_BYTES_MAXIMUM + 1), 2)
+    for _ in range(2):
+        handle(scene.work, Outputs(wants_snapshot=True, serves_snapshot=True))
+        scene.finish()
+    assert scene.work._outgoing.index is None and not scene.machine.store.is_frozen
+    scene.work._report.assert_called_once()
+
+
+def test_a_snapshot_that_cannot_be_decoded_is_reported(work: SnapshotWork) -> None:
+    piece = InstallSnapshot(1, 1, 9, 1, 0, 1, bytes(9))
+    handle(work, Outputs(pieces_received=[PieceReceived(IDENTITY, piece)]))
+    assert "The snapshot from ss-0 can't be decoded" in work._report.call_args.args[0].message

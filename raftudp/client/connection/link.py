@@ -272,9 +272,12 @@ class Link:
     def _take(self, opened: DecryptedDatagram, address: SocketAddress, time_us: int) -> bool:
         """Process a datagram. Returns whether it completed the operation of the fast path."""
         kind, sender, receiver, cluster, process, _, _, _, answer = opened
-        if kind is not Kind.ANSWER or receiver[1] != self._identity[1] or answer is None:
-            return False  # the request is sent again
+        if kind is not Kind.ANSWER or receiver[1] != self._identity[1]:
+            return False
         session = self.session
+        if answer is None:
+            session.roster.note_undecodable(sender.name, "its type or a field is invalid", time_us)
+            return False
         if session.take_usual_answer((sender, process, cluster), answer, time_us):
             return True
         server = self._addresses.server_of(address)
@@ -289,10 +292,10 @@ class Link:
         ):
             return False
         source = AnswerSource(server, sender, process, cluster)
-        try:  # noqa: SIM105  # a context manager is slow, and this runs for each datagram
+        try:
             session.receive_answer(source, answer, time_us)
-        except RemoteError:
-            pass  # an answer in parts is not valid; the request is sent again
+        except RemoteError as error:
+            session.roster.note_undecodable(sender.name, str(error), time_us)
         return False
 
     def _send_request(

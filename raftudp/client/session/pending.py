@@ -276,7 +276,11 @@ class PendingRequest(PendingOperation):
         """End with an error. Without `why`, the caller's time is over."""
         if why is None and self.window is not None and self.tries:
             self.window.shrink()
-        self.finish(NoAnswer("", why.reason).because(why) if why else self.why_unanswered())
+        if why is None:
+            roster = self.requests.roster
+            self.finish(roster.with_undecodable(self.why_unanswered(), self.submitted_us))
+        else:
+            self.finish(NoAnswer("", why.reason).because(why))
 
     def finish(self, value: Value | ClientError) -> None:
         """End with this result."""

@@ -23,6 +23,7 @@ PERMANENT: Final = frozenset(
         RefusalReason.FORBIDDEN,
         RefusalReason.UNKNOWN_REQUEST,
         RefusalReason.UNKNOWN,
+        RefusalReason.NOT_ENCODED,
     }
 )
 DATA_LOST: Final = frozenset({RefusalReason.QUORUM_LOST, RefusalReason.TOTAL_LOSS})
@@ -49,6 +50,7 @@ OF_VERSIONS: Final = frozenset(
 TEXTS: Final = {
     RefusalReason.UNKNOWN: "this client is too old to know the reason. Upgrade it to see why",
     RefusalReason.UNKNOWN_REQUEST: "its version does not have this request: finish the update",
+    RefusalReason.NOT_ENCODED: "it can't encode its answer. This is a bug in raftudp: see its log",
     RefusalReason.NOT_LEADER: "it is not the leader",
     RefusalReason.NOT_OPEN: (
         "the cluster is not open to clients yet ('status' shows what to do if that lasts)"

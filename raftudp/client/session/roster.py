@@ -72,6 +72,7 @@ class Roster:
 
     def __init__(self, addresses: tuple[str, ...], places: Places = NOWHERE) -> None:
         """`places` are used in the commands that errors recommend."""
+        self._undecodable: tuple[int, str] | None = None
         self._places = places
         self.servers = {address: KnownServer(address, configured=True) for address in addresses}
         self.cluster: Cluster | None = None
@@ -300,11 +301,22 @@ class Roster:
             in PERMANENT_CONDITIONS
         )
 
+    def note_undecodable(self, server: str, why: str, now_us: int) -> None:
+        """Remember an authentic answer that is not valid. Its request is repeated."""
+        text = f"{server} sent an answer that this client can't decode: {why}"
+        self._undecodable = now_us, f"{text}. Upgrade the client, or report this bug in raftudp"
+
+    def with_undecodable(self, error: NoAnswer, since_us: int) -> NoAnswer:
+        """The error, or a better one if such an answer has arrived since this time."""
+        if self._undecodable is None or self._undecodable[0] < since_us:
+            return error
+        return NoAnswer(self._undecodable[1], error.reason)
+
     def explain(self, since_us: int) -> NoAnswer:
         """Why a request that was sent at `since_us` was not answered."""
         asked = [*self.servers.values()]
         answered = [s for s in asked if s.answered_us is not None and s.answered_us >= since_us]
-        return self._error(asked, answered)
+        return self.with_undecodable(self._error(asked, answered), since_us)
 
     def explain_server(self, server: KnownServer) -> NoAnswer:
         """Why a request to this server failed, although the server answered something."""

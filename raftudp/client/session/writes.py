@@ -43,7 +43,15 @@ from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.client.session.window import RequestWindow
 from raftudp.encoding.keyspace import decode_result
 from raftudp.encoding.records import encode_command, encode_put
-from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown, SessionExpired, StoreFull
+from raftudp.errors import (
+    ClientError,
+    DecodeError,
+    NoAnswer,
+    NotDone,
+    OutcomeUnknown,
+    SessionExpired,
+    StoreFull,
+)
 from raftudp.limits import (
     CLIENT_ID_BYTES_SHOWN,
     COMMANDS_PER_REQUEST_MAXIMUM,
@@ -52,6 +60,7 @@ from raftudp.limits import (
 )
 from raftudp.store.commands import (
     Call,
+    CallStatus,
     Command,
     CompareAndSet,
     CompareMachines,
@@ -182,11 +191,22 @@ class PendingWrite(PendingOperation):
             case OpenSession() | UseMachine() | CompareMachines() | ExpireKey():
                 raise AssertionError("no caller waits for the opening of a session")
 
-    def value_of_call(self, answer: Called) -> Executed | Replied:
-        """The result for the caller. Raises DecodeError."""
-        if is_keyspace_operation(self.operation):
-            return Executed(*decode_result(answer.data), answer.revision, self.request_id)
-        return Replied(answer.data, answer.status, answer.revision)
+    def value_of_call(self, answer: Called) -> Executed | Replied | OutcomeUnknown:
+        """The result for the caller. If it is invalid, a repetition would not help."""
+        if not is_keyspace_operation(self.operation):
+            return Replied(answer.data, answer.status, answer.revision)
+        if answer.status is CallStatus.FAILED:
+            why = f"the replica can't encode its result: {answer.data.decode(errors='replace')}"
+        else:
+            try:
+                return Executed(*decode_result(answer.data), answer.revision, self.request_id)
+            except DecodeError as error:
+                why = f"this client can't decode its result: {error}"
+        return OutcomeUnknown(
+            f"result unknown: write {self.request_id} was committed, but {why}. Read the keys to"
+            " check, and report this bug in raftudp",
+            self.request_id,
+        )
 
     def give_up(self, why: NoAnswer | None = None) -> None:
         """End as not done or unknown."""

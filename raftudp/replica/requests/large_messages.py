@@ -13,6 +13,7 @@ from typing import Final, cast
 from raftudp.congestion.path import NEVER
 from raftudp.congestion.runs import Run, piece_of
 from raftudp.congestion.shared_uplink import SharedUplink
+from raftudp.errors import EncodeError
 from raftudp.limits import (
     MESSAGE_BYTES_MAXIMUM,
     TRANSFER_BYTES_MAXIMUM,
@@ -296,7 +297,11 @@ class LargeMessages:
         work = 0
         for step in pages:
             if not isinstance(step, int):
-                self._add(client, (request,), encode_answer(step), now_us)
+                try:
+                    self._add(client, (request,), encode_answer(step), now_us)
+                except EncodeError as error:
+                    self._responses.add_failure(client.origin, step, error)
+                    return work
                 if not isinstance(step, RequestRefused) and not step.is_last:
                     client.lists[request] = pages
                 return work + encoding_work(step)

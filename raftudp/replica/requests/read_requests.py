@@ -23,7 +23,7 @@ from raftudp.consensus.outputs import ReadGrant, Refusal
 from raftudp.consensus.reading import ROUND_WAIT_US
 from raftudp.consensus.state import NEVER
 from raftudp.consensus.vocabulary import FIRST_EPOCH
-from raftudp.errors import DecodeError
+from raftudp.errors import DecodeError, EncodeError
 from raftudp.feature_level import SERVING_LEVEL
 from raftudp.limits import (
     KIB,
@@ -84,6 +84,7 @@ from raftudp.wire.client_messages import (
     Read,
     RefusalReason,
     RenewLeases,
+    TxnAnswer,
     TxnRequest,
 )
 
@@ -217,7 +218,9 @@ class Reads:
         the work.
         """
         if not self._backups.is_known(request):
-            if request.number:
+            if request.token == self._backups.failed_token:
+                self._refuse(origin, request, RefusalReason.NOT_ENCODED, 0)
+            elif request.number:
                 self._refuse(origin, request, RefusalReason.NO_BACKUP, 0)
             elif isinstance(request, MemberBackup):
                 self._begin_backup(origin, request, now_us)
@@ -574,6 +577,9 @@ class Reads:
             answer = yield from steps
         except DecodeError:
             self.malformed += 1
+            return 0
+        except EncodeError as error:  # only a transaction's answer is encoded while it is read
+            self._responses.add_failure(origin, TxnAnswer(one.request, b""), error)
             return 0
         if answer is None:
             return 0

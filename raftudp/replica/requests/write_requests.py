@@ -15,7 +15,7 @@ from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.vocabulary import FIRST_EPOCH, Cluster
 from raftudp.encoding.keyspace import encode_result
 from raftudp.encoding.records import decode_command, encode_command
-from raftudp.errors import DecodeError
+from raftudp.errors import DecodeError, EncodeError
 from raftudp.feature_level import SERVING_LEVEL
 from raftudp.limits import (
     PENDING_WRITES_MAXIMUM,
@@ -447,10 +447,11 @@ class WriteRequests:
             written = WriteResult(sequence, Outcome.DONE, revision)
             self._responses.add_written([(origin, client_id, written)])
         else:
-            data = encode_result(receipt, ())
-            self._responses.add_called(
-                origin, Called(client_id, sequence, revision, CallStatus.DONE, data)
-            )
+            called = Called(client_id, sequence, revision, CallStatus.DONE, b"")
+            try:
+                self._responses.add(origin, called._replace(data=encode_result(receipt, ())))
+            except EncodeError as error:
+                self._responses.add_failure(origin, called, error)
 
     def small_writes_applied(self, applied: list[AppliedWrite], now_us: int) -> None:
         """A batch was applied: answer the commands that this process has the requests of."""
@@ -519,7 +520,12 @@ class WriteRequests:
             return 0
         revision = machine.revision_at(index)
         if is_done and type(operation) is not PlainPut and is_keyspace_operation(operation):
-            data = self._keyspace.result_of(operation, index)
+            try:
+                data = self._keyspace.result_of(operation, index)
+            except EncodeError as error:
+                called = Called(client_id, sequence, revision, CallStatus.DONE, b"")
+                self._responses.add_failure(origin, called, error)
+                return 0
             if isinstance(data, bytes):
                 self._responses.add_called(
                     origin, Called(client_id, sequence, revision, CallStatus.DONE, data)
@@ -536,7 +542,11 @@ class WriteRequests:
     def _answer_later(
         self, origin: Origin, called: Called, steps: Stepwise[bytes]
     ) -> Stepwise[int]:
-        called = called._replace(data=(yield from steps))
+        try:
+            called = called._replace(data=(yield from steps))
+        except EncodeError as error:
+            self._responses.add_failure(origin, called, error)
+            return 0
         self._responses.add_called(origin, called)
         return encoding_work(called)
 

@@ -45,6 +45,8 @@ class Backups:
         """`wake` is called when a request may have made work for `freeze` or `produce`."""
         self._wake = wake
         self._state_machine = state_machine
+        self.failed_token: bytes | None = None
+        """The token of the latest backup that could not be encoded."""
         self.token: bytes | None = None
         """Identifies the backup; chosen by the client. None if there is no backup."""
         self._asked_us = 0
@@ -181,6 +183,11 @@ class Backups:
         """Drop an unfinished backup, because the store is needed for something else."""
         if self.is_producing:
             self.drop()
+
+    def fail(self) -> None:
+        """Drop a backup that can't be encoded. Its client is told when it asks again."""
+        self.failed_token = self.token
+        self.drop()
 
     def drop(self) -> None:
         """Stop producing the backup, and free its memory. Its client must begin a new one."""

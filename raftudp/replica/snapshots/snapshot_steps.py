@@ -18,7 +18,7 @@ from raftudp.consensus.inputs import Input, SnapshotArrived, SnapshotDamaged, Sn
 from raftudp.consensus.messages import InstallSnapshot
 from raftudp.consensus.outputs import PieceReceived, PieceToSend
 from raftudp.consensus.vocabulary import Index, ServerId, SnapshotHead
-from raftudp.encoding.snapshots import SnapshotDecoder, SnapshotEncoder, encode_slice
+from raftudp.encoding.snapshots import SnapshotDecoder, SnapshotEncoder, check_sizes, encode_slice
 from raftudp.errors import DecodeError
 from raftudp.limits import (
     DATAGRAMS_PER_WAKEUP,
@@ -27,6 +27,7 @@ from raftudp.limits import (
     SNAPSHOT_PIECE_BYTES_MAXIMUM,
     SNAPSHOT_PIECES_AHEAD_MAXIMUM,
 )
+from raftudp.replica.received import FormatFault
 from raftudp.replica.snapshots.snapshot_saving import SnapshotFiles, SnapshotStream
 from raftudp.store.keys.range_reads import SEEK_WORK
 from raftudp.store.keys.slices import RecordsSlice
@@ -65,6 +66,8 @@ class SnapshotSource:
         self._begun = True
         taken = self._frozen.read()
         self.content = None if head else taken
+        if isinstance(taken, RecordsSlice):
+            check_sizes(taken)  # a snapshot that can't be loaded must not replace the log
         if taken is not None:
             data = head + self._encoder.slice(taken)
             self.work = work_of(SEEK_WORK + slice_work(taken), len(data))
@@ -307,11 +310,13 @@ class IncomingSnapshots:
         make_state_machine: Callable[[], ReplicatedState],
         files: SnapshotFiles | None = None,
         present: ReplicatedState | None = None,
+        report: Callable[[FormatFault], None] = lambda _: None,
     ) -> None:
         """`files` stores the snapshot, if there is a disk. It will replace `present`."""
         self._present = present
         self._make_state_machine = make_state_machine
         self._files = files
+        self._report = report
         self._transfer: _Transfer | None = None
         self._retired: list[ReplicatedState] = []
         """State machines that are no longer used. They are freed in small steps."""
@@ -363,8 +368,8 @@ class IncomingSnapshots:
             return None
         try:
             transfer.keep(piece.message)
-        except DecodeError:
-            return self._reject(transfer)
+        except DecodeError as error:
+            return self._reject(transfer, error)
         return None
 
     def load(self, allowance: int) -> tuple[list[Input], int]:
@@ -376,8 +381,8 @@ class IncomingSnapshots:
             return [], 0
         try:
             transfer.load(allowance)
-        except DecodeError:
-            return [self._reject(transfer)], transfer.work
+        except DecodeError as error:
+            return [self._reject(transfer, error)], transfer.work
         if (head := transfer.arrived) is None:
             return [], transfer.work
         return [SnapshotArrived(transfer.leader, transfer.snapshot, head)], transfer.work
@@ -409,6 +414,8 @@ class IncomingSnapshots:
         """Free a state machine over many calls of `free_some`."""
         self._retired.append(state_machine)
 
-    def _reject(self, transfer: _Transfer) -> SnapshotDamaged:
+    def _reject(self, transfer: _Transfer, error: DecodeError) -> SnapshotDamaged:
+        message = f"The snapshot from {transfer.leader.name} can't be decoded, and was dropped."
+        self._report(FormatFault(message, error))
         self.abandon()
         return SnapshotDamaged(transfer.leader, transfer.snapshot)

@@ -16,7 +16,9 @@ from raftudp.consensus.outputs import Outputs, PieceToSend
 from raftudp.consensus.server import Server
 from raftudp.consensus.state import NEVER
 from raftudp.consensus.vocabulary import Cluster, ServerId, SnapshotHead
+from raftudp.errors import EncodeError
 from raftudp.limits import SNAPSHOT_BACKLOG_BYTES, SNAPSHOTS_PER_PROCESS_BITS
+from raftudp.replica.received import FormatFault
 from raftudp.replica.scheduling.alarms import NOW, Alarm
 from raftudp.replica.snapshots.backup_requests import Backups
 from raftudp.replica.snapshots.compaction import Compaction
@@ -32,6 +34,8 @@ from raftudp.store.work import PASSED_PER_KEY, STEP_WORK
 
 DISK_WAIT_US: Final = 2_000
 """Saving a snapshot pauses for so long when the disk is behind."""
+RETRY_US: Final = 60_000_000
+"""After a snapshot could not be encoded, none is saved or sent for so long."""
 
 
 class SnapshotWork:
@@ -46,6 +50,7 @@ class SnapshotWork:
         make_state_machine: Callable[[], ReplicatedState],
         compaction: Compaction,
         files: SnapshotFiles | None,
+        report: Callable[[FormatFault], None],
     ) -> None:
         """`make_state_machine` creates an empty store. `files` stores snapshots, if there is a
         disk. `core_inputs` is the queue for the core's next step.
@@ -57,7 +62,10 @@ class SnapshotWork:
         # the numbers of snapshots never repeat.
         number = server.status(0).term << SNAPSHOTS_PER_PROCESS_BITS
         self._outgoing = OutgoingSnapshots(state_machine, number)
-        self._incoming = IncomingSnapshots(make_state_machine, files, state_machine)
+        self._incoming = IncomingSnapshots(make_state_machine, files, state_machine, report)
+        self._report = report
+        self._retry_us = 0
+        """The end of the pause after an EncodeError; 0 if there is no pause."""
         self.backups = Backups(state_machine, self._wake)
         """The backup that a client downloads."""
         self.digests = Digests(state_machine)
@@ -114,18 +122,39 @@ class SnapshotWork:
         if self.backups.with_log and self.backups.is_wanted:
             self._back_up(now_us)  # without a quorum, the core may take no step for long
         if self._may_save:
-            work = self._save()
+            work = self._encode(self._save, now_us)
         elif self._outgoing.is_producing:
-            self._core_inputs += filter(None, [self._outgoing.produce()])
-            work = self._outgoing.work
+            work = self._encode(self._produce, now_us)
         elif self.backups.has_work:
-            work = self.backups.produce()
+            work = self._encode(self.backups.produce, now_us)
         elif self.digests.is_computing:
             work = self.digests.compute()
         else:
             work = self._incoming.free_some() if self._incoming.has_retired else 1
         self._save_us = NOW if self._stream is None or self._may_save else now_us + DISK_WAIT_US
         return work
+
+    def _produce(self) -> int:
+        self._core_inputs += filter(None, [self._outgoing.produce()])
+        return self._outgoing.work
+
+    def _encode(self, produce: Callable[[], int], now_us: int) -> int:
+        """Produce a part of a snapshot, or drop one that can't be encoded. Returns the work.
+
+        All replicas have the same state. So an exception would end them all, after each restart.
+        """
+        try:
+            return produce()
+        except EncodeError as error:
+            message = "A snapshot can't be encoded. Backups fail, empty replicas can't catch up,"
+            self._report(FormatFault(f"{message} and the log on disk keeps growing.", error))
+        if self.backups.is_producing:
+            self.backups.fail()
+        else:
+            self._retry_us = now_us + RETRY_US
+            self._abandon_saving()
+            self._outgoing.release()
+        return STEP_WORK
 
     def load(self, allowance: int) -> int:
         """Load pieces of a leader's snapshot. Returns the work."""
@@ -134,7 +163,7 @@ class SnapshotWork:
         self._announce()
         return work
 
-    def handle_outputs(self, outputs: Outputs, allowance: int) -> int:
+    def handle_outputs(self, outputs: Outputs, allowance: int, now_us: int) -> int:
         """Process the snapshot outputs of a step, before its commands are applied. Returns the
         work. While `is_transferring`, call it after each step.
         """
@@ -147,8 +176,7 @@ class SnapshotWork:
             # A compaction can outdate the snapshot at once, and again in each further step. So an
             # iteration that is far beyond its allowance leaves the first slice to `step`.
             if not self._is_wanted and allowance > -STEP_WORK:
-                self._core_inputs += filter(None, [self._outgoing.produce()])
-                work = self._outgoing.work
+                work = self._encode(self._produce, now_us)
         elif not outputs.serves_snapshot:
             self._outgoing.release()
         self._announce()
@@ -187,7 +215,14 @@ class SnapshotWork:
         self._restore = restore
         if has_ended:
             self._drop_with_blocks()
-        if self._files is not None and self._files.is_due and self._can_freeze:
+        if 0 < self._retry_us <= now_us:
+            self._retry_us = 0
+        if (
+            self._files is not None
+            and self._files.is_due
+            and self._can_freeze
+            and not self._retry_us
+        ):
             self._begin_saving(self._files)
         if has_backup:
             self._back_up(now_us)
@@ -313,6 +348,8 @@ class SnapshotWork:
         """Freeze the store for a follower that needs entries which the log no longer has. An
         existing snapshot is used if the log continues from it.
         """
+        if self._retry_us:
+            return
         index = self._outgoing.index
         if index is None or index < self._server.first_log_index - 1:
             if self._state_machine.is_applying:

@@ -21,7 +21,7 @@ from raftudp.limits import CLIENT_ID_BYTES_SHOWN, DATAGRAM_BYTES_MINIMUM
 from raftudp.network.paths import PathChange
 from raftudp.network.udp import GsoRefusal
 from raftudp.replica.guards.data_limit import DataLimit
-from raftudp.replica.received import RequestReport
+from raftudp.replica.received import FormatFault, RequestReport
 from raftudp.runtime.file_worker import FileWorker
 from raftudp.runtime.log.data_warnings import DataWarnings, Fullness
 from raftudp.runtime.log.log_messages import STATES, message_of, refusals_message, request_message
@@ -380,6 +380,15 @@ class Telemetry:
             data_bytes_maximum=limit.bytes_maximum,
             **facts,
         )
+
+    def handle_format_fault(self, fault: FormatFault, now_us: int) -> None:
+        """Log data that could not be encoded or decoded."""
+        facts = {
+            "message": fault.message,
+            "why": str(fault.error),
+            "what_to_do": "this is a bug in raftudp: report it with this line",
+        }
+        self._log_limited(logging.ERROR, "format_error", facts, now_us)
 
     def handle_request(self, report: RequestReport, now_us: int) -> None:
         """Called when a client's request failed, was slow, or is for the audit log."""

@@ -14,6 +14,7 @@ from raftudp.congestion.runs import count_by_class, datagram_count, split_segmen
 from raftudp.consensus.messages import AddressedMessage, DiscoveryMessage, EpochNotice, Message
 from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.diagnosis.path_figures import DATAGRAM_BYTES
+from raftudp.errors import EncodeError
 from raftudp.limits import (
     DATAGRAM_BYTES_LOOPBACK,
     FIGURES_MAXIMUM,
@@ -24,9 +25,11 @@ from raftudp.limits import (
 from raftudp.network.addresses import NAMES_MET_MAXIMUM, AddressBook
 from raftudp.network.paths import WORTHWHILE_BYTES, PathChange, Paths
 from raftudp.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
+from raftudp.replica.failed_answers import fault_of, substitute_for
 from raftudp.replica.received import (
     EARLIER_ORIGINS,
     AnswerTo,
+    FormatFault,
     Origin,
     ReceivedRequest,
     UnversionedOrigin,
@@ -130,6 +133,7 @@ class DatagramTransport:
         """Messages of other servers that do not know yet that this replica restarted empty. They
         are a part of the refused ones.
         """
+        self._fault: FormatFault | None = None
         self.without_address = 0
         """Messages that were not sent because the address of the receiver is unknown."""
 
@@ -250,7 +254,12 @@ class DatagramTransport:
             answer = packed_figures(told) if isinstance(origin, UnversionedOrigin) else told
         else:
             return False
-        self.send_answers([AnswerTo(origin, answer)])
+        try:
+            self.send_answers([AnswerTo(origin, answer)])
+        except EncodeError as error:
+            self._fault = fault_of(answer, error)
+            if (substitute := substitute_for(answer, error)) is not None:
+                self.send_answers([AnswerTo(origin, substitute)])
         return True
 
     def _hold(
@@ -326,7 +335,24 @@ class DatagramTransport:
                 continue
             self.sent[message_class] += count
             messages.append(((address, (kind, sender, receiver, cluster)), message))
-        self._socket.send_batch(encrypt_messages(self._encryptor, messages))
+        try:
+            self._socket.send_batch(encrypt_messages(self._encryptor, messages))
+        except EncodeError:
+            self._send_singly(messages)
+
+    def _send_singly(self, messages: list[tuple[tuple[SocketAddress, Route], Message]]) -> None:
+        """Drop the messages that can't be encoded. Raft is safe if any message is lost."""
+        for route, message in messages:
+            try:
+                self._socket.send_batch(encrypt_messages(self._encryptor, [(route, message)]))
+            except EncodeError as error:
+                name = type(message).__name__
+                self._fault = FormatFault(f"The message {name} can't be encoded.", error)
+
+    def take_fault(self) -> FormatFault | None:
+        """The latest failure to encode since the last call, for the log."""
+        fault, self._fault = self._fault, None
+        return fault
 
     def send_answers(self, answers: Sequence[AnswerTo]) -> None:
         datagrams = self._encrypt_answers(answers)

@@ -1,0 +1,39 @@
+"""What a client and the log get if an answer can't be encoded."""
+
+from __future__ import annotations
+
+from raftudp.errors import EncodeError
+from raftudp.replica.received import FormatFault
+from raftudp.store.commands import CallStatus
+from raftudp.wire.client_messages import (
+    AdminAnswer,
+    Answer,
+    Called,
+    LeaderHint,
+    ReadAnswer,
+    RefusalReason,
+    RequestRefused,
+)
+
+
+def fault_of(answer: Answer, error: EncodeError) -> FormatFault:
+    """The report for the log."""
+    if isinstance(answer, Called):
+        return FormatFault("A write was committed, but its result can't be encoded.", error)
+    return FormatFault(f"The answer {type(answer).__name__} can't be encoded.", error)
+
+
+def substitute_for(answer: Answer, error: EncodeError) -> Answer | None:
+    """The answer that tells the client of the error. None if the protocol has no true one: a
+    refusal would say that an executed request was not done. The client then reports an unknown
+    outcome after its timeout.
+    """
+    if isinstance(answer, Called) and answer.status is not CallStatus.FAILED:
+        return answer._replace(status=CallStatus.FAILED, data=str(error).encode(errors="replace"))
+    if isinstance(answer, ReadAnswer):
+        requests = tuple(result.request for result in answer.results)
+    elif hasattr(answer, "request") and not isinstance(answer, AdminAnswer):
+        requests = (answer.request,)
+    else:
+        return None
+    return RequestRefused(requests, RefusalReason.NOT_ENCODED, LeaderHint("", ""))
