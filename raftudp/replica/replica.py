@@ -212,8 +212,10 @@ class Replica:
         if self._inputs or now_us >= self._committed.next_step_us():
             self._step()  # the core, then storage, messages and the store
         self.budget.grant_background(is_idle=not (addressed_messages or requests))
-        self._keep_up()
-        self._answer()
+        if self._schedule.is_due(now_us):
+            self._keep_up()
+            self._read_for_clients()
+        self._send_answers()
 
     def handle_durable(self, count: int, now_us: int) -> None:
         """Called when the oldest `count` of the storage's unfinished writes are durable now."""
@@ -259,7 +261,8 @@ class Replica:
         self.budget.begin_iteration()
         self._step()
         self.budget.grant_background(is_idle=False)
-        self._answer()
+        self._read_for_clients()
+        self._send_answers()
 
     # ---- the stages of an iteration
 
@@ -298,13 +301,15 @@ class Replica:
             if len(self._inputs) > known:
                 self._step()
 
-    def _answer(self) -> None:
-        """Read for the clients and send the answers, after the commands were applied."""
+    def _read_for_clients(self) -> None:
+        """Make answers, and send the parts of large ones, after the commands were applied."""
         budget, schedule, now_us = self.budget, self._schedule, self._now_us
         budget.answers -= schedule.answers.run(budget.share, now_us)
         budget.reads -= schedule.reads.run(budget.reads, now_us)
         budget.answers -= schedule.sending.run(budget.answers, now_us)
-        budget.answers -= self.service.send_answers(budget.answers, now_us)
+
+    def _send_answers(self) -> None:
+        self.budget.answers -= self.service.send_answers(self.budget.answers, self._now_us)
 
     # ---- outputs, in order
 

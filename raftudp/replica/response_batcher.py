@@ -169,6 +169,15 @@ class ResponseBatcher:
                 continue
             for found in _group_values(gotten, self._body_bytes(origin) - ANSWER_OVERHEAD_BYTES):
                 taken.append(AnswerTo(origin, ReadAnswer(applied_index, found)))
+        self._write_results.clear()
+        self._calls.clear()
+        self._read_results.clear()
+        if self._write_refused or self._refused:
+            taken += self._take_refusals(leader)
+        return taken
+
+    def _take_refusals(self, leader: LeaderHint) -> list[AnswerTo]:
+        taken = []
         for (origin, client_id, attempt, reason), numbers in self._write_refused.items():
             room = self._body_bytes(origin) - REFUSAL_OVERHEAD_BYTES
             # One less than the maximum, because a translation may add a number.
@@ -181,14 +190,8 @@ class ResponseBatcher:
             room = self._body_bytes(origin) - REFUSAL_OVERHEAD_BYTES
             for group in _cut(numbers, [NUMBER_BYTES] * len(numbers), room):
                 taken.append(AnswerTo(origin, RequestRefused(group, reason, leader)))
-        for gathered in (
-            self._write_results,
-            self._calls,
-            self._read_results,
-            self._write_refused,
-            self._refused,
-        ):
-            gathered.clear()
+        self._write_refused.clear()
+        self._refused.clear()
         return taken
 
     def _group_calls(self, origin: Origin, calls: list[Called]) -> Sequence[Answer]:

@@ -226,13 +226,16 @@ class Loop:
         has passed then.
         """
         now_us = self._ended_us
-        deadline_us = min(self._replica.next_deadline(), self._transport.paths_deadline_us)
-        sleep_us = min(deadline_us - now_us, SLEEP_US_MAXIMUM)
+        sleep_us = min(
+            self._replica.next_deadline() - now_us,
+            self._transport.paths_deadline_us - now_us,
+            SLEEP_US_MAXIMUM,
+        )
         if self._shutdown is not None:
             sleep_us = min(sleep_us, SHUTDOWN_CHECK_US, self._shutdown.deadline_us - now_us)
         elif self._stops_wanted:
             sleep_us = min(sleep_us, SHUTDOWN_CHECK_US)
-        return -(-max(sleep_us, 0) // 1_000)
+        return (sleep_us + 999) // 1_000 if sleep_us > 0 else 0
 
     def _update_status(self, now_us: int) -> None:
         """Pass changes of the cluster, the leader and the membership to the transport, the

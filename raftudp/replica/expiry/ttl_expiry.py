@@ -146,7 +146,9 @@ class TtlExpiry:
                     del self._ends[key]
                     self._proposed.pop(key, None)
                     continue
-                work += self._propose(key, ttl, expired, now_us)
+                commands, proposing = self._propose(key, ttl, now_us)
+                expired += commands
+                work += proposing
             self._enqueue(key)
         return [CommandsProposed(PROPOSAL, expired)] if expired else [], work
 
@@ -160,19 +162,18 @@ class TtlExpiry:
             self._unused.pop()
         return 1 + count // PASSED_PER_KEY
 
-    def _propose(self, key: bytes, ttl: TimeToLive, expired: list[bytes], now_us: int) -> int:
+    def _propose(self, key: bytes, ttl: TimeToLive, now_us: int) -> tuple[list[bytes], int]:
         expiry = self._expiry_of(key, ttl)
         work = self._state_machine.work_of(expiry)
         if work > SMALL_WORK:
             if not self._log_work.has_room:
                 self._ends[key] = now_us + POSTPONED_US
-                return SEEK_WORK
+                return [], SEEK_WORK
             self._log_work.add(work)
         self._proposed[key] = ttl.renewed_at
-        expired.append(leader_command(expiry))
         # The proposal may be refused or lost. If the key still exists then, try again.
         self._ends[key] = now_us + RETRY_US
-        return COMMAND_WORK + min(work, SMALL_WORK)
+        return [leader_command(expiry)], COMMAND_WORK + min(work, SMALL_WORK)
 
     def left_us(self, key: bytes, now_us: int) -> int | None:
         """How long the key lives at most, if nobody renews it. None if it has no time to live."""

@@ -19,37 +19,45 @@ Work: TypeAlias = Callable[[int, int], int]
 class Alarm:
     """When one part must be called. It may be early, but never later than the part's deadline."""
 
-    __slots__ = ("deadline_us", "due_us")
+    __slots__ = ("armed", "deadline_us", "due_us")
 
     def __init__(self, deadline_us: Callable[[], int]) -> None:
         self.deadline_us: Final = deadline_us
         """Computes the exact time from the state of the part."""
         self.due_us = NEVER
+        self.armed: set[Alarm] = set()
+        """Those alarms of its schedule that have a time. Usually there are few."""
 
     def set(self, due_us: int = NOW) -> None:
         """Announce that the part has new work at this time. An earlier time stays."""
-        self.due_us = min(self.due_us, due_us)
+        if due_us < self.due_us:
+            self.due_us = due_us
+            self.armed.add(self)
 
     def reset(self) -> None:
         """Ask the part for its deadline, usually after it has worked."""
         self.due_us = self.deadline_us()
+        if self.due_us < NEVER:
+            self.armed.add(self)
+        else:
+            self.armed.discard(self)
 
 
 class Stage:
     """The parts that work at one point of an iteration, in the order in which they were added."""
 
-    def __init__(self, all_alarms: list[Alarm]) -> None:
-        self._all_alarms = all_alarms
+    def __init__(self, register: Callable[[Alarm], None]) -> None:
+        self._register = register
         self.tasks: Final[list[tuple[Alarm, Work]]] = []
 
     def add(self, alarm: Alarm, work: Work) -> None:
         """Whenever the alarm is due, the replica wakes up and calls `work`."""
         self.tasks.append((alarm, work))
-        self._all_alarms.append(alarm)
+        self._register(alarm)
 
     def is_due(self, now_us: int) -> bool:
         """Whether any alarm is due."""
-        for alarm, _ in self.tasks:  # noqa: SIM110  # `any` takes three times as long
+        for alarm, _ in self.tasks:  # noqa: SIM110  # `any` is slower, in each iteration
             if now_us >= alarm.due_us:
                 return True
         return False
@@ -69,22 +77,32 @@ class Schedule:
 
     def __init__(self) -> None:
         self.alarms: Final[list[Alarm]] = []
-        self.loading: Final = Stage(self.alarms)
+        self._armed: Final[set[Alarm]] = set()
+        self.loading: Final = Stage(self._register)
         """Loads the snapshot that a leader sends."""
-        self.requests: Final = Stage(self.alarms)
+        self.requests: Final = Stage(self._register)
         """Turns requests into inputs for the core. Its step follows."""
-        self.upkeep: Final = Stage(self.alarms)
+        self.upkeep: Final = Stage(self._register)
         """The replica's own work. `Upkeep` lets these parts take turns."""
-        self.answers: Final = Stage(self.alarms)
+        self.answers: Final = Stage(self._register)
         """Makes short answers."""
-        self.reads: Final = Stage(self.alarms)
+        self.reads: Final = Stage(self._register)
         """Reads ranges and changes from the store."""
-        self.sending: Final = Stage(self.alarms)
+        self.sending: Final = Stage(self._register)
         """Sends and acknowledges the parts of large messages."""
+
+    def _register(self, alarm: Alarm) -> None:
+        self.alarms.append(alarm)
+        self._armed.update(alarm.armed)
+        alarm.armed = self._armed
+
+    def is_due(self, now_us: int) -> bool:
+        """Whether any part of any stage has work now."""
+        return bool(self._armed) and self.earliest_us(NEVER) <= now_us
 
     def earliest_us(self, latest_us: int) -> int:
         """The time of the earliest alarm, but not later than `latest_us`."""
-        for alarm in self.alarms:
-            if alarm.due_us < latest_us:  # noqa: PLR1730  # `min` takes three times as long
+        for alarm in self._armed:
+            if alarm.due_us < latest_us:  # noqa: PLR1730  # `min` is slower, in each iteration
                 latest_us = alarm.due_us
         return latest_us

@@ -152,7 +152,7 @@ class DatagramTransport:
 
     def open_batch(self, datagrams: Sequence[Datagrams], now_us: int) -> Arrivals:
         """Decrypt and decode datagrams. Invalid ones are counted and get no answer."""
-        arrivals = Arrivals([], [])
+        messages: list[AddressedMessage] = []
         of_applications, datagrams = self._applications.split(datagrams)
         decrypted = decrypt_batch(self._decryptor, datagrams)
         if of_applications:
@@ -164,20 +164,19 @@ class DatagramTransport:
                 if opened == "unknown-key":
                     self._unknown_key_us = now_us
             elif opened.kind is Kind.SERVER:
-                self._take_message(opened, address, arrivals, now_us)
+                if addressed := self._take_message(opened, address, now_us):
+                    messages.append(addressed)
             elif opened.kind is Kind.REQUEST:
                 requests.append((opened, address))
             elif opened.receiver.instance_id == self._process:
-                self._take_answer(opened, arrivals, now_us)
+                messages += self._take_answer(opened, now_us)
             else:
                 self.refused["misaddressed"] += datagram_count(opened.message)[1]
-        if requests:
-            self._take_requests(requests, arrivals, now_us)
-        return arrivals
+        return Arrivals(messages, self._take_requests(requests, now_us) if requests else [])
 
     def _take_message(
-        self, opened: DecryptedDatagram, address: SocketAddress, arrivals: Arrivals, now_us: int
-    ) -> None:
+        self, opened: DecryptedDatagram, address: SocketAddress, now_us: int
+    ) -> AddressedMessage | None:
         """Accept or refuse a message. A server's message must be for this instance, or for any
         instance with its name.
         """
@@ -187,17 +186,16 @@ class DatagramTransport:
         if receiver not in (me, (me.name, ANY_INSTANCE)):
             self.refused["misaddressed"] += count
             self.for_earlier_instances += count * (receiver.name == me.name)
-            return
+            return None
         if message is None:
             self.refused["malformed"] += 1
             if process not in self.versions.accepted and cluster == self.cluster:
                 self.versions.hold(process, sender.name, [], address, now_us)  # it may be too old
-            return
+            return None
         self.received[message_class] += count
         addressed = AddressedMessage(sender, receiver, cluster, message)
-        if process in self.versions.accepted or self._is_of_earlier_epoch(opened):
-            arrivals.addressed_messages.append(addressed)
-        elif not self._hold(opened, addressed, address, now_us):
+        is_accepted = process in self.versions.accepted or self._is_of_earlier_epoch(opened)
+        if not is_accepted and not self._hold(opened, addressed, address, now_us):
             self.refused["misaddressed"] += count
         source = (sender, process, address, cluster, now_us // NOTE_INTERVAL_US)
         if source != self._noted.get(sender.name) or type(message) is DiscoveryMessage:
@@ -205,6 +203,7 @@ class DatagramTransport:
                 self._noted.clear()
             self._noted[sender.name] = source
             self._note_heard(opened, address, now_us)
+        return addressed if is_accepted else None
 
     def _note_heard(self, opened: DecryptedDatagram, address: SocketAddress, now_us: int) -> None:
         sender, message = opened.sender, opened.message
@@ -217,12 +216,9 @@ class DatagramTransport:
             self._peer_paths.note_sent(sender.name, WORTHWHILE_BYTES)
 
     def _take_requests(
-        self,
-        requests: list[tuple[DecryptedDatagram, SocketAddress]],
-        arrivals: Arrivals,
-        now_us: int,
-    ) -> None:
-        valid = []
+        self, requests: list[tuple[DecryptedDatagram, SocketAddress]], now_us: int
+    ) -> list[ReceivedRequest]:
+        valid, for_replica = [], []
         for opened, address in requests:
             _, sender, receiver, cluster, process, _, _, _, message = opened
             if (receiver != ANY_SERVER or cluster != self.cluster) and not self._is_for_me(opened):
@@ -234,8 +230,9 @@ class DatagramTransport:
                 origin = EARLIER_ORIGINS.get(sender.name, Origin)(address, process)
                 is_for_transport = type(message) in _ABOUT_TRANSPORT
                 if not (is_for_transport and self._handle_here(origin, message, now_us)):
-                    arrivals.requests.append(ReceivedRequest(origin, message, cluster))
+                    for_replica.append(ReceivedRequest(origin, message, cluster))
         count_by_class(valid, self.received)
+        return for_replica
 
     def _handle_here(self, origin: Origin, request: Request, now_us: int) -> bool:
         """Answer a request that is for the transport. Returns False if the request is for the
@@ -326,15 +323,16 @@ class DatagramTransport:
         dropped.
         """
         messages: list[tuple[tuple[SocketAddress, Route], Message]] = []
-        kind = Kind.SERVER
-        for sender, receiver, cluster, message in sorted(addressed_messages, key=_RECEIVER_NAME):
+        if len(addressed_messages) > 1:
+            addressed_messages = sorted(addressed_messages, key=_RECEIVER_NAME)
+        for sender, receiver, cluster, message in addressed_messages:
             message_class, count = datagram_count(message)
             address = self._addresses.address_of(receiver)
             if address is None:
                 self.without_address += count
                 continue
             self.sent[message_class] += count
-            messages.append(((address, (kind, sender, receiver, cluster)), message))
+            messages.append(((address, (Kind.SERVER, sender, receiver, cluster)), message))
         try:
             self._socket.send_batch(encrypt_messages(self._encryptor, messages))
         except EncodeError:
@@ -407,10 +405,11 @@ class DatagramTransport:
         return changes
 
     def _note_large_answers(self, answers: Sequence[AnswerTo], datagrams: list[Datagrams]) -> None:
-        sizes = [(len(one if isinstance(one, bytes) else one.data), to) for one, to in datagrams]
-        if large := [one for one in sizes if one[0] > LARGE_DATAGRAM_BYTES]:
-            origins = {origin.address: origin for origin, _ in answers}
-            for size_bytes, address in large:
+        origins: dict[SocketAddress, Origin] = {}
+        for content, address in datagrams:
+            size_bytes = len(content if isinstance(content, bytes) else content.data)
+            if size_bytes > LARGE_DATAGRAM_BYTES:
+                origins = origins or {origin.address: origin for origin, _ in answers}
                 self._client_paths.note_sent(origins[address], size_bytes)
 
     def _probe_for_client(self, origin: Origin, probe: Part) -> Datagram | None:
@@ -431,7 +430,8 @@ class DatagramTransport:
         me, receiver = ServerId(CLIENT_NAME, self._process), ServerId(name, ANY_INSTANCE)
         return self._encryptor.encrypt(Kind.REQUEST, me, receiver, None, encode_request(request))
 
-    def _take_answer(self, opened: DecryptedDatagram, arrivals: Arrivals, now_us: int) -> None:
+    def _take_answer(self, opened: DecryptedDatagram, now_us: int) -> Sequence[AddressedMessage]:
+        """Returns the messages that have waited for this answer."""
         answer = opened.message
         if answer is None:
             self.refused["malformed"] += 1
@@ -439,5 +439,5 @@ class DatagramTransport:
             self._peer_paths.acknowledge(opened.sender.name, answer, now_us)
             self.paths_deadline_us = 0  # its size may have changed
         else:
-            held = self.versions.handle_answer(opened.process, answer, now_us)
-            arrivals.addressed_messages.extend(held)
+            return self.versions.handle_answer(opened.process, answer, now_us)
+        return ()
