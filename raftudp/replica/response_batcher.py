@@ -188,8 +188,8 @@ class ResponseBatcher:
                 taken.append(AnswerTo(origin, refusal))
         for (origin, reason), numbers in self._refused.items():
             room = self._body_bytes(origin) - REFUSAL_OVERHEAD_BYTES
-            for group in _cut(numbers, [NUMBER_BYTES] * len(numbers), room):
-                taken.append(AnswerTo(origin, RequestRefused(group, reason, leader)))
+            groups = _cut(numbers, [NUMBER_BYTES] * len(numbers), room)
+            taken += [AnswerTo(origin, RequestRefused(group, reason, leader)) for group in groups]
         self._write_refused.clear()
         self._refused.clear()
         return taken

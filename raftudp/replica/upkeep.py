@@ -8,7 +8,7 @@ from itertools import cycle
 from raftudp.consensus.inputs import Input
 from raftudp.consensus.state import NEVER
 from raftudp.replica.expiry.ttl_expiry import TtlExpiry
-from raftudp.replica.scheduling.alarms import NOW, Alarm, Stage
+from raftudp.replica.scheduling.alarms import NOW, Alarm, WorkStage
 from raftudp.replica.service import ClientService
 from raftudp.replica.snapshots.snapshot_work import SnapshotWork
 from raftudp.store.state_machine import ReplicatedState
@@ -22,7 +22,7 @@ class Upkeep:
         state_machine: ReplicatedState,
         service: ClientService,
         snapshots: SnapshotWork,
-        stage: Stage,
+        stage: WorkStage,
         core_inputs: list[Input],
     ) -> None:
         self._core_inputs = core_inputs

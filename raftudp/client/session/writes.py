@@ -654,7 +654,7 @@ class Writes:
 
     def receive_calls(self, source: AnswerSource, answers: Sequence[Called]) -> None:
         """Process answers of the user's own state machine, or receipts of key commands. They take
-        the place of results. Raises DecodeError.
+        the place of results.
         """
         server = self._roster.server_of(source)
         self._search.confirm(server)

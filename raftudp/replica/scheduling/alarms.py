@@ -43,7 +43,7 @@ class Alarm:
             self.armed.discard(self)
 
 
-class Stage:
+class WorkStage:
     """The parts that work at one point of an iteration, in the order in which they were added."""
 
     def __init__(self, register: Callable[[Alarm], None]) -> None:
@@ -78,17 +78,17 @@ class Schedule:
     def __init__(self) -> None:
         self.alarms: Final[list[Alarm]] = []
         self._armed: Final[set[Alarm]] = set()
-        self.loading: Final = Stage(self._register)
+        self.loading: Final = WorkStage(self._register)
         """Loads the snapshot that a leader sends."""
-        self.requests: Final = Stage(self._register)
+        self.requests: Final = WorkStage(self._register)
         """Turns requests into inputs for the core. Its step follows."""
-        self.upkeep: Final = Stage(self._register)
+        self.upkeep: Final = WorkStage(self._register)
         """The replica's own work. `Upkeep` lets these parts take turns."""
-        self.answers: Final = Stage(self._register)
+        self.answers: Final = WorkStage(self._register)
         """Makes short answers."""
-        self.reads: Final = Stage(self._register)
+        self.reads: Final = WorkStage(self._register)
         """Reads ranges and changes from the store."""
-        self.sending: Final = Stage(self._register)
+        self.sending: Final = WorkStage(self._register)
         """Sends and acknowledges the parts of large messages."""
 
     def _register(self, alarm: Alarm) -> None:

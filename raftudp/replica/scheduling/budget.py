@@ -27,7 +27,7 @@ class Load(NamedTuple):
 
 class WorkBudget:
     """What is left of each share in this iteration. Parts get an allowance and return their work.
-    Only `Replica` subtracts it.
+    Only `Replica` and `CommittedEntries` subtract it.
     """
 
     __slots__ = (

@@ -177,9 +177,7 @@ class DatagramTransport:
     def _take_message(
         self, opened: DecryptedDatagram, address: SocketAddress, now_us: int
     ) -> AddressedMessage | None:
-        """Accept or refuse a message. A server's message must be for this instance, or for any
-        instance with its name.
-        """
+        """Return the message for the core, if it is for this instance or for any with its name."""
         _, sender, receiver, cluster, process, _, _, _, message = opened
         message_class, count = datagram_count(message)
         me = self._identity
