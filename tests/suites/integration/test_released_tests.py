@@ -40,6 +40,7 @@ MOVED = {
         "raftudp.compat.clients.messages import WatchRequest\n": (
             "raftudp.wire.client_messages import Watch as WatchRequest\n"
         ),
+        "raftudp.compat.clients.messages": "raftudp.wire.compat.messages",
         "raftudp_shell.commands.server_status import duration": (
             "raftudp.common.durations import duration_text as duration"
         ),
