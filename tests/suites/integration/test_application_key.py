@@ -64,7 +64,10 @@ def test_an_application_does_its_work(cluster: LocalCluster, key_file: Path) -> 
 
 @pytest.mark.parametrize(
     "command",
-    ["status", "why", "members", "store ss-0", "stop ss-0", "backup file", "init --marker m"],
+    [
+        *("status", "why", "members", "store ss-0", "stop ss-0", "init --marker m"),
+        *("backup file", "backup --from ss-0 file"),
+    ],
 )
 def test_commands_for_administrators_name_the_key(
     cluster: LocalCluster, key_file: Path, command: str, tmp_path: Path
@@ -75,6 +78,17 @@ def test_commands_for_administrators_name_the_key(
     ended = python("-m", "raftudp", *command.split(), *options, cwd=tmp_path)
     assert ended.returncode != 0
     assert REFUSED in " ".join((ended.stdout + ended.stderr).split())
+
+
+def test_du_counts_only_visible_keys(cluster: LocalCluster, key_file: Path, tmp_path: Path) -> None:
+    """The keys of the system stay hidden."""
+    options = ("--servers", ",".join(cluster.addresses.values()), "--key-file", key_file)
+    keys = {"raftudp/system/du": "", "raftudp/visible/du": ""}
+    with cluster.client(timeout=30) as client:
+        client.transact(put=keys)
+        shown = python("-m", "raftudp", "du", "raftudp/", *options, cwd=tmp_path).stdout
+        client.transact(delete=[*keys])
+    assert "raftudp/visible/" in shown and "system" not in shown
 
 
 @pytest.mark.parametrize(

@@ -67,6 +67,9 @@ def test_a_member_that_restarted_alone(tmp_path: Path, monkeypatch: pytest.Monke
             assert list(items(file)) == written
         assert "add --from MEMBER" in backup(file, "--timeout=0.1", *where(cluster)).stderr
         assert "--from ss-0 backup-of-ss-0" in raftudp("why", *where(cluster)).stdout
+        options = ("--from=ss-0", "--gone=ss-1", f"--marker={cluster.marker_file}")
+        asked = raftudp("recover", "--accept-data-loss", *options, *where(cluster))
+        assert "--from ss-0 backup-of-ss-0" in asked.stderr
         assert "ss-1 does not answer" in backup(file, "--from", "ss-1", *where(cluster)).stderr
     assert "data of ss-0 alone" in CommandRunner().invoke(inspect_command, [str(file)]).stdout
     with LocalCluster(1) as new:
