@@ -29,7 +29,7 @@ def joined(state: State, inputs: Sequence[Input]) -> Iterator[Input]:
 def _burst_at(state: State, inputs: Sequence[Input], start: int) -> tuple[Input, int]:
     """The input that stands for those from `start` on, and their number."""
     log, leader = state.log, state.leader
-    if leader is None or state.reorder_buffer.size_bytes:
+    if leader is None or state.replication.reorder_buffer.size_bytes:
         return inputs[start], 1
     route = (leader, state.identity, state.cluster)
     entries: list[Entry] = []

@@ -29,14 +29,12 @@ FRESH_INTERVALS = 12
 
 def is_due(state: State, now_us: int) -> bool:
     """Whether to send discovery messages now."""
-    if now_us < state.discovery_deadline_us:
+    if now_us < state.discovery.deadline_us:
         return False
     # Call `may_take_part` first, because it can end the check. Others accept this server's new
     # address only after that.
-    is_asking = state.rollback_check is not None and not rollback_detection.may_take_part(
-        state, now_us
-    )
-    return is_asking or state.leader is None or state.has_wrong_address
+    is_asking = not rollback_detection.may_take_part(state, now_us)
+    return is_asking or state.leader is None or state.discovery.has_wrong_address
 
 
 def messages(state: State, now_us: int) -> list[tuple[ServerId, DiscoveryMessage]]:
@@ -46,13 +44,13 @@ def messages(state: State, now_us: int) -> list[tuple[ServerId, DiscoveryMessage
     leader. They also go to members that sent one to this server: these may have joined after its
     list of servers was written, or while it was stopped.
     """
-    state.discovery_deadline_us = now_us + state.configuration.discovery_interval_us
+    state.discovery.deadline_us = now_us + state.configuration.discovery_interval_us
     discovery_message = message_of(state)
     names = dict.fromkeys(name for name, _address in state.configuration.peers)
     names.update(dict.fromkeys(member.name for member in state.membership.members))
-    if state.leader_seen is not None:
-        names[state.leader_seen[0]] = None
-    names.update(dict.fromkeys(state.members_heard_us))
+    if state.discovery.leader_seen is not None:
+        names[state.discovery.leader_seen[0]] = None
+    names.update(dict.fromkeys(state.discovery.members_heard_us))
     names.pop(state.identity.name, None)
     return [(ServerId(name, ANY_INSTANCE), discovery_message) for name in names]
 
@@ -63,12 +61,13 @@ def messages_of_leader(state: State, now_us: int) -> list[tuple[ServerId, Discov
     An empty server there may know only servers that are no longer members.
     """
     horizon_us = now_us - state.configuration.election_timeout_us_maximum
-    if now_us < state.discovery_deadline_us or state.leading_since_us > horizon_us:
+    leadership = state.as_leader
+    if now_us < state.discovery.deadline_us or leadership.elected_us > horizon_us:
         return []
-    state.discovery_deadline_us = now_us + state.configuration.discovery_interval_us
+    state.discovery.deadline_us = now_us + state.configuration.discovery_interval_us
     heard = {
         identity.name
-        for identity, progress in state.progress.items()
+        for identity, progress in leadership.progress.items()
         if state.is_answering(progress, now_us)
     }
     names = dict.fromkeys(name for name, _address in state.configuration.peers)
@@ -78,13 +77,13 @@ def messages_of_leader(state: State, now_us: int) -> list[tuple[ServerId, Discov
     return [
         (ServerId(name, ANY_INSTANCE), discovery_message)
         for name in names
-        if name not in heard and name not in state.newcomers
+        if name not in heard and name not in leadership.newcomers
     ]
 
 
 def message_of(state: State) -> DiscoveryMessage:
     """The discovery message of this server."""
-    nonce = 0 if state.rollback_check is None else state.rollback_check.nonce
+    nonce = 0 if state.rollback.check is None else state.rollback.check.nonce
     return DiscoveryMessage(state.address, state.membership_position, nonce)
 
 
@@ -108,13 +107,13 @@ def handle_discovery_message(
         _record_address(state, sender, discovery_message.address)
     if discovery_message.membership_position.was_member:
         # The member has its data, so an empty server under its name was no loss.
-        state.replaced_members.pop(sender.name, None)
+        state.quorum_loss.replaced_members.pop(sender.name, None)
     elif (
         state.leader is None
         and state.membership.member(sender.name) is not None
         and not state.membership.is_filled_by(sender)
     ):
-        state.replaced_members[sender.name] = (sender, now_us)
+        state.quorum_loss.replaced_members[sender.name] = (sender, now_us)
     leader = state.leader
     return DiscoveryResponse(
         leader,
@@ -129,14 +128,16 @@ def handle_discovery_message(
 def _record_sender_state(state: State, name: str, cluster: Cluster | None, now_us: int) -> None:
     """Record whether a server is empty or belongs to a cluster."""
     if cluster is None:
-        state.members_heard_us.pop(name, None)
+        state.discovery.members_heard_us.pop(name, None)
         if any(name == expected for expected, _address in state.configuration.peers):
-            state.empty_heard_us[name] = now_us
+            state.discovery.empty_heard_us[name] = now_us
         return
-    state.empty_heard_us.pop(name, None)
-    is_known = name in state.members_heard_us
-    if state.leader is None and (is_known or len(state.members_heard_us) < MEMBERS_MAXIMUM):
-        state.members_heard_us[name] = now_us
+    state.discovery.empty_heard_us.pop(name, None)
+    is_known = name in state.discovery.members_heard_us
+    if state.leader is None and (
+        is_known or len(state.discovery.members_heard_us) < MEMBERS_MAXIMUM
+    ):
+        state.discovery.members_heard_us[name] = now_us
 
 
 def _record_address(state: State, sender: ServerId, address: str) -> None:
@@ -148,10 +149,12 @@ def _record_address(state: State, sender: ServerId, address: str) -> None:
         and address not in ("", state.address_of(sender))
     ):
         filled = state.membership.is_filled_by
-        state.reported_addresses = {
-            server: told for server, told in state.reported_addresses.items() if filled(server)
+        state.discovery.reported_addresses = {
+            server: told
+            for server, told in state.discovery.reported_addresses.items()
+            if filled(server)
         }
-        state.reported_addresses[sender] = (member.address, address)
+        state.discovery.reported_addresses[sender] = (member.address, address)
         state.note(Action.MOVED, sender, address)
 
 
@@ -202,13 +205,13 @@ def handle_response(
 ) -> None:
     """Process a member's answer to a discovery message."""
     rollback_detection.handle_answer(state, member.name, message.nonce)
-    state.is_dismissed = message.is_dismissed
+    state.discovery.is_dismissed = message.is_dismissed
     if message.leader is not None and message.leader_address:
-        state.leader_seen = (message.leader.name, message.leader_address)
+        state.discovery.leader_seen = (message.leader.name, message.leader_address)
     if message.is_quorum_lost:
-        state.reported_lost_us = now_us
-    if state.role is Role.EMPTY and state.cluster_seen != cluster:
-        state.cluster_seen = cluster
+        state.quorum_loss.reported_us = now_us
+    if state.role is Role.EMPTY and state.discovery.cluster_seen != cluster:
+        state.discovery.cluster_seen = cluster
         state.note(Action.DISCOVERY_ANSWERED, member)
 
 
@@ -220,10 +223,10 @@ def is_everyone_empty(state: State, now_us: int) -> bool:
     if state.role is not Role.EMPTY:
         return False
     horizon_us = now_us - FRESH_INTERVALS * state.configuration.discovery_interval_us
-    if any(heard_us >= horizon_us for heard_us in state.members_heard_us.values()):
+    if any(heard_us >= horizon_us for heard_us in state.discovery.members_heard_us.values()):
         return False
     others = [name for name, _ in state.configuration.peers if name != state.identity.name]
-    return all(state.empty_heard_us.get(name, -NEVER) >= horizon_us for name in others)
+    return all(state.discovery.empty_heard_us.get(name, -NEVER) >= horizon_us for name in others)
 
 
 def is_quorum_lost(state: State, now_us: int) -> bool:
@@ -237,19 +240,21 @@ def is_quorum_lost(state: State, now_us: int) -> bool:
         return False
     horizon_us = now_us - FRESH_INTERVALS * state.configuration.discovery_interval_us
     membership = state.membership
-    if not state.is_member and (state.reported_lost_us >= horizon_us or not membership.members):
-        return state.reported_lost_us >= horizon_us
+    if not state.is_member and (
+        state.quorum_loss.reported_us >= horizon_us or not membership.members
+    ):
+        return state.quorum_loss.reported_us >= horizon_us
     left = 0
     for member in membership.members:
-        replacement = state.replaced_members.get(member.name)
+        replacement = state.quorum_loss.replaced_members.get(member.name)
         is_gone = replacement is not None and replacement[1] >= horizon_us
         left += member.instance_id is not None and not is_gone
     return left < quorum_size(membership)
 
 
 def update_quorum_lost(state: State, now_us: int) -> None:
-    """Update `is_quorum_lost`, and add a trace event if it changed."""
+    """Record whether the quorum is lost, and add a trace event if it changed."""
     is_lost = is_quorum_lost(state, now_us)
-    if is_lost != state.is_quorum_lost:
+    if is_lost != state.quorum_loss.is_lost:
         state.note(Action.QUORUM_LOST if is_lost else Action.QUORUM_NOT_LOST)
-    state.is_quorum_lost = is_lost
+    state.quorum_loss.is_lost = is_lost

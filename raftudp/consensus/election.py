@@ -1,5 +1,10 @@
 """Elections: pre-votes and votes (paper, sections 5.2 and 5.4.1; dissertation, section 9.6).
 
+This module has the rules: who gets a vote, and which answers count. The section "elections" of
+`server` has the steps in their order, and `transitions` changes the roles.
+
+A *ballot* is one attempt of a server to collect pre-votes or votes.
+
 Requests are repeated, in the same ballot and term, to servers that have not answered. An answer
 counts once per server, only for its pre-vote or term, and only if the sender is in the latest
 membership of the server that counts. It may take longer than the election timeout.
@@ -20,14 +25,15 @@ from raftudp.consensus.vocabulary import Role, ServerId
 
 def request(state: State, now_us: int) -> tuple[RequestPreVote | RequestVote, list[ServerId]]:
     """Return the request of the current ballot, and the servers that have not answered it yet."""
-    state.resend_deadline_us = now_us + state.configuration.heartbeat_us
-    silent = [other for other in state.others() if other not in state.votes_answered]
+    candidacy = state.as_candidate
+    candidacy.resend_deadline_us = now_us + state.configuration.heartbeat_us
+    silent = [other for other in state.others() if other not in candidacy.votes_answered]
     log = state.log
     if state.role is Role.PRE_CANDIDATE:
         # The term is only proposed. If it rose here, a server that is cut off would raise it at
         # each timeout, and would depose the leader when it comes back.
         term = state.current_term + 1
-        return RequestPreVote(term, state.ballot, log.last_index, log.last_term), silent
+        return RequestPreVote(term, state.election.ballot, log.last_index, log.last_term), silent
     assert state.role is Role.CANDIDATE
     return RequestVote(state.current_term, log.last_index, log.last_term), silent
 
@@ -39,25 +45,28 @@ def would_vote(state: State, message: RequestPreVote, now_us: int) -> bool:
     disconnected or removed server from disturbing a working leader (dissertation, sections 4.2.3
     and 9.6). Nor may it be saving a vote: that election is still open, however slow the disk is.
     """
-    since_leader_us = now_us - state.heard_from_leader_us
-    undisturbed = state.leader is not None and since_leader_us < (
+    since_leader_us = now_us - state.election.heard_from_leader_us
+    hears_leader = state.leader is not None and since_leader_us < (
         state.configuration.election_timeout_us_minimum
     )
     return (
         message.term > state.current_term
         and state.role is not Role.LEADER
-        and not undisturbed
+        and not hears_leader
         and not _is_voting(state)
         and state.log.is_up_to_date(message.last_log_index, message.last_log_term)
     )
 
 
 def _is_voting(state: State) -> bool:
-    return state.is_saving_vote and state.voted_for is not None
+    return state.election.is_saving_vote and state.voted_for is not None
 
 
 def may_grant(state: State, candidate: ServerId, message: RequestVote) -> bool:
-    """Figure 2, "RequestVote RPC", receiver rules 1 and 2. The term must already be adopted."""
+    """Whether the candidate gets the vote (figure 2, "RequestVote RPC", receiver rules 1 and 2).
+
+    A higher term must already be adopted.
+    """
     return (
         message.term == state.current_term
         # A learner may vote: the candidate can have a later membership, in which this server is a
@@ -92,25 +101,26 @@ def count_pre_vote(state: State, voter: ServerId, message: RequestPreVoteRespons
     """Count the answer if this server has been a pre-candidate since its ballot. Returns whether a
     quorum would vote for this server.
     """
+    if state.role is not Role.PRE_CANDIDATE:
+        return False
     # All pre-votes of a server propose the same term, so only the ballot tells a late "yes" from
     # before the present leader was heard.
-    if (
-        state.role is not Role.PRE_CANDIDATE
-        or not state.first_ballot <= message.ballot <= state.ballot
-    ):
+    if not state.as_candidate.first_ballot <= message.ballot <= state.election.ballot:
         return False
-    if message.ballot < state.ballot and not message.vote_granted:
+    if message.ballot < state.election.ballot and not message.vote_granted:
         return False  # the voter is asked again
     return _count(state, voter, message.vote_granted)
 
 
 def is_late_vote(state: State, voter: ServerId, message: RequestVoteResponse) -> bool:
     """Whether this is a new vote for a candidate that has timed out, and is still in its term."""
+    candidacy = state.candidacy
     return (
-        bool(state.votes_of_term)
+        candidacy is not None
+        and bool(candidacy.votes_of_term)
         and message.term == state.current_term
         and message.vote_granted
-        and voter not in state.votes_of_term
+        and voter not in candidacy.votes_of_term
     )
 
 
@@ -123,7 +133,7 @@ def count_vote(state: State, voter: ServerId, message: RequestVoteResponse) -> b
 
 def has_won(state: State) -> bool:
     """Whether the votes are a quorum of the latest membership."""
-    return is_quorum(state.membership, state.votes_granted)
+    return is_quorum(state.membership, state.as_candidate.votes_granted)
 
 
 def _count(state: State, voter: ServerId, granted: bool) -> bool:
@@ -131,7 +141,8 @@ def _count(state: State, voter: ServerId, granted: bool) -> bool:
     # the same term under the same name.
     if not state.membership.is_filled_by(voter):
         return False
-    state.votes_answered.add(voter)
+    candidacy = state.as_candidate
+    candidacy.votes_answered.add(voter)
     if granted:
-        state.votes_granted.add(voter)
+        candidacy.votes_granted.add(voter)
     return has_won(state)

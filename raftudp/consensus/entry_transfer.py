@@ -73,7 +73,9 @@ class SentMessage:
 
 
 class EntryTransfer:
-    """A message with entries is known by its `previous_log_index`. Each of its datagrams is not
+    """The entries that are on their way to one follower.
+
+    A message with entries is known by its `previous_log_index`. Each of its datagrams is not
     sent yet, in flight, lost, or kept by the follower, until the message is acknowledged.
     """
 
@@ -246,7 +248,7 @@ class EntryTransfer:
             message.missing -= self._arrived(list(map(range, bounds[::2], bounds[1::2])), now_us)
 
     def _arrived(self, keys: list[range], now_us: int) -> int:
-        """Returns how many of these datagrams were in flight or seemed lost."""
+        """Record that these datagrams arrived. Returns how many were in flight or seemed lost."""
         lost = self.lost.count
         if lost:
             for some in keys:

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from raftudp.consensus.state import NEVER, State
+from raftudp.consensus.role_state import Leadership
+from raftudp.consensus.state import State
 from raftudp.consensus.vocabulary import Cluster, Index, Role, ServerId, Term
 from raftudp.limits import LEARNERS_MAXIMUM, REORDER_BYTES_MAXIMUM
 
@@ -38,8 +39,8 @@ def before_step(state: State) -> BeforeStep:
         state.leader,
         state.commit_index,
         state.log.last_index,
-        state.round,
-        state.ballot,
+        state.replication.round,
+        state.election.ballot,
     )
 
 
@@ -51,15 +52,13 @@ def check_state(state: State) -> None:
     )
     assert log.base.index <= state.delivered_index <= state.commit_index <= log.last_index
     assert log.last_term <= state.current_term, "an entry never comes from a later term"
-    assert 0 <= state.reorder_buffer.size_bytes <= REORDER_BYTES_MAXIMUM
-    assert not state.votes_of_term or role is Role.PRE_CANDIDATE, "a term is won only once"
+    assert 0 <= state.replication.reorder_buffer.size_bytes <= REORDER_BYTES_MAXIMUM
     if role is Role.LEADER:
-        _check_leader(state)
+        assert state.leadership is not None and state.candidacy is None
+        _check_leader(state, state.leadership)
         return
-    assert not state.progress and state.transfer is None and not state.waiting_reads
-    assert not state.newcomers and not state.removals
-    assert not state.membership_tokens and not state.unconfirmed_answers
-    assert state.heartbeat_deadline_us == NEVER
+    assert state.leadership is None
+    assert state.candidacy is None or role in (Role.PRE_CANDIDATE, Role.CANDIDATE)
     if role is Role.EMPTY:
         assert state.current_term == 0 and state.voted_for is None and log.last_index == 0
     elif role is not Role.LEARNER:
@@ -69,28 +68,30 @@ def check_state(state: State) -> None:
 
 
 def _check_candidate(state: State) -> None:
-    for voter in state.votes_granted:
+    candidacy = state.as_candidate
+    for voter in candidacy.votes_granted:
         assert state.membership.is_filled_by(voter), "only votes of members count"
     if state.role is Role.CANDIDATE:
         assert state.voted_for == state.identity
+        assert not candidacy.votes_of_term, "a term is won only once"
 
 
-def _check_leader(state: State) -> None:
+def _check_leader(state: State, leadership: Leadership) -> None:
     log, identity = state.log, state.identity
     assert state.leader == identity and state.voted_for == identity
     assert log.last_term == state.current_term, "a leader has appended its NOOP"
     others = state.others()
-    followers = tuple(state.progress)
+    followers = tuple(leadership.progress)
     assert followers[: len(others)] == others, (
         "the leader knows the progress of every member, in order"
     )
     for learner in followers[len(others) :]:
-        known = state.newcomers.get(learner.name)
+        known = leadership.newcomers.get(learner.name)
         assert known is not None and known.identity == learner, "all other followers are newcomers"
-    assert len(state.newcomers) <= LEARNERS_MAXIMUM
-    last_index, latest_round = log.last_index, state.round
-    assert state.persisted_index <= last_index
-    for progress in state.progress.values():
+    assert len(leadership.newcomers) <= LEARNERS_MAXIMUM
+    last_index, latest_round = log.last_index, state.replication.round
+    assert leadership.persisted_index <= last_index
+    for progress in leadership.progress.values():
         assert 0 <= progress.match_index < progress.next_index <= last_index + 1
         assert progress.acknowledged_round <= latest_round
         if in_flight_bytes := progress.path.in_flight_bytes:
@@ -109,7 +110,7 @@ def check_step(before: BeforeStep, state: State) -> None:
         assert cluster.epoch > before.cluster.epoch, "recovery epochs never decrease"
     assert before.current_term <= state.current_term, "terms never decrease"
     assert before.commit_index <= state.commit_index, "the commit index never decreases"
-    assert before.round <= state.round and before.ballot <= state.ballot
+    assert before.round <= state.replication.round and before.ballot <= state.election.ballot
     if before.current_term == state.current_term:
         assert before.voted_for in (None, state.voted_for), "one vote in a term"
         if before.role is Role.LEADER and state.role is Role.LEADER:

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from raftudp.consensus.messages import TimeoutNow
 from raftudp.consensus.outputs import Refusal
-from raftudp.consensus.state import LeadershipTransfer, State
+from raftudp.consensus.role_state import LeadershipTransfer
+from raftudp.consensus.state import State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Role, ServerId
 
@@ -21,37 +22,38 @@ def begin(state: State, target: str | None, now_us: int) -> Refusal | None:
     """
     if state.role is not Role.LEADER:
         return Refusal.EMPTY if state.role is Role.EMPTY else Refusal.NOT_LEADER
-    if state.transfer is not None:
-        same = target in (None, state.transfer.target.name)
+    leadership = state.as_leader
+    if leadership.transfer is not None:
+        same = target in (None, leadership.transfer.target.name)
         return None if same else Refusal.TRANSFERRING
     chosen = _most_complete_follower(state, target, now_us)
     if chosen is None:
         return Refusal.NO_TARGET
     # The target answers the last entries, and then saves and sends its request for votes.
-    delays_us = 3 * state.progress[chosen].delay_us
+    delays_us = 3 * leadership.progress[chosen].delay_us
     deadline_us = now_us + state.configuration.election_timeout_us_maximum + delays_us
-    state.transfer = LeadershipTransfer(chosen, deadline_us)
+    leadership.transfer = LeadershipTransfer(chosen, deadline_us)
     state.note(Action.TRANSFER, chosen)
     return None
 
 
 def message(state: State) -> tuple[ServerId, TimeoutNow] | None:
     """TimeoutNow for the target, once it has the whole log. Repeated at each heartbeat."""
-    transfer = state.transfer
-    if transfer is None:
+    leadership = state.leadership
+    if leadership is None or leadership.transfer is None:
         return None
-    progress = state.progress.get(transfer.target)
+    transfer = leadership.transfer
+    progress = leadership.progress.get(transfer.target)
     # With a shorter log the target would raise the term, depose this leader, and then lose.
     if progress is None or progress.match_index < state.log.last_index:
         return None
     return transfer.target, TimeoutNow(state.current_term)
 
 
-def give_up_if_due(state: State, now_us: int) -> None:
-    """Give up a transfer that was not completed in time."""
-    if state.transfer is not None and now_us >= state.transfer.deadline_us:
-        state.note(Action.TRANSFER_ENDED, state.transfer.target)
-        state.transfer = None
+def give_up(state: State, transfer: LeadershipTransfer) -> None:
+    """End a transfer that was not completed in time. The leader accepts commands again."""
+    state.note(Action.TRANSFER_ENDED, transfer.target)
+    state.as_leader.transfer = None
 
 
 def _most_complete_follower(state: State, name: str | None, now_us: int) -> ServerId | None:
@@ -63,7 +65,7 @@ def _most_complete_follower(state: State, name: str | None, now_us: int) -> Serv
     """
     heard = [
         (progress.match_index, other)
-        for other, progress in state.progress.items()
+        for other, progress in state.as_leader.progress.items()
         if name in (None, other.name)
         and state.membership.is_filled_by(other)
         and (name is not None or not state.wants_to_stop(other))

@@ -27,14 +27,15 @@ def too_old_members(state: State) -> tuple[str, ...]:
     """The running members that the floor would shut out. While there is one, this server starts no
     election and is not ready. Once the log has the floor, they only count as down.
     """
-    names = state.too_old_peers
+    names = state.levels.too_old_peers
     if not names or state.log.level >= state.floor:
         return ()
     if state.membership.members:
         return tuple(member.name for member in state.membership.members if member.name in names)
     # This server does not know the members yet. Another leader may still send it the log.
-    is_led_by_one = state.leader_seen is not None and state.leader_seen[0] in names
-    knows_no_other = state.cluster is None and state.cluster_seen is None
+    leader_seen = state.discovery.leader_seen
+    is_led_by_one = leader_seen is not None and leader_seen[0] in names
+    knows_no_other = state.cluster is None and state.discovery.cluster_seen is None
     return tuple(sorted(names)) if is_led_by_one or knows_no_other else ()
 
 
@@ -42,9 +43,10 @@ def first_level(state: State, wanted: int, now_us: int) -> int | None:
     """The level of a new cluster: as much of the wanted one as all members support, and at least
     the floor. None while this leader waits for a member to say its level.
     """
-    told = [state.progress[other].level for other in state.others()]
+    leadership = state.as_leader
+    told = [leadership.progress[other].level for other in state.others()]
     told += [None for member in state.membership.members if member.instance_id is None]
-    if wanted > state.floor and None in told and now_us < state.leading_since_us + FIRST_WAIT_US:
+    if wanted > state.floor and None in told and now_us < leadership.elected_us + FIRST_WAIT_US:
         return None
     return max(state.floor, min(wanted, state.configuration.level, *(one or 0 for one in told)))
 
@@ -63,7 +65,7 @@ def obstacle(state: State, level: int, now_us: int) -> tuple[Refusal, str] | Non
         if member.name == state.identity.name:
             continue
         identity = ServerId(member.name, member.instance_id or b"")
-        progress = state.progress.get(identity)
+        progress = state.as_leader.progress.get(identity)
         if progress is None or progress.level is None:
             unknown = unknown or member.name
         elif progress.level < level:
@@ -74,15 +76,17 @@ def obstacle(state: State, level: int, now_us: int) -> tuple[Refusal, str] | Non
 
 
 def obstacle_for_quorum(state: State, level: int, now_us: int) -> tuple[Refusal, str] | None:
-    """The same for a restore, which must not wait for a member that is down. The others must be a
-    quorum. A member that is known to be too old still counts, also if it is silent.
+    """Why this leader can't raise the level for a restore, and the member that is the reason.
+
+    Unlike `obstacle`, it ignores members that are down if the others are a quorum. A member that is
+    known to be too old still counts, also if it is silent.
     """
     found = obstacle(state, level, now_us)
     if found is None or found[0] is not Refusal.VERSION_UNKNOWN:
         return found
     since_us = now_us - state.configuration.election_timeout_us_maximum
     followers = sum(
-        state.is_healthy(other, since_us) and state.progress[other].can_read(level)
+        state.is_healthy(other, since_us) and state.as_leader.progress[other].can_read(level)
         for other in state.membership.others(state.identity)
     )
     return None if 1 + followers >= quorum_size(state.membership) else found
@@ -99,7 +103,7 @@ def machine_obstacle(state: State, now_us: int) -> tuple[Refusal, str] | None:
     if found is not None:
         return found
     for other in state.membership.others(state.identity):
-        machine = state.progress[other].machine
+        machine = state.as_leader.progress[other].machine
         if machine is None:
             return Refusal.VERSION_UNKNOWN, other.name
         if not can_replace(machine, mine):
@@ -109,13 +113,13 @@ def machine_obstacle(state: State, now_us: int) -> tuple[Refusal, str] | None:
 
 def note_outdated(state: State) -> None:
     """Report each follower once that does not support the log's level. It gets no data."""
-    for name in sorted(state.too_old_peers - state.too_old_reported):
+    for name in sorted(state.levels.too_old_peers - state.levels.too_old_reported):
         state.note(Action.OUTDATED, ServerId(name, ANY_INSTANCE))
-    state.too_old_reported = state.too_old_peers
+    state.levels.too_old_reported = state.levels.too_old_peers
     level = state.log.level
     if not level:
         return
-    for follower, progress in state.progress.items():
+    for follower, progress in state.as_leader.progress.items():
         if progress.level is not None and not progress.can_read(level):
             if not progress.is_outdated:
                 progress.is_outdated = True

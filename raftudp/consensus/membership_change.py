@@ -26,7 +26,8 @@ from raftudp.consensus import membership
 from raftudp.consensus.log import entry_bytes
 from raftudp.consensus.outputs import Refusal
 from raftudp.consensus.quorum import quorum_size
-from raftudp.consensus.state import NEVER, Newcomer, Removal, State, UnconfirmedAnswer
+from raftudp.consensus.role_state import Newcomer, Removal, UnconfirmedAnswer
+from raftudp.consensus.state import NEVER, State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Entry, EntryKind, Member, Membership, Role, ServerId
 from raftudp.limits import VOTERS_MAXIMUM
@@ -64,9 +65,10 @@ def handle_leave(state: State, sender: ServerId, now_us: int) -> bool:
     if state.role is not Role.LEADER or not _may_give_up_membership(state, sender):
         return False
     deadline_us = now_us + LEAVE_ELECTION_TIMEOUTS * state.configuration.election_timeout_us_maximum
-    known = state.removals.get(sender.name)
+    leadership = state.as_leader
+    known = leadership.removals.get(sender.name)
     if known is None:
-        state.removals[sender.name] = Removal(now_us, deadline_us, is_dismissed=False)
+        leadership.removals[sender.name] = Removal(now_us, deadline_us, is_dismissed=False)
     else:
         known.deadline_us = max(known.deadline_us, deadline_us)
     return True
@@ -77,7 +79,8 @@ def _may_give_up_membership(state: State, sender: ServerId) -> bool:
 
     It must be its instance, or the member must be vacant and not be meant for another server.
     """
-    member, newcomer = state.membership.member(sender.name), state.newcomers.get(sender.name)
+    member = state.membership.member(sender.name)
+    newcomer = state.as_leader.newcomers.get(sender.name)
     return member is not None and (
         member.instance_id == sender.instance_id
         or (member.instance_id is None and newcomer is not None and newcomer.identity == sender)
@@ -98,7 +101,9 @@ def request_removal(state: State, token: Hashable, name: str, now_us: int) -> Ch
     if len(state.membership.members) == 1:
         return _answer_by_membership(state, token, Refusal.LAST_MEMBER)
     timeout_us = REQUEST_ELECTION_TIMEOUTS * state.configuration.election_timeout_us_maximum
-    known = state.removals.setdefault(name, Removal(now_us, now_us + timeout_us, is_dismissed=True))
+    known = state.as_leader.removals.setdefault(
+        name, Removal(now_us, now_us + timeout_us, is_dismissed=True)
+    )
     known.is_dismissed = True
     known.deadline_us = max(known.deadline_us, now_us + timeout_us)
     known.tokens.append(token)
@@ -119,7 +124,7 @@ def request_addition(
     if state.membership.member(name) is not None:
         return _answer_by_membership(state, token, Refusal.ALREADY_MEMBER)
     if name not in state.membership.dismissed:
-        is_coming = name in state.newcomers
+        is_coming = name in state.as_leader.newcomers
         return _answer_by_membership(state, token, None if is_coming else Refusal.UNKNOWN_MEMBER)
     if not may_change(state):
         return ChangeDecision(token, Refusal.NOT_READY)
@@ -137,19 +142,22 @@ def _answer_by_membership(
     """
     if not _is_committed(state):
         return ChangeDecision(token, Refusal.NOT_READY)
-    state.unconfirmed_answers.append(UnconfirmedAnswer(token, refusal, state.round + 1))
+    state.as_leader.unconfirmed_answers.append(
+        UnconfirmedAnswer(token, refusal, state.replication.round + 1)
+    )
     return None
 
 
 def needs_round(state: State) -> bool:
     """Whether an answer waits for a round that was not sent yet."""
-    answers = state.unconfirmed_answers
-    return bool(answers) and answers[-1].round > state.round
+    return any(
+        answer.round > state.replication.round for answer in state.as_leader.unconfirmed_answers
+    )
 
 
 def take_confirmed(state: State, answered_round: int) -> list[ChangeDecision]:
     """Return the answers that a quorum has confirmed."""
-    answers = state.unconfirmed_answers
+    answers = state.as_leader.unconfirmed_answers
     confirmed = [ChangeDecision(a.token, a.refusal) for a in answers if a.round <= answered_round]
     del answers[: len(confirmed)]
     return confirmed
@@ -158,14 +166,15 @@ def take_confirmed(state: State, answered_round: int) -> list[ChangeDecision]:
 def answers_due(state: State, now_us: int) -> list[ChangeDecision]:
     """Return the answers to requests that timed out, or whose member was removed in another way."""
     answers = []
-    for name, removal in list(state.removals.items()):
+    leadership = state.as_leader
+    for name, removal in list(leadership.removals.items()):
         if state.membership.member(name) is None:
-            state.membership_tokens.extend(removal.tokens)
+            leadership.membership_tokens.extend(removal.tokens)
         elif now_us >= removal.deadline_us:
             answers += [ChangeDecision(token, Refusal.UNSAFE) for token in removal.tokens]
         else:
             continue
-        del state.removals[name]
+        del leadership.removals[name]
     return answers
 
 
@@ -174,13 +183,14 @@ def answers_due(state: State, now_us: int) -> list[ChangeDecision]:
 
 def may_change(state: State) -> bool:
     """Whether the latest membership is committed, and so is an entry of the leader's own term."""
+    leadership = state.leadership
     return (
-        state.role is Role.LEADER
-        and state.transfer is None
+        leadership is not None
+        and leadership.transfer is None
         # An earlier leader may have appended another change, which this one has never seen. The
         # quorums of the two changes need not share a server. A committed entry of this term keeps
         # that leader from being elected again: README.md#change-before-an-own-term-commit.
-        and state.commit_index >= state.first_index_of_term
+        and state.commit_index >= leadership.first_index_of_term
         and _is_committed(state)
     )
 
@@ -192,13 +202,14 @@ def next_change(state: State, now_us: int) -> NextMembership | None:
     change = _readdress(state)
     if change is not None:
         return change
-    for newcomer in state.newcomers.values():
-        if newcomer.identity.name in state.removals:
+    leadership = state.as_leader
+    for newcomer in leadership.newcomers.values():
+        if newcomer.identity.name in leadership.removals:
             continue
         change = _change_for(state, newcomer, now_us)
         if change is not None:
             return change
-    for name, removal in state.removals.items():
+    for name, removal in leadership.removals.items():
         member = state.membership.member(name)
         # A round sent in the same microsecond may have begun before the request, so require a later
         # one.
@@ -221,7 +232,7 @@ def own_removal(state: State) -> Removal | None:
 
     The leader transfers leadership, and the next leader removes it.
     """
-    return state.removals.get(state.identity.name)
+    return state.as_leader.removals.get(state.identity.name)
 
 
 def _readdress(state: State) -> NextMembership | None:
@@ -247,14 +258,15 @@ def _change_for(state: State, newcomer: Newcomer, now_us: int) -> NextMembership
     """Return VACATE, FILL or ADD for a newcomer, or None if it must still wait."""
     identity, present = newcomer.identity, state.membership
     horizon_us = now_us - state.configuration.election_timeout_us_maximum
-    if newcomer.proved_us < horizon_us - newcomer.delay_us and identity not in state.progress:
+    leadership = state.as_leader
+    if newcomer.proved_us < horizon_us - newcomer.delay_us and identity not in leadership.progress:
         return None
     member = present.member(identity.name)
     if member is not None and member.instance_id is not None:
         # Two steps and not one swap: the old instance may have a vote on its way, and a quorum with
         # the new instance would share no server with that one (README.md#one-step-swap).
         return _vacate(state, newcomer, ServerId(member.name, member.instance_id), now_us)
-    progress = state.progress.get(identity)
+    progress = leadership.progress.get(identity)
     healthy_since_us = now_us - state.configuration.election_timeout_us_minimum
     if (
         # It must have answered a challenge after it caught up. An answer from before the long
@@ -297,7 +309,7 @@ def _vacate(
     if predecessor == state.identity:
         return None
     heard_us = _answered_round_us(state, predecessor)
-    progress = state.progress.get(predecessor)
+    progress = state.as_leader.progress.get(predecessor)
     delay_us = 0 if progress is None else progress.delay_us
     if heard_us >= now_us - state.configuration.election_timeout_us_maximum - delay_us:
         if heard_us > newcomer.first_proved_us and not newcomer.is_duplicate_reported:
@@ -316,10 +328,11 @@ def _vacate(
 
 def _answered_round_us(state: State, identity: ServerId) -> int:
     """When the latest round that it answered was sent, or when this server became leader."""
-    progress = state.progress.get(identity)
+    leadership = state.as_leader
+    progress = leadership.progress.get(identity)
     if progress is None or progress.last_heard_us is None:
         # A new leader has heard nobody yet. That must not count as the silence of the member.
-        return state.leading_since_us
+        return leadership.elected_us
     return progress.last_heard_us
 
 

@@ -35,7 +35,7 @@ class RequestPreVote(NamedTuple):
 
 
 class RequestPreVoteResponse(NamedTuple):
-    """Answers one ballot. It does not count as a vote."""
+    """The answer to a RequestPreVote. It does not count as a vote."""
 
     term: Term
     """The current term of the answering server."""
@@ -44,7 +44,7 @@ class RequestPreVoteResponse(NamedTuple):
 
 
 class RequestVote(NamedTuple):
-    """Figure 2, "RequestVote RPC". Repeated within its term until it is answered."""
+    """Asks for a vote (figure 2, "RequestVote RPC"). Repeated in its term until it is answered."""
 
     term: Term
     last_log_index: Index
@@ -52,7 +52,7 @@ class RequestVote(NamedTuple):
 
 
 class RequestVoteResponse(NamedTuple):
-    """Counts only in its term, and once for each server."""
+    """The answer to a RequestVote. It counts only in its term, and once for each server."""
 
     term: Term
     vote_granted: bool
@@ -223,8 +223,9 @@ class Leave(NamedTuple):
     """The sender is being removed by scaling down: remove it from the membership."""
 
     membership_term: Term
-    """The term of the sender's latest membership. The same applies to the index."""
+    """The term of the sender's latest membership."""
     membership_index: Index
+    """The index of that membership."""
 
 
 class Stopping(NamedTuple):

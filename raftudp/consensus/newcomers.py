@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from raftudp.consensus.messages import Challenge, ChallengeResponse, DiscoveryMessage
 from raftudp.consensus.progress import Mode
-from raftudp.consensus.state import NEVER, NONCE_BITS, Newcomer, State
+from raftudp.consensus.role_state import Newcomer
+from raftudp.consensus.state import NEVER, NONCE_BITS, State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import MembershipPosition, Role, ServerId
 from raftudp.limits import LEARNERS_MAXIMUM
@@ -26,26 +27,29 @@ def handle_discovery_message(
     name = sender.name
     if not _may_join(state, sender, discovery_message.membership_position):
         return
-    known = state.newcomers.get(name)
+    leadership = state.as_leader
+    known = leadership.newcomers.get(name)
     if known is not None and known.identity == sender:
         known.address, known.discovered_us = discovery_message.address, now_us
     elif known is not None and _has_answered_recently(state, known, now_us):
         # Keep the one that answers. Two processes with one name would otherwise replace each other
         # at each discovery message, and neither would catch up.
         _report_duplicate(state, known)
-    elif known is not None or len(state.newcomers) < LEARNERS_MAXIMUM:
+    elif known is not None or len(leadership.newcomers) < LEARNERS_MAXIMUM:
         if known is not None:
             drop(state, known)
-        state.newcomers[name] = Newcomer(sender, discovery_message.address, now_us)
+        leadership.newcomers[name] = Newcomer(sender, discovery_message.address, now_us)
         if name == state.identity.name:
-            _report_duplicate(state, state.newcomers[name])
+            _report_duplicate(state, leadership.newcomers[name])
 
 
 def handle_challenge_response(
     state: State, sender: ServerId, message: ChallengeResponse, now_us: int
 ) -> None:
     """Process the answer to a challenge: the newcomer was running after the challenge was sent."""
-    known = state.newcomers.get(sender.name)
+    if state.role is not Role.LEADER:
+        return
+    known = state.as_leader.newcomers.get(sender.name)
     if known is None or known.identity != sender or not known.nonce or message.nonce != known.nonce:
         return
     known.nonce = 0
@@ -83,7 +87,7 @@ def update(state: State, now_us: int) -> list[tuple[ServerId, Challenge]]:
     challenges to send.
     """
     sent = []
-    for newcomer in list(state.newcomers.values()):
+    for newcomer in list(state.as_leader.newcomers.values()):
         if state.membership.is_filled_by(newcomer.identity) or _is_silent(state, newcomer, now_us):
             drop(state, newcomer)
             continue
@@ -103,14 +107,17 @@ def update(state: State, now_us: int) -> list[tuple[ServerId, Challenge]]:
 
 def drop(state: State, newcomer: Newcomer) -> None:
     """Drop a newcomer that became a member or is gone."""
-    del state.newcomers[newcomer.identity.name]
+    leadership = state.as_leader
+    del leadership.newcomers[newcomer.identity.name]
     if not state.membership.is_filled_by(newcomer.identity):
-        state.progress.pop(newcomer.identity, None)
+        leadership.progress.pop(newcomer.identity, None)
 
 
 def drop_leaving(state: State, sender: ServerId) -> None:
     """Drop a newcomer that is about to stop."""
-    newcomer = state.newcomers.get(sender.name)
+    if state.role is not Role.LEADER:
+        return
+    newcomer = state.as_leader.newcomers.get(sender.name)
     if newcomer is not None and newcomer.identity == sender:
         drop(state, newcomer)
 
@@ -119,19 +126,20 @@ def _admit(state: State, newcomer: Newcomer, now_us: int) -> None:
     """Start to send the log to a newcomer that is running and whose name has no running member."""
     member = state.membership.member(newcomer.identity.name)
     horizon_us = now_us - state.configuration.election_timeout_us_maximum
+    leadership = state.as_leader
     if (
-        newcomer.identity not in state.progress
+        newcomer.identity not in leadership.progress
         and newcomer.proved_us >= horizon_us - newcomer.delay_us
         and (member is None or member.instance_id is None)
     ):
-        state.progress[newcomer.identity] = state.new_progress(
+        leadership.progress[newcomer.identity] = state.new_progress(
             newcomer.identity, state.log.last_index + 1
         )
         state.note(Action.NEWCOMER, newcomer.identity)
 
 
 def _check_caught_up(state: State, newcomer: Newcomer) -> None:
-    progress = state.progress.get(newcomer.identity)
+    progress = state.as_leader.progress.get(newcomer.identity)
     if (
         newcomer.caught_up_us == NEVER
         and progress is not None
@@ -149,7 +157,7 @@ def _needs_challenge(state: State, newcomer: Newcomer, now_us: int) -> bool:
     """Whether to challenge it now: it has not answered a challenge yet, or not since it
     caught up.
     """
-    if newcomer.identity in state.progress and not (
+    if newcomer.identity in state.as_leader.progress and not (
         newcomer.proved_us < newcomer.caught_up_us < NEVER
     ):
         return False
@@ -163,7 +171,7 @@ def _is_challenge_outdated(newcomer: Newcomer) -> bool:
 
 
 def _is_silent(state: State, newcomer: Newcomer, now_us: int) -> bool:
-    progress = state.progress.get(newcomer.identity)
+    progress = state.as_leader.progress.get(newcomer.identity)
     heard_us = None if progress is None else progress.last_heard_us
     latest_us = max(newcomer.discovered_us, newcomer.proved_us, heard_us or -NEVER)
     silence_us = SILENCE_ELECTION_TIMEOUTS * state.configuration.election_timeout_us_maximum
@@ -172,7 +180,7 @@ def _is_silent(state: State, newcomer: Newcomer, now_us: int) -> bool:
 
 def _has_answered_recently(state: State, newcomer: Newcomer, now_us: int) -> bool:
     """Whether it has answered a challenge recently."""
-    progress = state.progress.get(newcomer.identity)
+    progress = state.as_leader.progress.get(newcomer.identity)
     if progress is not None and state.is_answering(progress, now_us):
         return True
     # The next proof is up to one delay older when it arrives, and takes another one to arrive.
@@ -191,7 +199,7 @@ def is_abandoned(state: State, now_us: int) -> bool:
     return (
         state.role is Role.LEARNER
         and state.log.last_index == 0
-        and now_us - state.heard_from_leader_us > silence_us
+        and now_us - state.election.heard_from_leader_us > silence_us
     )
 
 

@@ -58,7 +58,6 @@ class Progress:
     )
 
     def __init__(self, next_index: Index, next_round: int, body_bytes: int) -> None:
-        """`body_bytes`: the size of the largest message in one datagram."""
         self.mode = Mode.PROBE
         self.match_index: Index = 0
         self.next_index = next_index
@@ -94,8 +93,9 @@ class Progress:
         self.snapshot: SnapshotTransfer | None = None
         """In snapshot mode: the snapshot that is being sent."""
         self.body_bytes = body_bytes
+        """The size of the largest message in one datagram."""
         self.snapshot_cut: Cut | None = None
-        """It outlasts a transfer, so that the next one can use the pieces that have arrived."""
+        """How the snapshot is cut. The next transfer keeps it, to use the pieces that arrived."""
         self.path = Path(body_bytes)
         self.entries = EntryTransfer(self.path)
         """In replicate mode: the messages that are not acknowledged yet."""
@@ -148,7 +148,7 @@ class Progress:
         self.path.resize(body_bytes)
 
     def compacted(self, base_index: Index) -> None:
-        """The next message can't be sent, because the log begins after `base_index` now."""
+        """Continue after `base_index`, where the log begins now. Use a snapshot if necessary."""
         if self.match_index < base_index:
             self._continue_at(Mode.SNAPSHOT, base_index + 1)
         else:  # a lost message, of which the follower has acknowledged the beginning

@@ -12,82 +12,91 @@ from typing import Final
 
 from raftudp.consensus.outputs import ReadGrant, Refusal
 from raftudp.consensus.quorum import quorum_size, quorum_value
-from raftudp.consensus.state import NEVER, State, WaitingRead
+from raftudp.consensus.role_state import Leadership, WaitingRead
+from raftudp.consensus.state import NEVER, State
 from raftudp.consensus.vocabulary import ServerId
 
 ROUND_WAIT_US: Final = 3_000
 """A round that takes longer is late. Reads then no longer wait for it alone."""
 
 
-def accept(state: State, token: Hashable) -> None:
+def accept(leadership: Leadership, token: Hashable) -> None:
     """Accept a read. It gets its index and round at the end of the step."""
-    state.unindexed_reads.append(token)
+    leadership.unindexed_reads.append(token)
 
 
-def index(state: State) -> bool:
+def index(state: State, leadership: Leadership) -> bool:
     """Assign index and round to new reads. Returns whether that round must be sent."""
     # A new leader has all committed entries, but does not know yet how far they reach. If A commits
     # x=1 and dies, the commit index of its successor can still be before x=1.
-    if state.commit_index < state.first_index_of_term:
+    if state.commit_index < leadership.first_index_of_term:
         return False
-    for token in state.unindexed_reads:
+    for token in leadership.unindexed_reads:
         # The next round, not the current one. Followers may have answered that one before they
         # elected another leader, whose writes this read must see.
-        state.waiting_reads.append(WaitingRead(token, state.commit_index, state.round + 1))
-    state.unindexed_reads.clear()
+        leadership.waiting_reads.append(
+            WaitingRead(token, state.commit_index, state.replication.round + 1)
+        )
+    leadership.unindexed_reads.clear()
     return True
 
 
-def choose_followers(state: State, now_us: int) -> Collection[ServerId]:
+def choose_followers(state: State, leadership: Leadership, now_us: int) -> Collection[ServerId]:
     """The followers that get the next round for reads.
 
     While nothing is written and no round is late, the fastest quorum is enough. The choice affects
     only speed: `confirmed` always requires a quorum.
     """
-    state.read_deadline_us = NEVER
-    is_idle = state.rounds_committed and state.rounds_committed[-1] == state.log.last_index
+    leadership.read_deadline_us = NEVER
+    is_idle = (
+        leadership.rounds_committed and leadership.rounds_committed[-1] == state.log.last_index
+    )
     # During writes, all followers get a message anyway. If an earlier read still waits, one of the
     # chosen followers is late.
-    if not is_idle or state.waiting_reads[0].round <= state.round:
-        return state.progress
+    if not is_idle or leadership.waiting_reads[0].round <= state.replication.round:
+        return leadership.progress
     fast = []
     for member in state.others():
-        progress = state.progress[member]
+        progress = leadership.progress[member]
         rtt_us = progress.rtt_us
-        if progress.acknowledged_round == state.round and rtt_us and rtt_us < ROUND_WAIT_US:
+        if (
+            progress.acknowledged_round == state.replication.round
+            and rtt_us
+            and rtt_us < ROUND_WAIT_US
+        ):
             fast.append((rtt_us, member))
     needed = quorum_size(state.log.membership) - 1
     if len(fast) < needed:
-        return state.progress
-    state.read_deadline_us = now_us + ROUND_WAIT_US
+        return leadership.progress
+    leadership.read_deadline_us = now_us + ROUND_WAIT_US
     return [member for _, member in sorted(fast)[:needed]]
 
 
-def answered_round(state: State) -> int:
+def answered_round(state: State, leadership: Leadership) -> int:
     """The latest round that a quorum has answered."""
     rounds = {
         identity: p.acknowledged_round
-        for identity, p in state.progress.items()
+        for identity, p in leadership.progress.items()
         # Such a follower may also have forgotten a vote for a later leader.
         if not p.has_lost_data
     }
-    rounds[state.identity] = state.round
+    rounds[state.identity] = state.replication.round
     return quorum_value(state.log.membership, rounds, absent=0)
 
 
-def confirmed(state: State) -> list[ReadGrant]:
+def confirmed(state: State, leadership: Leadership) -> list[ReadGrant]:
     """Return the reads whose round was answered by a quorum."""
-    answered = answered_round(state)
+    answered = answered_round(state, leadership)
     grants = []
-    while state.waiting_reads and state.waiting_reads[0].round <= answered:
-        read = state.waiting_reads.popleft()
+    while leadership.waiting_reads and leadership.waiting_reads[0].round <= answered:
+        read = leadership.waiting_reads.popleft()
         grants.append(ReadGrant(read.token, None, read.read_index))
     return grants
 
 
-def abandon(state: State) -> list[ReadGrant]:
+def abandon(leadership: Leadership) -> list[ReadGrant]:
     """Refuse all waiting reads, because leadership was lost."""
-    tokens = [read.token for read in state.waiting_reads] + state.unindexed_reads
-    state.waiting_reads.clear()
-    state.unindexed_reads.clear()
+    tokens = [read.token for read in leadership.waiting_reads] + leadership.unindexed_reads
+    leadership.waiting_reads.clear()
+    leadership.unindexed_reads.clear()
     return [ReadGrant(token, Refusal.NOT_LEADER) for token in tokens]

@@ -27,9 +27,10 @@ from raftudp.consensus.messages import (
 )
 from raftudp.consensus.progress import Mode, Progress
 from raftudp.consensus.quorum import quorum_value
+from raftudp.consensus.role_state import Leadership
 from raftudp.consensus.state import NEVER, State
 from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import Entry, EntryKind, Index, Role, ServerId
+from raftudp.consensus.vocabulary import Entry, EntryKind, Index, Role, ServerId, Term
 from raftudp.limits import (
     APPEND_ENTRIES_OVERHEAD_BYTES,
     ENTRIES_PER_MESSAGE_MAXIMUM,
@@ -47,7 +48,8 @@ _Built: TypeAlias = dict[tuple[Index, Index, int, range], ToFollower]
 
 
 def append_from_leader(state: State, message: AppendEntries) -> AppendEntriesResponse:
-    """Figure 2, "AppendEntries RPC", receiver rules 2 to 5. The sender must lead the current term.
+    """Append the entries if the log matches before them (figure 2, "AppendEntries RPC", receiver
+    rules 2 to 5). The sender must lead the current term.
 
     Truncates the log only where terms differ, and commits only up to the index that this message
     verified.
@@ -81,7 +83,7 @@ def handle_append_entries(state: State, message: AppendEntries) -> AppendEntries
     The response names the round of `message`. It tells how far the log is verified, including
     messages that were buffered.
     """
-    buffer, last_index = state.reorder_buffer, state.log.last_index
+    buffer, last_index = state.replication.reorder_buffer, state.log.last_index
     answer = append_from_leader(state, message)
     if not answer.success:
         # Otherwise the logs conflict there, and waiting would not help.
@@ -93,8 +95,8 @@ def handle_append_entries(state: State, message: AppendEntries) -> AppendEntries
             answer = append_from_leader(state, waiting)._replace(round=message.round)
             assert answer.success, "it follows on what was just verified, in the same term"
         buffer.drop_before(answer.match_index)
-    if state.incoming_entries.size_bytes:
-        state.incoming_entries.drop_before(answer.match_index)
+    if state.replication.incoming_entries.size_bytes:
+        state.replication.incoming_entries.drop_before(answer.match_index)
     return answer
 
 
@@ -108,11 +110,11 @@ def join_pieces(
     if log.matches(previous + 1, piece.entry_term):  # the log has the entry
         return _heartbeat_for(piece, previous + 1, piece.entry_term)
     if previous > log.last_index:
-        if (buffered := state.reorder_buffer.get(piece.term, previous)) is not None:
+        if (buffered := state.replication.reorder_buffer.get(piece.term, previous)) is not None:
             return buffered._replace(round=piece.round)
     elif not log.matches(previous, piece.previous_log_term):  # the whole would be rejected too
         return _heartbeat_for(piece, previous, piece.previous_log_term)
-    return state.incoming_entries.add(piece, numbers)
+    return state.replication.incoming_entries.add(piece, numbers)
 
 
 def _heartbeat_for(piece: EntryPiece, index: Index, term: int) -> AppendEntries:
@@ -152,7 +154,7 @@ def reject(state: State, message: AppendEntries | EntryPiece) -> AppendEntriesRe
 
 
 def reject_snapshot(state: State, message: InstallSnapshot) -> AppendEntriesResponse:
-    """The same response to a piece of a snapshot."""
+    """The response to a piece of a snapshot from an old term. Like `reject`, it names no round."""
     return rejection(state.current_term, 0, message.index, (0, 0), 0)
 
 
@@ -171,7 +173,7 @@ def append(state: State, entries: list[Entry]) -> Index:
     assert state.role is Role.LEADER
     before_bytes = state.log.size_bytes
     state.log.append(entries)
-    state.uncommitted_bytes += state.log.size_bytes - before_bytes
+    state.as_leader.uncommitted_bytes += state.log.size_bytes - before_bytes
     return state.log.last_index
 
 
@@ -186,21 +188,27 @@ def append_commands(state: State, commands: Sequence[bytes]) -> Index:
 
 def resize(state: State, name: str, body_bytes: int) -> None:
     """Build messages of this size for the server with this name from now on."""
-    state.body_bytes[name] = body_bytes
-    for follower, progress in state.progress.items():
+    state.replication.body_bytes[name] = body_bytes
+    if state.leadership is None:
+        return
+    for follower, progress in state.leadership.progress.items():
         if follower.name == name:
-            progress.resize(body_bytes, state.round + 1)
+            progress.resize(body_bytes, state.replication.round + 1)
 
 
 def handle_response(
-    state: State, follower: ServerId, message: AppendEntriesResponse, now_us: int
+    state: State,
+    leadership: Leadership,
+    follower: ServerId,
+    message: AppendEntriesResponse,
+    now_us: int,
 ) -> bool:
     """Process a follower's response. Returns whether it lost entries that it had acknowledged.
 
     Responses count only from members of the latest membership and from newcomers that catch up.
     """
-    progress = state.progress.get(follower)
-    if progress is None or message.round > state.round:
+    progress = leadership.progress.get(follower)
+    if progress is None or message.round > state.replication.round:
         return False
     if not message.success and _has_lost_data(progress, message):
         progress.has_lost_data = True
@@ -211,14 +219,14 @@ def handle_response(
     if not message.success and message.round and not message.rejected_index:
         # A sign of life. It has overtaken answers that wait for the disk, so it shows no loss.
         progress.level = message.level
-        note_heard(state, progress, message.round, now_us, is_answer=False)
+        note_heard(state, leadership, progress, message.round, now_us, is_answer=False)
         return False
     log = state.log
     progress.entries.answered(message.round, now_us)
     if message.success:
         progress.level, progress.machine = message.level, message.machine
         if (index := message.match_index) <= log.last_index:
-            state.may_commit |= progress.matched(index, state.round, now_us)
+            leadership.may_commit |= progress.matched(index, state.replication.round, now_us)
     else:
         if message.round:  # otherwise it refuses an earlier term, and has no level
             progress.level = message.level
@@ -226,37 +234,57 @@ def handle_response(
         resume_after = log.greatest_index_not_above(hint, message.hint_term)
         agreed = resume_after == message.hint_index and _agrees(state, hint, message.hint_term)
         if progress.rejected(message.rejected_index, resume_after, agreed, message.round, now_us):
-            progress.rewound_at_round = state.round + 1
-    note_heard(state, progress, message.round, now_us)
+            progress.rewound_at_round = state.replication.round + 1
+    note_heard(state, leadership, progress, message.round, now_us)
     return False
 
 
+def handle_persisted(state: State, index: Index, term: Term) -> None:
+    """Count the leader's own log up to this entry, which has become durable."""
+    leadership = state.leadership
+    # The report comes late. Another leader may have replaced that entry meanwhile, and then the
+    # entry that is now at this index may not be durable.
+    if leadership is not None and state.log.holds(index) and state.log.matches(index, term):
+        leadership.persisted_index = max(leadership.persisted_index, index)
+        leadership.may_commit = True
+
+
 def handle_pieces_received(
-    state: State, follower: ServerId, report: EntryPiecesReceived, now_us: int
+    state: State,
+    leadership: Leadership,
+    follower: ServerId,
+    report: EntryPiecesReceived,
+    now_us: int,
 ) -> None:
     """Process a follower's report of pieces. It confirms a round, and says nothing about the
     follower's log.
     """
-    progress = state.progress.get(follower)
-    if progress is None or progress.has_lost_data or report.round > state.round:
+    progress = leadership.progress.get(follower)
+    if progress is None or progress.has_lost_data or report.round > state.replication.round:
         return
     progress.entries.answered(report.round, now_us)
     if report.round >= progress.rewound_at_round:  # otherwise it is about earlier copies
         progress.entries.pieces_arrived(report, now_us)
-    note_heard(state, progress, report.round, now_us)
+    note_heard(state, leadership, progress, report.round, now_us)
 
 
 def note_heard(
-    state: State, progress: Progress, round_: int, now_us: int, is_answer: bool = True
+    state: State,
+    leadership: Leadership,
+    progress: Progress,
+    round_: int,
+    now_us: int,
+    *,
+    is_answer: bool = True,
 ) -> None:
     """Record that a follower answered a message of `round_`, or only gave a sign of life."""
-    place = round_ - (state.round - len(state.rounds_sent_us) + 1)
+    place = round_ - (state.replication.round - len(leadership.rounds_sent_us) + 1)
     if place >= 0:
-        sent_us = state.rounds_sent_us[place]
+        sent_us = leadership.rounds_sent_us[place]
         progress.heard(round_, sent_us, now_us)
         if is_answer:
             progress.answered_after(now_us - sent_us)
-        progress.holds_committed(sent_us, state.rounds_committed[place])
+        progress.holds_committed(sent_us, leadership.rounds_committed[place])
 
 
 def _has_lost_data(progress: Progress, message: AppendEntriesResponse) -> bool:
@@ -275,30 +303,36 @@ def _agrees(state: State, index: Index, term: int) -> bool:
     return index == 0 or (state.log.holds(index) and state.log.term_at(index) == term)
 
 
-def advance_commit_index(state: State) -> bool:
+def advance_commit_index(state: State, leadership: Leadership) -> bool:
     """Commit the entries that a quorum has, if the last one is of the leader's own term (figure 2,
     "Rules for Servers", leaders).
     """
-    state.may_commit = False
+    leadership.may_commit = False
     match_indexes = {
-        identity: p.match_index for identity, p in state.progress.items() if not p.has_lost_data
+        identity: p.match_index
+        for identity, p in leadership.progress.items()
+        if not p.has_lost_data
     }
     # The leader sends entries while it writes them, so its own log may be ahead of its disk.
-    match_indexes[state.identity] = state.persisted_index
+    match_indexes[state.identity] = leadership.persisted_index
     index = quorum_value(state.log.membership, match_indexes, absent=0)
     # An entry of an earlier term can be overwritten although a quorum has it (figure 8).
-    if index <= state.commit_index or index < state.first_index_of_term:
+    if index <= state.commit_index or index < leadership.first_index_of_term:
         return False
     assert state.log.term_at(index) == state.current_term
-    if state.uncommitted_bytes:
-        first = max(state.commit_index, state.first_index_of_term) + 1
-        state.uncommitted_bytes -= state.log.bytes_between(first, index)
+    if leadership.uncommitted_bytes:
+        first = max(state.commit_index, leadership.first_index_of_term) + 1
+        leadership.uncommitted_bytes -= state.log.bytes_between(first, index)
     state.commit_index = index
     return True
 
 
 def flush(
-    state: State, heartbeat: bool, asked: Collection[ServerId] | None, now_us: int
+    state: State,
+    leadership: Leadership,
+    heartbeat: bool,
+    asked: Collection[ServerId] | None,
+    now_us: int,
 ) -> list[tuple[ServerId, ToFollower]]:
     """Return the messages to send at the end of a step, as far as each follower's path allows.
 
@@ -309,20 +343,20 @@ def flush(
     A follower that does not support the log's feature level, or has not said so yet, gets no
     entries.
     """
-    round_ = state.round + 1
+    round_ = state.replication.round + 1
     level, last_index = state.log.level, state.log.last_index
     commit_index = _commit_index_to_send(state)
     built: _Built = {}
     sent: list[tuple[ServerId, ToFollower]] = []
-    state.send_deadline_us = NEVER
-    for follower, progress in state.progress.items():
+    leadership.send_deadline_us = NEVER
+    for follower, progress in leadership.progress.items():
         transfer = progress.entries
         if heartbeat:
             progress.probe_sent = False
         if transfer.flight.may_have_losses:
             transfer.find_losses(now_us)
             due_us = transfer.flight.overtaken_deadline_us()
-            state.send_deadline_us = min(state.send_deadline_us, due_us)
+            leadership.send_deadline_us = min(leadership.send_deadline_us, due_us)
         needed_index = progress.next_index
         if transfer.lost.count and (lost := transfer.unfinished(needed_index)) is not None:
             needed_index = lost.previous + 1
@@ -330,17 +364,17 @@ def flush(
             progress.compacted(state.log.base.index)
         messages: list[ToFollower] = []
         if needed_index <= last_index and progress.can_read(level):
-            messages = _entries_for(state, progress, built, now_us)
+            messages = _entries_for(state, leadership, progress, built, now_us)
         if not messages and (
             heartbeat
             or (asked and follower in asked)
             or (
                 progress.sent_commit_index < commit_index
-                and _is_notice_due(state, progress, now_us)
+                and _is_notice_due(state, leadership, progress, now_us)
             )
         ):
             previous = progress.next_index - 1
-            if (progress.level or 0) < level and _is_member_left_behind(state, follower):
+            if not progress.can_read(level) and _is_member_left_behind(state, follower):
                 committed = state.log.level_at(state.commit_index)
                 messages.append(LeftBehind(state.current_term, round_, committed))
             else:
@@ -354,20 +388,20 @@ def flush(
             sent.append((follower, message))
             progress.sent_commit_index, progress.notice_us = commit_index, None
     if sent or asked is not None:
-        state.round = round_
-        state.rounds_sent_us.append(now_us)
-        state.rounds_committed.append(state.commit_index)
+        state.replication.round = round_
+        leadership.rounds_sent_us.append(now_us)
+        leadership.rounds_committed.append(state.commit_index)
     if heartbeat:
-        state.heartbeat_deadline_us = now_us + state.configuration.heartbeat_us
+        leadership.heartbeat_deadline_us = now_us + state.configuration.heartbeat_us
     return sent
 
 
 def _is_member_left_behind(state: State, follower: ServerId) -> bool:
-    """With ordinary heartbeats it would be ready. A learner is not ready in any case."""
+    # With ordinary heartbeats a member would be ready. A learner is not ready in any case.
     return state.is_left_behind(follower) and state.membership.is_filled_by(follower)
 
 
-def _is_notice_due(state: State, progress: Progress, now_us: int) -> bool:
+def _is_notice_due(state: State, leadership: Leadership, progress: Progress, now_us: int) -> bool:
     """Whether a follower that has all entries gets a message only to learn that they are committed.
 
     Otherwise its watches would wait for the next heartbeat. The short delay lets the next write of
@@ -381,13 +415,13 @@ def _is_notice_due(state: State, progress: Progress, now_us: int) -> bool:
         progress.notice_us = now_us + delay_us
     if now_us >= progress.notice_us:
         return True
-    state.send_deadline_us = min(state.send_deadline_us, progress.notice_us)
+    leadership.send_deadline_us = min(leadership.send_deadline_us, progress.notice_us)
     return False
 
 
 def _commit_index_to_send(state: State) -> Index:
     # A command for a user's state machine may be skipped until the leader has applied it.
-    return state.applied_index if state.configuration.machine else state.commit_index
+    return state.skipping.applied_index if state.configuration.machine else state.commit_index
 
 
 def _wants_copy(state: State, progress: Progress, messages: list[ToFollower]) -> bool:
@@ -403,15 +437,17 @@ def _wants_copy(state: State, progress: Progress, messages: list[ToFollower]) ->
     return is_idle and path.is_lossy and 2 * path.in_flight_bytes < path.window_bytes
 
 
-def _entries_for(state: State, progress: Progress, built: _Built, now_us: int) -> list[ToFollower]:
+def _entries_for(
+    state: State, leadership: Leadership, progress: Progress, built: _Built, now_us: int
+) -> list[ToFollower]:
     """The messages with entries that may leave for a follower now: lost ones first."""
     if progress.mode is not Mode.REPLICATE:
         return _probe_for(state, progress)
-    transfer, path, round_ = progress.entries, progress.path, state.round + 1
+    transfer, path, round_ = progress.entries, progress.path, state.replication.round + 1
     messages: list[ToFollower] = []
     while transfer.lost.count or progress.next_index <= state.log.last_index:
         if not path.may_send(now_us):
-            state.send_deadline_us = min(state.send_deadline_us, path.next_send_us())
+            leadership.send_deadline_us = min(leadership.send_deadline_us, path.next_send_us())
             break
         message = transfer.unfinished(progress.next_index) or _next_new(state, progress)
         if message is None:
@@ -472,9 +508,10 @@ def heard_from_quorum_us(state: State, now_us: int) -> int:
     this leader can't commit anything, and another server must lead.
     """
     level = state.log.level
+    leadership = state.as_leader
     heard = {
-        identity: state.leading_since_us if p.last_heard_us is None else p.last_heard_us
-        for identity, p in state.progress.items()
+        identity: leadership.elected_us if p.last_heard_us is None else p.last_heard_us
+        for identity, p in leadership.progress.items()
         if not p.has_lost_data and (p.level is None or p.can_read(level))
     }
     heard[state.identity] = now_us
@@ -502,4 +539,4 @@ def _build_pieces(state: State, message: SentMessage, numbers: range) -> EntryPi
 def _first_fields(state: State, previous: Index) -> tuple[int, int, int, int, int]:
     """The fields that AppendEntries and EntryPiece share."""
     previous_term, commit_index = state.log.term_at(previous), _commit_index_to_send(state)
-    return state.current_term, state.round + 1, previous, previous_term, commit_index
+    return state.current_term, state.replication.round + 1, previous, previous_term, commit_index

@@ -45,22 +45,24 @@ def record(state: State, member: ServerId, news: ObservedState) -> None:
     """
     if not state.membership.is_filled_by(member):
         return
-    known = state.observed_states.get(member, NOTHING_SEEN)
+    known = state.rollback.observed_states.get(member, NOTHING_SEEN)
     if news.term < known.term:
         return
     if news.term == known.term:
         news = ObservedState(
             news.term, known.voted_for or news.voted_for, max(known.match_index, news.match_index)
         )
-    state.observed_states[member] = news
-    if len(state.observed_states) > 2 * MEMBERS_MAXIMUM:
+    state.rollback.observed_states[member] = news
+    if len(state.rollback.observed_states) > 2 * MEMBERS_MAXIMUM:
         filled = state.membership.is_filled_by
-        state.observed_states = {i: seen for i, seen in state.observed_states.items() if filled(i)}
+        state.rollback.observed_states = {
+            i: seen for i, seen in state.rollback.observed_states.items() if filled(i)
+        }
 
 
 def record_followers(state: State) -> None:
     """Keep what followers acknowledged to this leader, when it steps down."""
-    for follower, progress in state.progress.items():
+    for follower, progress in state.as_leader.progress.items():
         if progress.match_index:
             seen = ObservedState(state.current_term, None, progress.match_index)
             record(state, follower, seen)
@@ -68,9 +70,9 @@ def record_followers(state: State) -> None:
 
 def observed_state(state: State, member: ServerId) -> ObservedState:
     """What this server has observed of a member."""
-    if member in state.progress:
+    if state.leadership is not None and member in state.leadership.progress:
         record_followers(state)
-    return state.observed_states.get(member, NOTHING_SEEN)
+    return state.rollback.observed_states.get(member, NOTHING_SEEN)
 
 
 # ---- the restarted server
@@ -82,7 +84,7 @@ def has_rolled_back(state: State, seen: ObservedState) -> bool:
     This can't be true for a server that lost nothing, however late the answer arrives, because its
     state only grows. It is checked only after a restart from disk.
     """
-    if not state.is_resumed:
+    if not state.rollback.is_resumed:
         return False
     if seen.term != state.current_term:
         return seen.term > state.current_term
@@ -94,7 +96,7 @@ def has_rolled_back(state: State, seen: ObservedState) -> bool:
 
 def handle_answer(state: State, name: str, nonce: int) -> None:
     """Record that a member has answered."""
-    check = state.rollback_check
+    check = state.rollback.check
     # An answer to an earlier process of this server says nothing about the present disk.
     if check is not None and nonce == check.nonce:
         check.answered.add(name)
@@ -102,7 +104,7 @@ def handle_answer(state: State, name: str, nonce: int) -> None:
 
 def record_vote_request(state: State, now_us: int) -> None:
     """Record that a vote was requested while this server withholds it."""
-    check = state.rollback_check
+    check = state.rollback.check
     assert check is not None
     check.vote_requested_us = min(check.vote_requested_us, now_us)
 
@@ -117,7 +119,7 @@ def may_take_part(state: State, now_us: int) -> bool:
     But its membership may be outdated, and the members in it may be gone. So a requested vote is
     not withheld for ever.
     """
-    check = state.rollback_check
+    check = state.rollback.check
     if check is None:
         return True
     membership = state.membership
@@ -131,5 +133,5 @@ def may_take_part(state: State, now_us: int) -> bool:
         or (now_us >= check.began_us + timeout_us and answered >= quorum_size(membership))
         or now_us >= check.vote_requested_us + WITHHOLD_ELECTION_TIMEOUTS * timeout_us
     ):
-        state.rollback_check = None
-    return state.rollback_check is None
+        state.rollback.check = None
+    return state.rollback.check is None

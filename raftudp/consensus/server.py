@@ -6,16 +6,16 @@ results, and the server acts on them.
 `step` takes the inputs and the time, and returns what must be done (`Outputs`, whose order ensures
 durability). It never waits, reads no clock, and uses only the random generator that it was given.
 To understand the code, read `step`, then `_receive_message` and the handler of AppendEntries, then
-`_finish`.
+`_finish`. The section "elections" has the steps of an election in their order.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Hashable, Sequence
 from random import Random
-from typing import Any, assert_never
+from typing import assert_never
 
-from raftudp.congestion.runs import Run, message_of, piece_of
+from raftudp.congestion.runs import message_of, piece_of
 from raftudp.consensus import (
     bursts,
     discovery,
@@ -35,6 +35,7 @@ from raftudp.consensus import (
     timeouts,
     transitions,
 )
+from raftudp.consensus.configuration import ServerConfiguration
 from raftudp.consensus.inputs import (
     CommandsProposed,
     CreateRequested,
@@ -102,7 +103,7 @@ from raftudp.consensus.outputs import (
     ServerStatus,
 )
 from raftudp.consensus.recovered import RecoveredState
-from raftudp.consensus.state import NEVER, ServerConfiguration, State
+from raftudp.consensus.state import NEVER, State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import (
     ANY_INSTANCE,
@@ -149,7 +150,8 @@ class Server:
         now_us: int,
         recovered: RecoveredState | None = None,
     ) -> None:
-        self._state = State(configuration, random, discovery_deadline_us=now_us)
+        self._state = State(configuration=configuration, random=random)
+        self._state.discovery.deadline_us = now_us
         self._outputs = Outputs()
         """The outputs of the current step."""
         if recovered is not None:
@@ -214,28 +216,36 @@ class Server:
     def next_deadline(self) -> int:
         """When `step` must be called next at the latest, in microseconds of the same clock."""
         state = self._state
-        transfer = state.transfer
         if state.delivered_index < state.commit_index:
             # One step delivers a limited number of committed entries. The rest is due now.
             return 0
         is_discovering = (
-            state.leader is None or state.rollback_check is not None or state.has_wrong_address
+            state.leader is None
+            or state.rollback.check is not None
+            or state.discovery.has_wrong_address
         )
+        deadline_us = min(
+            state.election.deadline_us,
+            NEVER if state.candidacy is None else state.candidacy.resend_deadline_us,
+            state.discovery.deadline_us if is_discovering else NEVER,
+            state.shutdown.leave_deadline_us,
+            state.shutdown.stop_deadline_us,
+        )
+        leadership = state.leadership
+        if leadership is None:
+            return deadline_us
         return min(
-            state.election_deadline_us,
-            state.resend_deadline_us,
-            state.heartbeat_deadline_us,
-            state.send_deadline_us if state.progress else NEVER,
-            state.read_deadline_us if state.waiting_reads else NEVER,
-            state.discovery_deadline_us if is_discovering else NEVER,
-            state.leave_deadline_us,
-            state.stop_deadline_us,
-            NEVER if transfer is None else transfer.deadline_us,
+            deadline_us,
+            leadership.heartbeat_deadline_us,
+            leadership.send_deadline_us,
+            leadership.read_deadline_us if leadership.waiting_reads else NEVER,
+            NEVER if leadership.transfer is None else leadership.transfer.deadline_us,
         )
 
     def status(self, now_us: int) -> ServerStatus:
         """Return a read-only copy of the server's state."""
         state = self._state
+        leadership = state.leadership
         last_index = state.log.last_index
         followers = tuple(
             FollowerStatus(
@@ -247,9 +257,9 @@ class Server:
                 progress.path.rtt_us,
                 progress.path.loss,
                 replication.lag_bytes(state, progress),
-                (progress.level or 0) < state.log.level and state.is_left_behind(identity),
+                state.is_left_behind(identity),
             )
-            for identity, progress in state.progress.items()
+            for identity, progress in (() if leadership is None else leadership.progress.items())
         )
         return ServerStatus(
             identity=state.identity,
@@ -265,19 +275,20 @@ class Server:
             membership_committed=state.log.membership_index <= state.commit_index,
             is_caught_up=state.is_caught_up,
             is_open=state.is_open,
-            is_transferring=state.transfer is not None,
+            is_transferring=leadership is not None and leadership.transfer is not None,
             is_quorum_lost=discovery.is_quorum_lost(state, now_us),
             is_everyone_empty=discovery.is_everyone_empty(state, now_us),
-            is_dismissed=state.is_dismissed and not state.is_member,
-            may_stop=state.may_stop,
+            is_dismissed=state.discovery.is_dismissed and not state.is_member,
+            may_stop=state.shutdown.may_stop,
             followers=followers,
-            cluster_seen=state.cluster_seen,
-            leader_seen=state.leader_seen,
+            cluster_seen=state.discovery.cluster_seen,
+            leader_seen=state.discovery.leader_seen,
             long_round_trip=timeouts.long_round_trip(state),
             level=state.log.level,
             too_old_members=levels.too_old_members(state),
             opened_at=state.opened_at,
-            is_left_behind=state.cluster is not None and state.left_behind_in == state.cluster,
+            is_left_behind=state.cluster is not None
+            and state.levels.left_behind_in == state.cluster,
         )
 
     @property
@@ -286,9 +297,10 @@ class Server:
         with the followers' answers.
         """
         state = self._state
-        for progress in state.progress.values():
-            if progress.match_index > state.persisted_index:
-                return True
+        if (leadership := state.leadership) is not None:
+            for progress in leadership.progress.values():
+                if progress.match_index > leadership.persisted_index:
+                    return True
         return len(state.log.membership.members) == 1
 
     # ---- the log, for the runtime that compacts it
@@ -356,9 +368,7 @@ class Server:
             return
         state = self._state
         sender = addressed.sender
-        content: Any = addressed.message
-        # A run counts as its first piece here.
-        message: Message = content.message if type(content) is Run else content
+        message: Message = message_of(addressed.message)  # a run counts as its first piece here
         if (
             sender not in state.joined_members
             and state.cluster is not None
@@ -369,21 +379,21 @@ class Server:
         if isinstance(message, (AppendEntries, EntryPiece)):
             self._on_append_entries(addressed, message, now_us)
         elif isinstance(message, AppendEntriesResponse):
-            if self._check_term(message.term, now_us) and state.role is Role.LEADER:
-                if replication.handle_response(state, sender, message, now_us):
+            if self._check_term(message.term, now_us) and (leadership := state.leadership):
+                if replication.handle_response(state, leadership, sender, message, now_us):
                     self._send(sender, Evicted(state.current_term))
-                if state.transfer is not None:
+                if leadership.transfer is not None:
                     self._send_timeout_now(only_to=sender)
         elif isinstance(message, InstallSnapshot):
             self._on_install_snapshot(addressed, message, now_us)
         elif isinstance(message, PiecesReceived):
-            if self._check_term(message.term, now_us) and state.role is Role.LEADER:
+            if self._check_term(message.term, now_us) and (leadership := state.leadership):
                 progress = snapshotting.handle_response(state, sender, message, now_us)
                 if progress is not None:
-                    replication.note_heard(state, progress, message.round, now_us)
+                    replication.note_heard(state, leadership, progress, message.round, now_us)
         elif isinstance(message, EntryPiecesReceived):
-            if self._check_term(message.term, now_us) and state.role is Role.LEADER:
-                replication.handle_pieces_received(state, sender, message, now_us)
+            if self._check_term(message.term, now_us) and (leadership := state.leadership):
+                replication.handle_pieces_received(state, leadership, sender, message, now_us)
         else:
             self._on_rare_message(addressed, message, now_us)
 
@@ -432,35 +442,18 @@ class Server:
         message: ElectionMessage | LeftBehind | FirstMembership | MembershipMessage,
         now_us: int,
     ) -> None:
-        state, sender = self._state, addressed.sender
+        sender = addressed.sender
         match message:
             case RequestPreVote():
                 self._on_request_pre_vote(sender, message, now_us)
             case RequestPreVoteResponse():
-                timeouts.note_answer(state, message.ballot, now_us)
-                rollback_detection.observe(state, sender, message)
-                # The answer has the term of the voter, which may be lower: a pre-vote changes no
-                # term. The ballot tells whether the answer is current.
-                if self._check_term(message.term, now_us, or_lower=True):
-                    if election.count_pre_vote(state, sender, message):
-                        self._campaign(now_us)
+                self._on_pre_vote_response(sender, message, now_us)
             case RequestVote():
                 self._on_request_vote(sender, message, now_us)
             case RequestVoteResponse():
-                rollback_detection.observe(state, sender, message)
-                if self._check_term(message.term, now_us):
-                    if election.is_late_vote(state, sender, message):
-                        transitions.resume_election(state, now_us)
-                    if election.count_vote(state, sender, message):
-                        transitions.become_leader(state, now_us)
-            # No pre-vote comes first: the others still hear the leader, and would refuse it.
+                self._on_vote_response(sender, message, now_us)
             case TimeoutNow():
-                if (
-                    self._check_term(message.term, now_us)
-                    and state.role is Role.FOLLOWER
-                    and self._may_campaign(now_us)
-                ):
-                    self._campaign(now_us)
+                self._on_timeout_now(message, now_us)
             case LeftBehind():
                 self._on_left_behind(sender, message, now_us)
             case FirstMembership():
@@ -484,7 +477,7 @@ class Server:
                 assert addressed.cluster is not None
                 # A server that is leaving also needs a leader, which removes the member of its
                 # name.
-                wants_to_join = not (state.is_stopping or state.is_member)
+                wants_to_join = not (state.shutdown.is_stopping or state.is_member)
                 answer = ChallengeResponse(
                     nonce, state.address, state.membership_position, wants_to_join
                 )
@@ -501,7 +494,7 @@ class Server:
                     self._send(sender, may_stop)
             case MayStop(term):
                 if term == state.current_term and sender == state.leader:
-                    state.may_stop = state.is_stopping
+                    state.shutdown.may_stop = state.shutdown.is_stopping
             case Removed():
                 if discovery.is_removed_by(state, message):
                     transitions.end(state, "it is no longer a member")
@@ -513,24 +506,24 @@ class Server:
             case _:
                 assert_never(message)
 
-    def _check_term(self, term: Term, now_us: int, or_lower: bool = False) -> bool:
+    def _check_term(self, term: Term, now_us: int) -> bool:
         """Adopt a higher term. Returns whether a message of `term` may still be processed."""
         state = self._state
         if term > state.current_term:
             self._refuse_pending_requests()
             transitions.update_term(state, term, now_us)
-            return True
-        return or_lower or term == state.current_term
+        return term == state.current_term
 
     def _join(self, addressed: AddressedMessage, now_us: int) -> None:
-        """An empty server joins the cluster of a leader that addresses this instance."""
+        """Join the cluster of a leader that addresses this empty instance."""
         assert addressed.cluster is not None
         transitions.join_as_learner(self._state, addressed.cluster, now_us)
 
     def _on_append_entries(
         self, addressed: AddressedMessage, message: AppendEntries | EntryPiece, now_us: int
     ) -> None:
-        """Pieces pass the same checks as a whole message, and reach the log only as one."""
+        """Follow the sender, append its entries and answer (figure 2, "AppendEntries RPC")."""
+        # Pieces pass the same checks as a whole message, and reach the log only as one.
         state, leader = self._state, addressed.sender
         if state.cluster is None:
             self._join(addressed, now_us)
@@ -541,7 +534,9 @@ class Server:
         if state.role is Role.LEADER:
             return
         transitions.recognise_leader(state, leader, now_us)
-        state.reported_commit_index = max(state.reported_commit_index, message.leader_commit)
+        state.replication.reported_commit_index = max(
+            state.replication.reported_commit_index, message.leader_commit
+        )
         if isinstance(message, EntryPiece):
             joined = replication.join_pieces(state, message, piece_of(addressed.message)[2])
             if isinstance(joined, EntryPiecesReceived):
@@ -556,10 +551,10 @@ class Server:
             transitions.refresh_role(state)
 
     def _on_left_behind(self, leader: ServerId, message: LeftBehind, now_us: int) -> None:
-        """The message may be meant for an earlier process, so this one compares the levels."""
         state, supported = self._state, self._state.configuration.level
-        if message.level > supported and state.left_behind_in != state.cluster:
-            state.left_behind_in = state.cluster
+        # The message may be meant for an earlier process, so this one compares the levels.
+        if message.level > supported and state.levels.left_behind_in != state.cluster:
+            state.levels.left_behind_in = state.cluster
             state.note(Action.OUTDATED, state.identity)
         if not self._check_term(message.term, now_us):
             self._send(leader, rejection(state.current_term, 0, 0, (0, 0), 0))
@@ -589,56 +584,14 @@ class Server:
         if state.role is Role.LEADER:
             return
         transitions.recognise_leader(state, leader, now_us)
-        state.reported_commit_index = max(state.reported_commit_index, message.index)
+        state.replication.reported_commit_index = max(
+            state.replication.reported_commit_index, message.index
+        )
         taken = snapshotting.handle_pieces(state, leader, addressed.message)
         if isinstance(taken, AppendEntriesResponse):
             self._send(leader, taken)
         else:
             self._outputs.pieces_received += taken
-
-    def _on_request_pre_vote(
-        self, candidate: ServerId, message: RequestPreVote, now_us: int
-    ) -> None:
-        state = self._state
-        if self._withholds_vote(candidate, now_us):
-            return
-        # The term of a pre-vote is only proposed, and is not adopted. Otherwise a server that was
-        # cut off would make a working leader step down.
-        granted = election.would_vote(state, message, now_us)
-        if not granted:
-            reason = election.why_refused(state, candidate, message)
-            state.note(Action.REFUSE_VOTE, candidate, reason)
-        answer = RequestPreVoteResponse(state.current_term, message.ballot, granted)
-        self._send(candidate, answer)
-
-    def _on_request_vote(self, candidate: ServerId, message: RequestVote, now_us: int) -> None:
-        state = self._state
-        rollback_detection.observe(state, candidate, message)
-        self._check_term(message.term, now_us)  # adopts a higher term
-        if self._withholds_vote(candidate, now_us):
-            return
-        granted = election.may_grant(state, candidate, message)
-        if granted:
-            transitions.grant_vote(state, candidate, now_us)
-        else:
-            reason = election.why_refused(state, candidate, message)
-            state.note(Action.REFUSE_VOTE, candidate, reason)
-        self._send(candidate, RequestVoteResponse(state.current_term, granted))
-
-    def _withholds_vote(self, candidate: ServerId, now_us: int) -> bool:
-        """Whether this server must withhold its vote, because it has not yet learned whether its
-        disk is an old copy.
-
-        It also asks the candidate, which it may not know. The candidate will request the vote
-        again.
-        """
-        state = self._state
-        if rollback_detection.may_take_part(state, now_us):
-            return False
-        rollback_detection.record_vote_request(state, now_us)
-        any_instance = ServerId(candidate.name, ANY_INSTANCE)
-        self._send(any_instance, discovery.message_of(state))
-        return True
 
     def _on_first_membership(
         self, addressed: AddressedMessage, message: FirstMembership, now_us: int
@@ -688,6 +641,141 @@ class Server:
         else:
             discovery.handle_response(state, addressed.sender, addressed.cluster, message, now_us)
 
+    # ---- elections (paper, section 5.2; dissertation, section 9.6)
+
+    def _on_election_timeout(self, now_us: int) -> None:
+        """Step 1: no leader was heard in time, so ask the others whether they would vote."""
+        state = self._state
+        if (
+            state.role is Role.LEARNER
+            or not self._may_campaign(now_us)
+            # The last election is still open. The only member waits for no vote.
+            or (state.election.is_saving_vote and state.others())
+        ):
+            transitions.give_up_leader(state, now_us)
+            if newcomers.is_abandoned(state, now_us):
+                transitions.end(state, "it has no data, and its leader does not answer")
+            return
+        transitions.become_pre_candidate(state, now_us)
+        timeouts.note_ballot(state, now_us)
+        if election.has_won(state):  # the only member is a quorum by itself
+            self._start_election(now_us)
+        else:
+            self._request_votes(now_us, is_first=True)
+
+    def _on_request_pre_vote(
+        self, candidate: ServerId, message: RequestPreVote, now_us: int
+    ) -> None:
+        """Step 2: tell a pre-candidate whether it would get the vote."""
+        state = self._state
+        if self._withholds_vote(candidate, now_us):
+            return
+        # The term of a pre-vote is only proposed, and is not adopted. Otherwise a server that was
+        # cut off would make a working leader step down.
+        granted = election.would_vote(state, message, now_us)
+        if not granted:
+            reason = election.why_refused(state, candidate, message)
+            state.note(Action.REFUSE_VOTE, candidate, reason)
+        answer = RequestPreVoteResponse(state.current_term, message.ballot, granted)
+        self._send(candidate, answer)
+
+    def _on_pre_vote_response(
+        self, voter: ServerId, message: RequestPreVoteResponse, now_us: int
+    ) -> None:
+        """Step 3: count a pre-vote, and start the election once a quorum would vote."""
+        state = self._state
+        timeouts.note_answer(state, message.ballot, now_us)
+        rollback_detection.observe(state, voter, message)
+        # A higher term is adopted. A lower one counts too, because a pre-vote does not change the
+        # voter's term. The ballot tells whether the answer is current.
+        self._check_term(message.term, now_us)
+        if election.count_pre_vote(state, voter, message):
+            self._start_election(now_us)
+
+    def _start_election(self, now_us: int) -> None:
+        """Step 4: begin a new term, vote for this server, and ask the others for their votes."""
+        state = self._state
+        transitions.become_candidate(state, now_us)
+        if election.has_won(state):  # the only member
+            transitions.become_leader(state, now_us)
+        else:
+            self._request_votes(now_us, is_first=True)
+
+    def _on_request_vote(self, candidate: ServerId, message: RequestVote, now_us: int) -> None:
+        """Step 5: grant or refuse the vote. The runtime saves it before the answer leaves."""
+        state = self._state
+        rollback_detection.observe(state, candidate, message)
+        self._check_term(message.term, now_us)  # adopts a higher term
+        if self._withholds_vote(candidate, now_us):
+            return
+        granted = election.may_grant(state, candidate, message)
+        if granted:
+            transitions.grant_vote(state, candidate, now_us)
+        else:
+            reason = election.why_refused(state, candidate, message)
+            state.note(Action.REFUSE_VOTE, candidate, reason)
+        self._send(candidate, RequestVoteResponse(state.current_term, granted))
+
+    def _on_vote_response(self, voter: ServerId, message: RequestVoteResponse, now_us: int) -> None:
+        """Step 6: count a vote, and lead once a quorum has voted.
+
+        `_finish` then sends the first AppendEntries, from which the others learn who has won.
+        """
+        state = self._state
+        rollback_detection.observe(state, voter, message)
+        if not self._check_term(message.term, now_us):
+            return
+        if election.is_late_vote(state, voter, message):
+            transitions.resume_election(state, now_us)
+        if election.count_vote(state, voter, message):
+            transitions.become_leader(state, now_us)
+
+    def _on_timeout_now(self, message: TimeoutNow, now_us: int) -> None:
+        """Begin at step 4, because the leader hands over (dissertation, section 3.10)."""
+        # No pre-vote comes first: the others still hear the leader, and would refuse it.
+        if (
+            self._check_term(message.term, now_us)
+            and self._state.role is Role.FOLLOWER
+            and self._may_campaign(now_us)
+        ):
+            self._start_election(now_us)
+
+    def _request_votes(self, now_us: int, *, is_first: bool) -> None:
+        """Send the request for a pre-vote or vote to the members that have not answered it."""
+        state = self._state
+        self._forward_first_membership()
+        request, silent = election.request(state, now_us)
+        if state.election.is_saving_vote and state.role is Role.CANDIDATE and not is_first:
+            return  # the first request still waits for the disk
+        for other in silent:
+            self._send(other, request)
+
+    def _may_campaign(self, now_us: int) -> bool:
+        state = self._state
+        return rollback_detection.may_take_part(state, now_us) and not levels.too_old_members(state)
+
+    def _withholds_vote(self, candidate: ServerId, now_us: int) -> bool:
+        """Whether this server must withhold its vote, because it has not yet learned whether its
+        disk is an old copy.
+
+        It also asks the candidate, which it may not know. The candidate will request the vote
+        again.
+        """
+        state = self._state
+        if rollback_detection.may_take_part(state, now_us):
+            return False
+        rollback_detection.record_vote_request(state, now_us)
+        any_instance = ServerId(candidate.name, ANY_INSTANCE)
+        self._send(any_instance, discovery.message_of(state))
+        return True
+
+    def _note_too_old(self, names: frozenset[str], now_us: int) -> None:
+        state = self._state
+        state.levels.too_old_peers = names
+        # An election that has begun must not be won: a leader raises the level at once.
+        if state.candidacy is not None and levels.too_old_members(state):
+            transitions.become_follower(state, now_us)
+
     # ---- requests from the runtime: commands and reads of clients, administration, and news about
     # disk and snapshots
 
@@ -698,16 +786,7 @@ class Server:
             case ReadRequested():
                 self._read(event.token)
             case EntriesPersisted():
-                state, index, term = self._state, event.index, event.term
-                # The report comes late. Another leader may have replaced that entry meanwhile, and
-                # then the entry that is now at this index may not be durable.
-                if (
-                    state.role is Role.LEADER
-                    and state.log.holds(index)
-                    and state.log.matches(index, term)
-                ):
-                    state.persisted_index = max(state.persisted_index, index)
-                    state.may_commit = True
+                replication.handle_persisted(self._state, event.index, event.term)
             case VoteSaving(is_in_progress):
                 transitions.note_vote_saving(self._state, is_in_progress, now_us)
             case ProcessPaused(duration_us):
@@ -717,8 +796,8 @@ class Server:
             case TooOldPeersChanged(names):
                 self._note_too_old(names, now_us)
             case EntriesApplied(index, has_failed):
-                self._state.applied_index = index
-                self._state.failed_index = index + 1 if has_failed else 0
+                self._state.skipping.applied_index = index
+                self._state.skipping.failed_index = index + 1 if has_failed else 0
             case SkipRequested(token, index):
                 self._skip_on_request(token, index)
             case LogCompacted(index):
@@ -769,14 +848,14 @@ class Server:
                     self._answer(*taken)
                 elif taken is not None:
                     self._change_membership(taken)
-                    state.membership_tokens.append(token)
+                    state.as_leader.membership_tokens.append(token)
             case LevelRequested(token, level, is_forced):
                 self._raise_level(token, level, now_us, is_forced=is_forced)
             case MachineRequested(token, command):
                 self._use_machine(token, command, now_us)
             case LeaveRequested():
-                if not state.is_leaving:
-                    state.is_leaving, state.leave_deadline_us = True, now_us
+                if not state.shutdown.is_leaving:
+                    state.shutdown.is_leaving, state.shutdown.leave_deadline_us = True, now_us
             case StopRequested():
                 stop_permission.begin(state, now_us)
             case _:
@@ -789,7 +868,7 @@ class Server:
         if refusal is None and state.cluster is None:
             transitions.join_cluster(state, cluster, membership, now_us)
             if campaigns:
-                state.election_deadline_us = now_us
+                state.election.deadline_us = now_us
         self._answer(token, refusal)
 
     def _propose(self, token: Hashable, commands: Sequence[bytes]) -> None:
@@ -803,18 +882,19 @@ class Server:
 
     def _commands_refusal(self, commands: Sequence[bytes]) -> Refusal | None:
         state = self._state
-        if state.role is not Role.LEADER:
+        leadership = state.leadership
+        if leadership is None:
             return self._not_leader_refusal()
         if not state.is_open:
             return Refusal.NOT_OPEN
-        if state.transfer is not None:
+        if leadership.transfer is not None:
             # With more entries, the new leader might never have the whole log.
             return Refusal.TRANSFERRING
         if max(map(len, commands)) > COMMAND_BYTES_MAXIMUM:
             return Refusal.TOO_LARGE
-        if state.uncommitted_bytes + sum(map(len, commands)) > UNCOMMITTED_BYTES_MAXIMUM:
+        if leadership.uncommitted_bytes + sum(map(len, commands)) > UNCOMMITTED_BYTES_MAXIMUM:
             return Refusal.OVERLOADED
-        if state.failed_index and skipping.is_undecided(state):
+        if skipping.is_undecided(state):
             return Refusal.NOT_READY
         return None
 
@@ -822,16 +902,16 @@ class Server:
         state = self._state
         if state.role is Role.EMPTY:
             return Refusal.EMPTY
-        return Refusal.QUORUM_LOST if state.is_quorum_lost else Refusal.NOT_LEADER
+        return Refusal.QUORUM_LOST if state.quorum_loss.is_lost else Refusal.NOT_LEADER
 
     def _read(self, token: Hashable) -> None:
         state = self._state
-        if state.role is not Role.LEADER:
+        if state.leadership is None:
             self._outputs.reads.append(ReadGrant(token, self._not_leader_refusal()))
         elif not state.is_open:
             self._outputs.reads.append(ReadGrant(token, Refusal.NOT_OPEN))
         else:
-            reading.accept(state, token)
+            reading.accept(state.leadership, token)
 
     def _open(self, request: OpenRequested, now_us: int) -> None:
         state = self._state
@@ -839,7 +919,7 @@ class Server:
         if state.role is not Role.LEADER:
             self._answer(token, Refusal.EMPTY if state.role is Role.EMPTY else Refusal.NOT_LEADER)
             return
-        if state.commit_index < state.first_index_of_term:
+        if state.commit_index < state.as_leader.first_index_of_term:
             self._answer(token, Refusal.NOT_READY)
             return
         assert state.cluster is not None
@@ -866,7 +946,7 @@ class Server:
         refusal, member = self._commands_refusal([b""]), ""
         find_obstacle = levels.obstacle_for_quorum if is_forced else levels.obstacle
         if refusal is Refusal.NOT_OPEN and state.cluster and state.cluster.epoch > FIRST_EPOCH:
-            refusal = None if state.transfer is None else Refusal.TRANSFERRING
+            refusal = None if state.as_leader.transfer is None else Refusal.TRANSFERRING
         if refusal is None and not levels.is_committed(state, level):
             refusal = Refusal.NOT_READY
             if state.log.level < level:
@@ -893,7 +973,7 @@ class Server:
     def _skip_failed(self) -> None:
         """Append a SKIP entry for the command that has failed."""
         state = self._state
-        entry = Entry(state.current_term, EntryKind.SKIP, Skip(state.failed_index))
+        entry = Entry(state.current_term, EntryKind.SKIP, Skip(state.skipping.failed_index))
         replication.append(state, [entry])
 
     def _skip_on_request(self, token: Hashable, index: Index) -> None:
@@ -903,7 +983,7 @@ class Server:
             refusal = self._not_leader_refusal()
         elif skipping.is_committed(state, index):
             refusal = None
-        elif index == state.failed_index and skipping.is_undecided(state):
+        elif index == state.skipping.failed_index and skipping.is_undecided(state):
             self._skip_failed()
         self._answer(token, refusal)
 
@@ -948,44 +1028,33 @@ class Server:
         state = self._state
         if discovery.is_due(state, now_us):
             self._send_discovery_messages(now_us)
-        if now_us >= state.leave_deadline_us:
+        if now_us >= state.shutdown.leave_deadline_us:
             self._request_own_removal(now_us)
-        if now_us >= state.stop_deadline_us:
+        if now_us >= state.shutdown.stop_deadline_us:
             question = stop_permission.ask(state, now_us)
             if question is not None:
                 self._send(*question)
         if state.role is Role.EMPTY:
             return
-        if state.role is Role.LEADER:
-            if state.transfer is not None:
-                leadership_transfer.give_up_if_due(state, now_us)
-            # Check quorum (dissertation, section 6.2): a leader that is cut off can commit nothing.
-            # It steps down, so that its clients look for another one.
-            if now_us >= state.heartbeat_deadline_us and timeouts.is_quorum_silent(
-                state, replication.heard_from_quorum_us(state, now_us), now_us
-            ):
-                state.note(Action.QUORUM_UNHEARD)
-                self._refuse_pending_requests()
-                transitions.become_follower(state, now_us)
-            return
-        if now_us >= state.election_deadline_us:
-            if (
-                state.role is Role.LEARNER
-                or not self._may_campaign(now_us)
-                # The only member waits for no vote.
-                or (state.is_saving_vote and state.others())
-            ):
-                transitions.give_up_leader(state, now_us)
-                if newcomers.is_abandoned(state, now_us):
-                    transitions.end(state, "it has no data, and its leader does not answer")
-                return
-            transitions.become_pre_candidate(state, now_us)
-            timeouts.note_ballot(state, now_us)
-            # The only member is a quorum by itself, and would wait for answers in vain.
-            if election.has_won(state):
-                self._campaign(now_us)
-        if now_us >= state.resend_deadline_us:
-            self._request_votes(now_us)
+        if (leadership := state.leadership) is not None:
+            if leadership.transfer is not None and now_us >= leadership.transfer.deadline_us:
+                leadership_transfer.give_up(state, leadership.transfer)
+            if now_us >= leadership.heartbeat_deadline_us:
+                self._check_quorum(now_us)
+        elif now_us >= state.election.deadline_us:
+            self._on_election_timeout(now_us)
+        elif state.candidacy is not None and now_us >= state.candidacy.resend_deadline_us:
+            self._request_votes(now_us, is_first=False)
+
+    def _check_quorum(self, now_us: int) -> None:
+        """Step down if no quorum answers (dissertation, section 6.2)."""
+        state = self._state
+        heard_us = replication.heard_from_quorum_us(state, now_us)
+        # A leader that is cut off can commit nothing. Its clients must look for another one.
+        if timeouts.is_quorum_silent(state, heard_us, now_us):
+            state.note(Action.QUORUM_UNHEARD)
+            self._refuse_pending_requests()
+            transitions.become_follower(state, now_us)
 
     def _send_discovery_messages(self, now_us: int) -> None:
         state = self._state
@@ -1000,7 +1069,7 @@ class Server:
         member, but there may be a vacant one with its name.
         """
         state = self._state
-        state.leave_deadline_us = now_us + state.configuration.heartbeat_us
+        state.shutdown.leave_deadline_us = now_us + state.configuration.heartbeat_us
         if state.leader is not None and state.role in (Role.FOLLOWER, Role.LEARNER):
             log = state.log
             self._send(state.leader, Leave(log.membership_term, log.membership_index))
@@ -1012,24 +1081,28 @@ class Server:
         step.
         """
         state = self._state
-        if state.role is not Role.LEADER:
-            if state.has_new_pieces and (answer := snapshotting.respond(state)) is not None:
+        leadership = state.leadership
+        if leadership is None:
+            if (
+                state.snapshots.has_new_pieces
+                and (answer := snapshotting.respond(state)) is not None
+            ):
                 self._send(*answer)
             return
-        if state.may_commit:
-            replication.advance_commit_index(state)
-        if state.failed_index and skipping.may_decide(state):
+        if leadership.may_commit:
+            replication.advance_commit_index(state, leadership)
+        if state.skipping.failed_index and skipping.may_decide(state):
             self._skip_failed()
-        heartbeat = now_us >= state.heartbeat_deadline_us
+        heartbeat = now_us >= leadership.heartbeat_deadline_us
         if heartbeat:
             self._update_membership(now_us)
         asked: Collection[ServerId] | None = None
-        has_new_reads = state.unindexed_reads and reading.index(state)
-        if has_new_reads or (state.waiting_reads and now_us >= state.read_deadline_us):
-            asked = reading.choose_followers(state, now_us)
-        if state.unconfirmed_answers and membership_change.needs_round(state):
-            asked = state.progress
-        for follower, message in replication.flush(state, heartbeat, asked, now_us):
+        has_new_reads = leadership.unindexed_reads and reading.index(state, leadership)
+        if has_new_reads or (leadership.waiting_reads and now_us >= leadership.read_deadline_us):
+            asked = reading.choose_followers(state, leadership, now_us)
+        if leadership.unconfirmed_answers and membership_change.needs_round(state):
+            asked = leadership.progress
+        for follower, message in replication.flush(state, leadership, heartbeat, asked, now_us):
             self._send(follower, message)
         if heartbeat:
             self._forward_first_membership()
@@ -1037,29 +1110,27 @@ class Server:
             for receiver, discovery_message in discovery.messages_of_leader(state, now_us):
                 self._send(receiver, discovery_message)
         outputs = self._outputs
-        outputs.serves_snapshot = snapshotting.is_served(state)
+        outputs.serves_snapshot = snapshotting.is_served(state, leadership)
         if outputs.serves_snapshot:
             outputs.pieces = snapshotting.flush(state, heartbeat, now_us)
             outputs.wants_snapshot = snapshotting.is_wanted(state)
         else:
-            state.own_snapshot = None  # the runtime drops it too, because of `serves_snapshot`
-        if state.waiting_reads:
-            outputs.reads.extend(reading.confirmed(state))
-        if state.unconfirmed_answers:
-            answered_round = reading.answered_round(state)
+            leadership.own_snapshot = None  # the runtime drops it too, because of `serves_snapshot`
+        if leadership.waiting_reads:
+            outputs.reads.extend(reading.confirmed(state, leadership))
+        if leadership.unconfirmed_answers:
+            answered_round = reading.answered_round(state, leadership)
             for confirmed in membership_change.take_confirmed(state, answered_round):
                 self._answer(*confirmed)
 
     def _update_membership(self, now_us: int) -> None:
-        """Called at each heartbeat: update newcomers and removals, and make one change if it is
-        allowed.
-        """
+        """Update newcomers and removals, and make one change if it is allowed."""
         state = self._state
         levels.note_outdated(state)
         for receiver, challenge in newcomers.update(state, now_us):
             self._send(receiver, challenge)
         removal = membership_change.own_removal(state)
-        if removal is not None and state.transfer is None:
+        if removal is not None and state.as_leader.transfer is None:
             for token in removal.tokens:
                 self._answer(token, Refusal.TRANSFERRING)
             removal.tokens.clear()
@@ -1090,40 +1161,17 @@ class Server:
             elif type(entry.data) is Skip:
                 state.note(Action.SKIP, detail=str(entry.data.skipped), index=index)
         state.delivered_index = last
-        if state.membership_tokens and state.log.membership_index <= state.commit_index:
-            for token in state.membership_tokens:
+        leadership = state.leadership
+        if (
+            leadership is not None
+            and leadership.membership_tokens
+            and state.log.membership_index <= state.commit_index
+        ):
+            for token in leadership.membership_tokens:
                 self._answer(token, None)
-            state.membership_tokens.clear()
+            leadership.membership_tokens.clear()
 
     # ---- helpers
-
-    def _may_campaign(self, now_us: int) -> bool:
-        state = self._state
-        return rollback_detection.may_take_part(state, now_us) and not levels.too_old_members(state)
-
-    def _note_too_old(self, names: frozenset[str], now_us: int) -> None:
-        """An election that has begun must not be won either: a leader raises the level at once."""
-        state = self._state
-        state.too_old_peers = names
-        if state.role in (Role.PRE_CANDIDATE, Role.CANDIDATE) and levels.too_old_members(state):
-            transitions.become_follower(state, now_us)
-
-    def _campaign(self, now_us: int) -> None:
-        state = self._state
-        transitions.become_candidate(state, now_us)
-        if election.has_won(state):
-            transitions.become_leader(state, now_us)
-        else:
-            self._request_votes(now_us, is_first=True)
-
-    def _request_votes(self, now_us: int, is_first: bool = False) -> None:
-        state = self._state
-        self._forward_first_membership()
-        request, silent = election.request(state, now_us)
-        if state.is_saving_vote and state.role is Role.CANDIDATE and not is_first:
-            return  # the first request still waits for the disk
-        for other in silent:
-            self._send(other, request)
 
     def _forward_first_membership(self) -> None:
         state = self._state
@@ -1142,22 +1190,29 @@ class Server:
     def _change_membership(self, change: NextMembership) -> None:
         """Append a membership. It is in force immediately."""
         state = self._state
+        leadership = state.as_leader
         for member in state.membership.members:
             if change.membership.member(member.name) is None:
-                state.newcomers.pop(member.name, None)  # otherwise it would be added as a new name
+                leadership.newcomers.pop(
+                    member.name, None
+                )  # otherwise it would be added as a new name
         entry = Entry(state.current_term, EntryKind.MEMBERSHIP, change.membership)
         index = replication.append(state, [entry])
         transitions.refresh_role(state)
         state.note(change.action, change.about, index=index)
-        known, state.progress = state.progress, {}
-        wanted = [*state.others(), *(n.identity for n in state.newcomers.values())]
+        known, leadership.progress = leadership.progress, {}
+        wanted = [*state.others(), *(n.identity for n in leadership.newcomers.values())]
         for identity in dict.fromkeys(wanted):
             if identity in known or state.membership.is_filled_by(identity):
                 fresh = known.get(identity) or state.new_progress(identity, state.log.last_index)
-                state.progress[identity] = fresh
-        state.stopping = {i: at for i, at in state.stopping.items() if i in state.progress}
-        state.released = {i: at for i, at in state.released.items() if i in state.progress}
-        state.may_commit = True
+                leadership.progress[identity] = fresh
+        leadership.stopping = {
+            i: at for i, at in leadership.stopping.items() if i in leadership.progress
+        }
+        leadership.released = {
+            i: at for i, at in leadership.released.items() if i in leadership.progress
+        }
+        leadership.may_commit = True
 
     def _end_if_replaced(self, committed: Membership) -> None:
         """End this instance if a committed membership no longer has it."""
@@ -1172,19 +1227,22 @@ class Server:
         Entries that it has appended may still be committed. Their requests get PENDING_LOST.
         """
         state = self._state
-        self._outputs.reads.extend(reading.abandon(state))
-        for token in state.membership_tokens:
+        leadership = state.leadership
+        if leadership is None:
+            return
+        self._outputs.reads.extend(reading.abandon(leadership))
+        for token in leadership.membership_tokens:
             self._answer(token, Refusal.PENDING_LOST)
-        for answer in state.unconfirmed_answers:
+        for answer in leadership.unconfirmed_answers:
             self._answer(answer.token, Refusal.NOT_LEADER)
-        for name, removal in state.removals.items():
+        for name, removal in leadership.removals.items():
             is_appended = state.membership.member(name) is None
             refusal = Refusal.PENDING_LOST if is_appended else Refusal.NOT_LEADER
             for token in removal.tokens:
                 self._answer(token, refusal)
-        state.membership_tokens.clear()
-        state.unconfirmed_answers.clear()
-        state.removals.clear()
+        leadership.membership_tokens.clear()
+        leadership.unconfirmed_answers.clear()
+        leadership.removals.clear()
 
     def _answer(self, token: Hashable, refusal: Refusal | None) -> None:
         self._outputs.proposals.append(Proposal(token, refusal))

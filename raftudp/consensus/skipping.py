@@ -28,8 +28,10 @@ class Applicable(NamedTuple):
 def applicable(state: State, applied: Index) -> Applicable:
     """The entries after `applied` that the store may apply now."""
     # Until a leader has committed in its term, a SKIP entry that it lacks can still be committed.
-    decides = state.role is Role.LEADER and state.commit_index >= state.first_index_of_term
-    last = state.commit_index if decides else state.decided_index
+    decides = (
+        state.role is Role.LEADER and state.commit_index >= state.as_leader.first_index_of_term
+    )
+    last = state.commit_index if decides else state.skipping.decided_index
     for skipped, decided_at in sorted(state.log.skips.items()):
         if decided_at <= applied:
             continue
@@ -41,19 +43,20 @@ def applicable(state: State, applied: Index) -> Applicable:
 
 
 def advance_decided_index(state: State) -> None:
-    """A follower that lags may have a command and not yet its SKIP entry. So it waits until it has
-    reached an index that a leader reported. It keeps one such index as its goal, because it may
-    never reach the latest one under load.
-    """
-    if state.commit_index >= state.reported_commit_index:
-        state.decided_index = state.awaited_index = state.reported_commit_index
-    elif state.commit_index >= state.awaited_index:
-        state.decided_index, state.awaited_index = state.awaited_index, state.reported_commit_index
+    """Advance the index up to which a follower may apply the log."""
+    # A follower that lags may have a command and not yet its SKIP entry. So it waits until it has
+    # reached an index that a leader reported. It keeps one such index as its goal, because it may
+    # never reach the latest one under load.
+    skipping, reported = state.skipping, state.replication.reported_commit_index
+    if state.commit_index >= reported:
+        skipping.decided_index = skipping.awaited_index = reported
+    elif state.commit_index >= skipping.awaited_index:
+        skipping.decided_index, skipping.awaited_index = skipping.awaited_index, reported
 
 
 def is_undecided(state: State) -> bool:
     """Whether the store has failed at a command, and no SKIP entry names it or leaves it out."""
-    failed = state.failed_index
+    failed = state.skipping.failed_index
     return failed > state.log.base.index and not any(
         skipped <= failed < decided_at for skipped, decided_at in state.log.skips.items()
     )
@@ -63,7 +66,9 @@ def may_decide(state: State) -> bool:
     """Whether this leader knows that no server has applied the command at which it failed. That is
     so if it appended the command itself, in this term.
     """
-    return is_undecided(state) and state.failed_index >= state.first_index_of_term
+    return (
+        is_undecided(state) and state.skipping.failed_index >= state.as_leader.first_index_of_term
+    )
 
 
 def is_committed(state: State, skipped: Index) -> bool:
@@ -74,6 +79,6 @@ def is_committed(state: State, skipped: Index) -> bool:
 def has_applied_skipped(state: State) -> bool:
     """Whether the store has executed a command that an administrator skipped afterwards."""
     return any(
-        skipped <= state.applied_index < decided_at <= state.commit_index
+        skipped <= state.skipping.applied_index < decided_at <= state.commit_index
         for skipped, decided_at in state.log.skips.items()
     )

@@ -128,9 +128,8 @@ class SnapshotTransfer:
         self.flight.arrived(arrived, now_us)
 
     def heartbeat(self) -> None:
-        """Called at each heartbeat. A follower drops a damaged snapshot silently, so a leader that
-        has nothing left to send must ask.
-        """
+        """Ask the follower for a report if nothing has moved since the last heartbeat."""
+        # A follower drops a damaged snapshot silently, so a leader with nothing to send must ask.
         is_idle = not (self._is_moving or self.flight or self._pieces.lost)
         self._is_to_probe = is_idle and self._pieces.sent_below > 0
         self._is_moving = False
@@ -180,5 +179,5 @@ class IncomingSnapshot:
         return added
 
     def runs(self) -> tuple[int, ...]:
-        """For `PiecesReceived.runs`."""
+        """The pieces that arrived after a gap, as in `PiecesReceived.runs`."""
         return tuple(bound for run in self._runs if run[1] > self.received_below for bound in run)

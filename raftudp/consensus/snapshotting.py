@@ -18,13 +18,14 @@ from raftudp.consensus.messages import (
 )
 from raftudp.consensus.outputs import PieceReceived, PieceToSend
 from raftudp.consensus.progress import Mode, Progress
+from raftudp.consensus.role_state import Leadership, OwnSnapshot
 from raftudp.consensus.snapshot_transfer import (
     Cut,
     IncomingSnapshot,
     SnapshotTransfer,
     pieces_ahead,
 )
-from raftudp.consensus.state import OwnSnapshot, State
+from raftudp.consensus.state import State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Index, Role, ServerId, SnapshotHead
 from raftudp.limits import (
@@ -38,12 +39,12 @@ from raftudp.limits import (
 def handle_produced(state: State, message: SnapshotProduced) -> None:
     """Record the progress of the runtime's own snapshot."""
     if state.role is Role.LEADER:
-        state.own_snapshot = OwnSnapshot(*message)
+        state.as_leader.own_snapshot = OwnSnapshot(*message)
 
 
-def is_served(state: State) -> bool:
+def is_served(state: State, leadership: Leadership) -> bool:
     """Whether any follower needs a snapshot or is receiving one."""
-    for progress in state.progress.values():
+    for progress in leadership.progress.values():
         if progress.mode is Mode.SNAPSHOT and progress.can_read(state.log.level):
             return True
     return False
@@ -60,11 +61,12 @@ def flush(state: State, heartbeat: bool, now_us: int) -> list[PieceToSend]:
     They name the latest round that was sent. So an answer shows that the follower was running after
     that round.
     """
-    own = state.own_snapshot
+    leadership = state.as_leader
+    own = leadership.own_snapshot
     if own is None or not _is_useful(state):
         return []
     runs = []
-    for follower, progress in state.progress.items():
+    for follower, progress in leadership.progress.items():
         if progress.mode is Mode.SNAPSHOT and progress.can_read(state.log.level):
             cut = progress.snapshot_cut = _cut_for(state, progress, own)
             if progress.snapshot is None or progress.snapshot.snapshot != cut.snapshot:
@@ -73,7 +75,7 @@ def flush(state: State, heartbeat: bool, now_us: int) -> list[PieceToSend]:
             progress.snapshot.find_losses(now_us)
             if heartbeat:
                 progress.snapshot.heartbeat()
-            fields = state.current_term, state.round, own.index, cut.snapshot
+            fields = state.current_term, state.replication.round, own.index, cut.snapshot
             ready = own.pieces(cut.piece_bytes)
             for numbers in _runs_for(state, progress, cut.piece_bytes, ready, now_us):
                 first = InstallSnapshot(
@@ -86,9 +88,9 @@ def flush(state: State, heartbeat: bool, now_us: int) -> list[PieceToSend]:
 
 
 def _cut_for(state: State, progress: Progress, own: OwnSnapshot) -> Cut:
-    """Pieces have the size of the follower's path. With a new size the transfer begins again: a
-    lost piece may not fit any more, and its number can't get other bytes.
-    """
+    """Choose how the snapshot is cut into pieces for this follower."""
+    # Pieces have the size of the follower's path. With a new size the transfer begins again: a lost
+    # piece may not fit any more, and its number can't get other bytes.
     piece_bytes = min(progress.body_bytes - SNAPSHOT_PIECE_OVERHEAD_BYTES, own.piece_bytes_maximum)
     cut, transfer, may_grow = progress.snapshot_cut, progress.snapshot, True
     if cut is not None and cut.source == own.snapshot:
@@ -98,8 +100,8 @@ def _cut_for(state: State, progress: Progress, own: OwnSnapshot) -> Cut:
         is_early = transfer is not None and transfer.is_early(own.pieces(cut.piece_bytes))
         if may_grow and not (cut.may_grow and is_early):
             return cut
-    state.latest_cut_number = max(state.latest_cut_number + 1, own.snapshot)
-    return Cut(own.snapshot, state.latest_cut_number, piece_bytes, may_grow)
+    state.snapshots.latest_cut_number = max(state.snapshots.latest_cut_number + 1, own.snapshot)
+    return Cut(own.snapshot, state.snapshots.latest_cut_number, piece_bytes, may_grow)
 
 
 def _runs_for(
@@ -111,6 +113,7 @@ def _runs_for(
     ahead = pieces_ahead(piece_bytes)
     must_yield = _is_quorum_waiting(state)
     runs = []
+    leadership = state.as_leader
     while transfer.has_more(ready, ahead):
         room_bytes = path.room_bytes(now_us)
         if must_yield and not path.may_probe:
@@ -120,10 +123,10 @@ def _runs_for(
                 break
             room_bytes = min(room_bytes, (path.window_bytes + 1) // 2 - path.in_flight_bytes)
         if not room_bytes:
-            state.send_deadline_us = min(state.send_deadline_us, path.next_send_us())
+            leadership.send_deadline_us = min(leadership.send_deadline_us, path.next_send_us())
             break
         runs.append(transfer.take_next(piece_bytes + ENVELOPE_BYTES_MAXIMUM, room_bytes, now_us))
-    state.send_deadline_us = min(state.send_deadline_us, transfer.flight.deadline_us())
+    leadership.send_deadline_us = min(leadership.send_deadline_us, transfer.flight.deadline_us())
     return runs
 
 
@@ -132,7 +135,7 @@ def _is_quorum_waiting(state: State) -> bool:
     return any(
         progress.mode is Mode.REPLICATE
         and state.commit_index < progress.next_index <= state.log.last_index
-        for progress in state.progress.values()
+        for progress in state.as_leader.progress.values()
     )
 
 
@@ -143,8 +146,8 @@ def handle_response(
 
     Returns its progress if the report shows that the follower is alive.
     """
-    progress = state.progress.get(follower)
-    if progress is None or message.round > state.round:
+    progress = state.as_leader.progress.get(follower)
+    if progress is None or message.round > state.replication.round:
         return None
     transfer = progress.snapshot
     if transfer is not None and transfer.snapshot == message.snapshot:
@@ -156,10 +159,11 @@ def first_needed_index(state: State, now_us: int) -> Index:
     """The lowest index that a follower still needs. Only followers that answer and support the
     log's feature level count.
     """
+    followers = () if state.leadership is None else state.leadership.progress.values()
     return min(
         (
             progress.match_index + 1 if progress.snapshot is None else progress.snapshot.index + 1
-            for progress in state.progress.values()
+            for progress in followers
             if state.is_answering(progress, now_us) and progress.can_read(state.log.level)
         ),
         default=state.log.last_index + 1,
@@ -168,7 +172,7 @@ def first_needed_index(state: State, now_us: int) -> Index:
 
 def _is_useful(state: State) -> bool:
     """Whether the log continues where the runtime's snapshot ends."""
-    own = state.own_snapshot
+    own = state.as_leader.own_snapshot
     return own is not None and own.index >= state.log.base.index
 
 
@@ -184,23 +188,28 @@ def handle_pieces(
     """
     message, piece_bytes, numbers = piece_of(received)
     if message.index <= state.commit_index:
-        if state.incoming is not None and state.incoming.index <= state.commit_index:
-            state.incoming = None
+        if (
+            state.snapshots.incoming is not None
+            and state.snapshots.incoming.index <= state.commit_index
+        ):
+            state.snapshots.incoming = None
         return _accepted(state, message.round, message.index)
-    incoming = state.incoming
+    incoming = state.snapshots.incoming
     if incoming is None or (incoming.leader, incoming.snapshot) != (leader, message.snapshot):
         if incoming is not None and incoming.leader == leader:
             if message.snapshot < incoming.snapshot:
                 return []  # a late piece must not end the transfer of a newer snapshot
-        incoming = state.incoming = IncomingSnapshot(leader, message.snapshot, message.index)
-    state.has_new_pieces = True
+        incoming = state.snapshots.incoming = IncomingSnapshot(
+            leader, message.snapshot, message.index
+        )
+    state.snapshots.has_new_pieces = True
     added = incoming.receive(numbers, message.round, pieces_ahead(piece_bytes))
     return [PieceReceived(leader, only(received, new)) for new in added]
 
 
 def respond(state: State) -> tuple[ServerId, PiecesReceived] | None:
     """Return one answer to all pieces of this step. Call this if `has_new_pieces`."""
-    incoming, state.has_new_pieces = state.incoming, False
+    incoming, state.snapshots.has_new_pieces = state.snapshots.incoming, False
     if incoming is None or incoming.leader != state.leader:
         return None
     fields = state.current_term, incoming.round, incoming.snapshot, incoming.received_below
@@ -215,20 +224,19 @@ def install(
     The snapshot's content is committed, whichever server leads now. Returns its head and the answer
     to the leader that sent it.
     """
-    incoming, head = state.incoming, arrived.head
+    incoming, head = state.snapshots.incoming, arrived.head
     if incoming is None or (incoming.leader, incoming.snapshot) != (
         arrived.leader,
         arrived.snapshot,
     ):
         return None
-    state.incoming = None
+    state.snapshots.incoming = None
     if head.index != incoming.index or head.index <= state.commit_index:
         return None
     state.log.install(head)
     state.commit_index = state.delivered_index = head.index
     state.is_open = head.opened is not None and head.opened == state.cluster
-    state.reorder_buffer.clear()
-    state.incoming_entries.clear()
+    state.replication.drop_buffered()
     state.note(Action.SNAPSHOT_INSTALLED, arrived.leader, index=head.index)
     return head, _accepted(state, incoming.round, head.index)
 
@@ -241,9 +249,9 @@ def _accepted(state: State, round_: int, index: Index) -> AppendEntriesResponse:
 
 def drop_damaged(state: State, damaged: SnapshotDamaged) -> None:
     """Drop damaged pieces. The next piece starts the transfer again."""
-    incoming = state.incoming
+    incoming = state.snapshots.incoming
     if incoming is not None and (incoming.leader, incoming.snapshot) == (
         damaged.leader,
         damaged.snapshot,
     ):
-        state.incoming = None
+        state.snapshots.incoming = None

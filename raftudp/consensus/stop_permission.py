@@ -17,17 +17,17 @@ from raftudp.consensus.vocabulary import Role, ServerId
 
 
 def begin(state: State, now_us: int) -> None:
-    """This server was told to stop. A repeated request changes nothing."""
-    if not state.is_stopping:
-        state.is_stopping, state.stop_deadline_us = True, now_us
+    """Start to ask for permission to stop. A repeated call changes nothing."""
+    if not state.shutdown.is_stopping:
+        state.shutdown.is_stopping, state.shutdown.stop_deadline_us = True, now_us
 
 
 def ask(state: State, now_us: int) -> tuple[ServerId, Stopping] | None:
     """Return the request for permission, at each heartbeat until it is answered."""
-    if state.may_stop:
-        state.stop_deadline_us = NEVER
+    if state.shutdown.may_stop:
+        state.shutdown.stop_deadline_us = NEVER
         return None
-    state.stop_deadline_us = now_us + state.configuration.heartbeat_us
+    state.shutdown.stop_deadline_us = now_us + state.configuration.heartbeat_us
     if state.role is Role.FOLLOWER and state.leader is not None:
         return state.leader, Stopping()
     return None
@@ -44,7 +44,8 @@ def handle_request(state: State, sender: ServerId, now_us: int) -> MayStop | Non
         handle_restart(state, sender)
     if state.log.membership_index > state.commit_index:
         return None  # the change may be rolled back, and the previous membership needs a quorum too
-    asked_us = state.stopping.setdefault(sender, now_us)
+    leadership = state.as_leader
+    asked_us = leadership.stopping.setdefault(sender, now_us)
     since_us = now_us - state.configuration.election_timeout_us_minimum
     # Without this count, B and C could both get permission in a cluster of three: each request
     # alone leaves a quorum. A server with permission does not count as healthy.
@@ -56,7 +57,7 @@ def handle_request(state: State, sender: ServerId, now_us: int) -> MayStop | Non
     )
     if remaining < quorum_size(state.membership):
         return None
-    state.released[sender] = now_us
+    leadership.released[sender] = now_us
     return MayStop(state.current_term)
 
 
@@ -65,5 +66,8 @@ def handle_restart(state: State, sender: ServerId) -> None:
 
     Once it answers, the leader counts on it again and can transfer leadership to it.
     """
-    state.stopping.pop(sender, None)
-    state.released.pop(sender, None)
+    if state.role is not Role.LEADER:
+        return
+    leadership = state.as_leader
+    leadership.stopping.pop(sender, None)
+    leadership.released.pop(sender, None)

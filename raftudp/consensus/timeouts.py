@@ -29,17 +29,17 @@ SILENCE_US_MAXIMUM: Final = 12_000_000
 
 
 def note_ballot(state: State, now_us: int) -> None:
-    """A pre-vote begins."""
-    state.pre_votes[state.ballot] = (now_us, 0)
-    if len(state.pre_votes) > BALLOTS_KEPT:
-        del state.pre_votes[min(state.pre_votes)]
+    """Record when the current pre-vote began."""
+    state.timeouts.pre_votes[state.election.ballot] = (now_us, 0)
+    if len(state.timeouts.pre_votes) > BALLOTS_KEPT:
+        del state.timeouts.pre_votes[min(state.timeouts.pre_votes)]
 
 
 def note_answer(state: State, ballot: int, now_us: int) -> None:
-    """A pre-vote was answered, possibly after the next one began."""
-    began_us, rtt_us = state.pre_votes.get(ballot, (0, 1))
+    """Record how long the first answer to a pre-vote took, also if the next one has begun."""
+    began_us, rtt_us = state.timeouts.pre_votes.get(ballot, (0, 1))
     if not rtt_us:
-        state.pre_votes[ballot] = (began_us, now_us - began_us or 1)
+        state.timeouts.pre_votes[ballot] = (began_us, now_us - began_us or 1)
 
 
 def draw_extra_wait_us(state: State) -> int:
@@ -57,18 +57,18 @@ def draw_extra_wait_us(state: State) -> int:
 
 
 def draw_wait_for_voters_us(state: State, now_us: int) -> int:
-    """A candidate's vote is durable now. If that was slow, the voters may need twice as long: a
-    write can wait behind another sync. Without this wait, the loser of an election would start the
-    next one before the winner has its votes.
-    """
-    saving_us = now_us - state.candidate_since_us
+    """How much longer a candidate waits for votes, now that its own vote is durable."""
+    # If its write was slow, the voters may need twice as long: a write can wait behind another
+    # sync. Without this wait, the loser of an election would start the next one before the winner
+    # has its votes.
+    saving_us = now_us - state.as_candidate.voted_us
     if saving_us < state.configuration.heartbeat_us:
         return 0
     return 2 * saving_us + state.random.randrange(saving_us)
 
 
 def _pre_vote_rtt_us(state: State) -> int:
-    answered = [rtt_us for _, rtt_us in state.pre_votes.values() if rtt_us]
+    answered = [rtt_us for _, rtt_us in state.timeouts.pre_votes.values() if rtt_us]
     rtt_us = min(answered, default=0)
     # One slow answer may be to a repeated request, unless its pre-vote was over long before.
     is_certain = len(answered) > 1 or rtt_us > state.configuration.election_timeout_us_maximum
@@ -80,7 +80,7 @@ def _failed_elections(state: State) -> int:
 
     A term needs a successful pre-vote, so the time without a majority does not count.
     """
-    settled = max(state.first_term, state.log.term_at(state.commit_index))
+    settled = max(state.timeouts.first_term, state.log.term_at(state.commit_index))
     return state.current_term - settled - 1
 
 
@@ -88,22 +88,24 @@ def _failed_elections(state: State) -> int:
 
 
 def is_quorum_silent(state: State, heard_us: int, now_us: int) -> bool:
-    """Check quorum (dissertation, section 6.2). `heard_us`: since when a quorum has answered.
+    """Whether the leader must step down, if a quorum last answered at `heard_us` (check quorum:
+    dissertation, section 6.2).
 
     The leader waits for two election timeouts, because a round trip that suddenly grows is a
     silence of that length. After a long silence it waits for twice as long as that took.
     """
-    silence_us = now_us - state.quorum_heard_us
+    leadership = state.as_leader
+    silence_us = now_us - leadership.quorum_heard_us
     usual_us = 2 * state.configuration.election_timeout_us_maximum
-    longest_us, ended_us = state.longest_silence
+    longest_us, ended_us = state.timeouts.longest_silence
     if now_us - ended_us > SILENCE_REMEMBERED_US:
         longest_us = 0
     limit_us = max(usual_us, min(2 * longest_us, SILENCE_US_MAXIMUM))
-    has_ended = heard_us > state.quorum_heard_us
-    state.quorum_heard_us = max(state.quorum_heard_us, heard_us)
-    is_silent = now_us - state.quorum_heard_us > limit_us
+    has_ended = heard_us > leadership.quorum_heard_us
+    leadership.quorum_heard_us = max(leadership.quorum_heard_us, heard_us)
+    is_silent = now_us - leadership.quorum_heard_us > limit_us
     if (has_ended or is_silent) and silence_us >= longest_us:
-        state.longest_silence = (silence_us, now_us)
+        state.timeouts.longest_silence = (silence_us, now_us)
     return is_silent
 
 
@@ -111,14 +113,17 @@ def is_quorum_silent(state: State, heard_us: int, now_us: int) -> bool:
 
 
 def discount_pause(state: State, duration_us: int, now_us: int) -> None:
-    """The process stood still. That time is not the silence of others: their messages may wait in
-    the socket, or they may have stood still too.
-    """
-    if state.election_deadline_us != NEVER:
-        latest_us = max(state.election_deadline_us, now_us + state.election_timeout_us)
-        state.election_deadline_us = min(state.election_deadline_us + duration_us, latest_us)
-    state.heard_from_leader_us = min(state.heard_from_leader_us + duration_us, now_us)
-    state.quorum_heard_us = min(state.quorum_heard_us + duration_us, now_us)
+    """Postpone the timeouts by the time in which the process stood still."""
+    # That time is not the silence of others: their messages may wait in the socket, or they may
+    # have stood still too.
+    if state.election.deadline_us != NEVER:
+        latest_us = max(state.election.deadline_us, now_us + state.election.timeout_us)
+        state.election.deadline_us = min(state.election.deadline_us + duration_us, latest_us)
+    state.election.heard_from_leader_us = min(
+        state.election.heard_from_leader_us + duration_us, now_us
+    )
+    if (leadership := state.leadership) is not None:
+        leadership.quorum_heard_us = min(leadership.quorum_heard_us + duration_us, now_us)
 
 
 def long_round_trip(state: State) -> tuple[int, int] | None:
@@ -128,7 +133,7 @@ def long_round_trip(state: State) -> tuple[int, int] | None:
     """
     rtt_us = 0
     if state.role is Role.LEADER:
-        negated = {peer: -each.network_rtt_us for peer, each in state.progress.items()}
+        negated = {peer: -each.network_rtt_us for peer, each in state.as_leader.progress.items()}
         rtt_us = -quorum_value(state.membership, negated, absent=0)
     elif state.leader is None:
         rtt_us = _pre_vote_rtt_us(state)

@@ -1,10 +1,10 @@
-"""All changes of role and term. Only this module assigns `role`, `current_term`, `voted_for`,
-`cluster` and `instance_ended`.
+"""All changes of role and term. Only this module assigns `role`, `leadership`, `candidacy`,
+`current_term`, `voted_for`, `cluster` and `instance_ended`.
 
 The roles are those of figure 4 of the paper, with pre-vote (dissertation, section 9.6) and servers
 without data (raftudp/consensus/README.md#how-a-server-returns)::
 
-          bind               timeout            a quorum would          a quorum votes
+          join               timeout            a quorum would          a quorum votes
     EMPTY -----> FOLLOWER ------------> PRE_CANDIDATE --------> CANDIDATE -----------> LEADER
       |           ^    ^                      |                     |                     |
       |           |    +----------------------+---------------------+---------------------+
@@ -20,9 +20,11 @@ higher term resets the vote.
 from __future__ import annotations
 
 from raftudp.consensus import rollback_detection, timeouts
+from raftudp.consensus.concern_state import QuorumLossState, RollbackCheck
 from raftudp.consensus.membership import allowed
 from raftudp.consensus.recovered import RecoveredState
-from raftudp.consensus.state import NEVER, NONCE_BITS, RollbackCheck, State
+from raftudp.consensus.role_state import Candidacy, Leadership
+from raftudp.consensus.state import NEVER, NONCE_BITS, State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import (
     FIRST_TERM,
@@ -39,14 +41,12 @@ from raftudp.consensus.vocabulary import (
 
 
 def join_cluster(state: State, cluster: Cluster, membership: Membership, now_us: int) -> None:
-    """An empty server joins a new cluster. The first membership becomes entry 1 of its log, in term
-    1.
-    """
+    """Join a new cluster. Its first membership becomes entry 1 of the log, in term 1."""
     assert state.role is Role.EMPTY and state.cluster is None, "an instance joins only one cluster"
     assert membership.is_filled_by(state.identity)
     state.cluster = cluster
     state.current_term, state.voted_for = FIRST_TERM, None
-    state.first_term = FIRST_TERM
+    state.timeouts.first_term = FIRST_TERM
     state.log.append([Entry(FIRST_TERM, EntryKind.MEMBERSHIP, membership)])
     state.role = Role.FOLLOWER
     refresh_role(state)
@@ -55,7 +55,7 @@ def join_cluster(state: State, cluster: Cluster, membership: Membership, now_us:
 
 
 def join_as_learner(state: State, cluster: Cluster, now_us: int) -> None:
-    """An empty server starts to follow a leader that addressed this instance."""
+    """Join the cluster of a leader that addressed this empty instance."""
     assert state.role is Role.EMPTY and state.cluster is None, "an instance joins only one cluster"
     state.cluster = cluster
     state.role = Role.LEARNER
@@ -72,7 +72,7 @@ def resume(state: State, recovered: RecoveredState, now_us: int) -> None:
     assert state.role is Role.EMPTY and state.cluster is None
     state.cluster = recovered.cluster
     state.current_term, state.voted_for = recovered.hard_state
-    state.first_term = state.current_term
+    state.timeouts.first_term = state.current_term
     state.log.restore(recovered.base, recovered.entries)
     state.commit_index = state.delivered_index = recovered.base.index
     state.is_open = recovered.base.opened == recovered.cluster
@@ -80,9 +80,9 @@ def resume(state: State, recovered: RecoveredState, now_us: int) -> None:
     state.role = Role.FOLLOWER
     refresh_role(state)
     _reset_election_timer(state, now_us)
-    state.is_resumed = True
-    state.rollback_check = RollbackCheck(state.random.getrandbits(NONCE_BITS) + 1, now_us)
-    state.discovery_deadline_us = now_us
+    state.rollback.is_resumed = True
+    state.rollback.check = RollbackCheck(state.random.getrandbits(NONCE_BITS) + 1, now_us)
+    state.discovery.deadline_us = now_us
     state.note(Action.RESUME)
 
 
@@ -102,17 +102,16 @@ def adopt_epoch(state: State, cluster: Cluster, member: Member, now_us: int) -> 
     _renew_stop_request(state, now_us)
     state.leader = None
     state.is_open, state.opened_at = False, 0
-    state.incoming = None
-    state.reorder_buffer.clear()
-    state.incoming_entries.clear()
+    state.snapshots.incoming = None
+    state.replication.drop_buffered()
     state.joined_members.clear()
-    state.reported_commit_index = state.commit_index
-    _clear_lost_members(state)
+    state.replication.reported_commit_index = state.commit_index
+    state.quorum_loss = QuorumLossState()
     alone = Membership((member,), allowed(state.membership, member.name).dismissed)
     state.log.append([Entry(state.current_term, EntryKind.MEMBERSHIP, alone)])
     state.role = Role.FOLLOWER
     refresh_role(state)
-    state.election_deadline_us = now_us
+    state.election.deadline_us = now_us
     state.note(Action.ADOPT_EPOCH, detail=f"epoch {cluster.epoch}")
 
 
@@ -129,7 +128,7 @@ def refresh_role(state: State) -> None:
     wrong address reports its address.
     """
     member = state.membership.member(state.identity.name)
-    state.has_wrong_address = (
+    state.discovery.has_wrong_address = (
         state.is_member and member is not None and member.address != state.address
     )
     state.was_member = state.was_member or state.log.names(state.identity)
@@ -151,25 +150,20 @@ def become_follower(state: State, now_us: int) -> None:
     """Follow in the current term, and drop the state of a candidate or leader."""
     assert state.role is not Role.EMPTY
     if state.role is Role.LEADER:
+        leadership = state.as_leader
+        assert not (
+            leadership.unindexed_reads
+            or leadership.waiting_reads
+            or leadership.membership_tokens
+            or leadership.unconfirmed_answers
+        ), "a leader refuses the waiting requests before it steps down"
         rollback_detection.record_followers(state)
         state.note(Action.STEP_DOWN)
         state.leader = None
     state.role = Role.FOLLOWER if state.is_member else Role.LEARNER
-    state.votes_granted.clear()
-    state.votes_answered.clear()
-    # A server that has led this term, or has followed its leader, must never win it.
-    state.votes_of_term.clear()
-    state.resend_deadline_us = NEVER
-    state.progress.clear()
-    state.rounds_sent_us.clear()
-    state.rounds_committed.clear()
-    state.heartbeat_deadline_us = NEVER
-    state.transfer = None
-    state.newcomers.clear()
-    state.removals.clear()
-    state.stopping.clear()
-    state.released.clear()
-    state.own_snapshot = None
+    state.leadership = None
+    # The votes go too: a server that has followed the leader of this term must never win it.
+    state.candidacy = None
     _reset_election_timer(state, now_us)
 
 
@@ -180,26 +174,25 @@ def recognise_leader(state: State, leader: ServerId, now_us: int) -> None:
         become_follower(state, now_us)
     if state.leader != leader:
         state.leader = leader
-        state.leader_seen = None
-        state.pre_votes.clear()
-        if state.incoming is not None:
-            state.incoming.round = 0  # the rounds of another term may be of another process
-        _clear_lost_members(state)
+        state.discovery.leader_seen = None
+        state.timeouts.pre_votes.clear()
+        if state.snapshots.incoming is not None:
+            # The rounds of another term may be of another process.
+            state.snapshots.incoming.round = 0
+        state.quorum_loss = QuorumLossState()
         rollback_detection.record(state, leader, ObservedState(state.current_term, leader, 0))
         state.note(Action.FOLLOW, leader)
-    state.heard_from_leader_us = now_us
-    state.election_deadline_us = now_us + state.election_timeout_us
+    state.election.heard_from_leader_us = now_us
+    state.election.deadline_us = now_us + state.election.timeout_us
 
 
 def give_up_leader(state: State, now_us: int) -> None:
-    """The leader is silent, and this server can't start an election. It waits for the
-    next leader.
-    """
+    """Forget the silent leader and wait for the next one, without starting an election."""
     assert (
         state.role is Role.LEARNER
-        or state.rollback_check is not None
-        or state.is_saving_vote
-        or state.too_old_peers
+        or state.rollback.check is not None
+        or state.election.is_saving_vote
+        or state.levels.too_old_peers
     )
     state.leader = None
     _reset_election_timer(state, now_us)
@@ -209,10 +202,13 @@ def become_pre_candidate(state: State, now_us: int) -> None:
     """Ask whether an election could be won. This changes no persistent state."""
     assert state.role in (Role.FOLLOWER, Role.PRE_CANDIDATE, Role.CANDIDATE)
     assert state.membership.is_filled_by(state.identity), "only a member may campaign"
-    if state.role is Role.CANDIDATE:
-        state.votes_of_term = state.votes_granted
-    if state.role is not Role.PRE_CANDIDATE:
-        state.first_ballot = state.ballot + 1
+    if state.role is Role.FOLLOWER:
+        state.candidacy = Candidacy(first_ballot=state.election.ballot + 1)
+    elif state.role is Role.CANDIDATE:
+        # Its election timed out, but a late vote can still decide it: see `resume_election`.
+        candidacy = state.as_candidate
+        candidacy.votes_of_term = candidacy.votes_granted
+        candidacy.first_ballot = state.election.ballot + 1
     state.role = Role.PRE_CANDIDATE
     state.leader = None
     _begin_ballot(state, now_us)
@@ -227,16 +223,14 @@ def become_candidate(state: State, now_us: int) -> None:
     state.leader = None
     state.current_term += 1
     state.voted_for = state.identity
-    state.votes_of_term = set()
-    state.candidate_since_us = now_us
-    state.reorder_buffer.clear()
-    state.incoming_entries.clear()
+    state.candidacy = Candidacy(voted_us=now_us)
+    state.replication.drop_buffered()
     _renew_stop_request(state, now_us)
     _begin_ballot(state, now_us)
-    if state.has_wrong_address:
+    if state.discovery.has_wrong_address:
         # Servers that learn of a leader tell its address to clients. So followers must know the
         # address before: once this server leads, its entries are sent first.
-        state.discovery_deadline_us = now_us
+        state.discovery.deadline_us = now_us
     state.note(Action.TIMEOUT)
 
 
@@ -244,18 +238,20 @@ def resume_election(state: State, now_us: int) -> None:
     """Be a candidate of the current term again. The pre-votes since then have changed nothing."""
     assert state.role is Role.PRE_CANDIDATE and state.voted_for == state.identity
     state.role = Role.CANDIDATE
-    state.votes_granted, state.votes_of_term = state.votes_of_term, set()
-    state.votes_answered = set(state.votes_granted)
+    candidacy = state.as_candidate
+    candidacy.votes_granted, candidacy.votes_of_term = candidacy.votes_of_term, set()
+    candidacy.votes_answered = set(candidacy.votes_granted)
     _reset_election_timer(state, now_us)
 
 
 def note_vote_saving(state: State, is_in_progress: bool, now_us: int) -> None:
-    """Requests for votes and votes leave only when they are durable, so the timer starts then."""
-    state.is_saving_vote = is_in_progress
+    """Record whether term and vote are being written to the disk."""
+    state.election.is_saving_vote = is_in_progress
+    # Requests for votes and votes leave only when they are durable, so the timer starts then.
     if not is_in_progress and state.leader is None and state.voted_for is not None:
         _reset_election_timer(state, now_us)
         if state.role is Role.CANDIDATE:
-            state.election_deadline_us += timeouts.draw_wait_for_voters_us(state, now_us)
+            state.election.deadline_us += timeouts.draw_wait_for_voters_us(state, now_us)
 
 
 def become_leader(state: State, now_us: int) -> None:
@@ -269,23 +265,22 @@ def become_leader(state: State, now_us: int) -> None:
     assert state.voted_for == state.identity
     state.role = Role.LEADER
     state.leader = state.identity
-    state.election_deadline_us = NEVER
-    state.resend_deadline_us = NEVER
-    state.heartbeat_deadline_us = now_us
-    state.leading_since_us = state.quorum_heard_us = now_us
-    state.pre_votes.clear()
-    state.incoming = None
-    _clear_lost_members(state)
+    state.candidacy = None  # a term is won only once
+    state.election.deadline_us = NEVER
+    state.timeouts.pre_votes.clear()
+    state.snapshots.incoming = None
+    state.quorum_loss = QuorumLossState()
     next_index = state.log.last_index + 1
-    state.progress = {other: state.new_progress(other, next_index) for other in state.others()}
-    # The leader counts itself towards a quorum only when its storage reports the entries as
-    # durable. A report from an earlier term may be about entries that were replaced since.
-    state.persisted_index = 0
-    state.uncommitted_bytes = 0
     state.log.append([Entry(state.current_term, EntryKind.NOOP, b"")])
     if state.log.level < state.floor and not state.is_new_cluster:
         state.log.append([Entry(state.current_term, EntryKind.LEVEL, state.floor)])
-    state.first_index_of_term = state.log.last_index
+    state.leadership = Leadership(
+        progress={other: state.new_progress(other, next_index) for other in state.others()},
+        first_index_of_term=state.log.last_index,
+        heartbeat_deadline_us=now_us,
+        elected_us=now_us,
+        quorum_heard_us=now_us,
+    )
     state.note(Action.BECOME_LEADER)
 
 
@@ -301,30 +296,30 @@ def grant_vote(state: State, candidate: ServerId, now_us: int) -> None:
     _reset_election_timer(state, now_us)
 
 
-def _clear_lost_members(state: State) -> None:
-    """There is a leader, so a quorum exists. Judge again later which members lost their data."""
-    state.replaced_members.clear()
-    state.is_quorum_lost, state.reported_lost_us = False, -NEVER
-
-
 def _renew_stop_request(state: State, now_us: int) -> None:
     """Ask the leader of the new term again for permission to stop."""
-    if state.may_stop:
-        state.may_stop, state.stop_deadline_us = False, now_us
+    if state.shutdown.may_stop:
+        state.shutdown.may_stop, state.shutdown.stop_deadline_us = False, now_us
 
 
 def _begin_ballot(state: State, now_us: int) -> None:
-    state.ballot += 1
-    state.votes_granted = {state.identity}
-    state.votes_answered = {state.identity}
-    state.resend_deadline_us = now_us
+    """Start a new count with this server's own vote. The requests are due at once."""
+    state.election.ballot += 1
+    candidacy = state.as_candidate
+    candidacy.votes_granted = {state.identity}
+    candidacy.votes_answered = {state.identity}
+    candidacy.resend_deadline_us = now_us
     _reset_election_timer(state, now_us)
 
 
 def _reset_election_timer(state: State, now_us: int) -> None:
-    state.draw_election_timeout()
-    wait_us = state.election_timeout_us + timeouts.draw_extra_wait_us(state)
-    state.election_deadline_us = now_us + wait_us
-    if state.discovery_deadline_us <= now_us:
+    """Restart the election timer with a new random timeout (section 5.2)."""
+    configuration = state.configuration
+    state.election.timeout_us = state.random.randint(
+        configuration.election_timeout_us_minimum, configuration.election_timeout_us_maximum
+    )
+    wait_us = state.election.timeout_us + timeouts.draw_extra_wait_us(state)
+    state.election.deadline_us = now_us + wait_us
+    if state.discovery.deadline_us <= now_us:
         # An election usually ends before a discovery message is needed.
-        state.discovery_deadline_us = now_us + state.configuration.election_timeout_us_maximum
+        state.discovery.deadline_us = now_us + configuration.election_timeout_us_maximum

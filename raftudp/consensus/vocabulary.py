@@ -162,7 +162,7 @@ class Membership:
         return self._identities
 
     def others(self, identity: ServerId) -> tuple[ServerId, ...]:
-        """The same without `identity`."""
+        """The instances that are members, in order, without `identity`."""
         known = self._others.get(identity)
         if known is None:
             known = self._others[identity] = tuple(i for i in self._identities if i != identity)
@@ -185,8 +185,9 @@ class MembershipPosition(NamedTuple):
     it.
     """
     membership_term: Term
-    """The term of its latest membership entry, or 0. The same applies to the index."""
+    """The term of its latest membership entry, or 0."""
     membership_index: Index
+    """The index of that entry, or 0."""
 
 
 class Entry(NamedTuple):

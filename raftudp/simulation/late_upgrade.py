@@ -107,7 +107,7 @@ class LateUpgrade:
 
 
 def _takes_entries(state: State) -> bool:
-    if state.role is not Role.LEADER or not state.is_open or state.transfer is not None:
+    if state.role is not Role.LEADER or not state.is_open or state.as_leader.transfer is not None:
         return False
     uncommitted = state.log.last_index - state.commit_index
     return state.log.level < SERVING_LEVEL and uncommitted < UNCOMMITTED_MAXIMUM

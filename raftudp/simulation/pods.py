@@ -92,7 +92,9 @@ class Pods:
             self.crashes += 1
         else:
             self.stops += 1
-        if process.disk is None and (process.was_stop_cancelled or not process.state.may_stop):
+        if process.disk is None and (
+            process.was_stop_cancelled or not process.state.shutdown.may_stop
+        ):
             self.last_loss_us = self._schedule.now_us
         if self.latest.get(process.name) is process:
             wait_us = self._random.randrange(self._return_us)
@@ -178,10 +180,10 @@ class Pods:
         released = set()
         for process in self.all_running():
             alive.add(process.identity)
-            if process.state.may_stop and not process.was_stop_cancelled:
+            if process.state.shutdown.may_stop and not process.was_stop_cancelled:
                 released.add(process.identity)
             if process.state.role is Role.LEADER:
-                released.update(filter(process.state.is_released, process.state.released))
+                released.update(filter(process.state.is_released, process.state.as_leader.released))
         return alive - released
 
     def stopped_with_data(self) -> set[ServerId]:
@@ -243,7 +245,7 @@ class Pods:
         """
         shutdown = process.shutdown
         assert shutdown is not None
-        if process.state.may_stop and self.last_loss_us < process.stopping_since_us:
+        if process.state.shutdown.may_stop and self.last_loss_us < process.stopping_since_us:
             raise Violation(
                 "departure", f"{process.identity} has permission to stop, but would leave no quorum"
             )

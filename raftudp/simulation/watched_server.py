@@ -36,7 +36,7 @@ class WatchedServer(Server):
     def step(self, inputs: Sequence[Input], now_us: int) -> Outputs:
         """Run the step, and check it before its outputs are processed."""
         state, incomplete = self._state, self.checks.incomplete_entries
-        had_pieces = bool(state.incoming_entries.size_bytes)
+        had_pieces = bool(state.replication.incoming_entries.size_bytes)
         self.checks.is_level_forced = False
         for happened in inputs:
             if type(happened) is AddressedMessage:
@@ -48,7 +48,7 @@ class WatchedServer(Server):
         outputs = super().step(inputs, now_us)
         try:
             self.checks.after_step(self._state, outputs)
-            if had_pieces or state.incoming_entries.size_bytes:
+            if had_pieces or state.replication.incoming_entries.size_bytes:
                 incomplete.after_step(state, outputs, had_pieces)
         except Violation as violation:
             violation.server, violation.trace = self._state.identity.name, outputs.trace

@@ -561,7 +561,7 @@ class World:
             return False
         return all(
             members.is_filled_by(process.identity)
-            and not process.state.has_wrong_address
+            and not process.state.discovery.has_wrong_address
             and process.replica.state(process.now_us()) == "ready"
             for process in running
             if process.name in names

@@ -189,7 +189,7 @@ class OneServer:
     def campaign(self) -> Outputs:
         """The server asks, a majority would vote for it, and so it requests votes."""
         self.pre_campaign()
-        granted = RequestPreVoteResponse(self.state.current_term, self.state.ballot, True)
+        granted = RequestPreVoteResponse(self.state.current_term, self.state.election.ballot, True)
         for name in self._majority():
             self.receive(name, granted)
         assert self.state.role is Role.CANDIDATE
@@ -239,14 +239,14 @@ class OneServer:
         """
         state = self.state
         match = state.log.last_index if match_index is None else match_index
-        answered = state.round if round_ is None else round_
+        answered = state.replication.round if round_ is None else round_
         return AppendEntriesResponse(
             state.current_term, answered, True, match, 0, 0, 0, level, machine
         )
 
     def rejection(self, previous: int, hint: int, hint_term: int = 2) -> AppendEntriesResponse:
         """In the latest round, a follower's log does not match at `previous`. It may at `hint`."""
-        term, round_ = self.state.current_term, self.state.round
+        term, round_ = self.state.current_term, self.state.replication.round
         return AppendEntriesResponse(term, round_, False, 0, previous, hint, hint_term)
 
     def acknowledge(self, name: str | ServerId, **fields: int) -> Outputs:

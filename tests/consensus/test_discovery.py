@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.consensus.configuration import DISCOVERY_INTERVAL_HEARTBEATS
 from raftudp.consensus.discovery import FRESH_INTERVALS
 from raftudp.consensus.inputs import (
     CommandsProposed,
@@ -23,7 +24,6 @@ from raftudp.consensus.messages import (
     RequestVote,
 )
 from raftudp.consensus.outputs import Refusal
-from raftudp.consensus.state import DISCOVERY_INTERVAL_HEARTBEATS
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import (
     ANY_INSTANCE,
@@ -120,7 +120,7 @@ def test_a_quorum_is_only_lost_without_a_leader() -> None:
     one = follower_of("b")
     one.greet(second("c"))
     one.greet(second("b"))
-    assert one.state.replaced_members == {}
+    assert one.state.quorum_loss.replaced_members == {}
     one = without_quorum()
     assert one.status().is_quorum_lost
     one.receive("c", AppendEntries(3, 1, 1, 1, 1, ()))
@@ -135,7 +135,7 @@ def test_a_deposed_leader_has_not_lost_a_quorum() -> None:
     lost quorum.
     """
     one = without_quorum()
-    while not one.state.is_quorum_lost:
+    while not one.state.quorum_loss.is_lost:
         one.time_out()
     one.win()
     one.receive("b", RequestVote(9, 9, 9))
@@ -248,7 +248,7 @@ def test_an_empty_server_remembers_a_limited_number_of_members() -> None:
     one = OneServer(has_cluster=False)
     for number in range(2 * MEMBERS_MAXIMUM):
         one.greet(identity(f"x-{number}"), FIRST_MEMBER)
-    assert len(one.state.members_heard_us) == MEMBERS_MAXIMUM
+    assert len(one.state.discovery.members_heard_us) == MEMBERS_MAXIMUM
 
 
 # ---- who lost its slot

@@ -72,7 +72,7 @@ def test_pieces_are_reported_and_only_the_whole_entry_is_accepted() -> None:
     one.receive("b", pieces[1])
     assert answers_of(one) == [acceptance(2, 1, 2, 0, 0)]
     assert list(one.last.entries) == [Entry(2, EntryKind.COMMAND, COMMAND)]
-    assert one.state.incoming_entries.size_bytes == 0
+    assert one.state.replication.incoming_entries.size_bytes == 0
 
 
 def test_an_entry_of_an_earlier_term_keeps_its_term() -> None:
@@ -137,7 +137,7 @@ def test_a_piece_after_a_conflict_is_rejected_at_once() -> None:
     one = follower_of("b", terms=[2])
     one.receive("c", pieces_of(previous=2, term=3)[0])
     assert answers_of(one) == [rejection(3, 1, 2, (2, 2), 0)]
-    assert one.state.incoming_entries.size_bytes == 0
+    assert one.state.replication.incoming_entries.size_bytes == 0
 
 
 def test_entries_behind_an_incomplete_one_wait_in_the_buffer() -> None:
@@ -156,7 +156,7 @@ def test_pieces_are_dropped_when_their_entry_comes_whole() -> None:
     one = follower_of("b")
     one.receive("b", pieces_of()[0])
     one.receive("b", AppendEntries(2, 2, 1, 1, 1, (Entry(2, EntryKind.COMMAND, COMMAND),)))
-    assert one.state.incoming_entries.size_bytes == 0
+    assert one.state.replication.incoming_entries.size_bytes == 0
 
 
 def test_a_candidate_drops_what_it_has_buffered() -> None:
@@ -164,7 +164,11 @@ def test_a_candidate_drops_what_it_has_buffered() -> None:
     one = follower_of("b")
     one.receive("b", pieces_of()[0], *pieces_of(previous=2))
     one.campaign()
-    assert one.state.incoming_entries.size_bytes == one.state.reorder_buffer.size_bytes == 0
+    assert (
+        one.state.replication.incoming_entries.size_bytes
+        == one.state.replication.reorder_buffer.size_bytes
+        == 0
+    )
 
 
 def test_a_piece_is_a_heartbeat() -> None:
@@ -248,7 +252,7 @@ class Sending(Leading):
         self.give(LevelRequested("level", WHOLE_COMMANDS))
         self.replicate("bc", level=WHOLE_COMMANDS)
         self.previous = self.state.log.last_index
-        self.b = self.state.progress[identity("b")]
+        self.b = self.state.as_leader.progress[identity("b")]
 
     def pieces(self, to: str = "b") -> list[EntryPiece]:
         """The pieces of the latest step."""
@@ -316,7 +320,7 @@ def test_a_report_confirms_a_read_and_commits_nothing() -> None:
     piece = one.pieces()[0]
     one.persist()
     one.read("read")
-    one.reports(piece._replace(round=one.state.round), 0, 5)
+    one.reports(piece._replace(round=one.state.replication.round), 0, 5)
     assert [grant.token for grant in one.last.reads] == ["read"]
     assert one.b.match_index == one.state.commit_index == one.previous
 
@@ -366,7 +370,7 @@ def test_after_a_path_has_shrunk_the_entry_is_cut_again() -> None:
     assert b"".join(piece.data for piece in one.pieces()) == COMMAND
     assert max(len(encode_message(piece)) for piece in one.pieces()) <= BODY_BYTES_MINIMUM
     in_flight_bytes = one.b.path.in_flight_bytes
-    one.reports(old._replace(round=one.state.round), 0, 2)
+    one.reports(old._replace(round=one.state.replication.round), 0, 2)
     assert one.b.path.in_flight_bytes == in_flight_bytes
 
 
@@ -409,7 +413,9 @@ def test_a_probe_has_no_pieces() -> None:
     one.propose(COMMAND, COMMAND)
     hint = one.previous + 1, 1  # an entry of an earlier leader
     one.b.match_index = 0
-    one.receive("b", rejection(2, one.state.round, one.previous + 1, hint, WHOLE_COMMANDS))
+    one.receive(
+        "b", rejection(2, one.state.replication.round, one.previous + 1, hint, WHOLE_COMMANDS)
+    )
     assert one.b.mode is Mode.PROBE
     one.b.next_index = one.previous + 1
     one.wait(HEARTBEAT_MS)
@@ -472,8 +478,8 @@ def test_all_entries_arrive_whatever_happens_to_pieces(seed: int, loss: float) -
             leader.give(PathMeasured("b", body_bytes))
             post(leader, follower)
         if turn < 40 and random.random() < 0.1:
-            follower.state.incoming_entries.clear()
-            follower.state.reorder_buffer.clear()
+            follower.state.replication.incoming_entries.clear()
+            follower.state.replication.reorder_buffer.clear()
         for one, other in ((follower, leader), (leader, follower)):
             one.now_us += 5_000
             due, under_way[one] = under_way[one], []

@@ -23,7 +23,7 @@ def leader_with_messages(count: int) -> tuple[Leading, list[AppendEntries]]:
 
 def buffers(one: Leading, message: AppendEntries) -> list[AppendEntries]:
     """b answers that this message came after a gap. Returns what the leader sends to it then."""
-    match_index = one.state.progress[identity("b")].match_index
+    match_index = one.state.as_leader.progress[identity("b")].match_index
     one.receive("b", one.rejection(message.previous_log_index, match_index))
     return one.sent(AppendEntries, "b")
 
@@ -47,7 +47,10 @@ def test_a_rejected_heartbeat_is_not_taken_for_the_next_message() -> None:
     rejection = one.rejection(first.previous_log_index + 1, first.previous_log_index)
     one.propose(b"next")
     one.receive("b", rejection)
-    assert key_of(first.previous_log_index + 1) in one.state.progress[identity("b")].entries.flight
+    assert (
+        key_of(first.previous_log_index + 1)
+        in one.state.as_leader.progress[identity("b")].entries.flight
+    )
 
 
 def test_all_is_sent_again_to_a_follower_that_dropped_its_buffer() -> None:
@@ -65,7 +68,7 @@ def test_all_is_sent_again_to_a_follower_that_dropped_its_buffer() -> None:
 def test_the_bytes_in_flight_to_a_follower_stay_within_its_window() -> None:
     """The window may be exceeded by less than one message, and moves with the answers."""
     one, sent = leader_with_messages(1_100)
-    path = one.state.progress[identity("b")].path
+    path = one.state.as_leader.progress[identity("b")].path
     assert path.window_bytes <= path.in_flight_bytes < path.window_bytes + 2 * BODY_BYTES_MINIMUM
     one.propose(b"more")
     assert one.sent(AppendEntries, "b") == []
@@ -77,7 +80,7 @@ def test_the_bytes_in_flight_to_a_follower_stay_within_its_window() -> None:
 def test_a_follower_is_sent_no_more_than_it_can_buffer() -> None:
     """However large the window is."""
     one = Leading()
-    progress = one.state.progress[identity("b")]
+    progress = one.state.as_leader.progress[identity("b")]
     progress.path.window_bytes = 2 * REORDER_BYTES_MAXIMUM
     replication.append_commands(one.state, [bytes(MIB)] * (REORDER_BYTES_MAXIMUM // MIB + 1))
     one.give()
@@ -87,7 +90,7 @@ def test_a_follower_is_sent_no_more_than_it_can_buffer() -> None:
 def test_a_single_message_is_sent_twice_on_a_lossy_path() -> None:
     """Only there."""
     one = Leading()
-    one.state.progress[identity("b")].path.note_outcome(99, 1)
+    one.state.as_leader.progress[identity("b")].path.note_outcome(99, 1)
     one.propose(b"x")
     assert (len(one.sent(AppendEntries, "b")), len(one.sent(AppendEntries, "c"))) == (2, 1)
 
@@ -98,7 +101,7 @@ def test_unanswered_heartbeats_count_as_lost() -> None:
     for number in range(200):
         one.answering = {identity("c")} | ({identity("b")} if number % 10 else set())
         one.beat()
-    losses = [progress.path.loss for progress in one.state.progress.values()]
+    losses = [progress.path.loss for progress in one.state.as_leader.progress.values()]
     assert losses == [pytest.approx(0.1, abs=0.01), 0]
 
 

@@ -18,7 +18,7 @@ def leading() -> OneServer:
     one = Leading()
     one.propose(b"x")
     one.replicate("bc")
-    assert one.state.progress[identity("b")].match_index == 4 == one.state.commit_index
+    assert one.state.as_leader.progress[identity("b")].match_index == 4 == one.state.commit_index
     return one
 
 

@@ -78,7 +78,7 @@ def test_beyond_the_voter_limit_servers_stay_learners(voters: int) -> None:
     assert (Action.ADD in one.actions) == (voters < VOTERS_MAXIMUM)
     one.propose(b"x")
     one.beat()
-    assert one.state.progress[NEW].match_index == one.state.log.last_index
+    assert one.state.as_leader.progress[NEW].match_index == one.state.log.last_index
 
 
 def test_a_membership_must_fit_into_a_datagram() -> None:
@@ -185,7 +185,7 @@ def test_removed_names_can_not_join_until_they_are_allowed() -> None:
     one.answering.discard(identity("c"))
     one.joins(SECOND_C)
     one.beats(1_000)
-    assert one.state.newcomers == {}
+    assert one.state.as_leader.newcomers == {}
     one.greet(SECOND_C)
     one.give(MemberAdditionRequested("in", "c"))
     assert changes(one) == ["a b !c", "a b"]
@@ -274,7 +274,7 @@ def test_an_old_leader_says_whether_a_removal_may_still_be_committed() -> None:
     one.give(MemberRemovalRequested("waiting", "d"))
     one.receive("b", AppendEntries(9, 1, 3, 2, 3, ()))
     assert one.answers == {"appended": Refusal.PENDING_LOST, "waiting": Refusal.NOT_LEADER}
-    assert (one.state.removals, one.state.membership_tokens) == ({}, [])
+    assert one.state.leadership is None
 
 
 def test_a_leader_without_a_quorum_says_that_an_addition_may_still_commit() -> None:
@@ -356,7 +356,7 @@ def test_a_request_to_leave_must_be_repeated() -> None:
     one.falls_silent("b")
     one.receive("c", Leave(1, 1))
     one.beats(LEAVE_ELECTION_TIMEOUTS * ELECTION_TIMEOUT_MS + HEARTBEAT_MS)
-    assert one.state.removals == {}
+    assert one.state.as_leader.removals == {}
     one.answering.add(identity("b"))
     one.beats(1_000)
     assert one.changes() == []
@@ -369,7 +369,7 @@ def test_only_members_can_ask_to_leave(who: ServerId) -> None:
     one.receive(who, Leave(1, 1))
     one.beats(1_000)
     assert one.changes() == []
-    assert one.state.removals == {}
+    assert one.state.as_leader.removals == {}
 
 
 # ---- leaving without a slot

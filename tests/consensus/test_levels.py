@@ -234,7 +234,7 @@ def test_a_forced_level_does_not_wait_for_a_silent_member() -> None:
 def test_a_forced_level_needs_a_quorum() -> None:
     """Otherwise the log could get an entry that only the leader can read."""
     one = updated_leader()
-    for progress in one.state.progress.values():
+    for progress in one.state.as_leader.progress.values():
         progress.level = None
     request = LevelRequested("token", 1, is_forced=True)
     assert_answer(one, request, Refusal.VERSION_UNKNOWN, member="b")
@@ -286,7 +286,9 @@ def test_a_member_that_has_only_refused_entries_prevents_the_machine() -> None:
     one.receive("b", AppendEntries(2, 1, 1, 1, 3, first))
     one.win()
     one.replicate("b", level=MACHINES, machine=mine)
-    one.receive("c", rejection(one.state.current_term, one.state.round, 3, (1, 1), MACHINES))
+    one.receive(
+        "c", rejection(one.state.current_term, one.state.replication.round, 3, (1, 1), MACHINES)
+    )
     assert_answer(one, MachineRequested("token", b""), Refusal.VERSION_UNKNOWN, member="c")
 
 

@@ -69,7 +69,7 @@ def test_a_command_of_the_greatest_size_is_taken_and_one_byte_more_is_refused() 
 def test_more_uncommitted_bytes_than_the_bound_are_refused_as_overload() -> None:
     """Exactly the bound is taken; what is committed makes room again."""
     one = Leading()
-    one.state.uncommitted_bytes = UNCOMMITTED_BYTES_MAXIMUM - 100
+    one.state.as_leader.uncommitted_bytes = UNCOMMITTED_BYTES_MAXIMUM - 100
     one.propose(bytes(101))
     assert one.last.proposals[0].refusal is Refusal.OVERLOADED
     one.propose(bytes(100))
@@ -82,12 +82,12 @@ def test_committed_entries_no_longer_count_as_uncommitted_bytes() -> None:
     """The count returns to nothing, whatever kinds of entries there were."""
     one = Leading()
     one.propose(b"", b"x", bytes(5_000))
-    assert one.state.uncommitted_bytes > 5_000
+    assert one.state.as_leader.uncommitted_bytes > 5_000
     one.acknowledge("b", match_index=one.state.log.last_index - 3)
     one.acknowledge("c", match_index=one.state.log.last_index - 2)
     one.persist()
     one.acknowledge("b")
-    assert one.state.uncommitted_bytes == 0
+    assert one.state.as_leader.uncommitted_bytes == 0
 
 
 def test_the_size_of_entries_counts_only_those_in_the_log() -> None:

@@ -106,7 +106,7 @@ def test_vacate_only_once_the_predecessor_has_been_silent_for_an_election_timeou
     one = Leading()
     silent_since_us = one.now_us
     one.beat()
-    heard_us = one.state.progress[identity("c")].last_heard_us
+    heard_us = one.state.as_leader.progress[identity("c")].last_heard_us
     one.returns("c")
     one.until(Action.VACATE)
     assert heard_us is not None and silent_since_us <= heard_us
@@ -120,7 +120,7 @@ def test_vacate_only_if_the_newcomer_proved_itself_after_the_predecessor_was_hea
     one = Leading()
     one.joins(SECOND_C)
     one.beats(400)
-    assert one.state.newcomers["c"].proved_us > 0
+    assert one.state.as_leader.newcomers["c"].proved_us > 0
     one.proving.clear()
     one.beats(200)
     one.falls_silent("c")
@@ -137,7 +137,7 @@ def test_two_instances_that_answer_are_reported() -> None:
     one.beats(3_000)
     assert one.actions == [Action.DUPLICATE_IDENTITY]
     assert one.changes() == []
-    assert SECOND_C not in one.state.progress
+    assert SECOND_C not in one.state.as_leader.progress
 
 
 def test_a_silent_member_keeps_its_instance() -> None:
@@ -169,14 +169,14 @@ def test_a_newcomer_without_the_vacate_is_not_caught_up() -> None:
     one.answering.clear()
     one.beat()
     one.acknowledge(SECOND_C, match_index=vacate - 1)
-    assert one.state.progress[SECOND_C].caught_up_us is not None
+    assert one.state.as_leader.progress[SECOND_C].caught_up_us is not None
     one.acknowledge("b")
     assert one.state.commit_index >= vacate
     one.beat()
     assert Action.CAUGHT_UP not in one.actions
     one.answering |= {identity("b"), SECOND_C}
     one.until(Action.CAUGHT_UP)
-    assert one.state.progress[SECOND_C].match_index >= vacate
+    assert one.state.as_leader.progress[SECOND_C].match_index >= vacate
 
 
 def test_fill_only_after_a_second_fresh_challenge() -> None:
@@ -188,7 +188,7 @@ def test_fill_only_after_a_second_fresh_challenge() -> None:
     one.proving.clear()
     old = [challenge for _, challenge in one.challenges]
     one.until(Action.CAUGHT_UP)
-    caught_up_us = one.state.newcomers["c"].caught_up_us
+    caught_up_us = one.state.as_leader.newcomers["c"].caught_up_us
     fresh = one.challenges[-1]
     for _ in range(4):
         one.beat()
@@ -199,7 +199,10 @@ def test_fill_only_after_a_second_fresh_challenge() -> None:
     one.prove(*fresh)
     one.beat()
     assert changes(one) == ["a b -c", "a b c'2"]
-    assert one.state.newcomers == {} or one.state.newcomers["c"].proved_us >= caught_up_us
+    assert (
+        one.state.as_leader.newcomers == {}
+        or one.state.as_leader.newcomers["c"].proved_us >= caught_up_us
+    )
 
 
 def test_a_server_counts_only_after_fill() -> None:
@@ -228,12 +231,12 @@ def test_an_old_instance_never_becomes_a_member_again() -> None:
     one.beats(ELECTION_TIMEOUT_MS + 100)
     one.joins(first)
     one.beats(400)
-    assert all(newcomer.identity != first for newcomer in one.state.newcomers.values())
+    assert all(newcomer.identity != first for newcomer in one.state.as_leader.newcomers.values())
     one.greet(first, MembershipPosition(True, 0, 0))
     assert one.sent(Removed) == [Removed(2, one.state.commit_index)]
     one.beats(2_000)
     assert changes(one) == ["a b -c"]
-    assert first not in one.state.progress
+    assert first not in one.state.as_leader.progress
 
 
 @pytest.mark.parametrize("index", [3, 4])

@@ -88,11 +88,11 @@ def test_a_possible_old_copy_changes_no_address() -> None:
 def test_a_leader_corrects_its_own_address() -> None:
     """No other server has to report it."""
     one = moved()
-    one.state.rollback_check = None
+    one.state.rollback.check = None
     one.lead()
     one.time_out()
     assert addresses(one.state.membership) == ["new:1", "b:6000", "c:6000"]
-    assert not one.state.has_wrong_address
+    assert not one.state.discovery.has_wrong_address
 
 
 def test_a_candidate_says_where_it_is() -> None:
@@ -100,7 +100,7 @@ def test_a_candidate_says_where_it_is() -> None:
     address. After the election it would be too late, because its entries are sent first.
     """
     one = moved()
-    one.state.rollback_check = None
+    one.state.rollback.check = None
     one.campaign()
     assert one.sent(RequestVote, "b")
     assert [discovery_message.address for discovery_message in one.sent(DiscoveryMessage, "b")] == [

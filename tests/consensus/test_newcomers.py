@@ -43,7 +43,7 @@ def test_a_discovery_message_alone_changes_nothing() -> None:
         one.greet(STRANGER)
         one.beat()
     assert one.changes() == []
-    assert set(one.state.progress) == {identity("b"), identity("c")}
+    assert set(one.state.as_leader.progress) == {identity("b"), identity("c")}
     assert one.actions == []
 
 
@@ -67,7 +67,7 @@ def test_a_newcomer_that_answers_becomes_a_learner() -> None:
     one.beat()
     one.prove(*one.challenges[0])
     one.beat()
-    assert STRANGER in one.state.progress
+    assert STRANGER in one.state.as_leader.progress
     assert Action.NEWCOMER in one.actions
     assert one.state.membership.member("z") is None
 
@@ -83,7 +83,7 @@ def test_a_wrong_answer_proves_nothing(who: ServerId, step: int) -> None:
     ((_, challenge),) = one.challenges
     one.receive(who, ChallengeResponse(challenge.nonce + step, "z:1", NO_POSITION, True))
     one.beat()
-    assert STRANGER not in one.state.progress
+    assert STRANGER not in one.state.as_leader.progress
 
 
 def test_a_replayed_answer_proves_nothing_new() -> None:
@@ -110,7 +110,7 @@ def test_an_answer_counts_from_the_time_of_the_challenge() -> None:
     asked_us, (_, challenge) = one.now_us, one.challenges[0]
     one.beats(150)
     one.prove(STRANGER, challenge)
-    assert one.state.newcomers["z"].proved_us == asked_us
+    assert one.state.as_leader.newcomers["z"].proved_us == asked_us
 
 
 def test_two_newcomers_with_one_name_are_reported() -> None:
@@ -121,7 +121,7 @@ def test_two_newcomers_with_one_name_are_reported() -> None:
     one.greet(identity("z", life=2))
     one.greet(identity("z", life=2))
     assert one.actions.count(Action.DUPLICATE_IDENTITY) == 1
-    assert one.state.newcomers["z"].identity == STRANGER
+    assert one.state.as_leader.newcomers["z"].identity == STRANGER
 
 
 def test_a_silent_newcomer_is_replaced_by_the_next_instance() -> None:
@@ -134,8 +134,8 @@ def test_a_silent_newcomer_is_replaced_by_the_next_instance() -> None:
     one.answering.add(identity("c"))
     one.beats(ELECTION_TIMEOUT_MS + 100)
     one.greet(identity("z", life=2))
-    assert one.state.newcomers["z"].identity == identity("z", life=2)
-    assert STRANGER not in one.state.progress
+    assert one.state.as_leader.newcomers["z"].identity == identity("z", life=2)
+    assert STRANGER not in one.state.as_leader.progress
 
 
 def test_a_server_with_the_leaders_name_is_reported() -> None:
@@ -157,10 +157,10 @@ def test_silent_newcomers_are_dropped() -> None:
     one.until(Action.NEWCOMER)
     one.ends(STRANGER)
     one.beats(SILENCE_ELECTION_TIMEOUTS * ELECTION_TIMEOUT_MS - 50)
-    assert set(one.state.newcomers) == {"z"}, "it was heard a little later"
+    assert set(one.state.as_leader.newcomers) == {"z"}, "it was heard a little later"
     one.beats(200)
-    assert one.state.newcomers == {}
-    assert STRANGER not in one.state.progress
+    assert one.state.as_leader.newcomers == {}
+    assert STRANGER not in one.state.as_leader.progress
 
 
 def test_the_number_of_newcomers_is_limited() -> None:
@@ -168,8 +168,8 @@ def test_the_number_of_newcomers_is_limited() -> None:
     one = Leading()
     for number in range(LEARNERS_MAXIMUM + 1):
         one.greet(identity(f"n{number}"))
-    assert len(one.state.newcomers) == LEARNERS_MAXIMUM
-    assert f"n{LEARNERS_MAXIMUM}" not in one.state.newcomers
+    assert len(one.state.as_leader.newcomers) == LEARNERS_MAXIMUM
+    assert f"n{LEARNERS_MAXIMUM}" not in one.state.as_leader.newcomers
 
 
 def test_a_newcomer_that_stops_is_dropped() -> None:
@@ -179,7 +179,7 @@ def test_a_newcomer_that_stops_is_dropped() -> None:
     one.proving.clear()
     one.beat()
     one.prove(*one.challenges[0], wants_to_join=False)
-    assert one.state.newcomers == {}
+    assert one.state.as_leader.newcomers == {}
 
 
 def filled_twice() -> Leading:
@@ -223,7 +223,7 @@ def test_an_instance_that_may_have_been_a_member_is_refused(
     if compacts:
         one.give(LogCompacted(one.state.commit_index))
     one.greet(identity("c", life=4), membership_position)
-    assert ("c" in one.state.newcomers) == may_come
+    assert ("c" in one.state.as_leader.newcomers) == may_come
 
 
 @pytest.mark.parametrize("who", [SECOND_C, THIRD_C])
@@ -244,7 +244,7 @@ def test_an_instance_that_the_log_names_is_refused(
     one.joins(who)
     one.beats(2_000)
     assert changes(one)[-1] == "a b -c"
-    assert who not in one.state.progress
+    assert who not in one.state.as_leader.progress
 
 
 def test_a_newcomer_that_learns_that_it_was_a_member_is_dropped() -> None:
@@ -259,7 +259,7 @@ def test_a_newcomer_that_learns_that_it_was_a_member_is_dropped() -> None:
         SECOND_C,
         ChallengeResponse(challenge.nonce, "c:6000", membership_position, wants_to_join=True),
     )
-    assert one.state.newcomers == {}
+    assert one.state.as_leader.newcomers == {}
 
 
 @pytest.mark.parametrize("who", [identity("b"), identity("c")])
@@ -267,19 +267,19 @@ def test_a_member_is_no_newcomer(who: ServerId) -> None:
     """It only looks for the leader."""
     one = Leading()
     one.greet(who, MembershipPosition(True, 0, 0))
-    assert one.state.newcomers == {}
+    assert one.state.as_leader.newcomers == {}
     assert one.sent(DiscoveryResponse)
 
 
 def test_a_follower_keeps_no_newcomers() -> None:
     """Only leaders do. When a leader steps down, it drops them."""
     one = follower_of("b")
-    assert one.state.newcomers == {}
+    assert one.state.leadership is None
     leading = Leading()
     leading.joins(STRANGER)
     leading.until(Action.NEWCOMER)
     leading.receive("b", AppendEntries(3, 1, 3, 2, 3, ()))
-    assert (leading.state.newcomers, leading.state.progress) == ({}, {})
+    assert leading.state.leadership is None
 
 
 @pytest.mark.parametrize("told", [None, LeaveRequested(), StopRequested()])

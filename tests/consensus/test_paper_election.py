@@ -103,7 +103,7 @@ def test_pre_vote_answers_from_before_a_leader_are_not_counted() -> None:
     """They say nothing about the present attempt."""
     one = OneServer()
     one.pre_campaign()
-    ballot = one.state.ballot
+    ballot = one.state.election.ballot
     one.follow("c", term=1)
     one.pre_campaign()
     one.receive("b", RequestPreVoteResponse(1, ballot, True))
@@ -116,12 +116,12 @@ def test_pre_votes_are_never_taken_for_votes() -> None:
     """A candidate that gets more pre-votes than it needed leads nothing by them."""
     one = OneServer("abcde")
     one.pre_campaign()
-    answer = RequestPreVoteResponse(1, one.state.ballot, True)
+    answer = RequestPreVoteResponse(1, one.state.election.ballot, True)
     one.receive("b", answer)
     one.receive("c", answer)
     assert one.state.role is Role.CANDIDATE
-    one.receive("d", answer, answer._replace(ballot=one.state.ballot))
-    one.receive("e", answer, answer._replace(ballot=one.state.ballot))
+    one.receive("d", answer, answer._replace(ballot=one.state.election.ballot))
+    one.receive("e", answer, answer._replace(ballot=one.state.election.ballot))
     assert one.state.role is Role.CANDIDATE
 
 
@@ -219,10 +219,10 @@ def test_votes_of_an_older_term_are_not_counted() -> None:
     """A vote answers one term's campaign alone."""
     one = OneServer()
     one.campaign()
-    ballot = one.state.ballot
-    while one.state.ballot == ballot:
+    ballot = one.state.election.ballot
+    while one.state.election.ballot == ballot:
         one.time_out()
-    one.receive("b", RequestPreVoteResponse(2, one.state.ballot, True))
+    one.receive("b", RequestPreVoteResponse(2, one.state.election.ballot, True))
     assert (one.state.role, one.state.current_term) == (Role.CANDIDATE, 3)
     one.receive("b", RequestVoteResponse(2, True))
     one.receive("c", RequestVoteResponse(2, True))
@@ -234,9 +234,9 @@ def test_votes_of_non_members_are_not_counted(stranger: ServerId) -> None:
     """Another instance under a member's name is as much a stranger as an unknown name."""
     one = OneServer()
     one.pre_campaign()
-    one.receive(stranger, RequestPreVoteResponse(1, one.state.ballot, True))
+    one.receive(stranger, RequestPreVoteResponse(1, one.state.election.ballot, True))
     assert one.state.role is Role.PRE_CANDIDATE
-    one.receive("b", RequestPreVoteResponse(1, one.state.ballot, True))
+    one.receive("b", RequestPreVoteResponse(1, one.state.election.ballot, True))
     one.receive(stranger, RequestVoteResponse(2, True))
     assert one.state.role is Role.CANDIDATE
 
@@ -245,7 +245,7 @@ def test_a_quorum_is_a_majority_of_all_slots_vacant_or_filled() -> None:
     """With two of four slots vacant, both who are left are no quorum."""
     one = OneServer("abCD")
     one.pre_campaign()
-    one.receive("b", RequestPreVoteResponse(1, one.state.ballot, True))
+    one.receive("b", RequestPreVoteResponse(1, one.state.election.ballot, True))
     assert one.state.role is Role.PRE_CANDIDATE
     three = OneServer("abcD")
     three.win()
@@ -299,7 +299,7 @@ def test_election_timeouts_are_random_within_their_bounds() -> None:
     for _ in range(200):
         one.receive("b", AppendEntries(2, 1, 1, 1, 1, ()))
         one.now_us = one.server.next_deadline()
-        timeouts.append(one.state.election_timeout_us)
+        timeouts.append(one.state.election.timeout_us)
         one.give()
     assert all(300_000 <= timeout <= 600_000 for timeout in timeouts)
     assert len(set(timeouts)) > 100

@@ -62,7 +62,7 @@ def test_a_refusal_of_the_log_in_the_same_term_confirms_leadership_all_the_same(
     one = Leading()
     one.propose(b"lost")
     one.read("r")
-    held = one.state.progress[identity("b")].match_index
+    held = one.state.as_leader.progress[identity("b")].match_index
     one.receive("b", one.rejection(held + 1, held))
     assert [grant.token for grant in one.last.reads] == ["r"]
 
@@ -96,10 +96,10 @@ def test_a_read_waits_until_the_leader_has_committed_an_entry_of_its_own_term() 
     assert one.last.reads == []
     one.persist()
     one.acknowledge("b")
-    assert one.state.commit_index == one.state.first_index_of_term
+    assert one.state.commit_index == one.state.as_leader.first_index_of_term
     assert one.last.reads == []
     one.acknowledge("b")
-    assert one.last.reads == [ReadGrant("r", None, one.state.first_index_of_term)]
+    assert one.last.reads == [ReadGrant("r", None, one.state.as_leader.first_index_of_term)]
 
 
 def test_a_deposed_leader_refuses_waiting_reads() -> None:

@@ -72,7 +72,7 @@ def test_the_leader_brings_every_log_of_figure_7_into_agreement(log: list[int], 
         if follower.terms() == leader.terms():
             break
     assert follower.terms() == leader.terms(), name
-    progress = leader.state.progress[identity("b")]
+    progress = leader.state.as_leader.progress[identity("b")]
     assert progress.match_index == leader.state.log.last_index
 
 
@@ -208,7 +208,7 @@ def test_answers_of_an_older_term_are_not_counted() -> None:
 def test_answers_of_rounds_that_were_never_sent_are_not_counted() -> None:
     """No follower can answer what it has not been asked."""
     one, before = proposing()
-    one.acknowledge("b", round_=one.state.round + 1)
+    one.acknowledge("b", round_=one.state.replication.round + 1)
     assert one.state.commit_index == before
 
 
@@ -263,7 +263,7 @@ def test_a_late_rejection_never_moves_next_index_back_past_match_index() -> None
     one.propose(b"x", b"y")
     late = one.rejection(previous=3, hint=1, hint_term=1)
     one.acknowledge("b")
-    progress = one.state.progress[identity("b")]
+    progress = one.state.as_leader.progress[identity("b")]
     matched = progress.match_index
     for answer in (late, one.rejection(previous=matched, hint=0, hint_term=0)):
         one.receive("b", answer)
@@ -276,13 +276,16 @@ def test_a_rejection_of_an_earlier_leadership_says_nothing() -> None:
     now, does not make it send its whole log.
     """
     one = Leading()
-    old_round = one.state.round
+    old_round = one.state.replication.round
     one.receive("c", RequestVote(3, 0, 0))
     one.win()
     assert one.state.current_term == 4
     one.receive("b", AppendEntriesResponse(4, old_round, False, 0, 3, 0, 0))
     assert one.sent(AppendEntries) == []
-    assert one.state.progress[identity("b")].next_index == one.state.first_index_of_term
+    assert (
+        one.state.as_leader.progress[identity("b")].next_index
+        == one.state.as_leader.first_index_of_term
+    )
 
 
 @pytest.mark.parametrize(("hint", "hint_term", "messages"), [(1, 1, 4), (2, 1, 1), (4, 3, 1)])
@@ -304,7 +307,7 @@ def test_a_late_acknowledgement_never_moves_match_index_back() -> None:
     one = Leading()
     one.propose(b"x", b"y")
     one.acknowledge("b")
-    progress = one.state.progress[identity("b")]
+    progress = one.state.as_leader.progress[identity("b")]
     one.acknowledge("b", match_index=2)
     assert progress.match_index == one.state.log.last_index
 
@@ -349,5 +352,5 @@ def test_a_server_that_leads_again_starts_counting_from_nothing() -> None:
     one.receive("c", RequestVote(5, 99, 5))
     assert one.state.role is Role.FOLLOWER
     one.win()
-    assert one.state.progress[identity("b")].match_index == 0
-    assert one.state.persisted_index == 0
+    assert one.state.as_leader.progress[identity("b")].match_index == 0
+    assert one.state.as_leader.persisted_index == 0

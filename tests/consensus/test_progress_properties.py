@@ -49,7 +49,7 @@ def test_progress_keeps_its_invariants_under_any_answers(
     state = one.state
     log = state.log.between(1, state.log.last_index)
     for happening in happenings:
-        progress = state.progress[identity("b")]
+        progress = state.as_leader.progress[identity("b")]
         match_before, round_before = progress.match_index, progress.acknowledged_round
         commit_before = state.commit_index
         if isinstance(happening, AppendEntriesResponse):
@@ -63,7 +63,7 @@ def test_progress_keeps_its_invariants_under_any_answers(
             break
         assert match_before <= progress.match_index < progress.next_index
         assert progress.next_index <= state.log.last_index + 1
-        assert round_before <= progress.acknowledged_round <= state.round
+        assert round_before <= progress.acknowledged_round <= state.replication.round
         assert progress.path.in_flight_bytes == in_flight(progress)
         assert 0 < progress.path.window_bytes <= IN_FLIGHT_BYTES_MAXIMUM
         assert progress.mode is Mode.REPLICATE or not progress.entries.unacknowledged_bytes

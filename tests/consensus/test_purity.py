@@ -83,7 +83,15 @@ CONCERNS = {
 }
 CONTROL_FLOW = {"server"}
 """They alone see the concerns, and `transitions`."""
-GUARDED = {"role", "current_term", "voted_for", "cluster", "instance_ended"}
+GUARDED = {
+    "role",
+    "leadership",
+    "candidacy",
+    "current_term",
+    "voted_for",
+    "cluster",
+    "instance_ended",
+}
 SET_ATTRIBUTES = {
     "too_old_peers",
     "too_old_reported",
@@ -187,10 +195,11 @@ def test_no_set_is_iterated_unsorted(path: Path) -> None:
 
 def test_the_sets_of_the_state_are_known_to_this_test() -> None:
     """Else the test above would look past a new one."""
-    tree = ast.parse((ROOT / "raftudp" / "consensus" / "state.py").read_text())
     annotated = {
         node.target.id
-        for node in ast.walk(tree)
+        for path in CORE
+        if path.name.endswith("state.py")
+        for node in nodes(path)
         if isinstance(node, ast.AnnAssign) and isinstance(node.target, ast.Name)
         if ast.unparse(node.annotation).startswith(("set[", "frozenset["))
     }
@@ -200,12 +209,12 @@ def test_the_sets_of_the_state_are_known_to_this_test() -> None:
 @pytest.mark.parametrize(
     "source",
     [
-        "for voter in state.votes_granted: pass",
+        "for voter in state.as_candidate.votes_granted: pass",
         "x = [v for v in {1, 2}]",
         "x = tuple(set(y))",
         "x = [*state.joined_members]",
         "x = state.joined_members.pop()",
-        "for v in state.votes_granted | other: pass",
+        "for v in state.as_candidate.votes_granted | other: pass",
     ],
 )
 def test_an_unsorted_iteration_is_found(source: str) -> None:

@@ -30,7 +30,7 @@ def test_the_fastest_quorum_is_asked() -> None:
     assert asked(one) == "ce"
     assert one.acknowledge("c").reads == []
     assert [grant.token for grant in one.acknowledge("e").reads] == ["r"]
-    assert one.server.next_deadline() == one.state.heartbeat_deadline_us
+    assert one.server.next_deadline() == one.state.as_leader.heartbeat_deadline_us
 
 
 def test_all_are_asked_once_if_the_round_is_late() -> None:
@@ -40,7 +40,7 @@ def test_all_are_asked_once_if_the_round_is_late() -> None:
     assert one.server.next_deadline() == one.now_us + ROUND_WAIT_US
     one.time_out()
     assert asked(one) == "bc"
-    assert one.server.next_deadline() == one.state.heartbeat_deadline_us
+    assert one.server.next_deadline() == one.state.as_leader.heartbeat_deadline_us
     one.now_us += 500
     assert [grant.token for grant in one.acknowledge("c").reads] == ["r"]
     one.read("s")
@@ -75,7 +75,7 @@ def test_a_single_member_asks_no_follower() -> None:
     one.time_out()
     one.read("first")
     assert [grant.token for grant in one.read("r").reads] == ["r"]
-    assert one.server.next_deadline() == one.state.heartbeat_deadline_us
+    assert one.server.next_deadline() == one.state.as_leader.heartbeat_deadline_us
 
 
 def test_the_deadline_of_an_answered_read_has_no_effect() -> None:
@@ -87,4 +87,4 @@ def test_the_deadline_of_an_answered_read_has_no_effect() -> None:
     one.propose(b"x")
     one.read("t")
     assert asked(one) == "bc"
-    assert one.server.next_deadline() == one.state.heartbeat_deadline_us
+    assert one.server.next_deadline() == one.state.as_leader.heartbeat_deadline_us

@@ -24,7 +24,7 @@ def test_append_entries_in_any_order_are_all_appended(order: tuple[int, ...]) ->
     for place in order:
         one.receive("b", train[place])
     assert one.terms() == [1, 2, 2, 2, 2]
-    assert one.state.reorder_buffer.size_bytes == 0
+    assert one.state.replication.reorder_buffer.size_bytes == 0
 
 
 def test_buffered_entries_of_a_deposed_leader_are_never_appended() -> None:

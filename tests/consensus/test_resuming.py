@@ -334,8 +334,8 @@ def test_observations_are_kept_only_of_members() -> None:
         entry, log = membership_entry(3, Membership(members)), one.state.log
         one.receive("b", AppendEntries(3, life, log.last_index, log.last_term, 1, (entry,)))
         one.receive(new, RequestVoteResponse(3, False))
-        assert new in one.state.observed_states
-    assert len(one.state.observed_states) < MEMBERS_MAXIMUM
+        assert new in one.state.rollback.observed_states
+    assert len(one.state.rollback.observed_states) < MEMBERS_MAXIMUM
     one.greet(B, MembershipPosition(True, 1, 1), nonce=5)
     (answer,) = one.sent(DiscoveryResponse)
     assert answer.seen == ObservedState(3, B, 0)

@@ -91,7 +91,7 @@ def test_a_piece_of_an_earlier_term_is_refused() -> None:
     (answer,) = one.sent(AppendEntriesResponse)
     assert (answer.term, answer.success) == (3, False)
     assert one.last.pieces_received == []
-    assert one.state.incoming is None
+    assert one.state.snapshots.incoming is None
 
 
 def test_a_snapshot_of_what_is_committed_here_is_not_taken() -> None:
@@ -254,7 +254,7 @@ def leading() -> tuple[Leading, int]:
     one.propose(*(b"%d" % n for n in range(8)))
     one.beat()
     one.give(LogCompacted(one.state.log.last_index - 1))
-    progress = one.state.progress[identity("b")]
+    progress = one.state.as_leader.progress[identity("b")]
     one.receive("b", one.rejection(progress.next_index - 1, 3))
     one.beat()
     return one, one.state.log.base.index
@@ -263,7 +263,7 @@ def leading() -> tuple[Leading, int]:
 def test_a_follower_that_lacks_what_was_compacted_is_sent_a_snapshot() -> None:
     """The runtime is asked for one; heartbeats go on, and carry no entries."""
     one, base = leading()
-    assert one.state.progress[identity("b")].mode is Mode.SNAPSHOT
+    assert one.state.as_leader.progress[identity("b")].mode is Mode.SNAPSHOT
     one.time_out()
     assert one.last.wants_snapshot
     assert not one.last.pieces
@@ -275,9 +275,9 @@ def test_a_follower_that_lacks_what_was_compacted_is_sent_a_snapshot() -> None:
     ]
     one.give(SnapshotProduced(1, base, 2_000, 800, True))
     assert [(p.message.number, p.message.count) for p in one.last.pieces] == [(2, 3)]
-    assert {p.message.round for p in one.last.pieces} == {one.state.round}
-    one.receive("b", AppendEntriesResponse(2, one.state.round, True, base, 0, 0, 0))
-    assert one.state.progress[identity("b")].mode is Mode.REPLICATE
+    assert {p.message.round for p in one.last.pieces} == {one.state.replication.round}
+    one.receive("b", AppendEntriesResponse(2, one.state.replication.round, True, base, 0, 0, 0))
+    assert one.state.as_leader.progress[identity("b")].mode is Mode.REPLICATE
     (message,) = one.sent(AppendEntries, "b")
     assert (message.previous_log_index, len(message.entries)) == (base, 1)
 
@@ -320,7 +320,7 @@ def test_a_transfer_that_has_come_far_keeps_its_smaller_pieces() -> None:
     one.give(SnapshotProduced(1, base, 100_000, 32_000, True))
     (first,) = one.last.pieces
     one.give(PathMeasured("b", 9_000))
-    one.receive("b", PiecesReceived(2, one.state.round, 1, first.pieces, ()))
+    one.receive("b", PiecesReceived(2, one.state.replication.round, 1, first.pieces, ()))
     run = one.last.pieces[0]
     assert (run.message.number, run.piece_bytes) == (first.pieces, first.piece_bytes)
 
@@ -329,10 +329,10 @@ def test_answers_to_pieces_show_that_a_follower_is_alive_and_not_that_it_is_caug
     """They name the round after which it was alive."""
     one, base = leading()
     one.give(SnapshotProduced(1, base, 2_000, 800, True))
-    before = one.state.progress[identity("b")].caught_up_us
-    one.receive("b", PiecesReceived(2, one.state.round, 1, 2, ()))
-    progress = one.state.progress[identity("b")]
-    assert progress.acknowledged_round == one.state.round
+    before = one.state.as_leader.progress[identity("b")].caught_up_us
+    one.receive("b", PiecesReceived(2, one.state.replication.round, 1, 2, ()))
+    progress = one.state.as_leader.progress[identity("b")]
+    assert progress.acknowledged_round == one.state.replication.round
     assert progress.caught_up_us == before
     assert progress.snapshot is not None and progress.snapshot.received_below == 2
     assert one.server.first_needed_index(one.now_us) == base + 1

@@ -156,7 +156,7 @@ def test_a_restart_whose_discovery_message_is_lost_ends_the_request() -> None:
     one.beats(RELEASE_ELECTION_TIMEOUTS * ELECTION_TIMEOUT_MS + 500)
     asks(one, "c")
     one.give(TransferRequested("t", None))
-    assert one.state.transfer and one.state.transfer.target == identity("b")
+    assert one.state.as_leader.transfer and one.state.as_leader.transfer.target == identity("b")
 
 
 # ---- the side of who stops
@@ -171,7 +171,7 @@ def test_a_stopping_member_asks_at_every_heartbeat() -> None:
     one.wait(HEARTBEAT_MS)
     assert one.sent(Stopping, "b") == [Stopping()]
     one.receive("b", MayStop(2))
-    assert one.state.may_stop
+    assert one.state.shutdown.may_stop
     one.wait(HEARTBEAT_MS)
     assert one.sent(Stopping) == []
 
@@ -180,7 +180,7 @@ def test_permission_counts_only_after_a_request() -> None:
     """An answer to an earlier instance is ignored."""
     one = follower_of("b")
     one.receive("b", MayStop(2))
-    assert not one.state.may_stop
+    assert not one.state.shutdown.may_stop
 
 
 @pytest.mark.parametrize(("sender", "term"), [("b", 2), ("b", 3), ("c", 2)])
@@ -192,9 +192,9 @@ def test_permission_of_an_earlier_leader_does_not_count(sender: str, term: int) 
     one = stopping()
     one.receive("c", AppendEntries(3, 1, 1, 1, 1, ()))
     one.receive(sender, MayStop(term))
-    assert not one.state.may_stop
+    assert not one.state.shutdown.may_stop
     one.receive("c", MayStop(3))
-    assert one.state.may_stop
+    assert one.state.shutdown.may_stop
 
 
 def test_permission_ends_with_the_term() -> None:
@@ -202,5 +202,5 @@ def test_permission_ends_with_the_term() -> None:
     one = stopping()
     one.receive("b", MayStop(2))
     one.receive("c", AppendEntries(3, 1, 1, 1, 1, ()))
-    assert not one.state.may_stop
+    assert not one.state.shutdown.may_stop
     assert one.sent(Stopping, "c") == [Stopping()]

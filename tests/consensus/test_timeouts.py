@@ -22,7 +22,7 @@ from tests.consensus.one_server import OneServer, follower_of, identity
 
 def wait_ms(one: OneServer) -> float:
     """The time until its election timeout."""
-    return (one.state.election_deadline_us - one.now_us) / 1_000
+    return (one.state.election.deadline_us - one.now_us) / 1_000
 
 
 def run_ms(one: OneServer, duration_ms: int) -> None:
@@ -99,7 +99,7 @@ def test_the_wait_follows_the_round_trip_of_a_pre_vote() -> None:
     """The answer counts although later pre-votes have begun."""
     one = OneServer()
     one.pre_campaign()
-    ballot = one.state.ballot
+    ballot = one.state.election.ballot
     run_ms(one, 1_000)
     one.receive("b", RequestPreVoteResponse(1, ballot, True))
     assert one.state.role is Role.CANDIDATE and 1_300 <= wait_ms(one) <= 5_600
@@ -152,4 +152,4 @@ def test_one_late_answer_does_not_make_a_follower_seem_slow() -> None:
     one.falls_silent("b")
     one.beats(3_000)
     one.receive("b", late)
-    assert not one.state.is_answering(one.state.progress[identity("b")], one.now_us)
+    assert not one.state.is_answering(one.state.as_leader.progress[identity("b")], one.now_us)

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import pytest
 
-from raftudp.consensus import transitions
+from raftudp.consensus import reading, transitions
 from raftudp.consensus.messages import AppendEntries
 from raftudp.consensus.state import State
 from raftudp.consensus.vocabulary import Role
@@ -101,12 +101,12 @@ def everything(state: State) -> dict[str, object]:
     picture: dict[str, object] = {
         name: copy.deepcopy(getattr(state, name))
         for name in State.__dataclass_fields__
-        if name not in ("log", "random", "progress")
+        if name not in ("log", "random", "leadership")
     }
     picture["log"] = [*state.log.between(1, state.log.last_index)]
     picture["memberships"] = [*state.log._memberships]
     picture["random"] = state.random.getstate()
-    picture["progress"] = pickle.dumps(state.progress)
+    picture["leadership"] = pickle.dumps(state.leadership)
     return picture
 
 
@@ -133,6 +133,14 @@ def test_committed_entries_are_never_truncated() -> None:
         one.follow("c", term=3, terms=[3])
     assert one.state.commit_index == 3
     assert one.state.log.last_term == 2
+
+
+def test_a_leader_does_not_step_down_while_a_read_waits() -> None:
+    """The read would be dropped with the leader's state, and never be answered."""
+    state = leader()
+    reading.accept(state.as_leader, "r")
+    with pytest.raises(AssertionError, match="refuses the waiting requests"):
+        transitions.become_follower(state, 0)
 
 
 def test_a_vote_is_cleared_by_a_higher_term_alone() -> None:

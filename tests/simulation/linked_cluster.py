@@ -110,7 +110,7 @@ class LinkedCluster(World):
         self.wait_until(
             lambda: any(
                 one.name == follower.name and one != follower.identity
-                for one in self.leader.state.progress
+                for one in self.leader.state.as_leader.progress
             )
         )
         return follower.name

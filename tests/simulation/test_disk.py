@@ -9,9 +9,10 @@ from random import Random
 
 import pytest
 
+from raftudp.consensus.configuration import ServerConfiguration
 from raftudp.consensus.outputs import Outputs
 from raftudp.consensus.recovered import RecoveredState
-from raftudp.consensus.state import ServerConfiguration, State
+from raftudp.consensus.state import State
 from raftudp.consensus.trace import Action, TraceEvent
 from raftudp.consensus.vocabulary import NOTHING, Cluster, Entry, EntryKind, HardState, ServerId
 from raftudp.limits import SECTOR_BYTES
@@ -121,7 +122,7 @@ def test_a_damaged_file_has_other_data() -> None:
 def judged() -> Checks:
     """Checks that know a server with a durable vote and two durable entries."""
     checks = Checks()
-    checks.watch(ME, State(ServerConfiguration(ME, (), 944), Random(1)))
+    checks.watch(ME, State(configuration=ServerConfiguration(ME, (), 944), random=Random(1)))
     checks.after_write(ME, Outputs(hard_state=VOTED, entries=ENTRIES[:2], first_index=1))
     return checks
 
@@ -216,9 +217,9 @@ def test_a_vote_that_was_not_durable_may_be_repeated() -> None:
     A durable vote is final.
     """
     checks = judged()
-    before = State(ServerConfiguration(ME, (), 944), Random(1))
+    before = State(configuration=ServerConfiguration(ME, (), 944), random=Random(1))
     vote(checks, before, ServerId("ss-1", b"of-somebody-else"))
-    after = State(ServerConfiguration(ME, (), 944), Random(1))
+    after = State(configuration=ServerConfiguration(ME, (), 944), random=Random(1))
     after.current_term = 2
     checks.resume(ME, after)
     third = ServerId("ss-2", b"of-a-third-one..")

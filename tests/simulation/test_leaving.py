@@ -14,4 +14,4 @@ def test_a_removed_replica_does_not_join_again() -> None:
             process.stop(leaves=True)
             world.run_s(3)
             assert (process.is_alive, process.replica.instances_started) == (False, 2)
-            assert process.state.cluster_seen is None
+            assert process.state.discovery.cluster_seen is None

@@ -186,11 +186,11 @@ def test_a_restarted_replica_is_needed_again() -> None:
     leader, one, other = sorted(
         world.pods.all_running(), key=lambda process: process.state.role is not Role.LEADER
     )
-    heard_us = leader.state.progress[one.identity].last_heard_us
+    heard_us = leader.state.as_leader.progress[one.identity].last_heard_us
     assert heard_us is not None
-    leader.state.released[one.identity] = heard_us
+    leader.state.as_leader.released[one.identity] = heard_us
     assert not world.pods.may_lose(other)
-    leader.state.released[one.identity] = heard_us - 60_000_000
+    leader.state.as_leader.released[one.identity] = heard_us - 60_000_000
     assert world.pods.may_lose(other)
 
 

@@ -41,7 +41,7 @@ def test_a_leader_hands_over_and_gets_permission_to_stop(sync_us: int, round_tri
         assert world.leader is not leader
         leader.act(lambda now_us: leader.replica.ask_to_stop(now_us, leaves=False))
         world.run_s(6)
-        assert leader.state.may_stop
+        assert leader.state.shutdown.may_stop
 
 
 def test_a_leader_is_elected_with_syncs_of_five_seconds() -> None:

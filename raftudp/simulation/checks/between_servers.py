@@ -237,7 +237,7 @@ class Checks:
             known = seen.match_indexes
             if seen.role is not Role.LEADER or seen.term != state.current_term:
                 known.clear()
-            for follower, progress in state.progress.items():
+            for follower, progress in state.as_leader.progress.items():
                 before = known.get(follower)
                 if before is not None and before[0] is progress:
                     if progress.match_index == before[1]:
@@ -460,7 +460,7 @@ class Checks:
             assert isinstance(entry.data, int)
             supporters = 0
             for identity in state.membership.identities():
-                progress = state.progress.get(identity)
+                progress = state.as_leader.progress.get(identity)
                 is_unheard = progress is not None and progress.level is None
                 if is_unheard and (entry.data <= floor or self.is_level_forced):
                     continue

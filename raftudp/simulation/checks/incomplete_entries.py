@@ -28,7 +28,7 @@ class IncompleteEntries:
         if type(piece) is not EntryPiece:
             return
         self.counts["piece_runs"] += type(received) is Run
-        entry = state.incoming_entries._entries.get(piece.previous_log_index)
+        entry = state.replication.incoming_entries._entries.get(piece.previous_log_index)
         if entry is None:
             return
         if piece.term != entry.latest.term:
@@ -38,14 +38,14 @@ class IncompleteEntries:
 
     def note_end(self, state: State) -> None:
         """Called when the process of this server ends."""
-        self.counts["crashes_with_pieces"] += bool(state.incoming_entries._entries)
+        self.counts["crashes_with_pieces"] += bool(state.replication.incoming_entries._entries)
 
     def after_step(self, state: State, outputs: Outputs, had_pieces: bool) -> None:
         """Check that the pieces are within the limit, and that none is of an accepted entry."""
         if had_pieces:
             self.counts["terms_with_pieces"] += outputs.hard_state is not None
             self.counts["snapshots_with_pieces"] += outputs.installed is not None
-        incoming = state.incoming_entries
+        incoming = state.replication.incoming_entries
         joiners = [entry.joiner for entry in incoming._entries.values()]
         held_bytes = sum(len(data) for joiner in joiners for data in joiner._data.values())
         whole_bytes = sum(joiner.total_bytes for joiner in joiners)

@@ -102,9 +102,11 @@ class MembershipChecks:
             raise Violation("caught up", f"{newcomer} becomes a member without entry {needed}")
 
     def _check_guard(self, leader: State, membership: Membership) -> None:
+        # It may have stepped down in the step in which it appended the membership.
+        followers = {} if leader.leadership is None else leader.leadership.progress
         heard = 0
         for identity in membership.identities():
-            progress = leader.progress.get(identity)
+            progress = followers.get(identity)
             delay_us = 0 if progress is None else progress.delay_us * 9 // 8
             lately = self._now_us() - HEARD_US_MAXIMUM - delay_us
             heard += self._died_us.get(identity, lately) >= lately

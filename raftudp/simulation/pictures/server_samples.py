@@ -47,7 +47,7 @@ class ServerSamples:
             percent = before.percent_at(clock_us)
             if percent and at_us > before.at_us:
                 self.ramps.append(Ramp(server, before.at_us, at_us, before.percent, percent))
-        timer = _Timer(at_us, 0, state.election_deadline_us, state.election_timeout_us)
+        timer = _Timer(at_us, 0, state.election.deadline_us, state.election.timeout_us)
         self._timers[server] = timer._replace(percent=timer.percent_at(clock_us))
         self._observe_vote(at_us, server, state)
         self._observe_log(at_us, server, state)

@@ -120,10 +120,10 @@ def _failed_for_sure(write: PendingWrite, what: str, why: str) -> ClientError:
 @replaces(Server, "_refuse_pending_requests")
 def _refuse_everything(self: Server) -> None:
     """A leader without a majority reports a membership change as refused that may still commit."""
-    state = self._state
-    for token in state.membership_tokens:
-        self._answer(token, Refusal.NOT_LEADER)
-    state.membership_tokens.clear()
+    if (leadership := self._state.leadership) is not None:
+        for token in leadership.membership_tokens:
+            self._answer(token, Refusal.NOT_LEADER)
+        leadership.membership_tokens.clear()
     _refuse_pending_requests(self)
 
 

@@ -101,7 +101,7 @@ def _may_grant_again(state: State, candidate: ServerId, message: RequestVote) ->
 
 
 def _has_won_by_number(state: State) -> bool:
-    return len(state.votes_granted) >= quorum.quorum_size(state.membership)
+    return len(state.as_candidate.votes_granted) >= quorum.quorum_size(state.membership)
 
 
 @bug("vote-counted-twice", ["election"], script="repeated_vote")
@@ -109,11 +109,11 @@ def _has_won_by_number(state: State) -> bool:
 @replaces(election, "_count")
 def _count_every_answer(state: State, voter: ServerId, granted: bool) -> bool:
     """A repeated vote is counted twice."""
-    state.votes_answered.add(voter)
-    while granted and voter in state.votes_granted:
+    state.as_candidate.votes_answered.add(voter)
+    while granted and voter in state.as_candidate.votes_granted:
         voter = ServerId(voter.name, voter.instance_id + b"'")
     if granted:
-        state.votes_granted.add(voter)
+        state.as_candidate.votes_granted.add(voter)
     return election.has_won(state)
 
 
@@ -148,8 +148,8 @@ def _higher_vote(state: State, message: Message) -> Message:
 @replaces(election, "_count")
 def _count_refusals(state: State, voter: ServerId, granted: bool) -> bool:
     """Any answer to a request for votes counts as a vote."""
-    state.votes_answered.add(voter)
-    state.votes_granted.add(voter)
+    state.as_candidate.votes_answered.add(voter)
+    state.as_candidate.votes_granted.add(voter)
     return election.has_won(state)
 
 

@@ -17,7 +17,6 @@ from raftudp.consensus.vocabulary import (
     Index,
     Member,
     Membership,
-    Role,
     SnapshotHead,
 )
 from raftudp.diagnosis.judgement import Voters
@@ -152,10 +151,11 @@ def _install_keeping_all(self: Log, head: SnapshotHead) -> None:
 @replaces(Server, "_finish")
 def _finish_keeping_produced(self: Server, now_us: int) -> None:
     """A leader takes a released snapshot for one that it still has."""
-    before = self._state.own_snapshot
+    leadership = self._state.leadership
+    before = None if leadership is None else leadership.own_snapshot
     _finish(self, now_us)
-    if self._state.role is Role.LEADER and self._state.own_snapshot is None:
-        self._state.own_snapshot = before
+    if leadership is not None and leadership.own_snapshot is None:
+        leadership.own_snapshot = before
 
 
 @bug("snapshot-of-another-term", ["snapshot"], settings=SNAPSHOTS)

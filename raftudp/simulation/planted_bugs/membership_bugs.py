@@ -17,7 +17,8 @@ from raftudp.consensus.membership_change import NextMembership
 from raftudp.consensus.messages import ChallengeResponse, MayStop, RequestVote
 from raftudp.consensus.outputs import ServerStatus
 from raftudp.consensus.progress import Progress
-from raftudp.consensus.state import Newcomer, State
+from raftudp.consensus.role_state import Candidacy, Newcomer
+from raftudp.consensus.state import State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Index, Membership, Role, ServerId
 from raftudp.replica.self_report import SelfReport
@@ -57,7 +58,7 @@ def _may_change_before_commit(state: State) -> bool:
     """A leader changes the membership before it has committed an entry of its own term."""
     return (
         state.role is Role.LEADER
-        and state.transfer is None
+        and state.as_leader.transfer is None
         and state.log.membership_index <= state.commit_index
     )
 
@@ -68,8 +69,8 @@ def _may_change_always(state: State) -> bool:
     """A leader appends a membership before the previous one is committed."""
     return (
         state.role is Role.LEADER
-        and state.transfer is None
-        and state.commit_index >= state.first_index_of_term
+        and state.as_leader.transfer is None
+        and state.commit_index >= state.as_leader.first_index_of_term
     )
 
 
@@ -105,7 +106,7 @@ def _keeps_any_quorum(*_: object, **__: object) -> bool:
 def _next_change_of_itself(state: State, now_us: int) -> NextMembership | None:
     """A leader removes itself from the membership."""
     me = state.identity.name
-    if me in state.removals and membership_change.may_change(state):
+    if me in state.as_leader.removals and membership_change.may_change(state):
         members = tuple(member for member in state.membership.members if member.name != me)
         if members:
             return NextMembership(Action.REMOVE, Membership(members), state.identity)
@@ -113,7 +114,7 @@ def _next_change_of_itself(state: State, now_us: int) -> NextMembership | None:
 
 
 def _look_at_nothing(state: State, newcomer: Newcomer) -> None:
-    if newcomer.identity in state.progress:
+    if newcomer.identity in state.as_leader.progress:
         newcomer.caught_up_us = min(newcomer.caught_up_us, newcomer.proved_us)
 
 
@@ -130,7 +131,9 @@ def _caught_up_at_once(progress: Progress, sent_us: int, commit_index: Index) ->
 
 
 def _take_any_response(state: State, sender: ServerId, message: ChallengeResponse, _: int) -> None:
-    known = state.newcomers.get(sender.name)
+    if state.role is not Role.LEADER:
+        return
+    known = state.as_leader.newcomers.get(sender.name)
     if known is not None and known.identity == sender and known.nonce == message.nonce != 0:
         known.nonce = 0
         known.proved_us = known.challenged_us
@@ -163,6 +166,7 @@ def _pre_campaign_anywhere(state: State, now_us: int) -> None:
     """A server that is no member campaigns when it hears no leader."""
     state.role = Role.PRE_CANDIDATE
     state.leader = None
+    state.candidacy = Candidacy()
     transitions._begin_ballot(state, now_us)
     state.note(Action.PRE_CAMPAIGN)
 

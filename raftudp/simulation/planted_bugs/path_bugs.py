@@ -9,8 +9,9 @@ from raftudp.consensus import replication, snapshotting
 from raftudp.consensus.entry_transfer import EntryTransfer
 from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse, acceptance
 from raftudp.consensus.progress import Progress
+from raftudp.consensus.role_state import OwnSnapshot
 from raftudp.consensus.snapshot_transfer import Cut, IncomingSnapshot, SnapshotTransfer
-from raftudp.consensus.state import OwnSnapshot, State
+from raftudp.consensus.state import State
 from raftudp.consensus.vocabulary import Index
 from raftudp.simulation.planted_bugs.planting import ASSERTION, SHORT, STUCK, bug, replaces
 
@@ -25,7 +26,7 @@ _LOSSY: Final = SHORT._replace(faults=("distance", "loss"))
 def _acknowledge_buffered(state: State, message: AppendEntries) -> AppendEntriesResponse:
     """A follower acknowledges a message that it has only buffered."""
     answer = _handle_append_entries(state, message)
-    if answer.success or not state.reorder_buffer:
+    if answer.success or not state.replication.reorder_buffer:
         return answer
     last = message.previous_log_index + len(message.entries)
     return acceptance(answer.term, answer.round, last, state.configuration.machine, answer.level)

@@ -14,6 +14,7 @@ from raftudp.consensus.messages import (
     Message,
 )
 from raftudp.consensus.progress import Progress
+from raftudp.consensus.role_state import Leadership
 from raftudp.consensus.server import Server
 from raftudp.consensus.state import State
 from raftudp.consensus.vocabulary import Index, ServerId
@@ -69,12 +70,18 @@ def _drop_nothing(self: IncomingEntries, last_index: Index) -> None:
 @bug("pieces-count-as-an-acceptance", ["commitment"], script="pieces_out_of_order")
 @replaces(replication, "handle_pieces_received")
 def _match_at_any_report(
-    state: State, follower: ServerId, report: EntryPiecesReceived, now_us: int
+    state: State,
+    leadership: Leadership,
+    follower: ServerId,
+    report: EntryPiecesReceived,
+    now_us: int,
 ) -> None:
     """A leader counts a follower that has reported pieces of an entry as having that entry."""
-    _handle_pieces_received(state, follower, report, now_us)
+    _handle_pieces_received(state, leadership, follower, report, now_us)
     index = report.previous_log_index + 1
-    state.may_commit |= state.progress[follower].matched(index, state.round, now_us)
+    leadership.may_commit |= leadership.progress[follower].matched(
+        index, state.replication.round, now_us
+    )
 
 
 @bug("pieces-of-an-old-term-accepted", [ASSERTION], script="pieces_of_a_deposed_leader")
@@ -153,16 +160,20 @@ def _keep_the_timer(
     self: Server, addressed: AddressedMessage, message: AppendEntries | EntryPiece, now_us: int
 ) -> None:
     """A piece does not postpone the follower's election."""
-    deadline_us = self._state.election_deadline_us
+    deadline_us = self._state.election.deadline_us
     _on_append_entries(self, addressed, message, now_us)
     if isinstance(message, EntryPiece):
-        self._state.election_deadline_us = deadline_us
+        self._state.election.deadline_us = deadline_us
 
 
 @bug("report-is-no-sign-of-life", ["steady leader"], script="slow_pieces")
 @replaces(replication, "handle_pieces_received")
 def _only_count_pieces(
-    state: State, follower: ServerId, report: EntryPiecesReceived, now_us: int
+    state: State,
+    leadership: Leadership,
+    follower: ServerId,
+    report: EntryPiecesReceived,
+    now_us: int,
 ) -> None:
     """A leader that gets only reports of pieces believes that it has lost its quorum."""
-    state.progress[follower].entries.pieces_arrived(report, now_us)
+    leadership.progress[follower].entries.pieces_arrived(report, now_us)

@@ -10,8 +10,9 @@ from raftudp.consensus import reading, replication
 from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse
 from raftudp.consensus.outputs import ReadGrant
 from raftudp.consensus.quorum import quorum_value
+from raftudp.consensus.role_state import Leadership, WaitingRead
 from raftudp.consensus.server import Server
-from raftudp.consensus.state import NEVER, State, WaitingRead
+from raftudp.consensus.state import NEVER, State
 from raftudp.consensus.vocabulary import Role, ServerId
 from raftudp.replica.received import Origin
 from raftudp.replica.requests.read_requests import Reads
@@ -31,12 +32,14 @@ LEADERSHIP: Final = SHORT._replace(
 
 @bug("read-before-own-term-commit", ["read index", "stale read"], settings=LEADERSHIP)
 @replaces(reading, "index")
-def _index_at_once(state: State) -> bool:
+def _index_at_once(state: State, leadership: Leadership) -> bool:
     """A new leader reads at the commit index that it had as a follower."""
-    for token in state.unindexed_reads:
-        state.waiting_reads.append(WaitingRead(token, state.commit_index, state.round + 1))
-    is_news = bool(state.unindexed_reads)
-    state.unindexed_reads.clear()
+    for token in leadership.unindexed_reads:
+        leadership.waiting_reads.append(
+            WaitingRead(token, state.commit_index, state.replication.round + 1)
+        )
+    is_news = bool(leadership.unindexed_reads)
+    leadership.unindexed_reads.clear()
     return is_news
 
 
@@ -47,10 +50,16 @@ def _index_at_once(state: State) -> bool:
 )
 @replaces(replication, "handle_response")
 def _take_for_latest_round(
-    state: State, follower: ServerId, message: AppendEntriesResponse, now_us: int
+    state: State,
+    leadership: Leadership,
+    follower: ServerId,
+    message: AppendEntriesResponse,
+    now_us: int,
 ) -> None:
     """An answer to an earlier round confirms the leader for the current one."""
-    _take_response(state, follower, message._replace(round=state.round), now_us)
+    _take_response(
+        state, leadership, follower, message._replace(round=state.replication.round), now_us
+    )
 
 
 @bug(
@@ -64,47 +73,47 @@ def _reject_by_round(state: State, message: AppendEntries) -> AppendEntriesRespo
     return _reject(state, message)._replace(round=message.round)
 
 
-def _grant_all(state: State) -> list[ReadGrant]:
-    grants = [ReadGrant(read.token, None, read.read_index) for read in state.waiting_reads]
-    state.waiting_reads.clear()
+def _grant_all(leadership: Leadership) -> list[ReadGrant]:
+    grants = [ReadGrant(read.token, None, read.read_index) for read in leadership.waiting_reads]
+    leadership.waiting_reads.clear()
     return grants
 
 
 @bug("read-unconfirmed", ["read index", "stale read"], settings=LEADERSHIP)
 @replaces(reading, "confirmed")
-def _grant_at_once(state: State) -> list[ReadGrant]:
+def _grant_at_once(state: State, leadership: Leadership) -> list[ReadGrant]:
     """A leader reads without confirming that it still leads."""
-    return _grant_all(state)
+    return _grant_all(leadership)
 
 
 @bug("lease-on-any-clock", ["read index", "stale read"], script="read_from_a_deposed_leader")
 @replaces(reading, "confirmed")
-def _grant_under_lease(state: State) -> list[ReadGrant]:
+def _grant_under_lease(state: State, leadership: Leadership) -> list[ReadGrant]:
     """A leader with recent answers reads at once, although clocks differ and leadership may be
     transferred.
     """
-    if state.waiting_reads:
+    if leadership.waiting_reads:
         heard = {
             identity: -NEVER if p.last_heard_us is None else p.last_heard_us
-            for identity, p in state.progress.items()
+            for identity, p in leadership.progress.items()
         }
-        now_us = heard[state.identity] = state.rounds_sent_us[-1]
+        now_us = heard[state.identity] = leadership.rounds_sent_us[-1]
         since_us = now_us - quorum_value(state.membership, heard, absent=-NEVER)
         if since_us < state.configuration.election_timeout_us_minimum:
-            return _grant_all(state)
-    return _confirmed(state)
+            return _grant_all(leadership)
+    return _confirmed(state, leadership)
 
 
 @bug("higher-term-unheeded", ["read index", "stale read"], settings=LEADERSHIP._replace(rate=400))
 @also(*_reject_by_round.changes)
 @replaces(Server, "_check_term")
-def _check_term_unless_leader(self: Server, term: int, now_us: int, or_lower: bool = False) -> bool:
+def _check_term_unless_leader(self: Server, term: int, now_us: int) -> bool:
     """A leader accepts answers of a higher term, and these have a round number. The rate is high,
     because the read must still be waiting when the next leader commits.
     """
     if self._state.role is Role.LEADER and term > self._state.current_term:
         return True
-    return _check_term(self, term, now_us, or_lower)
+    return _check_term(self, term, now_us)
 
 
 @bug("stale-answer", ["stale read"])

@@ -9,6 +9,7 @@ from raftudp.consensus.inputs import EntriesPersisted
 from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse
 from raftudp.consensus.outputs import Outputs
 from raftudp.consensus.progress import Mode, Progress
+from raftudp.consensus.role_state import Leadership
 from raftudp.consensus.state import State
 from raftudp.consensus.trace import Action
 from raftudp.consensus.vocabulary import Index
@@ -34,10 +35,10 @@ _write_and_send = WriteBarrier.write_and_send
 
 @bug("prior-term-commit", ["commitment"])
 @replaces(replication, "advance_commit_index")
-def _advance_by_count(state: State) -> bool:
+def _advance_by_count(state: State, leadership: Leadership) -> bool:
     """An entry of an older term is committed by counting replicas."""
-    matched = {identity: p.match_index for identity, p in state.progress.items()}
-    matched[state.identity] = state.persisted_index
+    matched = {identity: p.match_index for identity, p in leadership.progress.items()}
+    matched[state.identity] = leadership.persisted_index
     index = quorum.quorum_value(state.membership, matched, absent=0)
     state.commit_index = max(state.commit_index, index)
     return True
@@ -148,7 +149,7 @@ def _lead_without_noop(state: State, now_us: int) -> None:
     """A new leader does not append an entry of its own term."""
     _become_leader(state, now_us)
     state.log.truncate_after(state.log.last_index - 1)
-    for progress in state.progress.values():
+    for progress in state.as_leader.progress.values():
         progress.next_index = state.log.last_index + 1
 
 

@@ -11,7 +11,8 @@ from raftudp.consensus.messages import (
     RequestVoteResponse,
 )
 from raftudp.consensus.progress import Progress
-from raftudp.consensus.state import Newcomer, State
+from raftudp.consensus.role_state import Newcomer
+from raftudp.consensus.state import State
 from raftudp.consensus.vocabulary import ServerId
 from raftudp.replica import write_barrier
 from raftudp.replica.write_barrier import WriteBarrier
@@ -76,7 +77,7 @@ def _never_late(state: State, voter: ServerId, message: RequestVoteResponse) -> 
 @replaces(election, "count_pre_vote")
 def _count_only_the_latest(state: State, voter: ServerId, message: RequestPreVoteResponse) -> bool:
     """Each pre-vote must be answered within the election timeout of the settings."""
-    return message.ballot == state.ballot and _count_pre_vote(state, voter, message)
+    return message.ballot == state.election.ballot and _count_pre_vote(state, voter, message)
 
 
 @bug("timeout-stays-long", [STUCK], script=slow_schedules.election_after_a_slow_period)
@@ -85,7 +86,7 @@ def _keep_the_long_timeout(state: State, leader: ServerId, now_us: int) -> None:
     """A follower waits for its leader as long as it waited in the last, slow election."""
     rtt_us = timeouts._pre_vote_rtt_us(state)
     _recognise_leader(state, leader, now_us)
-    state.election_timeout_us += timeouts.SPREAD_ROUND_TRIPS * rtt_us
+    state.election.timeout_us += timeouts.SPREAD_ROUND_TRIPS * rtt_us
 
 
 @bug("delay-not-allowed-for", [STUCK], script=slow_schedules.round_trips_become_long)

@@ -76,7 +76,7 @@ def restore_with_an_unheard_member(seed: int) -> None:
     """The leader does not know the version of one of its two followers."""
     cluster = opened(seed=seed, level=FLOOR + 1)
     state = cluster.machines["a"].state
-    state.progress[cluster.machines["c"].state.identity].level = None
+    state.as_leader.progress[cluster.machines["c"].state.identity].level = None
     cluster.step("a", LevelRequested("raise", FLOOR + 1, is_forced=True))
     if state.log.level <= FLOOR:
         raise Stuck("a quorum supports the level of a restore, and the log has not got it")

@@ -461,9 +461,9 @@ class ScriptedCluster:
         for key, machine in self.machines.items():
             state = machine.state
             if key == name:
-                until_us = state.election_deadline_us
+                until_us = state.election.deadline_us
             elif state.role is Role.FOLLOWER:
-                began_us = state.election_deadline_us - state.election_timeout_us
+                began_us = state.election.deadline_us - state.election.timeout_us
                 until_us = began_us + state.configuration.election_timeout_us_minimum
             else:
                 continue
@@ -502,10 +502,10 @@ class ScriptedCluster:
         self.approach_timeout(*voters)
         machine = self.machines[name]
         assert machine.state.role is not Role.LEADER, f"{name} leads"
-        ballot = machine.state.ballot
-        while machine.state.ballot == ballot:
+        ballot = machine.state.election.ballot
+        while machine.state.election.ballot == ballot:
             machine.clock_ahead_us += max(
-                0, machine.state.election_deadline_us - self.clock_us(name)
+                0, machine.state.election.deadline_us - self.clock_us(name)
             )
             self.step(name)
         self._poll(name, voters, PreVotes)

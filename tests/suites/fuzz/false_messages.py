@@ -64,7 +64,7 @@ class FalseMessages:
         entries = tuple(self._entry(entry_term) for entry_term in terms[1:-1])
         return m.AppendEntries(
             terms[-1],
-            self._near(state.round),
+            self._near(state.replication.round),
             min(self._near(state.log.last_index), INTEGER_MAXIMUM - len(entries)),
             terms[0],
             self._near(state.commit_index),
@@ -78,7 +78,7 @@ class FalseMessages:
         previous = min(self._near(state.log.last_index), INTEGER_MAXIMUM - 1)
         head = (
             term,
-            self._near(state.round),
+            self._near(state.replication.round),
             previous,
             previous_term,
             self._near(state.commit_index),
@@ -90,7 +90,7 @@ class FalseMessages:
     def anything_but_append_entries(self, state: State) -> m.Message:
         """A message of any other kind, with numbers close to those of this state."""
         random, near = self._random, self._near
-        term, last, round_ = state.current_term, state.log.last_index, state.round
+        term, last, round_ = state.current_term, state.log.last_index, state.replication.round
         yes = random.random() < 0.6
         response = m.AppendEntriesResponse(
             near(term),
@@ -109,8 +109,8 @@ class FalseMessages:
                 m.EntryPiecesReceived(near(term), near(round_), near(last), 2, (0, 1)),
                 m.RequestVote(near(term), near(last), near(term)),
                 m.RequestVoteResponse(near(term), yes),
-                m.RequestPreVote(near(term), near(state.ballot), near(last), near(term)),
-                m.RequestPreVoteResponse(near(term), near(state.ballot), yes),
+                m.RequestPreVote(near(term), near(state.election.ballot), near(last), near(term)),
+                m.RequestPreVoteResponse(near(term), near(state.election.ballot), yes),
                 m.TimeoutNow(near(term)),
                 m.FirstMembership(self._membership()),
                 self._about_membership(state, yes),
@@ -122,7 +122,8 @@ class FalseMessages:
     def _about_membership(self, state: State, yes: bool) -> m.Message:
         random, near = self._random, self._near
         position = (near(state.log.membership_term), near(state.log.membership_index))
-        nonces = [newcomer.nonce for newcomer in state.newcomers.values()]
+        newcomers = {} if state.leadership is None else state.leadership.newcomers
+        nonces = [newcomer.nonce for newcomer in newcomers.values()]
         nonce = random.choice([near(1), *nonces])
         return random.choice(
             [
@@ -140,14 +141,16 @@ class FalseMessages:
                 m.Leave(*position),
                 m.Stopping(),
                 m.MayStop(near(state.current_term)),
-                m.LeftBehind(near(state.current_term), near(state.round), near(state.log.level)),
+                m.LeftBehind(
+                    near(state.current_term), near(state.replication.round), near(state.log.level)
+                ),
             ]
         )
 
     def _about_snapshots(self, state: State, yes: bool) -> m.Message:
         random, near = self._random, self._near
         missing = tuple(sorted(random.randint(0, 9) for _ in range(random.randint(0, 3))))
-        term, round_ = near(state.current_term), near(state.round)
+        term, round_ = near(state.current_term), near(state.replication.round)
         if yes:
             return m.PiecesReceived(term, round_, near(1), near(1), missing)
         return m.InstallSnapshot(

@@ -147,7 +147,7 @@ def test_messages_for_another_server_or_cluster_change_nothing(
         assert outputs.misaddressed == 1
         assert not outputs.entries and not outputs.committed and outputs.hard_state is None
         assert all(addressed.receiver in state.others() for addressed in outputs.messages)
-        before.round = state.round
+        before.round = state.replication.round
         assert invariants.before_step(state) == before
         assert state.joined_members == joined_members
 

@@ -1,0 +1,191 @@
+"""The volatile state of each concern. Every role has it, and it outlasts a change of role."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+from raftudp.congestion.path import NEVER
+from raftudp.consensus.incoming_entries import IncomingEntries
+from raftudp.consensus.reorder_buffer import ReorderBuffer
+from raftudp.consensus.snapshot_transfer import IncomingSnapshot
+from raftudp.consensus.vocabulary import (
+    Cluster,
+    Index,
+    ObservedState,
+    ServerId,
+    Term,
+)
+
+
+@dataclass(slots=True)
+class ElectionState:
+    """The election timer, and what else every role needs for elections."""
+
+    timeout_us: int = 0
+    """The current random timeout. A new one is chosen for each ballot and each change of role."""
+    deadline_us: int = NEVER
+    """When a pre-vote begins, unless a leader is heard first. NEVER for a leader."""
+    heard_from_leader_us: int = -NEVER
+    """When the last message of the current term's leader arrived."""
+    is_saving_vote: bool = False
+    """Term or vote are not durable yet. The election timer starts when they are."""
+    ballot: int = 0
+    """Counts the elections and pre-votes of this server."""
+
+
+@dataclass(slots=True)
+class TimeoutState:
+    """The measurements to which `timeouts` adapts."""
+
+    first_term: Term = 0
+    """The term with which this process began."""
+    pre_votes: dict[int, tuple[int, int]] = field(default_factory=dict)
+    """The pre-votes since the last leader, by ballot: when each began, and how long its first
+    answer took (or 0).
+    """
+    longest_silence: tuple[int, int] = (0, 0)
+    """The longest recent wait for a quorum, also in earlier terms, and when it ended."""
+
+
+@dataclass(slots=True)
+class ReplicationState:
+    """What a sender and a receiver of entries keep from one leader to the next."""
+
+    round: int = 0
+    """Counts the steps in which this process sent something as a leader, in all of its terms."""
+    body_bytes: dict[str, int] = field(default_factory=dict)
+    """The latest `PathMeasured` for each name."""
+    reported_commit_index: Index = 0
+    """The highest index that a leader reported as committed. A server that has it knows the
+    members.
+    """
+    reorder_buffer: ReorderBuffer = field(default_factory=ReorderBuffer)
+    incoming_entries: IncomingEntries = field(default_factory=IncomingEntries)
+
+    def drop_buffered(self) -> None:
+        """Drop the early messages and the pieces of entries that are not in the log yet."""
+        self.reorder_buffer.clear()
+        self.incoming_entries.clear()
+
+
+@dataclass(slots=True)
+class SnapshotState:
+    """The snapshot that this server receives, and the numbering of those that it sends."""
+
+    incoming: IncomingSnapshot | None = None
+    has_new_pieces: bool = False
+    """Whether pieces arrived in this step and must be answered."""
+    latest_cut_number: int = 0
+    """The highest number that this server has given a snapshot in its messages."""
+
+
+@dataclass(slots=True)
+class DiscoveryState:
+    """What `discovery` has learned about the other servers."""
+
+    deadline_us: int = NEVER
+    """The earliest time for the next discovery messages."""
+    cluster_seen: Cluster | None = None
+    """For an empty server: the cluster whose member answered it."""
+    leader_seen: tuple[str, str] | None = None
+    """Name and `host:port` of the leader, as reported by a member."""
+    is_dismissed: bool = False
+    """A member reported that an administrator removed this name."""
+    empty_heard_us: dict[str, int] = field(default_factory=dict)
+    """When an empty server last sent a discovery message, by expected name."""
+    members_heard_us: dict[str, int] = field(default_factory=dict)
+    """When a server of a cluster last sent a discovery message to this server while it had no
+    leader, by name.
+    """
+    reported_addresses: dict[ServerId, tuple[str, str]] = field(default_factory=dict)
+    """Members that reported a new address: their address in the membership at that time, and
+    the new one.
+    """
+    has_wrong_address: bool = False
+    """The membership has a wrong address for this server. It sends discovery messages until that is
+    corrected.
+    """
+
+
+@dataclass(slots=True)
+class QuorumLossState:
+    """The signs of a lost quorum that `discovery` has seen. A new leader makes them void."""
+
+    replaced_members: dict[str, tuple[ServerId, int]] = field(default_factory=dict)
+    """Servers that use a member's name but are not its instance, by name, and when they were last
+    heard.
+
+    The instance of that member has lost its data.
+    """
+    reported_us: int = -NEVER
+    """When a member last reported that the quorum is lost."""
+    is_lost: bool = False
+    """The result of the check at the latest discovery message."""
+
+
+@dataclass(slots=True)
+class RollbackCheck:
+    """The questions of a server that was restarted from disk: what have others observed of it?"""
+
+    nonce: int
+    began_us: int
+    answered: set[str] = field(default_factory=set)
+    """The names of the members that answered."""
+    vote_requested_us: int = NEVER
+    """When it was first asked for a vote."""
+
+
+@dataclass(slots=True)
+class RollbackState:
+    """What `rollback_detection` needs to recognise an old copy of a data directory."""
+
+    is_resumed: bool = False
+    """Whether this process continues an instance from disk."""
+    check: RollbackCheck | None = None
+    """While it is set, this server neither starts elections nor votes."""
+    observed_states: dict[ServerId, ObservedState] = field(default_factory=dict)
+    """What this server observed of other members."""
+
+
+@dataclass(slots=True)
+class ShutdownState:
+    """This server's own requests to leave the cluster or to stop."""
+
+    is_leaving: bool = False
+    """This server is removed by scaling down, and asks the leader to remove it."""
+    leave_deadline_us: int = NEVER
+    """When it asks the leader again."""
+    is_stopping: bool = False
+    """This server will stop and be restarted later, and asks for permission."""
+    may_stop: bool = False
+    """The leader of the current term gave permission to stop."""
+    stop_deadline_us: int = NEVER
+    """When it asks for permission again."""
+
+
+@dataclass(slots=True)
+class LevelState:
+    """Which servers are too old for a feature level."""
+
+    too_old_peers: frozenset[str] = frozenset()
+    """The latest `TooOldPeersChanged`."""
+    too_old_reported: frozenset[str] = frozenset()
+    """Those of them that this server has reported as a leader."""
+    left_behind_in: Cluster | None = None
+    """The recovery epoch whose committed level this version does not support, if any."""
+
+
+@dataclass(slots=True)
+class SkippingState:
+    """How far a user's state machine has applied the log, and may apply it. Unused without one."""
+
+    applied_index: Index = 0
+    """The store has applied the log up to here."""
+    failed_index: Index = 0
+    """The command for which the store has not enough memory; 0 if there is none."""
+    decided_index: Index = 0
+    """A reported commit index that this server has reached. The log has the SKIP entries of all
+    commands up to here.
+    """
+    awaited_index: Index = 0
+    """The next `decided_index`."""

@@ -1,0 +1,66 @@
+"""The settings of a server."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from raftudp.consensus.vocabulary import (
+    ServerId,
+)
+from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
+from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES
+
+DISCOVERY_INTERVAL_HEARTBEATS = 5
+
+
+class ServerConfiguration(NamedTuple):
+    """The settings of a server."""
+
+    identity: ServerId
+    peers: tuple[tuple[str, str], ...]
+    """Name and `host:port` of every expected replica, including this one."""
+    body_bytes: int
+    """The largest encoded message that fits into a datagram to a peer, until `PathMeasured`."""
+    heartbeat_ms: int = 50
+    election_timeout_ms_minimum: int = 300
+    election_timeout_ms_maximum: int = 600
+    level: int = LEVEL_SUPPORTED
+    """The highest feature level that this server supports. Only tests change it."""
+    machine: int = 0
+    """Identifies the user's own state machine that this server runs (`machine_number`); 0 if there
+    is none.
+    """
+    commit_notice_us: int = 3_000
+    """How long a leader waits for other entries before it sends a new commit index alone. 0: until
+    the next heartbeat, for scripts that name each message.
+    """
+    membership_bytes: int = 0
+    """The largest message with a membership, if that is more than `body_bytes`. It is never cut."""
+    floor: int = FLOOR
+    """A leader raises its log to this level, or to `level` if that is lower. Only tests change it.
+    """
+
+    @property
+    def membership_bytes_maximum(self) -> int:
+        """The largest `log.entry_bytes` of a membership."""
+        return max(self.body_bytes, self.membership_bytes) - APPEND_ENTRIES_OVERHEAD_BYTES
+
+    @property
+    def heartbeat_us(self) -> int:
+        """The heartbeat interval in microseconds."""
+        return self.heartbeat_ms * 1_000
+
+    @property
+    def discovery_interval_us(self) -> int:
+        """How often a server without a leader sends discovery messages, in microseconds."""
+        return DISCOVERY_INTERVAL_HEARTBEATS * self.heartbeat_us
+
+    @property
+    def election_timeout_us_minimum(self) -> int:
+        """The shortest election timeout in microseconds."""
+        return self.election_timeout_ms_minimum * 1_000
+
+    @property
+    def election_timeout_us_maximum(self) -> int:
+        """The longest election timeout in microseconds."""
+        return self.election_timeout_ms_maximum * 1_000

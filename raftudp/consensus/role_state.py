@@ -1,0 +1,185 @@
+"""The state that only a candidate or only a leader has.
+
+`transitions` creates it when the server takes the role, and drops it as a whole when the role ends.
+A field that must outlast the role belongs in `concern_state`.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Hashable
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from raftudp.congestion.path import NEVER
+from raftudp.consensus.outputs import Refusal
+from raftudp.consensus.progress import Progress
+from raftudp.consensus.vocabulary import (
+    Index,
+    ServerId,
+)
+
+ROUNDS_KEPT = 32_768
+"""A leader knows when so many of its latest rounds were sent: seconds under the highest load."""
+
+
+@dataclass(slots=True)
+class Candidacy:
+    """The attempt of a pre-candidate or candidate to be elected."""
+
+    votes_granted: set[ServerId] = field(default_factory=set)
+    """Only members of the latest membership. Each vote is for these ballots, or for the term."""
+    votes_answered: set[ServerId] = field(default_factory=set)
+    resend_deadline_us: int = NEVER
+    """When the request goes to the members that have not answered."""
+    first_ballot: int = 0
+    """The first of the pre-votes that this server has begun in a row, without another role."""
+    voted_us: int = 0
+    """When it last voted for itself."""
+    votes_of_term: set[ServerId] = field(default_factory=set)
+    """For a pre-candidate that was a candidate of this term until its timeout: the votes that it
+    had then. Otherwise empty.
+    """
+
+
+@dataclass(slots=True, kw_only=True)
+class Leadership:
+    """The state of a leader in one term."""
+
+    # Replication
+    progress: dict[ServerId, Progress]
+    """The followers: the other members in the order of the latest membership, then the newcomers
+    that are catching up.
+    """
+    first_index_of_term: Index
+    """The index of this leader's NOOP, or of the entry after it that raises the level to the floor.
+    Earlier entries are committed only together with it.
+    """
+    persisted_index: Index = 0
+    """The leader counts itself only up to this index, which its storage reported as durable. It
+    begins at 0, because a report from an earlier term may be about entries that were replaced.
+    """
+    may_commit: bool = False
+    """Whether a server acknowledged new entries since the commit index was calculated."""
+    uncommitted_bytes: int = 0
+    rounds_sent_us: deque[int] = field(default_factory=lambda: deque(maxlen=ROUNDS_KEPT))
+    """When the latest rounds were sent. The last entry is for `ReplicationState.round`."""
+    rounds_committed: deque[Index] = field(default_factory=lambda: deque(maxlen=ROUNDS_KEPT))
+    """The commit index when each of these rounds was sent."""
+    heartbeat_deadline_us: int
+    send_deadline_us: int = NEVER
+    """When the pace of a path allows more, or a datagram counts as lost."""
+    own_snapshot: OwnSnapshot | None = None
+
+    # The beginning and the end of the leadership
+    elected_us: int
+    quorum_heard_us: int
+    """Since when a quorum had answered, at the latest heartbeat. Pauses of the process move it."""
+    transfer: LeadershipTransfer | None = None
+
+    # Reads
+    unindexed_reads: list[Hashable] = field(default_factory=list)
+    """Reads that arrived before this leader committed an entry of its own term."""
+    waiting_reads: deque[WaitingRead] = field(default_factory=deque)
+    read_deadline_us: int = NEVER
+    """When reads that still wait get a round to all followers, after one to a quorum."""
+
+    # Membership changes
+    newcomers: dict[str, Newcomer] = field(default_factory=dict)
+    """By name. At most LEARNERS_MAXIMUM."""
+    removals: dict[str, Removal] = field(default_factory=dict)
+    """By name. Only members."""
+    membership_tokens: list[Hashable] = field(default_factory=list)
+    """Requests that are answered when the latest membership is committed."""
+    unconfirmed_answers: list[UnconfirmedAnswer] = field(default_factory=list)
+    """In order of their rounds."""
+
+    # Permission to stop
+    stopping: dict[ServerId, int] = field(default_factory=dict)
+    """Members that asked for permission to stop, and when."""
+    released: dict[ServerId, int] = field(default_factory=dict)
+    """Members that got permission to stop, and when. The leader does not count on them any more."""
+
+
+class WaitingRead(NamedTuple):
+    """A read that waits until a quorum has answered `round` (dissertation, section 6.4)."""
+
+    token: Hashable
+    read_index: Index
+    round: int
+
+
+class UnconfirmedAnswer(NamedTuple):
+    """The answer to an administrator's request that needs no change of the membership.
+
+    It is valid once a quorum has answered `round`. Until then, another leader may have changed the
+    membership.
+    """
+
+    token: Hashable
+    refusal: Refusal | None
+    round: int
+
+
+@dataclass(slots=True)
+class Newcomer:
+    """A server that wants to become a member, as the leader knows it. There is one for
+    each name.
+    """
+
+    identity: ServerId
+    address: str
+    discovered_us: int
+    """When its latest discovery message arrived."""
+    nonce: int = 0
+    """The nonce of the unanswered challenge, or 0."""
+    challenged_us: int = -NEVER
+    """When the latest challenge was first sent."""
+    repeated_us: int = -NEVER
+    """When it was last sent."""
+    answered_after_us: int = 0
+    """How long the answer to the latest challenge took."""
+    delay_us: int = 0
+    """The shorter of the last two such times. One late answer may have been held somewhere."""
+    proved_us: int = -NEVER
+    """When the latest challenge that it answered was sent."""
+    first_proved_us: int = NEVER
+    """When the first challenge that it answered was sent."""
+    caught_up_us: int = NEVER
+    """Since when it has all committed entries. It is challenged once more after this time."""
+    is_duplicate_reported: bool = False
+    """Whether it was already reported that two servers use its name."""
+
+
+@dataclass(slots=True)
+class Removal:
+    """A member that is to be removed."""
+
+    requested_us: int
+    deadline_us: int
+    """When the removal is given up and `tokens` are refused."""
+    is_dismissed: bool
+    """True if an administrator requested it, false if the server leaves by itself."""
+    tokens: list[Hashable] = field(default_factory=list)
+
+
+class OwnSnapshot(NamedTuple):
+    """The progress of the runtime's own snapshot."""
+
+    snapshot: int
+    index: Index  # type: ignore[assignment]  # hides tuple.index
+    size_bytes: int
+    piece_bytes_maximum: int
+    is_complete: bool
+
+    def pieces(self, piece_bytes: int) -> int:
+        """How many pieces of this size are ready. Only the snapshot's last one may be shorter."""
+        whole, rest_bytes = divmod(self.size_bytes, piece_bytes)
+        return whole + (self.is_complete and rest_bytes > 0)
+
+
+class LeadershipTransfer(NamedTuple):
+    """A leadership transfer in progress. The leader accepts no commands during it."""
+
+    target: ServerId
+    deadline_us: int
