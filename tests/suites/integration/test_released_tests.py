@@ -35,12 +35,15 @@ MOVED = {
     "0.7.0": {
         "from raftudp.compat.clients.methods import RELEASED\n": "",
         "client.steps import Steps": "client.steps import AdminSteps as Steps",
+        "binding import Place": "binding import BindAddress as Place",
         "store.work import Steps": "store.work import Stepwise as Steps",
         "item_table import Row,": "item_table import ItemRow as Row,",
         "raftudp.compat.clients.messages import WatchRequest\n": (
             "raftudp.wire.client_messages import Watch as WatchRequest\n"
         ),
         "raftudp.compat.clients.messages": "raftudp.wire.compat.messages",
+        "raftudp.compat.clients.parts": "raftudp.wire.compat.parts",
+        "raftudp.compat.clients.": "raftudp.replica.compat.",
         "raftudp_shell.commands.server_status import duration": (
             "raftudp.common.durations import duration_text as duration"
         ),
