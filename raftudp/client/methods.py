@@ -187,7 +187,7 @@ async def lifetime(client: ClientBase, key: str | bytes, *, timeout: float | Non
 def lifetimes(
     client: ClientBase, keys: Iterable[bytes], *, timeout: float | None
 ) -> Iterator[tuple[bytes, float | None]]:
-    """The same for many keys. Only the blocking client has it."""
+    """Like `lifetime`, for many keys. Only the blocking client has it."""
     remaining, timeout_s = iter(keys), calls.call_timeout(timeout, client._timeout_s)
     while some := [*islice(remaining, LIFETIMES_AT_A_TIME)]:
         answers = run_blocking(client._results_of, [*map(calls.lifetime, some)], timeout_s)

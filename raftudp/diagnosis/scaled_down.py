@@ -12,7 +12,7 @@ from raftudp.marker.content import MarkerState
 
 
 def with_missing_pods(evidence: Evidence, without_pod: Collection[str]) -> Evidence:
-    """The same evidence, given that these servers have no pod.
+    """A copy of the evidence, given that these servers have no pod.
 
     A member among them is a failure that does not end by itself. The others have left the cluster,
     and are only in an old list of servers.

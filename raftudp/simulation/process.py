@@ -88,7 +88,7 @@ class ProcessTransport(Protocol):
     """
 
     def take_identity(self, identity: ServerId) -> None:
-        """The process continues as another server."""
+        """Called when the process continues as another server."""
 
     def send_messages(self, addressed: AddressedMessage) -> None:
         """Send a message to a server."""
@@ -237,7 +237,7 @@ class Process:
             self.note_path(name)
 
     def note_path(self, name: str) -> None:
-        """It learns the size of datagrams to this name."""
+        """Tell the process the size of datagrams to this name."""
         self.replica.note_path(name, self._body_bytes_to(name))
 
     def _body_bytes_to(self, name: str) -> int:
@@ -273,15 +273,15 @@ class Process:
         )
 
     def _time_of_day_us(self) -> int:
-        """A recovery may lose a restore, and with it a jump of revisions and tokens. Only the time
-        of day keeps them rising then, if some minutes have passed. So such runs have a fast one.
-        """
+        """The time of day at this process."""
+        # A recovery may lose a restore, and with it a jump of revisions and tokens. Only the time
+        # of day keeps them rising then, if some minutes have passed. So such runs have a fast one.
         if "restores" in self._drawn.faults and "disaster" in self._drawn.faults:
             return 2 * TIME_OF_DAY_US + 1_000 * self._schedule.now_us
         return TIME_OF_DAY_US + self._schedule.now_us
 
     def _data_bytes_maximum(self) -> int:
-        """Every second server has a higher limit."""
+        """The data limit of this process. Every second server has a higher limit."""
         return self._drawn.data_bytes_maximum * (1 + int(self.name[-1]) % 2)
 
     def _empty_store(self) -> WatchedStateMachine:
@@ -325,14 +325,14 @@ class Process:
     # ---- events
 
     def receive(self, packets: Sequence[object]) -> None:
-        """Packets arrive at its socket, all at once."""
+        """Called when packets arrive at its socket, all at once."""
         if not self.is_alive:
             return
         self._inbox += packets[: RECEIVE_BUFFER_PACKETS - len(self._inbox)]
         self._wake_up()
 
     def report_durable(self, count: int) -> None:
-        """So many more writes are durable. The replica is told when it is not busy."""
+        """Called when so many more writes are durable. The replica is told when it is not busy."""
         if self._schedule.now_us < self._busy_until_us or self._durable:
             self._durable += count
             self._wake_up()
@@ -500,7 +500,8 @@ class Process:
             self._continue_shutdown(self.shutdown)
 
     def _is_read_at_old_level(self, received: ReceivedRequest) -> bool:
-        """Only the code of the release that wrote such a log could answer it."""
+        """Whether a request is a read, and the log has an old level."""
+        # Only the code of the release that wrote such a log could answer it.
         kind = type(message_of(received.request))
         is_read = SCOPES.get(kind) is Scope.STORE and kind is not wire.Write
         return is_read and self.state_machine.level < SERVING_LEVEL
@@ -578,7 +579,9 @@ class Process:
 
 
 class _PreviousServer(WatchedServer):
-    """The previous release opens a cluster at its floor. Only a restore needs its highest level."""
+    """A server of the previous release. The previous release opens a cluster at its floor. Only a
+    restore needs its highest level.
+    """
 
     def _open(self, request: OpenRequested, now_us: int) -> None:
         usual = self.state.configuration

@@ -69,7 +69,7 @@ class RefusalReason(IntEnum):
     names this member.
     """
     VERSION_UNKNOWN = 24
-    """The same for a member that has not answered the leader yet."""
+    """Like `NOT_SUPPORTED`, for a member that has not answered the leader yet."""
     NO_MACHINE = 25
     """The replicas run no state machine of a user. Names the member, like NOT_SUPPORTED."""
     OTHER_MACHINE = 26
@@ -435,7 +435,7 @@ class TxnRequest(NamedTuple):
 
 
 class TxnAnswer(NamedTuple):
-    """The same as `Called.data` is for a transaction in the log."""
+    """The result of a `TxnRequest`, in the form of `Called.data`."""
 
     request: int
     result: bytes

@@ -63,7 +63,7 @@ class FirstPage(NamedTuple):
 
 
 def bounds(key: bytes, end: bytes) -> tuple[bytes, bytes]:
-    """The same range with bounds that a replica accepts. No key is longer than they are."""
+    """A range with bounds that a replica accepts. No key is longer than they are."""
     return key[: KEY_BYTES_MAXIMUM + 1], end[: KEY_BYTES_MAXIMUM + 1]
 
 

@@ -1,4 +1,4 @@
-"""Servers for etcd's API run with the settings and the unit of `raftudp setup --etcd`."""
+"""etcd gateways run with the settings and the unit of `raftudp setup --etcd`."""
 
 from __future__ import annotations
 
