@@ -33,7 +33,7 @@ from raftudp.client.locks.jobs import Job
 from raftudp.client.locks.lock_progress import Holder
 from raftudp.client.locks.presence import PresenceJob
 from raftudp.client.locks.task_keeper import TaskKeeper
-from raftudp.client.requests import Operation, Release, TimedQuestions
+from raftudp.client.requests import ClientOperation, Release, TimedQuestions
 from raftudp.client.results import (
     Administered,
     Deleted,
@@ -574,7 +574,7 @@ class AsyncClient(ClientBase):
         }
         return dict(zip(asked, await asyncio.gather(*asked.values()), strict=True))
 
-    async def _result_of(self, operation: Operation, timeout_s: float) -> Value | ClientError:
+    async def _result_of(self, operation: ClientOperation, timeout_s: float) -> Value | ClientError:
         handle = self._begin(operation, timeout_s)
         outcome = self._outcomes[handle]
         try:
@@ -585,7 +585,7 @@ class AsyncClient(ClientBase):
             raise
 
     async def _results_of(
-        self, operations: Sequence[Operation], timeout_s: float
+        self, operations: Sequence[ClientOperation], timeout_s: float
     ) -> builtins.list[Value | ClientError]:
         """Run operations at the same time. All are submitted before the caller can be cancelled."""
         handles = [self._begin(operation, timeout_s) for operation in operations]
@@ -599,7 +599,7 @@ class AsyncClient(ClientBase):
             raise
 
     def _begin_for(
-        self, operation: Operation, timeout_s: float, receive: ResultReceiver
+        self, operation: ClientOperation, timeout_s: float, receive: ResultReceiver
     ) -> Callable[[], None]:
         """See `Keyspace.begin`."""
         return partial(self._raftudp_withdraw, self._begin(operation, timeout_s, receive), receive)
@@ -639,7 +639,7 @@ class AsyncClient(ClientBase):
             raise cancelled
 
     def _begin(
-        self, operation: Operation, timeout_s: float, receive: ResultReceiver | None = None
+        self, operation: ClientOperation, timeout_s: float, receive: ResultReceiver | None = None
     ) -> int:
         """Submit an operation. It is sent at the end of this event-loop iteration. Returns the
         handle of its outcome.

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 from raftudp.client.client_base import ClientBase
 from raftudp.client.connection.session_thread import ResultQueue, SessionThread
-from raftudp.client.requests import Operation, TimedQuestions
+from raftudp.client.requests import ClientOperation, TimedQuestions
 from raftudp.client.results import Listing, Reported, Value
 from raftudp.errors import ClientError
 
@@ -23,7 +23,7 @@ class BlockingBase(ClientBase):
         asked = [(one, timeout_s, self._begin(one, timeout_s)) for one, timeout_s in questions]
         return {str(each[0].server): self._thread.wait(*each) for each in asked}
 
-    async def _result_of(self, operation: Operation, timeout_s: float) -> Value | ClientError:
+    async def _result_of(self, operation: ClientOperation, timeout_s: float) -> Value | ClientError:
         outcome: ResultQueue = self._thread.new_queue()
         try:
             self._thread.submit(operation, timeout_s, outcome)
@@ -35,7 +35,7 @@ class BlockingBase(ClientBase):
             raise
 
     async def _results_of(
-        self, operations: Sequence[Operation], timeout_s: float
+        self, operations: Sequence[ClientOperation], timeout_s: float
     ) -> list[Value | ClientError]:
         """Run operations at the same time."""
         outcomes: list[ResultQueue] = []
@@ -48,7 +48,7 @@ class BlockingBase(ClientBase):
                 self._thread.interrupt(outcome)
             raise
 
-    def _begin(self, operation: Operation, timeout_s: float) -> ResultQueue:
+    def _begin(self, operation: ClientOperation, timeout_s: float) -> ResultQueue:
         """Start a call without waiting for its result."""
         outcome: ResultQueue = self._thread.new_queue()
         self._thread.submit(operation, timeout_s, outcome)

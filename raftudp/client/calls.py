@@ -10,7 +10,7 @@ from enum import Enum
 from math import inf, isfinite
 from typing import Any, Final, Protocol, TypeAlias, TypeGuard, TypeVar
 
-from raftudp.client.requests import Administer, AskMachine, Get, ListKeys, Operation, Question
+from raftudp.client.requests import Administer, AskMachine, ClientOperation, Get, ListKeys, Question
 from raftudp.client.results import Replied, Reported, Value
 from raftudp.common.clock import monotonic_us
 from raftudp.errors import (
@@ -315,12 +315,12 @@ class Driver(Protocol):
     """For calls without their own."""
 
     @property
-    def _result_of(self) -> Callable[[Operation, float], Awaitable[Value | ClientError]]:
+    def _result_of(self) -> Callable[[ClientOperation, float], Awaitable[Value | ClientError]]:
         """Checks the limits of an operation, submits it, and waits for so many seconds."""
 
 
 async def run(
-    driver: Driver, operation: Operation, kind: type[ValueT], timeout: float | None
+    driver: Driver, operation: ClientOperation, kind: type[ValueT], timeout: float | None
 ) -> ValueT:
     """Run an operation whose result has this type. Raises ClientError."""
     timeout_s = driver._timeout_s if timeout is None else timeout_of(timeout, InvalidRequest)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, TypeAlias, TypeVar
 from raftudp.client import calls
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.not_copied import NotCopied
-from raftudp.client.requests import Operation, TimedQuestions
+from raftudp.client.requests import ClientOperation, TimedQuestions
 from raftudp.client.results import Deleted, ServerReport, Swapped, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
@@ -94,12 +94,12 @@ class ClientBase(NotCopied):
     # The coroutines of `methods` wait only through these. Those of `Client` block.
 
     @abstractmethod
-    async def _result_of(self, operation: Operation, timeout_s: float) -> Value | ClientError:
+    async def _result_of(self, operation: ClientOperation, timeout_s: float) -> Value | ClientError:
         """Run an operation. It ends if its caller is interrupted or cancelled."""
 
     @abstractmethod
     async def _results_of(
-        self, operations: Sequence[Operation], timeout_s: float
+        self, operations: Sequence[ClientOperation], timeout_s: float
     ) -> list[Value | ClientError]:
         """Run operations at the same time."""
 

@@ -13,7 +13,7 @@ from raftudp.client.calls import run
 from raftudp.client.connection.session_thread import ResultQueue
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.methods import LIFETIMES_AT_A_TIME
-from raftudp.client.requests import ConditionalChange, Operation
+from raftudp.client.requests import ClientOperation, ConditionalChange
 from raftudp.client.results import Executed, Found, Swapped, Transacted, Value
 from raftudp.common.clock import monotonic_s
 from raftudp.congestion.backlog import Backlog
@@ -60,12 +60,12 @@ def change_all(
     If some members run a version without transactions, a deletion reads the key first. A write
     between the two is deleted too.
     """
-    under_way: deque[tuple[ConditionalChange, Operation, ResultQueue]] = deque()
+    under_way: deque[tuple[ConditionalChange, ClientOperation, ResultQueue]] = deque()
     under_way_bytes, backlog = 0, Backlog(*CHANGES_BYTES_AT_A_TIME)
     has_transactions: bool | None = None
     """None before the first deletion."""
 
-    def begin(change: ConditionalChange, operation: Operation) -> None:
+    def begin(change: ConditionalChange, operation: ClientOperation) -> None:
         nonlocal under_way_bytes
         under_way.append((change, operation, client._begin(operation, timeout)))
         under_way_bytes += change.size_bytes
@@ -116,7 +116,7 @@ def _has_transactions(client: BlockingBase, timeout_s: float) -> bool:
         return False
 
 
-def _command_for(change: ConditionalChange, has_transactions: bool | None) -> Operation:
+def _command_for(change: ConditionalChange, has_transactions: bool | None) -> ClientOperation:
     key, before, after, restored, ttl_ms, keeps_revision = change
     if after is None:
         return calls.transact({key: before}, delete=[key]) if has_transactions else Delete(key)

@@ -57,8 +57,8 @@ from raftudp.store.restores.commands import (
     SwitchRestore,
 )
 from raftudp.wire.client_messages import (
-    Action,
     AddMember,
+    AdminAction,
     LifetimeRequest,
     RemoveMember,
     Request,
@@ -257,7 +257,7 @@ class Administer(NamedTuple):
     """An administrative request to one server, or to the leader (None)."""
 
     server: str | None
-    action: Action
+    action: AdminAction
 
 
 _Other: TypeAlias = (
@@ -271,10 +271,10 @@ _Other: TypeAlias = (
     | ReadChanges
     | Administer
 )
-Operation: TypeAlias = _Other | KeyspaceWrite
+ClientOperation: TypeAlias = _Other | KeyspaceWrite
 
 
-def changes_nothing(operation: Operation) -> bool:
+def changes_nothing(operation: ClientOperation) -> bool:
     """Whether it is certain that this operation only reads."""
     return isinstance(operation, Get | ListKeys | ReadRange | Question | AskMachine | ReadChanges)
 
@@ -312,7 +312,7 @@ def command_bytes(operation: LoggedOperation) -> int:
 _PUTS: Final = (Put, PlainPut)
 
 
-def check_limits(operation: Operation) -> None:
+def check_limits(operation: ClientOperation) -> None:
     """Raise `InvalidRequest` for an invalid operation."""
     if isinstance(operation, _PUTS):  # the most frequent come first
         _check_key(operation.key)

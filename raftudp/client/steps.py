@@ -12,7 +12,7 @@ from raftudp.client import calls
 from raftudp.client.blocking_base import BlockingBase
 from raftudp.client.calls import ValueT, run
 from raftudp.client.coroutines import run_blocking
-from raftudp.client.requests import Administer, Operation, Question
+from raftudp.client.requests import Administer, ClientOperation, Question
 from raftudp.client.results import Administered, Fetched, Reported
 from raftudp.common.clock import monotonic_us
 from raftudp.consensus.vocabulary import Cluster, Membership
@@ -45,7 +45,7 @@ class AdminSteps:
             return Question(Backup(0, token, number), server)
         return Question(MemberBackup(0, token, number), self._backup_from)
 
-    def _call(self, operation: Operation, kind: type[ValueT], timeout: float) -> ValueT:
+    def _call(self, operation: ClientOperation, kind: type[ValueT], timeout: float) -> ValueT:
         return run_blocking(run, self._client, operation, kind, timeout)
 
     def ask_status(

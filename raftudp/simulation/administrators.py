@@ -23,8 +23,8 @@ from raftudp.simulation.operators import (
     TIMEOUT_S,
     Interruptions,
     Operator,
+    OperatorWork,
     SimulatedMarker,
-    Work,
     creation,
     init_after_total_loss,
     recovery,
@@ -34,7 +34,7 @@ from raftudp.simulation.process import Process
 
 PATROL_US_MAXIMUM: Final = 4_000_000
 OPERATORS_MAXIMUM: Final = 2
-StartOperator: TypeAlias = Callable[[Work, SimulatedMarker, Interruptions], Operator]
+StartOperator: TypeAlias = Callable[[OperatorWork, SimulatedMarker, Interruptions], Operator]
 
 
 class Administrators:
@@ -75,7 +75,7 @@ class Administrators:
         """Stop the random patrols, because faults have ended."""
         self._is_patrolling = False
 
-    def start_operator(self, work: Work, *, is_bad: bool = False) -> Operator:
+    def start_operator(self, work: OperatorWork, *, is_bad: bool = False) -> Operator:
         """Start an operator that runs `work`. With `is_bad`, it may end or pause at any step."""
         interruptions = Interruptions(self._random, is_bad=is_bad)
         self._operators.append(self._start_operator(work, self.marker, interruptions))
@@ -151,7 +151,7 @@ class Administrators:
             return True
         return over and self._random.random() < 0.5
 
-    def _command(self, *, is_bad: bool) -> Work | None:
+    def _command(self, *, is_bad: bool) -> OperatorWork | None:
         if self._pods.stopped_with_data():
             # The replicas that are down may have disks with newer data. Waiting loses the least.
             return None
@@ -176,7 +176,7 @@ class Administrators:
             return creation(tuple(self._pods.wanted))
         return recovery(self._names(), content.membership.members[0].name, ())
 
-    def _finish_creation(self, content: MarkerContent) -> Work:
+    def _finish_creation(self, content: MarkerContent) -> OperatorWork:
         """Continue an interrupted creation of the cluster.
 
         If too many of the first members lost their data, it cannot finish. Then wipe the others and
@@ -206,7 +206,7 @@ class Administrators:
             and not epoch_record.is_open
         )
 
-    def _recovery(self, content: MarkerContent, *, is_bad: bool) -> Work:
+    def _recovery(self, content: MarkerContent, *, is_bad: bool) -> OperatorWork:
         holding = [
             process
             for process in self._bound(content.cluster.cluster_id)

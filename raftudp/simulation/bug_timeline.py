@@ -16,7 +16,7 @@ from raftudp.simulation.planted_bugs.planting import (
 from raftudp.simulation.runner import run_world
 from raftudp.simulation.schedules.scenes import BUG_SCENES, Scene
 from raftudp.simulation.schedules.script import SEPARATOR, read_script
-from raftudp.simulation.schedules.stage import Stage
+from raftudp.simulation.schedules.stage import SceneStage
 from raftudp.simulation.world import World
 from raftudp.timeline.page import Timeline
 
@@ -61,7 +61,7 @@ def _of_script(name: str, caught: Caught, title: str) -> Timeline:
     """The timeline of a script."""
     # Such a script has no explanations, so each command is a step.
     blocks = [block.partition(SEPARATOR)[0] for block in read_script(name).split("\n\n")]
-    stage, lines = Stage(caught.seed), "\n".join(blocks).splitlines()
+    stage, lines = SceneStage(caught.seed), "\n".join(blocks).splitlines()
     first, *commands = (line for line in lines if line and line[0] not in "#>")
     comment = " ".join(line[2:] for line in takewhile(lambda line: line.startswith("#"), lines))
     try:

@@ -7,7 +7,7 @@ from abc import abstractmethod
 from collections.abc import Coroutine, Generator
 from typing import Any, Final
 
-from raftudp.client.requests import Operation
+from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
@@ -46,7 +46,7 @@ class CoroutineCaller(SimulatedCaller):
         return self._session.roster.cluster
 
     async def _result_of(
-        self, operation: Operation, timeout_s: float = TIMEOUT_S
+        self, operation: ClientOperation, timeout_s: float = TIMEOUT_S
     ) -> Value | ClientError:
         now_us = self._schedule.now_us
         self._session.submit(operation, now_us, now_us + int(timeout_s * 1_000_000))

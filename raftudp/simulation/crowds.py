@@ -13,9 +13,9 @@ from functools import partial
 from typing import Final
 
 from raftudp.client.requests import (
+    ClientOperation,
     Get,
     ListKeys,
-    Operation,
     Question,
     ReadChanges,
     ReadRange,
@@ -87,7 +87,7 @@ class Crowd(SimulatedCaller):
     def __init__(self, name: str, environment: CallerEnvironment, checks: Checks) -> None:
         super().__init__(name, environment)
         self._checks = checks
-        self._open: dict[int, Operation] = {}
+        self._open: dict[int, ClientOperation] = {}
         self._written = 0
         self._written_at: dict[Cluster | None, int] = {}
         """The revision of its latest put in each epoch."""
@@ -121,7 +121,7 @@ class Crowd(SimulatedCaller):
         self._session._writes.long = self._session._writes.others
         server = server or self._random.choice((None, self._random.choice(self._servers)))
         long_read = Question(TxnRequest(0, server is not None, encode_operation(LONG_READ)), server)
-        requests: dict[Rush, Iterable[Operation]] = {
+        requests: dict[Rush, Iterable[ClientOperation]] = {
             Rush.WATCHES: self._watches(cluster, committed),
             Rush.READS: self._reads(committed, server),
             Rush.LONG_READS: [long_read] * (REQUESTS // 4),
@@ -136,7 +136,7 @@ class Crowd(SimulatedCaller):
 
     # ---- requests
 
-    def _watches(self, cluster: Cluster, committed: int) -> Iterator[Operation]:
+    def _watches(self, cluster: Cluster, committed: int) -> Iterator[ClientOperation]:
         random = self._random
         # After an advance, revisions are far above the log's indexes.
         latest = max(self._written_at.get(cluster, 0), committed * (cluster.epoch == FIRST_EPOCH))
@@ -147,7 +147,7 @@ class Crowd(SimulatedCaller):
         watched = WatchedRange(QUIET_KEY, b"", is_new=False)
         yield ReadChanges(QUIET_KEY, cluster, after, 0, range=watched)
 
-    def _reads(self, committed: int, server: str | None) -> Iterator[Operation]:
+    def _reads(self, committed: int, server: str | None) -> Iterator[ClientOperation]:
         random, latest = self._random, max(self._revision, committed)
         for _ in range(REQUESTS):
             if random.random() < 0.3:
@@ -159,7 +159,7 @@ class Crowd(SimulatedCaller):
             revision = random.choice((0, max(0, latest - random.randrange(40))))
             yield ReadRange(fetch, revision, None, server is not None, server)
 
-    def _commands(self, count: int) -> Iterator[Operation]:
+    def _commands(self, count: int) -> Iterator[ClientOperation]:
         """Long commands, with a lease for their keys, and small ones that share a datagram."""
         random = self._random
         lease = random.choice((0, FIRST_LEASE + random.randrange(LEASES)))
@@ -261,11 +261,11 @@ class Bystander(SimulatedCaller):
     def __init__(self, name: str, environment: CallerEnvironment, until_us: int) -> None:
         super().__init__(name, environment)
         self._until_us = until_us
-        self._waiting: tuple[Operation, int] | None = None
+        self._waiting: tuple[ClientOperation, int] | None = None
         """The open request, and when it was sent."""
         self._submit(Put(QUIET_KEY, name.encode()))
 
-    def _submit(self, operation: Operation) -> None:
+    def _submit(self, operation: ClientOperation) -> None:
         now_us = self._schedule.now_us
         if now_us + SERVED_US <= self._until_us:
             self._waiting = (operation, now_us)

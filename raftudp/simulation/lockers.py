@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from raftudp.client.locks.lock_progress import LockProgress, key_of
-from raftudp.client.requests import Operation
+from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Renewed, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
@@ -197,7 +197,7 @@ class Locker(SimulatedCaller):
         self._rest()
         return True
 
-    def _submit(self, request: Operation) -> None:
+    def _submit(self, request: ClientOperation) -> None:
         world_us = self._schedule.now_us
         self._handle = self._session.submit(request, world_us, world_us + TIMEOUT_US)
         self._settle()

@@ -37,7 +37,7 @@ from raftudp.wire.client_messages import (
 
 STALL_US_MAXIMUM: Final = 8_000_000
 TIMEOUT_S: Final = 30.0
-Work: TypeAlias = Callable[["Operator"], object]
+OperatorWork: TypeAlias = Callable[["Operator"], object]
 """An administrator's command."""
 
 
@@ -89,7 +89,7 @@ class Operator(SimulatedCaller):
         self,
         name: str,
         environment: CallerEnvironment,
-        work: Work,
+        work: OperatorWork,
         *,
         marker: SimulatedMarker,
         interruptions: Interruptions,
@@ -293,12 +293,12 @@ def _confirm(_cluster_id: bytes, _lines: Sequence[str]) -> None:
     """Answer yes to every question."""
 
 
-def creation(names: Sequence[str]) -> Work:
+def creation(names: Sequence[str]) -> OperatorWork:
     """`raftudp init`."""
     return lambda operator: create_cluster(*operator.arguments(names))
 
 
-def init_after_total_loss(names: Sequence[str], lost: bytes) -> Work:
+def init_after_total_loss(names: Sequence[str], lost: bytes) -> OperatorWork:
     """`raftudp init --after-total-loss`. No server that is not named has data."""
 
     def run(operator: Operator) -> None:
@@ -310,7 +310,7 @@ def init_after_total_loss(names: Sequence[str], lost: bytes) -> Work:
     return run
 
 
-def recovery(names: Sequence[str], survivor: str, gone: Collection[str]) -> Work:
+def recovery(names: Sequence[str], survivor: str, gone: Collection[str]) -> OperatorWork:
     """`raftudp recover`."""
     return lambda operator: recover(
         *operator.arguments(names), survivor=survivor, gone=gone, confirm=_confirm

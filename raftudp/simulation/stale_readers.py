@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.client.requests import Get, ListKeys, Operation, ReadRange
+from raftudp.client.requests import ClientOperation, Get, ListKeys, ReadRange
 from raftudp.client.results import Found, Listing, RangeKeys, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
@@ -15,7 +15,7 @@ from raftudp.store.keys.commands import GetRange
 
 PAUSE_US: Final = 200_000
 _KEY: Final = b"last"
-_STALE_READS: Final[tuple[Operation, ...]] = (
+_STALE_READS: Final[tuple[ClientOperation, ...]] = (
     Get(_KEY, stale=True),
     ListKeys(_KEY, stale=True),
     ReadRange(GetRange(_KEY, b""), stale=True),

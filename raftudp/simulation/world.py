@@ -49,7 +49,7 @@ from raftudp.simulation.lockers import Locker, Resource
 from raftudp.simulation.machine_replay import MachineReplay
 from raftudp.simulation.nemesis import NAMES, Nemesis
 from raftudp.simulation.network import Network
-from raftudp.simulation.operators import Interruptions, Operator, SimulatedMarker, Work
+from raftudp.simulation.operators import Interruptions, Operator, OperatorWork, SimulatedMarker
 from raftudp.simulation.path_sizes import PathSizes
 from raftudp.simulation.pictures.run_recorder import RunRecorder
 from raftudp.simulation.pictures.timeline_events import timeline_events
@@ -454,7 +454,7 @@ class World:
         self._callers["bystander"] = Bystander("bystander", environment, until_us)
 
     def _start_operator(
-        self, work: Work, marker: SimulatedMarker, interruptions: Interruptions
+        self, work: OperatorWork, marker: SimulatedMarker, interruptions: Interruptions
     ) -> Operator:
         name = f"operator-{len(self._callers)}"
         environment = self._new_environment(self.pods.wanted)

@@ -857,7 +857,7 @@ class ForceSkip(NamedTuple):
     skipped: int
 
 
-Action: TypeAlias = (
+AdminAction: TypeAlias = (
     Stop
     | Transfer
     | CreateCluster
@@ -881,7 +881,7 @@ class Admin(NamedTuple):
 
     request: int
     challenge: bytes
-    action: Action
+    action: AdminAction
 
 
 class AdminAnswer(NamedTuple):

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Final
 
-from raftudp.client.requests import Operation
+from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Written
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.records import decode_command
@@ -102,7 +102,7 @@ class BusyWorld(World):
                 self.ended_us[handle] = self.now_us
 
     def offer(
-        self, operation: Operation, rate: int, seconds: int, patience_s: float = 0
+        self, operation: ClientOperation, rate: int, seconds: int, patience_s: float = 0
     ) -> dict[int, int]:
         """Submit operations at this rate, without waiting for answers. With `patience_s`, their
         callers cancel them after that time. Returns the time of submission for each handle.
@@ -123,7 +123,7 @@ class BusyWorld(World):
 
         return cancel
 
-    def keep_running(self, operation: Operation, count: int, seconds: int) -> None:
+    def keep_running(self, operation: ClientOperation, count: int, seconds: int) -> None:
         """So many callers submit the operation again whenever it has ended."""
         running: list[int] = []
         for _ in range(seconds * 20):

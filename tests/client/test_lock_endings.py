@@ -6,7 +6,7 @@ import pytest
 
 from raftudp.client import calls
 from raftudp.client.locks.lock_progress import key_of
-from raftudp.client.requests import Get, Operation, Release
+from raftudp.client.requests import ClientOperation, Get, Release
 from raftudp.client.results import Swapped, Transacted
 from raftudp.encoding.records import encode_command
 from raftudp.errors import ClientError, NotDone, OutcomeUnknown
@@ -45,7 +45,7 @@ def another_takes_it(world: World) -> None:
         world.state.commit(encode_command(command))
 
 
-def start(world: World, operation: Operation) -> int:
+def start(world: World, operation: ClientOperation) -> int:
     """Send a request, and return before its answer has come."""
     handle = world.submit(operation)
     world.run_for(0)

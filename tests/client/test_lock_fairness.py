@@ -12,7 +12,7 @@ import pytest
 
 from raftudp.client.locks.lock_progress import LockProgress, key_of
 from raftudp.client.locks.own_locks import PAUSE_US, TURN_US, OwnLocks
-from raftudp.client.requests import Get, Operation, ReadChanges
+from raftudp.client.requests import ClientOperation, Get, ReadChanges
 from raftudp.client.results import Changes, Found, Swapped, Value
 from raftudp.compat.levels import TIMES_TO_LIVE
 from raftudp.encoding.records import decode_command, encode_command
@@ -77,11 +77,11 @@ class Leader:
         """As if this leader were a new one."""
         self._door.locks._tried_us.clear()
 
-    def ask(self, client: Looper, request: Operation) -> None:
+    def ask(self, client: Looper, request: ClientOperation) -> None:
         """A client sends a request."""
         self.schedule.at(self.schedule.now_us + MS, self._receive, client, request)
 
-    def _receive(self, client: Looper, request: Operation) -> None:
+    def _receive(self, client: Looper, request: ClientOperation) -> None:
         now_us = self.schedule.now_us
         match request:
             case PutWithTtl(key, token_minimum=minimum):

@@ -7,9 +7,9 @@ import pytest
 from raftudp.client.requests import (
     NO_KEYS,
     AskMachine,
+    ClientOperation,
     Get,
     ListKeys,
-    Operation,
     Question,
     ReadChanges,
     ReadRange,
@@ -66,7 +66,7 @@ def term_of(world: World) -> int:
     ],
     ids=repr,
 )
-def test_each_result_counts_as_seen(earlier: Operation) -> None:
+def test_each_result_counts_as_seen(earlier: ClientOperation) -> None:
     """Also if another client wrote the key."""
     world = World()
     world.state.machine = opened().state.machine
@@ -93,7 +93,7 @@ def test_one_missing_write_is_noticed() -> None:
     [ListKeys(stale=True), ListKeys(stale=True, revision=2), ReadRange(RANGE, stale=True)],
     ids=repr,
 )
-def test_ranges_go_to_another_replica(read: Operation) -> None:
+def test_ranges_go_to_another_replica(read: ClientOperation) -> None:
     """A revision that the client knows is not reported as a future one."""
     world = opened()
     leave_behind(world)

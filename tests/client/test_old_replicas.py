@@ -7,7 +7,14 @@ import pytest
 from raftudp.client import calls
 from raftudp.client.inspection.levels import feature_level_of
 from raftudp.client.keys.watches import new_watch
-from raftudp.client.requests import Administer, Get, ListKeys, Operation, Question, ReadChanges
+from raftudp.client.requests import (
+    Administer,
+    ClientOperation,
+    Get,
+    ListKeys,
+    Question,
+    ReadChanges,
+)
 from raftudp.client.results import Fetched, Found, Listing, RangeKeys, ServerReport, Written
 from raftudp.diagnosis.versions import unusable_cluster
 from raftudp.errors import ClientError, NotDone
@@ -68,7 +75,7 @@ def test_nothing_is_written_before_the_version_is_known() -> None:
         calls.RAISE_LEVEL,
     ],
 )
-def test_older_replicas_are_named_at_once(operation: Operation) -> None:
+def test_older_replicas_are_named_at_once(operation: ClientOperation) -> None:
     """Nothing is changed. The same session works after they were upgraded."""
     world = below_the_floor("0.6.0")
     for _ in range(3):
@@ -101,7 +108,7 @@ def test_older_replicas_give_a_backup() -> None:
 
 @pytest.mark.parametrize("state", ["ready", CATCHING_UP])
 @pytest.mark.parametrize("operation", [ListKeys(stale=True), ReadChanges(b"", CLUSTER, 0, 0)])
-def test_an_older_follower_fails_no_call(operation: Operation, state: str) -> None:
+def test_an_older_follower_fails_no_call(operation: ClientOperation, state: str) -> None:
     """The others serve without it. With a disk it follows the leader, and says that it is ready."""
     for seed in range(12):
         world = World(seed=seed)
@@ -133,7 +140,7 @@ def test_an_empty_replica_does_not_know_the_level() -> None:
 @pytest.mark.parametrize(
     "operation", [Get(b"first", True), ListKeys(stale=True), ReadChanges(b"", CLUSTER, 0, 0)]
 )
-def test_a_member_that_is_left_behind_is_avoided(operation: Operation) -> None:
+def test_a_member_that_is_left_behind_is_avoided(operation: ClientOperation) -> None:
     """By a new session that knows only this member, also if a question is lost."""
     world = World(configured=("host-2:6000",))
     world.state.level = FLOOR + 1

@@ -12,9 +12,9 @@ import pytest
 from raftudp.client import calls
 from raftudp.client.requests import (
     LONG_VALUE_BYTES,
+    ClientOperation,
     Get,
     ListKeys,
-    Operation,
     Question,
     ReadChanges,
 )
@@ -47,7 +47,7 @@ WATCH = ReadChanges(b"quiet", CLUSTER, 2, 1_000)
 @pytest.mark.parametrize("patience_s", [0, 2])
 @pytest.mark.parametrize(("operation", "rate"), [(PUT, 30), (PUT, 200), (GET, 30)])
 def test_ten_times_the_load_completes_most_of_the_best_rate(
-    operation: Operation, rate: int, patience_s: float
+    operation: ClientOperation, rate: int, patience_s: float
 ) -> None:
     """Also long after the first timeouts, and if callers cancel their calls before the timeout."""
     world = BusyWorld(rate)
@@ -58,7 +58,7 @@ def test_ten_times_the_load_completes_most_of_the_best_rate(
 
 
 @pytest.mark.parametrize("operation", [PUT, GET])
-def test_new_calls_do_not_wait_for_the_backlog(operation: Operation) -> None:
+def test_new_calls_do_not_wait_for_the_backlog(operation: ClientOperation) -> None:
     """Two seconds after an overload. The backlog would take until its timeouts."""
     world = BusyWorld(1_000)
     world.offer(operation, 5_000, 2)
@@ -77,7 +77,7 @@ def test_new_calls_do_not_wait_for_the_backlog(operation: Operation) -> None:
     ],
     ids=["transaction", "value"],
 )
-def test_long_writes_are_sent_a_few_at_a_time(long_write: Operation) -> None:
+def test_long_writes_are_sent_a_few_at_a_time(long_write: ClientOperation) -> None:
     """A small write is sent at once, and in another message."""
     world = BusyWorld(1_000)
     assert isinstance(world.ask(Transaction((), ((b"a", b""),), ())), Transacted)
@@ -115,7 +115,7 @@ def test_a_burst_is_sent_in_its_order() -> None:
 
 
 @pytest.mark.parametrize("operation", [PUT, GET, ListKeys(b"a")])
-def test_a_stalled_leader_gets_few_repetitions(operation: Operation) -> None:
+def test_a_stalled_leader_gets_few_repetitions(operation: ClientOperation) -> None:
     """It answers Hello. The followers get no requests, and few Hellos."""
     world = opened()
     world.change(script=lambda request: None if isinstance(request, Hello) else [])
@@ -131,7 +131,9 @@ def test_a_stalled_leader_gets_few_repetitions(operation: Operation) -> None:
 
 
 @pytest.mark.parametrize(("operation", "kind"), [(PUT, NotDone), (GET, NoAnswer)])
-def test_a_call_that_was_never_sent_names_the_overload(operation: Operation, kind: type) -> None:
+def test_a_call_that_was_never_sent_names_the_overload(
+    operation: ClientOperation, kind: type
+) -> None:
     """For a write, the caller knows that it is not done."""
     world = BusyWorld(10)
     handles = [world.submit(operation) for _ in range(2_000)]
@@ -139,7 +141,7 @@ def test_a_call_that_was_never_sent_names_the_overload(operation: Operation, kin
 
 
 @pytest.mark.parametrize("operation", [PUT, GET, ListKeys(b"a"), WATCH])
-def test_the_pause_after_a_refusal_for_overload_grows(operation: Operation) -> None:
+def test_the_pause_after_a_refusal_for_overload_grows(operation: ClientOperation) -> None:
     """The pauses are random. The error names the overload."""
     world = BusyWorld(0)
     world.change(script=refuses(RefusalReason.OVERLOADED, Write, Read, RangePages, Watch))
@@ -152,7 +154,7 @@ def test_the_pause_after_a_refusal_for_overload_grows(operation: Operation) -> N
 
 
 @pytest.mark.parametrize("operation", [PUT, GET, ListKeys(b"a"), WATCH])
-def test_a_long_round_trip_causes_few_repetitions(operation: Operation) -> None:
+def test_a_long_round_trip_causes_few_repetitions(operation: ClientOperation) -> None:
     """It takes a second."""
     world = BusyWorld(10_000, delay_us=(500 * MS, 510 * MS))
     for _ in range(5):

@@ -7,7 +7,7 @@ from typing import get_args
 import pytest
 
 from raftudp.client import calls
-from raftudp.client.requests import AskMachine, ListKeys, Operation, Question, ReadChanges
+from raftudp.client.requests import AskMachine, ClientOperation, ListKeys, Question, ReadChanges
 from raftudp.client.results import Changes
 from raftudp.client.session.request_table import REQUESTS
 from raftudp.errors import ClientError, NotDone
@@ -35,7 +35,7 @@ def test_each_request_has_a_row() -> None:
 
 @pytest.mark.parametrize("is_refused", [True, False])
 @pytest.mark.parametrize("operation", OPERATIONS)
-def test_a_request_ends_without_a_trace(operation: Operation, is_refused: bool) -> None:
+def test_a_request_ends_without_a_trace(operation: ClientOperation, is_refused: bool) -> None:
     """A permanent refusal ends it at once. An answer of another kind is ignored."""
 
     def script(request: wire.Request) -> list[wire.Answer] | None:

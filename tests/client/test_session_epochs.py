@@ -9,7 +9,7 @@ import pytest
 from raftudp.client import calls
 from raftudp.client.keys.transactions import put_with_lease
 from raftudp.client.locks.lock_progress import key_of
-from raftudp.client.requests import Get, ListKeys, Operation, Question
+from raftudp.client.requests import ClientOperation, Get, ListKeys, Question
 from raftudp.client.results import Found, Listing, Swapped, Transacted, Written
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.records import decode_command
@@ -413,7 +413,7 @@ def test_a_client_can_write_after_a_lost_quorum() -> None:
         Txn((), (Txn((Compare(b"first", b"", Target.CREATE, Relation.EQUAL, 2),), (DELETE,)),)),
     ],
 )
-def test_a_revision_is_not_used_in_a_later_epoch(operation: Operation) -> None:
+def test_a_revision_is_not_used_in_a_later_epoch(operation: ClientOperation) -> None:
     """It can be that of another write there. So a change that waited for its session during
     the recovery ends, and one without a revision continues.
     """

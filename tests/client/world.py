@@ -12,7 +12,7 @@ from random import Random
 from typing import Any, TypeVar
 
 from raftudp import Rejected, __version__
-from raftudp.client.requests import Operation
+from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Value, Written
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.fast_path import FastPathSession
@@ -472,10 +472,10 @@ class World:
     def __getitem__(self, name: str) -> Replica:
         return self.replicas[name]
 
-    def submit(self, operation: Operation, timeout_us: int = 10 * SECOND) -> int:
+    def submit(self, operation: ClientOperation, timeout_us: int = 10 * SECOND) -> int:
         return self.session.submit(operation, self.now_us, self.now_us + timeout_us)
 
-    def ask(self, operation: Operation, timeout_us: int = 10 * SECOND) -> Value | ClientError:
+    def ask(self, operation: ClientOperation, timeout_us: int = 10 * SECOND) -> Value | ClientError:
         """Submit an operation and run until it has ended."""
         return self.outcome(self.submit(operation, timeout_us))
 

@@ -33,8 +33,8 @@ from raftudp.store.state_machine import ReplicatedState
 from raftudp.version import __version__
 from raftudp.wire.batches import join_runs
 from raftudp.wire.client_messages import (
-    Action,
     Admin,
+    AdminAction,
     Answer,
     ChallengeAnswer,
     ChallengeRequest,
@@ -322,7 +322,7 @@ class InMemoryClient:
         """Request a new challenge."""
         return self.ask(node, ChallengeRequest(self.request()), ChallengeAnswer).challenge
 
-    def command(self, node: Node, action: Action) -> Answer:
+    def command(self, node: Node, action: AdminAction) -> Answer:
         """An administrative request with a new challenge."""
         return self.send(node, Admin(self.request(), self.challenge(node), action))[0]
 

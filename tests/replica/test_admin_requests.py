@@ -22,9 +22,9 @@ from raftudp.replica.received import Origin, RequestReport
 from raftudp.replica.response_batcher import ResponseBatcher
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import (
-    Action,
     AddMember,
     Admin,
+    AdminAction,
     AdminAnswer,
     Answer,
     ChallengeAnswer,
@@ -91,7 +91,7 @@ def test_refusals_of_the_core_have_their_numbers_on_the_wire() -> None:
         (AddMember("ss-1"), MemberAdditionRequested),
     ],
 )
-def test_the_core_decides(office: Office, action: Action, kind: type[Input]) -> None:
+def test_the_core_decides(office: Office, action: AdminAction, kind: type[Input]) -> None:
     """It gets the request once, with the challenge as the token, although the client repeats it."""
     challenge = office.challenge()
     admin = Admin(7, challenge, action)
@@ -138,7 +138,7 @@ def test_an_answered_change_is_not_lost_with_the_leadership(office: Office) -> N
     ("action", "is_taken"), [(AddMember("ss-1"), False), (RecoverEpoch(EPOCH), True)]
 )
 def test_a_leader_of_a_later_term_does_not_take_a_delayed_request(
-    office: Office, action: Action, is_taken: bool
+    office: Office, action: AdminAction, is_taken: bool
 ) -> None:
     """Another leader may have answered the call in the meantime.
 

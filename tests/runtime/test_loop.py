@@ -45,8 +45,8 @@ from raftudp.runtime.stopping import stop_intent
 from raftudp.runtime.stopping.stop_intent import LEAVES, RETURNS, Intent, StopIntent, at_once
 from raftudp.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.wire.client_messages import (
-    Action,
     Admin,
+    AdminAction,
     AdminAnswer,
     Answer,
     ChallengeAnswer,
@@ -167,7 +167,7 @@ class Running:
         )
         return self._decryptor.decrypt(self.client.recv(65_535))
 
-    def command(self, action: Action) -> None:
+    def command(self, action: AdminAction) -> None:
         challenge = self.ask(ChallengeRequest(1))
         assert isinstance(challenge, ChallengeAnswer)
         assert self.ask(Admin(2, challenge.challenge, action)) == AdminAnswer(2)

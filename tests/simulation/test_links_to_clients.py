@@ -11,7 +11,7 @@ import pytest
 
 from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.backup import back_up
-from raftudp.client.requests import Get, ListKeys, Operation, Question
+from raftudp.client.requests import ClientOperation, Get, ListKeys, Question
 from raftudp.client.results import Fetched, Listing, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
@@ -50,7 +50,7 @@ class Reader(Caller):
     def _complete(self, handle: int, value: Value | ClientError, cluster: Cluster | None) -> None:
         self._results[handle] = value
 
-    def begin(self, operation: Operation, timeout_s: float = TIMEOUT_US / 1e6) -> Callable:
+    def begin(self, operation: ClientOperation, timeout_s: float = TIMEOUT_US / 1e6) -> Callable:
         now_us = self._schedule.now_us
         handle = self._session.submit(operation, now_us, now_us + int(timeout_s * 1e6))
         self._settle()
@@ -64,7 +64,7 @@ class Reader(Caller):
 
         return wait
 
-    def result_of(self, operation: Operation) -> Value:
+    def result_of(self, operation: ClientOperation) -> Value:
         return self.begin(operation)()
 
     def fetch_backup(

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from raftudp.client.connection.key_file import ClientKeys
 from raftudp.client.connection.server_addresses import ServerAddresses, parse_servers
-from raftudp.client.requests import Get, Operation
+from raftudp.client.requests import ClientOperation, Get
 from raftudp.client.session.client_session import Completion
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.client.session.refusals import TEXTS
@@ -182,7 +182,7 @@ class Link:
         requests = [((address, None), probe)]
         return split_segments(encrypt_requests(self._encryptor, self._identity, requests))[0]
 
-    def submit(self, operation: Operation, time_us: int, deadline_us: int) -> int:
+    def submit(self, operation: ClientOperation, time_us: int, deadline_us: int) -> int:
         """Start an operation, as `Session.submit` does. It is sent with the next `send`, or now if
         many wait for that.
         """

@@ -24,7 +24,7 @@ from weakref import WeakSet
 
 from raftudp.client import calls
 from raftudp.client.locks.own_locks import OwnLocks
-from raftudp.client.requests import Operation, Release, changes_nothing, check_limits
+from raftudp.client.requests import ClientOperation, Release, changes_nothing, check_limits
 from raftudp.client.results import Value
 from raftudp.common.clock import monotonic_us
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
@@ -73,7 +73,7 @@ _Outcome: TypeAlias = ResultQueue | _Callback
 class _Submission(NamedTuple):
     """An operation for the thread."""
 
-    operation: Operation
+    operation: ClientOperation
     deadline_us: int
     outcome: _Outcome
 
@@ -138,7 +138,7 @@ class SessionThread:
 
     # -- from other threads -----------------------------------------------------------------------
 
-    def submit(self, operation: Operation, timeout_s: float, outcome: _Outcome) -> None:
+    def submit(self, operation: ClientOperation, timeout_s: float, outcome: _Outcome) -> None:
         """Pass an operation to the thread. Raises InvalidRequest, or ClientError if the thread has
         ended.
         """
@@ -153,7 +153,10 @@ class SessionThread:
             raise
 
     def submit_for(
-        self, operation: Operation, timeout_s: float, receive: Callable[[Value | ClientError], None]
+        self,
+        operation: ClientOperation,
+        timeout_s: float,
+        receive: Callable[[Value | ClientError], None],
     ) -> Callable[[], None]:
         """As `submit`, for a caller that does not wait. Returns a function that ends the call."""
         outcome = _Callback(receive)
@@ -170,7 +173,7 @@ class SessionThread:
             return len(self._submissions) == 1
 
     def wait(
-        self, operation: Operation, timeout_s: float, outcome: ResultQueue
+        self, operation: ClientOperation, timeout_s: float, outcome: ResultQueue
     ) -> Value | ClientError:
         """The result of a submitted operation. The thread gives one in time, if it runs."""
         try:
@@ -270,12 +273,12 @@ class SessionThread:
         except OSError:
             return  # full: it will wake; closed: it has ended
 
-    def _require_open(self, operation: Operation | None) -> None:
+    def _require_open(self, operation: ClientOperation | None) -> None:
         """Raise ClientError if the client is closed. Locks can still be released."""
         if self._is_closed and not (isinstance(operation, Release) and self._accepts_releases):
             raise ClientError(self._why_closed)
 
-    def require_thread(self, operation: Operation | None = None) -> None:
+    def require_thread(self, operation: ClientOperation | None = None) -> None:
         """Raise ClientError if the thread can't answer.
 
         A forked child has no thread, and perhaps a lock that is never released. While Python shuts

@@ -30,8 +30,8 @@ from raftudp.client.keys.types import (
 from raftudp.client.keys.watches import NO_HISTORY, Position, WatchProgress
 from raftudp.client.requests import (
     NO_KEYS,
+    ClientOperation,
     Get,
-    Operation,
     PageSink,
     Question,
     ReadRange,
@@ -104,13 +104,13 @@ class Keyspace:
 
     def __init__(
         self,
-        result_of: Callable[[Operation, float], Awaitable[Value | ClientError]],
+        result_of: Callable[[ClientOperation, float], Awaitable[Value | ClientError]],
         timeout_s: float,
         cluster: Callable[[], Cluster | None],
         long_comparisons: AbstractAsyncContextManager[None] | None = None,
-        results_of: Callable[[Sequence[Operation], float], Awaitable[Outcomes]] | None = None,
+        results_of: Callable[[Sequence[ClientOperation], float], Awaitable[Outcomes]] | None = None,
         *,
-        begin: Callable[[Operation, float, ResultReceiver], Callable[[], None]] | None = None,
+        begin: Callable[[ClientOperation, float, ResultReceiver], Callable[[], None]] | None = None,
     ) -> None:
         """`result_of` runs an operation of a session. `timeout_s` is for calls without their own.
         `cluster` returns the one that answered last. `long_comparisons` limits how many long
@@ -507,7 +507,7 @@ class Keyspace:
 
     call = calls.run
 
-    def begin(self, operation: Operation, receive: ResultReceiver) -> Callable[[], None]:
+    def begin(self, operation: ClientOperation, receive: ResultReceiver) -> Callable[[], None]:
         """Start an operation without a task. Returns a function that cancels it.
 
         `receive` gets the outcome while the session runs. So it must not fail, or use the client.
@@ -515,7 +515,9 @@ class Keyspace:
         assert self._begin is not None, "only the servers use it, with an `AsyncClient`"
         return self._begin(operation, self._timeout_s, receive)
 
-    async def _one_by_one(self, operations: Sequence[Operation], timeout_s: float) -> Outcomes:
+    async def _one_by_one(
+        self, operations: Sequence[ClientOperation], timeout_s: float
+    ) -> Outcomes:
         return [await self._result_of(operation, timeout_s) for operation in operations]
 
     async def execute(self, command: commands.KeyspaceWrite, timeout: float | None) -> Receipt:

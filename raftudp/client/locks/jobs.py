@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from raftudp.client.requests import Operation
+from raftudp.client.requests import ClientOperation
 from raftudp.errors import ClientError, OutcomeUnknown
 from raftudp.wire.forks import fork_count
 
@@ -20,7 +20,7 @@ GIVEN_UP_S: Final = 0.25
 class AskCluster(NamedTuple):
     """Send a request. The job gets its value, or a ClientError."""
 
-    operation: Operation
+    operation: ClientOperation
     timeout_s: float
     is_cancellable: bool = True
     """Whether the request is given up when the caller leaves."""

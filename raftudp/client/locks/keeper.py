@@ -15,7 +15,7 @@ from typing import Final, TypeAlias
 
 from raftudp.client.locks.jobs import AskCluster, Job, JobStep, JobSteps, Pause, Renew
 from raftudp.client.locks.own_locks import OwnLocks
-from raftudp.client.requests import Operation, Question
+from raftudp.client.requests import ClientOperation, Question
 from raftudp.client.results import Value
 from raftudp.common.clock import boot_us
 from raftudp.errors import ClientError
@@ -29,7 +29,7 @@ SEARCH_INTERVAL_US: Final = 25_000
 
 JobReceiver: TypeAlias = Callable[[Value | ClientError], None]
 Cancel: TypeAlias = Callable[[], None]
-Submit: TypeAlias = Callable[[Operation, float, JobReceiver], Cancel]
+Submit: TypeAlias = Callable[[ClientOperation, float, JobReceiver], Cancel]
 """Starts a request. The receiver gets an outcome also if the request is cancelled."""
 
 
@@ -166,7 +166,7 @@ class Keeper(ABC):
     def _pauses_for(self, pause: Pause) -> _Pauses:
         return self._with_slack if pause.slack_us else self._exact
 
-    def _ask(self, operation: Operation, timeout_s: float, receive: JobReceiver) -> Cancel:
+    def _ask(self, operation: ClientOperation, timeout_s: float, receive: JobReceiver) -> Cancel:
         try:
             return self._submit(operation, timeout_s, receive)
         except ClientError as error:  # the request is not valid, or the client is closed

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from raftudp.client.locks.lock_progress import LockProgress
 from raftudp.client.locks.own_locks import OwnLocks
-from raftudp.client.requests import Operation, ReadChanges
+from raftudp.client.requests import ClientOperation, ReadChanges
 from raftudp.client.results import Value
 from raftudp.common.clock import boot_us
 from raftudp.consensus.vocabulary import Cluster
@@ -59,7 +59,7 @@ class LockAttempt:
     def _left_s(self) -> float:
         return (self._deadline_us - boot_us()) / 1_000_000
 
-    def next(self) -> tuple[float, Operation | None]:
+    def next(self) -> tuple[float, ClientOperation | None]:
         """What to ask to get the lock, and for how long. Without a request: how long to wait."""
         progress = self.progress
         now_us, left_s = boot_us(), self._left_s()

@@ -18,7 +18,7 @@ from typing import Final
 from raftudp.client import calls
 from raftudp.client.locks.jobs import RELEASE_TIMEOUT_S, AskCluster, Job, JobSteps, Pause
 from raftudp.client.locks.lock_progress import RENEWALS_PER_TTL
-from raftudp.client.requests import Operation
+from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Swapped, Value, Written
 from raftudp.common.clock import boot_us
 from raftudp.errors import ClientError, OutcomeUnknown
@@ -44,7 +44,7 @@ class Presence:
         """Of this client's latest write of the key. None if its outcome is unknown."""
         self.timeout_s: Final = min(ttl, RELEASE_TIMEOUT_S)
         """For all requests but the first."""
-        self.request: Operation = self._renew
+        self.request: ClientOperation = self._renew
         self.pause_s = self._interval_s
         """How long to wait before `request` is sent."""
 

@@ -24,9 +24,9 @@ from raftudp.client.session.response_timer import ResponseTimer
 from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.errors import NoAnswer, NotDone, OutcomeUnknown
 from raftudp.wire.client_messages import (
-    Action,
     AddMember,
     Admin,
+    AdminAction,
     AdminAnswer,
     Answer,
     ChallengeAnswer,
@@ -268,7 +268,7 @@ class PendingAction(PendingRequest):
         super().drop(is_answered=is_answered)
 
 
-def _is_done_already(action: Action, reason: RefusalReason) -> bool:
+def _is_done_already(action: AdminAction, reason: RefusalReason) -> bool:
     """Whether a refusal proves that an accepted change was executed: the removed name is no longer
     a member, or the added name is no longer excluded.
     """

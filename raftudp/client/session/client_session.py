@@ -23,9 +23,9 @@ from typing import Final, TypeAlias
 from raftudp.client.requests import (
     Administer,
     AskMachine,
+    ClientOperation,
     Get,
     ListKeys,
-    Operation,
     Question,
     ReadChanges,
     ReadRange,
@@ -160,7 +160,7 @@ class Session:
         request.drop()
         self._deadlines.remove(handle)
 
-    def submit(self, operation: Operation, now_us: int, deadline_us: int) -> int:
+    def submit(self, operation: ClientOperation, now_us: int, deadline_us: int) -> int:
         """Start an operation. Returns the handle that its completion will have.
 
         Raises InvalidRequest if the operation is not valid.
@@ -171,7 +171,7 @@ class Session:
         self._start(handle, operation, now_us)
         return handle
 
-    def _start(self, handle: int, operation: Operation, now_us: int) -> None:
+    def _start(self, handle: int, operation: ClientOperation, now_us: int) -> None:
         if isinstance(operation, _FREQUENT_WRITES):
             self._writes.submit(handle, operation, now_us)
             return

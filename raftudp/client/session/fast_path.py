@@ -9,7 +9,7 @@ the same tests with both.
 
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.client.requests import Get, Operation
+from raftudp.client.requests import ClientOperation, Get
 from raftudp.client.results import Found, Written
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.pending import Submission
@@ -90,7 +90,7 @@ class FastPathSession(Session):
     is nothing to send but `take_request`.
     """
 
-    def submit(self, operation: Operation, now_us: int, deadline_us: int) -> int:
+    def submit(self, operation: ClientOperation, now_us: int, deadline_us: int) -> int:
         """Start an operation, like `Session.submit`."""
         path = self._path
         if path is None and not self._requests.by_handle:
@@ -111,7 +111,7 @@ class FastPathSession(Session):
             self._leave()
         return super().submit(operation, now_us, deadline_us)
 
-    def _may_take(self, path: _Route, operation: Operation) -> bool:
+    def _may_take(self, path: _Route, operation: ClientOperation) -> bool:
         """Whether the fast path can be used: for a small write in an open session, or a small
         linearizable read.
         """

@@ -20,7 +20,7 @@ from raftudp.errors import ClientError, NoAnswer, NotDone
 from raftudp.store.commands import Call, Operation, RestoreMachine, level_of
 from raftudp.store.restores.commands import BeginRestore
 from raftudp.wire.client_messages import (
-    Action,
+    AdminAction,
     RaiseLevel,
     SessionOpened,
     StartMachine,
@@ -39,7 +39,7 @@ class FeatureGate:
         self.on_end = on_end
         self.level = 0
         self.has_machine = False
-        self._asked: dict[Action, FeatureRequest] = {}
+        self._asked: dict[AdminAction, FeatureRequest] = {}
 
     def learn(self, opened: SessionOpened) -> None:
         """Process the report of the leader."""
@@ -57,7 +57,7 @@ class FeatureGate:
             return self._ask(StartMachine(), submitted_us)
         return None
 
-    def _ask(self, action: Action, submitted_us: int) -> FeatureRequest:
+    def _ask(self, action: AdminAction, submitted_us: int) -> FeatureRequest:
         """Start a request, unless one for this action is pending."""
         if action not in self._asked or self._asked[action].is_ended:
             handle = -next(self._requests.numbers)  # callers have positive ones
@@ -69,7 +69,7 @@ class FeatureGate:
 class FeatureRequest(PendingAction):
     """Asks the leader to raise the feature level, or to use the state machine."""
 
-    def __init__(self, submission: Submission, action: Action, gate: FeatureGate) -> None:
+    def __init__(self, submission: Submission, action: AdminAction, gate: FeatureGate) -> None:
         super().__init__(submission, Administer(None, action), "")
         self._gate = gate
 

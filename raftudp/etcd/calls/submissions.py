@@ -8,7 +8,7 @@ from typing import Protocol
 
 from starlette.requests import ClientDisconnect
 
-from raftudp.client.requests import Operation
+from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Value
 from raftudp.etcd.services.plans import Plan
 from raftudp.serving.connections import Connection
@@ -56,8 +56,8 @@ class Submissions:
         self._space = gateway.keyspace
         self._log = gateway.log
         self._loop = asyncio.get_running_loop()
-        self._reads: dict[Operation, SharedRequest] = {}
-        self._writes: list[tuple[Operation, SharedRequest, Connection]] = []
+        self._reads: dict[ClientOperation, SharedRequest] = {}
+        self._writes: list[tuple[ClientOperation, SharedRequest, Connection]] = []
         self._ended: list[tuple[SharedRequest, Value | Exception]] = []
         self._will_submit = False
 
@@ -100,7 +100,7 @@ class Submissions:
             else:
                 _complete(submission, ClientDisconnect())
 
-    def _begin(self, operation: Operation, submission: SharedRequest) -> None:
+    def _begin(self, operation: ClientOperation, submission: SharedRequest) -> None:
         if submission.waiters:
             try:
                 submission.cancel = self._space.begin(operation, submission.receive)

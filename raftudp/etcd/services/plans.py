@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TypeAlias
 
-from raftudp.client.requests import Operation
+from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Value
 from raftudp.etcd.protocol.messages import Proto
 
@@ -26,7 +26,7 @@ class Later(partial[Awaitable[Proto]]):
 class Plan:
     """One request to the cluster answers the call."""
 
-    operation: Operation
+    operation: ClientOperation
     respond: Callable[[Value], Proto | Later]
     """Makes the response from the result. Raises ClientError."""
     change: AuditedChange | None = None

@@ -15,7 +15,7 @@ from raftudp.administration import restore_steps
 from raftudp.administration.backup_file import BackupWriter, OwnBackup
 from raftudp.administration.backup_places import InMemory
 from raftudp.client.locks.lock_progress import LockProgress
-from raftudp.client.requests import Administer, Operation, Question
+from raftudp.client.requests import Administer, ClientOperation, Question
 from raftudp.client.results import Fetched, RestoreResult, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import BackupError, ClientError, NotDone, RestoreInProgress
@@ -105,7 +105,7 @@ class SimulatedCommand(CoroutineCaller):
         await self._sleep(1)
         self._pass_step(self._random.randrange(3_000))
 
-    async def _call(self, operation: Operation) -> Value:
+    async def _call(self, operation: ClientOperation) -> Value:
         result = await self._result_of(operation)
         if isinstance(result, ClientError):
             raise result

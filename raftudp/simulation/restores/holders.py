@@ -8,7 +8,7 @@ from functools import partial
 from typing import Final
 
 from raftudp.client import keys as api
-from raftudp.client.requests import Get, Operation, Question
+from raftudp.client.requests import ClientOperation, Get, Question
 from raftudp.client.results import Found, Renewed, Transacted, Value
 from raftudp.errors import ClientError
 from raftudp.limits import LOCK_PREFIX
@@ -137,7 +137,7 @@ class LockHolder(RenewingUser):
     async def _renew_lock(self, value: bytes) -> bool:
         return bool(await self._call(RenewTtl(self.key, value, TTL_MS)))
 
-    async def _call(self, operation: Operation) -> Value:
+    async def _call(self, operation: ClientOperation) -> Value:
         """Run an operation. Raises ClientError. Each answer is compared with the log later."""
         began, invoked_us, seen = self._checks.moment(), self._schedule.now_us, self._seen
         result = await self._result_of(operation)

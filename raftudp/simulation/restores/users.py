@@ -7,7 +7,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from raftudp.client.requests import Get, ListKeys, Operation, ReadRange
+from raftudp.client.requests import ClientOperation, Get, ListKeys, ReadRange
 from raftudp.client.results import Found, Listing, RangeKeys, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError, RestoreInProgress
@@ -63,7 +63,7 @@ class Reader(RestoreUser):
 
     async def _act(self) -> None:
         server = self._random.choice((None, *self._servers))
-        reads: tuple[Operation, ...] = (
+        reads: tuple[ClientOperation, ...] = (
             Get(b"k%d" % self._random.randrange(KEYS), stale=True),
             ListKeys(stale=server is not None, server=server),
             ReadRange(GetRange(*_ALL), stale=server is not None, server=server),
@@ -76,7 +76,9 @@ class Reader(RestoreUser):
             self.answer_checks.append((record.cluster, check))
 
 
-def _check_read(read: Operation, result: Value | ClientError, committed: int, model: Model) -> None:
+def _check_read(
+    read: ClientOperation, result: Value | ClientError, committed: int, model: Model
+) -> None:
     """Check that a read shows the keys of one moment, at which the store was open."""
     match result:
         case RestoreInProgress() if not model.restores.was_ever_closed(committed):
@@ -106,7 +108,7 @@ class AccessServer(RestoreUser):
         now_us = self._schedule.now_us
         value = b"%b-%d" % (self.name.encode(), now_us)
         new_token = Put(TOKEN_KEY, value)
-        writes: tuple[Operation, ...] = (
+        writes: tuple[ClientOperation, ...] = (
             new_token,
             Delete(TOKEN_KEY),
             Put(TOKEN_MARK_PREFIX + b"token", value),

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any, Final
 
-from raftudp.client.requests import Operation
+from raftudp.client.requests import ClientOperation
 from raftudp.errors import ClientError
 from raftudp.limits import LOCK_PREFIX
 from raftudp.simulation.checks.rising_revisions import Told
@@ -37,7 +37,7 @@ class HolderWorld(RestoreWorld):
         self._callers[self.caller.name] = self.caller
         self.holders: Sequence[RenewingUser] = ()
 
-    def execute(self, *operations: Operation) -> None:
+    def execute(self, *operations: ClientOperation) -> None:
         """Execute commands, one after the other."""
         results = self.caller.results
         for operation in operations:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftudp.client.requests import Get, Operation, Question
+from raftudp.client.requests import ClientOperation, Get, Question
 from raftudp.client.results import Found, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
@@ -53,7 +53,7 @@ class ScriptedCaller(SimulatedCaller):
         super().__init__("renewer", environment)
         self.results: dict[int, Value | ClientError] = {}
 
-    def send(self, *operations: Operation) -> list[int]:
+    def send(self, *operations: ClientOperation) -> list[int]:
         """Send all at once. Returns their keys in `results`."""
         now_us = self._schedule.now_us
         handles = [self._session.submit(one, now_us, now_us + TIMEOUT_US) for one in operations]

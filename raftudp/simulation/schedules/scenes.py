@@ -9,7 +9,7 @@ from raftudp.consensus.vocabulary import Entry, EntryKind
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES
 from raftudp.simulation.schedules.script import LARGE_COMMAND_BYTES, read_script
-from raftudp.simulation.schedules.stage import Stage
+from raftudp.simulation.schedules.stage import SceneStage
 
 _LARGEST_ENTRY: Final = Entry(0, EntryKind.COMMAND, bytes(LARGE_COMMAND_BYTES))
 BODY_BYTES: Final = APPEND_ENTRIES_OVERHEAD_BYTES + entry_bytes(_LARGEST_ENTRY)
@@ -22,9 +22,9 @@ class Scene(NamedTuple):
     title: str
     script: str
 
-    def play(self, seed: int = 0, **settings: int) -> Stage:
+    def play(self, seed: int = 0, **settings: int) -> SceneStage:
         """Run the script."""
-        stage = Stage(seed, level=LEVEL_SUPPORTED, body_bytes=BODY_BYTES, upkeep=0, **settings)
+        stage = SceneStage(seed, level=LEVEL_SUPPORTED, body_bytes=BODY_BYTES, upkeep=0, **settings)
         stage.run(read_script(self.script))
         return stage
 

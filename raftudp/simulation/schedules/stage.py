@@ -178,7 +178,7 @@ def _view_of(machine: Machine) -> ServerView:
     )
 
 
-class Stage(Script):
+class SceneStage(Script):
     """A script with explanations.
 
     The setting `checks=0` leaves only the checks of figure 3. With `upkeep=0`, members send no

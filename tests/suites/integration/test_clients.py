@@ -30,7 +30,7 @@ from raftudp import (
 )
 from raftudp.client import calls
 from raftudp.client.connection.session_thread import ResultQueue
-from raftudp.client.requests import ConditionalChange, Get, Operation
+from raftudp.client.requests import ClientOperation, ConditionalChange, Get
 from raftudp.consensus.vocabulary import ServerId
 from raftudp.limits import MIB
 from raftudp.store.commands import Delete
@@ -60,7 +60,7 @@ class OvertakenClient(Client):
         self._other = other
         self._marker_changed: set[bytes] = set()
 
-    def _begin(self, operation: Operation, timeout_s: float) -> ResultQueue:
+    def _begin(self, operation: ClientOperation, timeout_s: float) -> ResultQueue:
         if isinstance(operation, Get) and operation.key not in self._marker_changed:
             self._marker_changed.add(operation.key)
             self._other.delete(operation.key)
@@ -74,7 +74,7 @@ class RecordingClient(Client):
         super().__init__(servers, key=KEY)
         self.kinds: list[type] = []
 
-    def _begin(self, operation: Operation, timeout_s: float) -> ResultQueue:
+    def _begin(self, operation: ClientOperation, timeout_s: float) -> ResultQueue:
         self.kinds.append(type(operation))
         return super()._begin(operation, timeout_s)
 

@@ -28,7 +28,7 @@ from raftudp.client.keys import (
     Txn,
     blocking,
 )
-from raftudp.client.requests import Operation, ReadRange
+from raftudp.client.requests import ClientOperation, ReadRange
 from raftudp.limits import KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 from raftudp.store.keys import commands
 from raftudp.store.keys.changes import KeyChange
@@ -221,7 +221,7 @@ class Forgetful:
         self._times = times
         self.keys = Keyspace(self._result_of, 10.0, lambda: client.cluster)
 
-    async def _result_of(self, operation: Operation, timeout_s: float) -> Any:
+    async def _result_of(self, operation: ClientOperation, timeout_s: float) -> Any:
         answer = await self._client._result_of(operation, timeout_s)
         if isinstance(operation, ReadRange) and operation.revision and self._times:
             self._times -= 1

@@ -11,7 +11,7 @@ import pytest
 
 from raftudp import AsyncClient, Client, LeaseNotFound, LocalCluster
 from raftudp.client.keys import Keyspace, LeaseForbidden, PutKey, Range, Txn, blocking
-from raftudp.client.requests import Operation, Question
+from raftudp.client.requests import ClientOperation, Question
 from raftudp.replica.requests.keyspace_requests import SHORT_LEASE_PAGE_KEYS
 from raftudp.store.keys.commands import RevokeLease
 from raftudp.wire.client_messages import LeaseAnswer
@@ -31,7 +31,7 @@ class Observed:
         self.keys_read = 0
         self.before_command: Callable[[], Awaitable[object]] | None = None
 
-    async def _result_of(self, operation: Operation, timeout_s: float) -> Any:
+    async def _result_of(self, operation: ClientOperation, timeout_s: float) -> Any:
         is_command = isinstance(operation, Txn | RevokeLease) and operation.leases
         if is_command and self.before_command is not None:
             await self.before_command()

@@ -37,6 +37,7 @@ MOVED = {
         "client.steps import Steps": "client.steps import AdminSteps as Steps",
         "binding import Place": "binding import BindAddress as Place",
         "store.work import Steps": "store.work import Stepwise as Steps",
+        "ConditionalChange, Get, Operation": "ConditionalChange, Get, ClientOperation as Operation",
         "item_table import Row,": "item_table import ItemRow as Row,",
         "raftudp.compat.clients.messages import WatchRequest\n": (
             "raftudp.wire.client_messages import Watch as WatchRequest\n"

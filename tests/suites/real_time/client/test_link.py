@@ -9,7 +9,7 @@ import pytest
 
 from raftudp.client.calls import get, put
 from raftudp.client.connection.link import READS_AT_A_TIME, WRITES_AT_A_TIME, Link
-from raftudp.client.requests import Operation
+from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Found, Written
 from raftudp.client.session.client_session import Completion
 from raftudp.common.clock import monotonic_us
@@ -21,7 +21,7 @@ def link_to(servers: str | list[str]) -> closing[Link]:
     return closing(Link(servers, KEY, places_of(None, None), lambda: None, lambda _: None))
 
 
-def submit(link: Link, operation: Operation) -> int:
+def submit(link: Link, operation: ClientOperation) -> int:
     now_us = monotonic_us()
     return link.submit(operation, now_us, now_us + 10_000_000)
 
@@ -39,7 +39,7 @@ def test_the_process_id_does_not_reveal_the_client_id(silent_server: str) -> Non
     ids=["writes", "reads"],
 )
 def test_many_operations_are_sent_while_others_are_submitted(
-    operation: Operation, group: int, silent_server: str, monkeypatch: pytest.MonkeyPatch
+    operation: ClientOperation, group: int, silent_server: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The servers do not wait until the caller has submitted everything. A few operations are
     sent together, at the end of the turn.
@@ -55,7 +55,7 @@ def test_many_operations_are_sent_while_others_are_submitted(
         assert sent_after == [group - 1, 2 * group - 1, len(handles)]
 
 
-def run(link: Link, operation: Operation) -> Completion:
+def run(link: Link, operation: ClientOperation) -> Completion:
     """Run one operation with `turn`."""
     submit(link, operation)
     while not (completions := link.turn()):
