@@ -68,7 +68,7 @@ CERTIFICATE_EXPIRED = Case(
     "The TLS certificate '{it.subject}' of {servers} expired at {it.expires}, so clients can't"
     " connect there.",
     "Renew {it.path}, or the Secret that it comes from. No restart is needed. If you have done"
-    " that, look for certificate_invalid in the server's log.",
+    " that, look for certificate_invalid in the gateway's log.",
 )
 CERTIFICATE_EXPIRING = CERTIFICATE_EXPIRED._replace(
     cause="certificate-expiring",

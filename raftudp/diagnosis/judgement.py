@@ -358,7 +358,7 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
 
 
 def expiring_certificate(reports: Sequence[CertificateReport]) -> Finding:
-    """The first to expire, with all servers that use it. An authority may be an unused one, so
+    """The first to expire, with all gateways that use it. An authority may be an unused one, so
     the certificate of a gateway comes before it.
     """
     first = min(reports, key=lambda each: (each.is_authority, each.expires))

@@ -1,6 +1,6 @@
 """What the cluster stores about the logins and browser sessions of one name.
 
-A record only grows, and `merged` gives the same result in any order. So servers can change their
+A record only grows, and `merged` gives the same result in any order. So gateways can change their
 copies without a quorum, and write them back after the cluster has lost data.
 """
 

@@ -72,9 +72,10 @@ def test_data_is_replaced_after_a_question_and_a_copy(
 def test_old_replicas_with_leases_are_refused_before_the_question(
     backup: OwnBackup, present: OwnBackup
 ) -> None:
-    """So the cluster is never read-only for it."""
+    """So the cluster is never read-only for it. A restore that changes nothing is no error."""
     present.facts = present.facts._replace(leases=1)
     procedure = steps_for(backup, can_keep=False).run()
     next(procedure)
     with pytest.raises(BackupError, match="can't keep living leases"):
         procedure.send(present)
+    assert not follow(steps_for(present, can_keep=False).run(), present)[1]

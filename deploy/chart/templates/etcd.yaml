@@ -24,5 +24,5 @@
 {{- end -}}
 # etcd's API at {{ $names.prefix }}-etcd:{{ $etcd.service.port }}. The port has gRPC and JSON, so its name is not `http`: a service mesh
 # would take that for HTTP/1.1 only.
-{{ include "raftudp.server" (list . $etcd (dict "component" "etcd" "command" "etcd" "port" 2379 "portName" "client" "settings" $settings)) }}
+{{ include "raftudp.gateway" (list . $etcd (dict "component" "etcd" "command" "etcd" "port" 2379 "portName" "client" "settings" $settings)) }}
 {{- end }}

@@ -3,7 +3,7 @@
 {{- $gateway := .Values.gateway -}}
 {{- if $gateway.enabled -}}
 # The HTTP gateway: kubectl port-forward service/{{ $name }} {{ $gateway.service.port }}
-{{ include "raftudp.server" (list . $gateway (dict "component" "gateway" "command" "http" "port" 8080)) }}
+{{ include "raftudp.gateway" (list . $gateway (dict "component" "gateway" "command" "http" "port" 8080)) }}
 {{- if ($gateway.ingress).enabled }}
 {{- $ingress := $gateway.ingress }}
 ---

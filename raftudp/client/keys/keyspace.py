@@ -512,7 +512,7 @@ class Keyspace:
 
         `receive` gets the outcome while the session runs. So it must not fail, or use the client.
         """
-        assert self._begin is not None, "only the servers use it, with an `AsyncClient`"
+        assert self._begin is not None, "only the gateways use it, with an `AsyncClient`"
         return self._begin(operation, self._timeout_s, receive)
 
     async def _one_by_one(

@@ -120,7 +120,7 @@ class SwitchLookahead:
         return self._keeps_leases and self._present.leases.times.get(name) is not None
 
     def may_read_rights(self, key: bytes) -> bool:
-        """Whether this record of rights may be read as it was before the switch. Servers need it
+        """Whether this record of rights may be read as it was before the switch. Gateways need it
         for each renewal. Nobody has been told yet that the switch is done, unless by an earlier
         leader.
         """

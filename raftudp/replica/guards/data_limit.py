@@ -63,7 +63,7 @@ class LogSize(Protocol):
 class DataLimit:
     """Admits writes while the data, with all writes that are not applied yet, is below a limit.
 
-    A write that does not add data is always admitted. The servers' own keys have a small reserve
+    A write that does not add data is always admitted. The gateways' own keys have a small reserve
     above the limit, so that people can reach a full store, sign in and delete keys.
     """
 

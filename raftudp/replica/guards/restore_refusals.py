@@ -4,7 +4,7 @@ A store that had no data when its restore began is *closed*. It must not say tha
 is absent, because the backup may have it: Kubernetes would take it as deleted. It gives no backup
 either, because empty ones would push the good ones out of a rotation.
 
-Locks, the keys of the system and the current revision can still be read. So servers stay ready.
+Locks, the keys of the system and the current revision can still be read. So gateways stay ready.
 For writes, see `ReplicatedState.refuses`.
 """
 

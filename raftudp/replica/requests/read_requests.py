@@ -5,7 +5,7 @@ Linearizable reads share a read index and its round to the followers (dissertati
 Reads that arrive during a round wait for its end, and share the next one. They never join the
 current round, because it was sent before they arrived.
 
-Renewals of leases are *urgent*. So are the reads that a server makes before a renewal: the record
+Renewals of leases are *urgent*. So are the reads that a gateway makes before a renewal: the record
 of the caller's token, and the check of its rights on the lease. Urgent reads wait for their round,
 but not for commands that don't concern them.
 """

@@ -1,39 +1,39 @@
 {{/*
-The Service, the Deployment and the disruption budget of a stateless server in front of the replicas.
-Takes a list: the context, the server's values, and a dict with `component`, `command` and `port`, and
+The Service, the Deployment and the disruption budget of a stateless gateway in front of the replicas.
+Takes a list: the context, the gateway's values, and a dict with `component`, `command` and `port`, and
 optionally `portName` and `settings`.
 */}}
-{{- define "raftudp.server" -}}
+{{- define "raftudp.gateway" -}}
 {{- $values := index . 1 }}
-{{- $server := last . }}
+{{- $gateway := last . }}
 {{- with first . }}
 {{- $names := include "raftudp.names" . | fromYaml }}
-{{- $name := print $names.prefix "-" $server.command }}
+{{- $name := print $names.prefix "-" $gateway.command }}
 {{- $isRecent := and (not .Values.plainManifests) (semverCompare ">=1.27-0" .Capabilities.KubeVersion.Version) }}
 {{- $scheme := empty $values.tlsSecret | ternary "HTTP" "HTTPS" -}}
 apiVersion: v1
 kind: Service
-{{ include "raftudp.metadata" (list . $name (dict "app" $name "component" $server.component "annotations" $values.service.annotations)) }}
+{{ include "raftudp.metadata" (list . $name (dict "app" $name "component" $gateway.component "annotations" $values.service.annotations)) }}
 spec:
   type: {{ $values.service.type }}
   selector:
     app: {{ $name }}
   ports:
-    - name: {{ $server.portName | default (lower $scheme) }}
+    - name: {{ $gateway.portName | default (lower $scheme) }}
       port: {{ $values.service.port }}
       protocol: TCP
       targetPort: http
 ---
 apiVersion: apps/v1
 kind: Deployment
-{{ include "raftudp.metadata" (list . $name (dict "app" $name "component" $server.component)) }}
+{{ include "raftudp.metadata" (list . $name (dict "app" $name "component" $gateway.component)) }}
 spec:
   replicas: {{ $values.replicaCount }}
   selector:
     matchLabels:
       app: {{ $name }}
   template:
-    {{- include "raftudp.podMetadata" (list . $name $server.component $values) | nindent 4 }}
+    {{- include "raftudp.podMetadata" (list . $name $gateway.component $values) | nindent 4 }}
     spec:
       {{- with $values.serviceAccountName }}
       serviceAccountName: {{ . }}
@@ -72,13 +72,13 @@ spec:
               app: {{ $name }}
       {{- end }}
       containers:
-        - name: {{ $server.component }}
+        - name: {{ $gateway.component }}
           {{- include "raftudp.image" . | nindent 10 }}
-          args: [{{ $server.command }}, --listen, "[::]:{{ $server.port }}"]
+          args: [{{ $gateway.command }}, --listen, "[::]:{{ $gateway.port }}"]
           env:
             {{- include "raftudp.env.client" $names | nindent 12 }}
             {{- $defaults := dict "RAFTUDP_TOKEN_FILE" "/etc/raftudp/token/token" "RAFTUDP_LOG_FORMAT" "json" }}
-            {{- $defaults = merge $defaults ($server.settings | default dict) }}
+            {{- $defaults = merge $defaults ($gateway.settings | default dict) }}
             {{- if $values.tlsSecret }}
             {{- $_ := set $defaults "RAFTUDP_TLS_CERTIFICATE_FILE" "/etc/raftudp/tls/tls.crt" }}
             {{- $_ := set $defaults "RAFTUDP_TLS_KEY_FILE" "/etc/raftudp/tls/tls.key" }}
@@ -89,7 +89,7 @@ spec:
             {{- include "raftudp.env.settings" (list $defaults $values.extraEnv) | nindent 12 }}
           ports:
             - name: http
-              containerPort: {{ $server.port }}
+              containerPort: {{ $gateway.port }}
               protocol: TCP
           startupProbe:
             httpGet:
@@ -179,7 +179,7 @@ spec:
 ---
 apiVersion: {{ include "raftudp.budgetVersion" . }}
 kind: PodDisruptionBudget
-{{ include "raftudp.metadata" (list . $name (dict "component" $server.component)) }}
+{{ include "raftudp.metadata" (list . $name (dict "component" $gateway.component)) }}
 spec:
   maxUnavailable: 1
   {{- if $isRecent }}
