@@ -1,4 +1,4 @@
-"""The core and the store are pure, and their parts keep to their places: read from the source."""
+"""The core, the store and the replica are pure, and the parts of the core keep to their places."""
 
 from __future__ import annotations
 
@@ -11,12 +11,17 @@ import pytest
 pytestmark = pytest.mark.thorough
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-CORE = sorted((ROOT / "raftudp" / "consensus").glob("*.py"))
+CORE = sorted((ROOT / "raftudp" / "consensus").rglob("*.py"))
 STORE = sorted((ROOT / "raftudp" / "store").rglob("*.py"))
 MACHINES = [ROOT / "raftudp" / "machines" / name for name in ("numbers.py", "protocol.py")]
 CONGESTION = sorted((ROOT / "raftudp" / "congestion").glob("*.py"))
 OLD_DATA = [ROOT / "raftudp" / "compat" / f"{name}.py" for name in ("formats", "levels", "limits")]
-PURE = [*OLD_DATA, *CORE, *CONGESTION, *STORE, *MACHINES]
+REPLICA = sorted((ROOT / "raftudp" / "replica").rglob("*.py"))
+HELPERS = [
+    ROOT / "raftudp" / f"{name}.py"
+    for name in ("common/histogram", "common/recent_maximum", "errors", "feature_level", "limits")
+]
+PURE = [*OLD_DATA, *CORE, *CONGESTION, *STORE, *MACHINES, *REPLICA, *HELPERS]
 
 ALLOWED_MODULES = {
     "__future__",
@@ -28,6 +33,7 @@ ALLOWED_MODULES = {
     "enum",
     "functools",
     "hashlib",
+    "heapq",
     "itertools",
     "json",
     "operator",
@@ -35,6 +41,7 @@ ALLOWED_MODULES = {
     "traceback",
     "typing",
     "typing_extensions",
+    "unicodedata",
     "zlib",
 }
 """Modules without an effect outside the process. Add another one here with its reason.
@@ -43,17 +50,13 @@ ALLOWED_MODULES = {
 has a checksum. `struct` packs the records of keys. `traceback` frees what a failed command has
 allocated. Only type checkers import `typing_extensions`.
 """
-SHARED = {
-    "raftudp.congestion.flight",
-    "raftudp.congestion.ranges",
-    "raftudp.congestion.runs",
-    "raftudp.congestion.path",
-    "raftudp.congestion.pieces",
-    "raftudp.errors",
-    "raftudp.feature_level",
-    "raftudp.limits",
-    *(f"raftudp.machines.{path.stem}" for path in MACHINES),
-}
+ALLOWED_PARTS = (
+    "raftudp.native.",  # it does the same as the Python code
+    "raftudp.encoding.",
+    "raftudp.wire.",
+    "raftudp.network.udp.SocketAddress.",  # only a type
+)
+"""What pure code may import besides `PURE`, if its layer allows it. These tests don't read them."""
 FORBIDDEN_CALLS = {
     "print",
     "open",
@@ -130,13 +133,9 @@ def test_nothing_impure_is_imported(path: Path) -> None:
         if module == "random":
             assert name == "Random"
         elif module.split(".")[0] == "raftudp":
-            own = f"raftudp.{path.relative_to(ROOT).parts[1]}"
-            if path in (*STORE, *OLD_DATA):  # the readers of old data count as part of the store
-                is_reader = ROOT / f"{module.replace('.', '/')}.py" in OLD_DATA
-                own = module if is_reader else "raftudp.store"
-            # The native module does the same as the Python code of the store.
-            is_native = (path.parent.name, module, name) == ("store", "raftudp", "native")
-            assert is_native or module in {own, *SHARED} or module.startswith(f"{own}.")
+            place = ROOT / module.replace(".", "/")
+            is_pure = place.with_suffix(".py") in PURE or place / f"{name}.py" in PURE
+            assert is_pure or f"{module}.{name}.".startswith(ALLOWED_PARTS), module
         elif name_of(path) == "store/untracked.py":  # it changes no result, only the collector
             assert module in {"__future__", "ctypes", "sys"}
         else:
@@ -153,34 +152,51 @@ def test_nothing_impure_is_called(path: Path) -> None:
             assert node.func.id != "Random", "a generator is an argument"
 
 
-def is_set(node: ast.expr) -> bool:
+def is_set(node: ast.expr, known: set[str]) -> bool:
     """Whether an expression is visibly a set."""
     match node:
         case ast.Set() | ast.SetComp():
             return True
         case ast.Call(func=ast.Name(id="set" | "frozenset")):
             return True
+        case ast.Name() | ast.Attribute() if known and ast.unparse(node) in known:
+            return True
         case ast.Attribute(attr=attribute):
             return attribute in SET_ATTRIBUTES
         case ast.BinOp(left=left, right=right, op=ast.BitOr() | ast.BitAnd() | ast.Sub()):
-            return is_set(left) or is_set(right)
+            return is_set(left, known) or is_set(right, known)
         case _:
             return False
 
 
+def names_of_sets(tree: ast.AST) -> set[str]:
+    """The variables and attributes that are declared as sets, or get a set."""
+    known: set[str] = set()
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Assign) and is_set(node.value, known):
+            known.update(map(ast.unparse, node.targets))
+        elif isinstance(node, ast.AnnAssign):
+            if ast.unparse(node.annotation).startswith(("set[", "frozenset[")):
+                known.add(ast.unparse(node.target))
+    return known
+
+
 def unordered_iterations(tree: ast.AST) -> Iterator[int]:
     """Lines where the order of a set could show."""
+    known = names_of_sets(tree)
     for node in ast.walk(tree):
         match node:
-            case ast.For(iter=iterated) | ast.comprehension(iter=iterated) if is_set(iterated):
+            case ast.For(iter=iterated) | ast.comprehension(iter=iterated) if is_set(
+                iterated, known
+            ):
                 yield iterated.lineno
             case ast.Call(func=ast.Name(id=consumer), args=arguments) if (
                 consumer in ORDERED_CONSUMERS
             ):
-                yield from (argument.lineno for argument in arguments if is_set(argument))
-            case ast.Starred(value=value) if is_set(value):
+                yield from (argument.lineno for argument in arguments if is_set(argument, known))
+            case ast.Starred(value=value) if is_set(value, known):
                 yield value.lineno
-            case ast.Call(func=ast.Attribute(value=value, attr="pop")) if is_set(value):
+            case ast.Call(func=ast.Attribute(value=value, attr="pop")) if is_set(value, known):
                 yield value.lineno
 
 
@@ -212,6 +228,8 @@ def test_the_sets_of_the_state_are_known_to_this_test() -> None:
         "for voter in state.as_candidate.votes_granted: pass",
         "x = [v for v in {1, 2}]",
         "x = tuple(set(y))",
+        "y = set(); x = list(y)",
+        "self.y: set[str] = z; x = list(self.y)",
         "x = [*state.joined_members]",
         "x = state.joined_members.pop()",
         "for v in state.as_candidate.votes_granted | other: pass",
