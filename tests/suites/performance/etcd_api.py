@@ -35,6 +35,7 @@ IDLE_SHARE = 0.25
 
 PUT = ("put", "--key-size=16", "--val-size=64", "--key-space-size=10000")
 TRANSACTION = ("txn-put", *PUT[1:])
+THREE_PUTS = (*TRANSACTION, "--txn-ops=3")
 GET = ("range", "benchmark-000000")
 
 
@@ -64,6 +65,9 @@ RATES = (
     Row("readers-different", "64 readers of different keys *", loads.read_keys, 1.1, loads.KEYS),
     Row("writers-500", "500 writers on 5 connections", Generated(PUT, 500, 5), 1.1),
     Row("transactions", "64 writers of transactions", Generated(TRANSACTION, 64, 64), 1.1),
+    Row(
+        "three-puts", "64 writers of transactions of three puts", Generated(THREE_PUTS, 64, 64), 1.1
+    ),
     Row("kubernetes", "64 writers of Kubernetes' updates *", loads.update_objects, 1.1),
     Row("ranges", "16 readers of 100 keys", Generated(_range(100), 16, 16), 1.1, 100),
     Row("one-writer", "one writer", Generated(PUT, 1, 1), 0.8),
@@ -182,8 +186,9 @@ Each side has three members on disks.
   `raftudp http`, which checks their rights and has the log level `{log_level}`. The HTTP gateway is
   compared with etcd's JSON API.
 - Reads are linearizable. The watches are on ten connections.
-- A transaction has one put and no comparison. An update of Kubernetes compares `mod_revision` and
-  puts 2 kB, or else reads the key. Each writer has its own key, so the comparison succeeds.
+- A transaction has no comparison, and one put unless its row says three.
+- An update of Kubernetes compares `mod_revision` and puts 2 kB, or else reads the key.
+  Each writer has its own key, so the comparison succeeds.
 - The processor times are those of our server, of our three replicas together, of etcd's three
   members together, and of the load generator with raftudp / with etcd."""
 
