@@ -40,6 +40,8 @@ from raftudp.wire.client_messages import (
 from tests.client.busy_world import BusyWorld
 from tests.client.world import CLUSTER, MS, SECOND, expect, for_kind, opened, refuses
 
+pytestmark = pytest.mark.thorough
+
 PUT, GET = Put(b"a", b"1"), Get(b"a")
 WATCH = ReadChanges(b"quiet", CLUSTER, 2, 1_000)
 

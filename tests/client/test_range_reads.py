@@ -207,6 +207,7 @@ def test_a_read_does_not_begin_again_for_ever(wanted: ListKeys | ReadRange) -> N
     expect(world.ask(page), Compacted, "Begin again with the first page")
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("is_one_page", [False, True], ids=["list", "long page"])
 def test_a_read_at_a_lost_revision_does_not_begin_again(is_one_page: bool) -> None:
     """Its first keys are unchanged, so only a later page shows that the revision is lost."""

@@ -132,6 +132,7 @@ def test_a_list_ends_at_its_limit(limit: int) -> None:
     assert [item.key for item in listing.items] == [b"k%04d" % n for n in range(2, 2 + limit)]
 
 
+@pytest.mark.thorough
 def test_large_lists_survive_loss() -> None:
     """Pages of a megabyte come in parts. The network loses and repeats datagrams."""
     world = filled(40, bytes(60_000), loss=0.03, doubling=0.05)

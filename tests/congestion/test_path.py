@@ -17,6 +17,8 @@ from raftudp.limits import IN_FLIGHT_BYTES_MAXIMUM
 from raftudp.simulation.links import Uplink
 from tests.congestion.streams import DATAGRAM_BYTES, MBIT, Bottleneck, RenoStream, Stream
 
+pytestmark = pytest.mark.thorough
+
 
 def shares(bottleneck: Bottleneck, streams: list[Stream | RenoStream], seconds: int) -> list[float]:
     """The share of the link that each stream gets from now on."""

@@ -109,7 +109,7 @@ def test_an_undamaged_directory_is_recovered() -> None:
     assert len(LOGS) > 2
 
 
-@pytest.mark.thorough
+@pytest.mark.slow
 @pytest.mark.parametrize("name", DAMAGED)
 @pytest.mark.parametrize("change", [0xFF, 0x01, 0x02], ids=hex)
 def test_each_changed_byte_is_detected(name: str, change: int) -> None:

@@ -49,7 +49,7 @@ from raftudp.wire.compat.parts import parts_received
 from tests.replica.in_memory_cluster import BODY_BYTES, CLUSTER, Node
 from tests.replica.metered_cluster import KEYS, VALUE, Events, MeteredCluster, key, million_keys
 
-pytestmark = pytest.mark.thorough
+pytestmark = pytest.mark.slow
 
 CROWD = DATAGRAMS_PER_WAKEUP
 FEW = 3

@@ -42,6 +42,7 @@ def test_a_clean_run_reports_what_happened() -> None:
     assert report["commits"] > 0
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("servers", ["2", "4"])
 def test_clusters_may_have_an_even_number_of_servers(servers: str) -> None:
     """A cluster that is scaled has such a size for a while."""
@@ -131,6 +132,7 @@ def test_a_process_that_is_killed_is_no_violation(monkeypatch: pytest.MonkeyPatc
     assert "Use fewer --jobs" in result.stderr
 
 
+@pytest.mark.thorough
 def test_a_replay_writes_the_whole_run(tmp_path: Path) -> None:
     """The trace has every event since the cluster was created, one on each line."""
     trace = tmp_path / "run.txt"
@@ -207,6 +209,7 @@ def test_options_come_from_the_environment_too() -> None:
     assert [json.loads(shown.stdout)[name] for name in ("seeds", "servers")] == [2, 3]
 
 
+@pytest.mark.thorough
 def test_a_trace_that_cannot_be_written_is_told(tmp_path: Path) -> None:
     """The error is one line after the report, and its exit status is not that of a violation."""
     shown = run("--replay", "1", "--trace", str(tmp_path / "nowhere" / "trace"))

@@ -35,6 +35,7 @@ def test_each_count_may_differ_by_the_tolerance(counts: str, passes: bool) -> No
     assert is_close("| etcd | put | 1 | 200.0 | 0.9 |", f"| etcd | put | 1 | {counts} |") == passes
 
 
+@pytest.mark.thorough
 @pytest.mark.timeout(600)  # it is bound to one processor, which may be busy
 @pytest.mark.skipif(not IS_LINUX, reason="other systems send and receive with other calls")
 def test_the_counts_are_close_to_the_table() -> None:
