@@ -78,7 +78,7 @@ assert all(outcome == place for place, outcome in enumerate(_OUTCOMES))
 _REASONS = {int(reason): reason for reason in RefusalReason}
 
 
-def _action(value: object) -> wire.Action:
+def _action(value: object) -> wire.AdminAction:
     match value:
         case tuple((code, *fields)) if type(code) is int and code in ACTIONS:
             _, decode = ACTIONS[code]
@@ -185,7 +185,7 @@ _past_event = record(
     detail=lambda value: text(value, EVENT_DETAIL_BYTES_MAXIMUM),
 )
 
-ACTIONS: dict[int, DecoderRow[wire.Action]] = {
+ACTIONS: dict[int, DecoderRow[wire.AdminAction]] = {
     1: row(wire.Stop),
     2: row(wire.Transfer, target=or_empty(name)),
     3: row(wire.CreateCluster, cluster=cluster_from, membership=membership_from),

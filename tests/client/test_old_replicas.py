@@ -89,7 +89,7 @@ def test_older_replicas_are_named_at_once(operation: ClientOperation) -> None:
 
 
 @pytest.mark.parametrize("action", [wire.ForceLevel(FLOOR + 1), wire.OpenForRestore(CLUSTER)])
-def test_older_replicas_are_named_to_a_restore(action: wire.Action) -> None:
+def test_older_replicas_are_named_to_a_restore(action: wire.AdminAction) -> None:
     """They can't decode its requests, so it would wait for its whole timeout."""
     world = below_the_floor("0.6.0")
     world.change(script=for_kind(wire.Admin, lambda _: []))

@@ -230,7 +230,7 @@ class MeteredCluster:
         pairs = zip(callers or self.callers, operations, strict=False)
         return self.ask([self.write(caller, [one]) for caller, one in pairs], callers)
 
-    def administer(self, action: w.Action) -> list[Any]:
+    def administer(self, action: w.AdminAction) -> list[Any]:
         """All callers request this at once."""
         for _ in range(20):
             challenges = self.ask([w.ChallengeRequest(0)] * len(self.callers))

@@ -105,7 +105,7 @@ def test_only_the_actions_that_writes_need_are_permitted(
     """Every other administrative request is refused, although its challenge is valid."""
     assert isinstance(application.command(leader, w.RaiseLevel(2)), w.AdminAnswer)
     assert application.command(leader, w.StartMachine()).reason is w.RefusalReason.NO_MACHINE
-    for action in set(get_args(w.Action)) - {w.RaiseLevel, w.StartMachine}:
+    for action in set(get_args(w.AdminAction)) - {w.RaiseLevel, w.StartMachine}:
         assert (
             application.command(leader, action(*[CLUSTER] * len(action._fields))).reason
             is FORBIDDEN

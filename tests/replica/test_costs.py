@@ -82,7 +82,10 @@ def row(*types: type) -> Callable[[F], F]:
 
 def test_every_request_action_and_operation_has_a_row() -> None:
     """A new type needs a row with its most expensive input."""
-    types = {kind for kind, _ in REQUESTS.values()} | {*get_args(w.Action), *get_args(Operation)}
+    types = {kind for kind, _ in REQUESTS.values()} | {
+        *get_args(w.AdminAction),
+        *get_args(Operation),
+    }
     assert types == {one for covered in ROWS.values() for one in covered}
 
 
@@ -192,7 +195,7 @@ def test_requests_for_the_transport(start: Start) -> None:
 def test_administration(start: Start) -> None:
     """No action depends on the size of the store."""
     cluster = start(CROWD, size=3)
-    expected: dict[w.Action, object] = {
+    expected: dict[w.AdminAction, object] = {
         w.CreateCluster(
             CLUSTER._replace(cluster_id=b"another cluster!"), cluster.cluster.membership
         ): (w.RefusalReason.ALREADY_BOUND),
@@ -966,7 +969,7 @@ def test_a_backup_of_many_results_of_calls(start: Start) -> None:
     assert cluster.store.is_frozen
 
 
-def skip_a_command(start: Start, action: Callable[[int], w.Action]) -> None:
+def skip_a_command(start: Start, action: Callable[[int], w.AdminAction]) -> None:
     """Only the leader had the memory for it. The commands after it are checked in steps. But they
     are applied at once, so they are few here.
     """

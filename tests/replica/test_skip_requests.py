@@ -39,7 +39,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> InMemoryCluster:
     return cluster
 
 
-def skip(cluster: InMemoryCluster, action: w.Action) -> w.RefusalReason | None:
+def skip(cluster: InMemoryCluster, action: w.AdminAction) -> w.RefusalReason | None:
     """Repeat the request, as a client does. Returns the final refusal."""
     for _ in range(20):
         reason = getattr(InMemoryClient(cluster).command(cluster.leader(), action), "reason", None)

@@ -435,7 +435,7 @@ def test_the_encoding_does_not_change_between_versions():
         (12, w.ForceLevel(4)),
     ],
 )
-def test_actions_with_equal_fields_keep_their_codes_and_types(code: int, action: w.Action):
+def test_actions_with_equal_fields_keep_their_codes_and_types(code: int, action: w.AdminAction):
     """They are equal as tuples, so a comparison would not notice if one became another."""
     sent = encode_request(w.Admin(1, bytes(16), action))
     assert cbor2.loads(sent)[-1] == [code, *action]

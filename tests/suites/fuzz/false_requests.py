@@ -130,7 +130,7 @@ class FalseRequests:
             ]
         )
 
-    def _action(self) -> w.Action:
+    def _action(self) -> w.AdminAction:
         cluster = self._random.choice([self._cluster, self._cluster._replace(epoch=9)])
         return self._random.choice(
             [
