@@ -32,8 +32,10 @@ def substitute_for(answer: Answer, error: EncodeError) -> Answer | None:
         return answer._replace(status=CallStatus.FAILED, data=str(error).encode(errors="replace"))
     if isinstance(answer, ReadAnswer):
         requests = tuple(result.request for result in answer.results)
-    elif hasattr(answer, "request") and not isinstance(answer, AdminAnswer):
-        requests = (answer.request,)
+    elif (request := getattr(answer, "request", None)) is not None and not isinstance(
+        answer, AdminAnswer
+    ):
+        requests = (request,)
     else:
         return None
     return RequestRefused(requests, RefusalReason.NOT_ENCODED, LeaderHint("", ""))
