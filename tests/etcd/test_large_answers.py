@@ -227,7 +227,8 @@ def test_a_range_that_loses_its_revision_begins_again(world: World) -> None:
     served, lost = Gateway(world, 8 * MIB, [600 * KIB] * 3), []
 
     async def lose_revision(operation: object) -> None:
-        if isinstance(operation, ReadRange) and operation.revision:
+        # The gateway also reads by itself, every second.
+        if isinstance(operation, ReadRange) and operation.revision and operation.fetch.end == b"l":
             lost.append(operation)
             raise Compacted("not done: compacted")
 
