@@ -44,7 +44,7 @@ spec:
           {{- include "raftudp.pod" . | nindent 10 }}
           {{- if $restic.existingSecret }}
           {{- /* The defaults are here, because `helm upgrade --reuse-values` does not add new ones. */}}
-          {{- $image := merge (dict) ($restic.image | default dict) (dict "repository" "docker.io/restic/restic" "tag" "0.18.1") }}
+          {{- $image := merge (dict) ($restic.image | default dict) (dict "repository" "restic/restic" "tag" "0.18.1") }}
           initContainers:
             # restic is one static program, so it also runs in raftudp's image.
             - name: restic
