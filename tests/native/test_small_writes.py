@@ -106,6 +106,7 @@ def contents(state: ReplicatedState) -> object:
 
 @pytest.mark.parametrize("target", [*k.Target][1:])
 def test_comparisons_of_each_kind_of_record(target):
+    """Each relation gives the same result, also for an absent key and a negative lease."""
     pair = Pair()
     pair.run(*FILL)
     operands = [b"", b"u", b"v", b"v\0", b"\xff"] if target is k.Target.VALUE else range(12)
@@ -148,6 +149,7 @@ def random_write(chance: Random, revision: int) -> Operation:
 
 @pytest.mark.parametrize("level", [0, SERVING_LEVEL - 1, SERVING_LEVEL])
 def test_random_batches_before_and_after_revisions_advance(level):
+    """Keys, history, leases and receipts stay equal, also at earlier feature levels."""
     pair, chance = Pair(level), Random(level)
     for step in range(400):
         pair.run(*(random_write(chance, pair.plain.revision) for _ in range(5)))
@@ -156,6 +158,7 @@ def test_random_batches_before_and_after_revisions_advance(level):
 
 
 def test_each_kind_is_applied_natively_and_only_once():
+    """A repeated command is left to the Python code, which has its first result."""
     pair = Pair()
     for data in map(pair.encode, EXAMPLES):
         assert pair.apply(data, data) == 1
@@ -173,6 +176,7 @@ def damaged(data: bytes) -> Iterator[bytes]:
 
 @pytest.mark.parametrize("operation", EXAMPLES, ids=lambda one: type(one).__name__)
 def test_a_damaged_command_is_small_only_if_it_is_valid(operation):
+    """Otherwise replicas with and without the module would apply different commands."""
     pair, session_bytes = Pair(), 40
     for rest in damaged(pair.encode(operation)[session_bytes:]):
         put, data = pair.encode(EXAMPLES[0]), pair.encode(operation)[:session_bytes] + rest
@@ -183,12 +187,14 @@ def test_a_damaged_command_is_small_only_if_it_is_valid(operation):
 
 @pytest.mark.parametrize("more", [0, 1])
 def test_the_number_of_parts_is_limited(more):
+    """The margin of the data limit depends on this number."""
     keys = tuple(b"%d" % number for number in range(SMALL_WRITE_PARTS_MAXIMUM + more))
     writes = k.Txn((), tuple(map(k.PutKey, keys))), Transaction(((b"z", 0),), (), keys[1:])
     assert Pair().run(*writes) == (0 if more else 2)
 
 
 def test_a_batch_ends_when_its_allowance_is_used_up():
+    """Only its last write goes beyond the allowance."""
     pair, txn = Pair(), k.Txn((), tuple(map(k.PutKey, KEYS)))
     entries = [(1, COMMAND, pair.encode(txn)) for _ in range(100)]
     applied, work = pair.native.apply_small_writes(entries, 0, COMMAND, allowance=100)

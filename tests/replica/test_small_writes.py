@@ -26,6 +26,7 @@ def succeeded(batch: w.CalledBatch) -> list[bool]:
 
 @pytest.mark.skipif(not native.IS_ACTIVE, reason="the native module is not active")
 def test_all_kinds_share_a_batch(client: InMemoryClient, monkeypatch: pytest.MonkeyPatch) -> None:
+    """None of them needs the methods for single commands."""
     monkeypatch.delattr(WriteRequests, "receive")
     monkeypatch.delattr(WriteRequests, "applied")
     moved = Transaction(((b"a", b"2"),), ((b"b", b"2"),), (b"a",))
@@ -37,24 +38,29 @@ def test_all_kinds_share_a_batch(client: InMemoryClient, monkeypatch: pytest.Mon
 
 
 def test_a_repeated_batch_gets_its_first_receipts(client: InMemoryClient, leader: Node) -> None:
-    write = client.write(leader, {1: CREATE, 2: CREATE})
+    """It adds no entry to the log."""
+    write = client.write(leader, {50: CREATE, 51: CREATE})
     first = only(client.send(leader, write, write), w.CalledBatch)
     assert succeeded(first) == [True, False]
     assert client.ask(leader, write, w.CalledBatch) == first
+    assert client.result(Put(b"a", b"")).revision == first.answers[0].revision + 2
 
 
 @pytest.mark.parametrize("name", ["", "p2"])
 def test_an_earlier_client_gets_single_receipts(client: InMemoryClient, name: str) -> None:
+    """It would drop a CalledBatch."""
     client.origin = EARLIER_ORIGINS[name](*client.origin)
     assert [*map(type, client.execute(CREATE, CREATE))] == [w.Called] * 2
 
 
 def test_a_full_store_refuses_a_small_transaction() -> None:
+    """Near the limit, no write is admitted without a check."""
     client = InMemoryCluster(3, data_bytes_maximum=100).create_cluster().connect()
     assert only(client.execute(CREATE), w.WriteRefused).reason is w.RefusalReason.STORE_FULL
 
 
 def test_pending_writes_bring_the_data_limit_near() -> None:
+    """They count before they are applied."""
     leader = InMemoryCluster(3, data_bytes_maximum=FAR_BYTES + 100).create_cluster().leader()
     limit = leader.replica.service.writes.data_limit
     limit.begin_iteration(leads=True)
@@ -65,6 +71,7 @@ def test_pending_writes_bring_the_data_limit_near() -> None:
 
 @pytest.mark.parametrize("size_bytes", [0, 30, BODY_BYTES_MINIMUM // 2])
 def test_each_batch_of_receipts_fits_into_a_datagram(size_bytes: int) -> None:
+    """Also with the longest numbers."""
     responses, origin = ResponseBatcher(lambda _: BODY_BYTES_MINIMUM), Origin(("", 1), bytes(16))
     called = w.Called(
         bytes(16), INTEGER_MAXIMUM, INTEGER_MAXIMUM, CallStatus.DONE, bytes(size_bytes)
