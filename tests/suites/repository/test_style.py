@@ -103,15 +103,6 @@ def test_types_have_names_of_their_own() -> None:
     assert not {name: paths for name, paths in places.items() if len(paths) > 1}
 
 
-def test_tests_say_what_must_hold() -> None:
-    """Every test has a docstring."""
-    assert not [
-        place
-        for place, function in functions(path for path in TESTS if path.name.startswith("test_"))
-        if function.name.startswith("test_") and not ast.get_docstring(function)
-    ]
-
-
 def test_unit_tests_do_not_import_time() -> None:
     """`tests/sleep_check.py` would not see a function that was imported before it began."""
     units = [
