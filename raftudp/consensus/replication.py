@@ -5,6 +5,9 @@ Datagrams are not acknowledged separately. A lost AppendEntries is noticed as a 
 one, which may be a heartbeat. `entry_transfer` decides what is sent again, and the follower's
 `Path` when. An entry that does not fit into a datagram travels in pieces, which
 `incoming_entries` joins into an AppendEntries again.
+
+A *round* numbers the messages that a leader sends in one step. An answer repeats the number, so the
+leader knows which of its messages was answered.
 """
 
 from __future__ import annotations

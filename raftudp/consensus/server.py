@@ -368,7 +368,7 @@ class Server:
             return
         state = self._state
         sender = addressed.sender
-        message: Message = message_of(addressed.message)  # a run counts as its first piece here
+        message: Message = message_of(addressed.message)  # unwraps a `Run` of pieces
         if (
             sender not in state.joined_members
             and state.cluster is not None
@@ -380,7 +380,8 @@ class Server:
             self._on_append_entries(addressed, message, now_us)
         elif isinstance(message, AppendEntriesResponse):
             if self._check_term(message.term, now_us) and (leadership := state.leadership):
-                if replication.handle_response(state, leadership, sender, message, now_us):
+                lost_data = replication.handle_response(state, leadership, sender, message, now_us)
+                if lost_data:
                     self._send(sender, Evicted(state.current_term))
                 if leadership.transfer is not None:
                     self._send_timeout_now(only_to=sender)
@@ -649,7 +650,8 @@ class Server:
         if (
             state.role is Role.LEARNER
             or not self._may_campaign(now_us)
-            # The last election is still open. The only member waits for no vote.
+            # While its vote is being saved, the last election is still open. That does not matter
+            # to a server that is the only member.
             or (state.election.is_saving_vote and state.others())
         ):
             transitions.give_up_leader(state, now_us)
@@ -720,6 +722,9 @@ class Server:
         """Step 6: count a vote, and lead once a quorum has voted.
 
         `_finish` then sends the first AppendEntries, from which the others learn who has won.
+        It carries a NOOP. When a quorum has stored that (`replication.handle_response`,
+        `replication.handle_persisted`), `replication.advance_commit_index` makes the term's first
+        commit.
         """
         state = self._state
         rollback_detection.observe(state, voter, message)
@@ -1193,9 +1198,8 @@ class Server:
         leadership = state.as_leader
         for member in state.membership.members:
             if change.membership.member(member.name) is None:
-                leadership.newcomers.pop(
-                    member.name, None
-                )  # otherwise it would be added as a new name
+                # Otherwise it would be added as a new name.
+                leadership.newcomers.pop(member.name, None)
         entry = Entry(state.current_term, EntryKind.MEMBERSHIP, change.membership)
         index = replication.append(state, [entry])
         transitions.refresh_role(state)

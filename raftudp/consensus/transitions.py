@@ -231,7 +231,7 @@ def become_candidate(state: State, now_us: int) -> None:
         # Servers that learn of a leader tell its address to clients. So followers must know the
         # address before: once this server leads, its entries are sent first.
         state.discovery.deadline_us = now_us
-    state.note(Action.TIMEOUT)
+    state.note(Action.TIMEOUT)  # the name in traces for "became a candidate"
 
 
 def resume_election(state: State, now_us: int) -> None:
@@ -258,8 +258,8 @@ def become_leader(state: State, now_us: int) -> None:
     """Lead the current term and append a NOOP. Older entries can be committed only after it
     (section 5.4.2).
 
-    A log below the floor is raised at once, so all commands and reads of this leader come after it.
-    A new cluster gets its level when it is opened.
+    If the log's feature level is below `state.floor`, a second entry raises it before any command
+    or read of this leader. A new cluster gets its level when it is opened.
     """
     assert state.role is Role.CANDIDATE
     assert state.voted_for == state.identity

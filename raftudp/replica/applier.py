@@ -41,7 +41,7 @@ class Applier:
         self._command: Stepwise[tuple[Command | None, Result]] | None = None
         """The rest of the next command, if it has begun."""
         self.work = 0
-        """That of the latest `apply`, also after an exception."""
+        """The work of the latest `apply`, also after an exception."""
         self.has_paused = False
         """Whether `apply` has stopped for readers or a snapshot. They have waited for a
         long command, and the next one may be long too. So it must not begin in this iteration.
@@ -68,7 +68,7 @@ class Applier:
                 stop = min(end, index + count)
                 if digests.next_index is not None:
                     stop = min(stop, digests.next_index + 1)
-                self._apply_short(
+                self._apply_batch(
                     index, [*entries[index - first : stop - first]], allowance, now_us
                 )
                 continue
@@ -77,7 +77,7 @@ class Applier:
                 self.has_paused = True
                 return
 
-    def _apply_short(self, index: Index, entries: list[Entry], allowance: int, now_us: int) -> None:
+    def _apply_batch(self, index: Index, entries: list[Entry], allowance: int, now_us: int) -> None:
         """Apply entries until the allowance is used up, maybe in the middle of a command."""
         state_machine, writes = self._state_machine, self._writes
         # Results are collected only if a client waits here. On a follower, none does.

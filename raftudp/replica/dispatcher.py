@@ -98,7 +98,7 @@ class Dispatcher:
     def _accept_small_writes(
         self, requests: Sequence[ReceivedRequest], allowance: int, now_us: int
     ) -> tuple[Sequence[ReceivedRequest], int]:
-        """See `intake.Acceptor`."""
+        """Try the fast path for writes. Returns the requests that need `_handle`, and the work."""
         cluster = self._availability.status.cluster
         if cluster is None or Write not in [type(request) for _, request, _ in requests]:
             return requests, 0
@@ -113,22 +113,22 @@ class Dispatcher:
         now_us: int,
         may_be_long: bool,
     ) -> int:
-        """See `intake.Handler`."""
+        """Handle one request, when `Intake` gives it its turn. Returns the work."""
         try:
             if isinstance(origin, UnversionedOrigin) or type(request) in TRANSLATED:
                 origin, request = self._door.translate(origin, request, now_us)
             if type(request) is Write:
                 return self._write(origin, request, cluster, now_us, may_be_long)
-            part = (
+            permitted = (
                 self._rights.permitted_part(origin, request) if origin.is_application else request
             )
             # Reads are frequent, and the cases of `_dispatch` are tried one after the other.
-            if (type(part) is Read or type(part) is wire.RangePages) and self._availability.serves(
-                cluster
-            ):
-                self._reads.receive(origin, part, False, now_us)
-            elif part is not None:
-                return self._dispatch(origin, part, cluster, now_us) + intake_work(request)
+            if (
+                type(permitted) is Read or type(permitted) is wire.RangePages
+            ) and self._availability.serves(cluster):
+                self._reads.receive(origin, permitted, False, now_us)
+            elif permitted is not None:
+                return self._dispatch(origin, permitted, cluster, now_us) + intake_work(request)
         except DecodeError:
             self.malformed += 1
         return intake_work(request)

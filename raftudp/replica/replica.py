@@ -119,7 +119,7 @@ class Replica:
         self._observer = observer
         self._now_us = identity.started_us
         self._inputs: Final[list[Input]] = []
-        """The queue for the core's next step. All parts add to it."""
+        """The queue for the core's next step. The parts get this list as `core_inputs`."""
         self._facts = ProcessFacts(self._inputs)
         self._barrier = WriteBarrier(storage, transport, self._inputs)
         self.expects_cluster = False
@@ -213,8 +213,8 @@ class Replica:
             self._step()  # the core, then storage, messages and the store
         self.budget.grant_background(is_idle=not (addressed_messages or requests))
         if self._schedule.is_due(now_us):
-            self._keep_up()
-            self._read_for_clients()
+            self._run_upkeep()
+            self._make_answers()
         self._send_answers()
 
     def handle_durable(self, count: int, now_us: int) -> None:
@@ -222,7 +222,7 @@ class Replica:
         self._now_us = now_us
         leader = self._server if self.latest_status.role is Role.LEADER else None
         if self._barrier.handle_durable(count, leader):
-            self._run()
+            self._step_and_answer()
 
     def note_pause(self, duration_us: int) -> None:
         """Called when the process stood still for this long. Call this before the next `handle`."""
@@ -242,26 +242,24 @@ class Replica:
         """Ask the core to hand leadership to the server with the most data. There may be none."""
         self._now_us = now_us
         self._inputs.append(TransferRequested("stop", None))
-        self._run()
+        self._step_and_answer()
 
     def ask_to_stop(self, now_us: int, *, leaves: bool) -> None:
         """Ask the leader for permission to stop, or to remove this replica from the cluster."""
         self._now_us = now_us
         self._facts.note_ending(LeaveRequested() if leaves else StopRequested())
-        self._run()
+        self._step_and_answer()
 
     def next_deadline(self) -> int:
         """When `handle` must be called at the latest, in microseconds of the same clock."""
         return self._schedule.earliest_us(self._committed.next_step_us())
 
-    def _run(self) -> None:
-        """An iteration for something else than datagrams. It leaves the replica's own work to
-        `handle`.
-        """
+    def _step_and_answer(self) -> None:
+        """Run an iteration without new datagrams, and without upkeep."""
         self.budget.begin_iteration()
         self._step()
         self.budget.grant_background(is_idle=False)
-        self._read_for_clients()
+        self._make_answers()
         self._send_answers()
 
     # ---- the stages of an iteration
@@ -280,6 +278,7 @@ class Replica:
         """Turn new and waiting requests into inputs for the core."""
         if requests:
             self.service.receive(requests)
+        # This calls `Dispatcher.run`. `ClientService._register` says what each stage calls.
         self.budget.requests -= self._schedule.requests.run(self.budget.requests, self._now_us)
 
     def _step(self) -> None:
@@ -293,7 +292,7 @@ class Replica:
         is_total_loss = is_empty and self.state(self._now_us) == "total-loss"
         self.service.note_step(self._server, is_total_loss=is_total_loss)
 
-    def _keep_up(self) -> None:
+    def _run_upkeep(self) -> None:
         """Do the replica's own work, as far as the budget allows."""
         if self._schedule.upkeep.is_due(self._now_us):
             known = len(self._inputs)
@@ -301,8 +300,11 @@ class Replica:
             if len(self._inputs) > known:
                 self._step()
 
-    def _read_for_clients(self) -> None:
-        """Make answers, and send the parts of large ones, after the commands were applied."""
+    def _make_answers(self) -> None:
+        """Answer waiting reads, watches and lock requests, and send the parts of large answers.
+
+        Most writes have their answer already: `WriteRequests` makes it when they are applied.
+        """
         budget, schedule, now_us = self.budget, self._schedule, self._now_us
         budget.answers -= schedule.answers.run(budget.share, now_us)
         budget.reads -= schedule.reads.run(budget.reads, now_us)
@@ -328,7 +330,7 @@ class Replica:
         has_snapshot = outputs.wants_snapshot or outputs.pieces_received or outputs.installed
         if has_snapshot or snapshots.is_transferring:
             is_urgent = self._transfer_snapshots(outputs)
-        is_urgent |= self._committed.apply(outputs, self._now_us)
+        is_urgent |= self._committed.apply(outputs, self._now_us)  # also makes answers to writes
         if outputs.proposals or outputs.reads:
             self.service.handle_core_answers(outputs.proposals, outputs.reads, self._now_us)
         self.misaddressed += outputs.misaddressed

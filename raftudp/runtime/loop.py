@@ -143,7 +143,9 @@ class Loop:
             self._waker.close()
 
     def _run_with_disk(self, disk: DiskStorage) -> None:
-        """Sync between the iterations, where another thread can take over."""
+        """Run the loop, and sync the disk between iterations. If a sync is slow, the thread of
+        `StandIn` runs the iterations meanwhile.
+        """
         with closing(StandIn(self._run_in_other_thread, self._waker.wake)) as stand_in:
             while not self._ended:
                 self._run_once()
@@ -196,14 +198,14 @@ class Loop:
         if self._stops_wanted or replica.stop_requested:
             self._shut_down(now_us)
         if now_us - self._published_us >= PUBLISH_INTERVAL_US or self._periodic_tasks_wanted:
-            self._run_regular_tasks(now_us)
+            self._publish_and_maintain(now_us)
         self._ended_us = self._clock()
         publisher.iteration_us = max(publisher.iteration_us, self._ended_us - woken_us)
         before_ns, self._cpu_ns = self._cpu_ns, thread_time_ns()
         publisher.cpu_us = max(publisher.cpu_us, (self._cpu_ns - before_ns) // 1_000)
 
-    def _run_regular_tasks(self, now_us: int) -> None:
-        """What is done several times a second, or less often."""
+    def _publish_and_maintain(self, now_us: int) -> None:
+        """Publish the status, maintain the transport, and run the periodic tasks if they are due."""
         self._published_us = now_us
         self._addresses.refresh(now_us)
         self._publisher.publish(None if self._ended else self._shutdown, now_us)

@@ -38,7 +38,7 @@ SMALL_GETS: Final = 8
 
 
 class Handler(Protocol):
-    """Handles a request now, and returns the work."""
+    """Handles a request now, and returns the work: `Dispatcher._handle`."""
 
     def __call__(
         self,
@@ -53,7 +53,7 @@ class Handler(Protocol):
 
 
 class Acceptor(Protocol):
-    """Handles those requests together that need no decision of their own."""
+    """Accepts many small writes together: `Dispatcher._accept_small_writes`."""
 
     def __call__(
         self, requests: Sequence[ReceivedRequest], allowance: int, now_us: int, /
@@ -69,7 +69,7 @@ class Intake:
     def __init__(
         self, budget: WorkBudget, log_work: LogWork, handle: Handler, accept: Acceptor
     ) -> None:
-        self._accept = accept
+        self._accept_small_writes = accept
         self._budget = budget
         self._log_work = log_work
         self._handle = handle
@@ -82,7 +82,7 @@ class Intake:
         self._has_backlog = False
         """Whether requests wait that could be handled now."""
         self._left = 0
-        """Of the allowance, during `take_in`."""
+        """What is left of the allowance, during `take_in`."""
         self.alarm: Final = Alarm(self._deadline_us)
         """For `take_in`."""
 
@@ -131,7 +131,7 @@ class Intake:
     def _admit(self, requests: Sequence[ReceivedRequest], now_us: int) -> None:
         """Handle new requests, or let them wait."""
         if not self._has_backlog:  # otherwise they would overtake those that wait
-            requests, work = self._accept(requests, self._left, now_us)
+            requests, work = self._accept_small_writes(requests, self._left, now_us)
             self._left -= work
         for origin, request, cluster in requests:
             is_busy = self._left <= 0 or self._has_backlog

@@ -1,5 +1,15 @@
 """Handles the writes of clients, from their arrival to their result. A write is proposed once. If
 it was sent several times, the latest request is answered.
+
+1. `receive` checks each command. `accept_small_writes` is its fast path.
+2. `core_inputs` proposes the commands of an iteration. `handle_core_answer` learns whether the core
+   has appended them.
+3. When a command is committed and applied, `Applier` calls `applied`, which makes the answer.
+   `small_writes_applied` is its fast path.
+
+The fast paths need the native module. A *small write* is a put, delete, compare-and-set or short
+transaction that it can read. An `operation` of None is a put that it has checked without decoding.
+A `key` in this file identifies a command (`CommandKey`). It is not a key of the store.
 """
 
 from __future__ import annotations
@@ -90,8 +100,10 @@ RENEWALS_RESERVE: Final = 4_096
 """So many renewals can still wait when other requests are refused."""
 _RENEWALS: Final = (RenewTtl, KeepLease)
 _PUTS: Final = (Put, PlainPut)
-_BYTES_PER_KEY: Final = 384
-"""The bytes of a command count more than others: they go to each follower and to the disk."""
+_BYTES_PER_WORK: Final = 384
+"""So many bytes of a command count as one unit of work. They cost more than other bytes, because
+they go to each follower and to the disk.
+"""
 _OF_MANY_KEYS: Final = (Transaction, Txn, BeginRestore, RestoreBlock)
 """`receive` checks the data limit for these, also while it is not near."""
 PROPOSAL: Final = "writes"
@@ -147,7 +159,9 @@ class WriteRequests:
         self.pending: dict[CommandKey, ProposedWrite] = {}
         """Commands that are in the log and not yet applied."""
         self.early_results: dict[CommandKey, EarlyResult] = {}
-        """Of commands behind a switch. The caller empties it when they are applied."""
+        """The results of commands that wait behind the switch of a restore. The caller empties it
+        when they are applied.
+        """
         self._gathered: list[bytes] = []
         """Commands to propose in this iteration."""
         self._proposed: list[ProposedWrite] = []
@@ -202,7 +216,7 @@ class WriteRequests:
     def _accept_if_small(self, origin: Origin, write: Write, allowance: int, now_us: int) -> int:
         """Add all commands to the proposal and return the work, or add none and return 0."""
         commands, pending = write.commands, self.pending
-        work = CHANGE_WORK * (1 + len(commands)) + sum(map(len, commands)) // _BYTES_PER_KEY
+        work = CHANGE_WORK * (1 + len(commands)) + sum(map(len, commands)) // _BYTES_PER_WORK
         if work > allowance or not (small := self._state_machine.new_small_writes(commands)):
             return 0
         keys, parts = small
@@ -241,26 +255,26 @@ class WriteRequests:
 
         Raises DecodeError before anything is changed, if its content is not commands of one client.
         """
-        state_machine, all_pending = self._state_machine, self.pending
-        pending = ProposedWrite(origin, write.attempt, now_us, self._proposal, [])
+        state_machine, pending = self._state_machine, self.pending
+        proposed = ProposedWrite(origin, write.attempt, now_us, self._proposal, [])
         is_application = origin.is_application
-        keys, is_checked = pending.keys, refusal is not None or is_application
-        is_level_too_low, held = state_machine.level < SERVING_LEVEL, None
+        keys, may_refuse = proposed.keys, refusal is not None or is_application
+        is_level_too_low, refusal_of_new = state_machine.level < SERVING_LEVEL, None
         if is_level_too_low or self._keyspace.epoch > FIRST_EPOCH:
-            held = self._keyspace.refusal_of_all()
+            refusal_of_new = self._keyspace.refusal_of_all()
         commands, work = self._read_commands(write)
         rest = write.commands[len(commands) :]
         postponed = [Postponed(write._replace(commands=rest), is_long=False)] if rest else []
         work += CHANGE_WORK * len(commands) * is_application
         for (key, operation), data in zip(commands, write.commands, strict=False):
-            if is_checked and (reason := _forbidden(origin, data, operation) or refusal):
+            if may_refuse and (reason := _forbidden(origin, data, operation) or refusal):
                 self._refuse(origin, key, write.attempt, reason, 0)
             # The order of these checks matters. A write that is pending or has a result must never
             # be refused as new: its client would report "not done" for a write that was executed.
-            elif key in all_pending:
-                all_pending[key] = replace(all_pending[key], origin=origin)
+            elif key in pending:
+                pending[key] = replace(pending[key], origin=origin)
                 # A command that arrives twice in one iteration is refused twice.
-                if all_pending[key].proposal == self._proposal:
+                if pending[key].proposal == self._proposal:
                     keys.append(key)
             elif (result := state_machine.result_of(*key)) is not None:
                 # At such a level, its revision is not known yet. The client asks again.
@@ -272,20 +286,20 @@ class WriteRequests:
                 # The earlier process may have refused this write, so that its client reported "not
                 # done". A late copy of the datagram must not execute it now.
                 self._refuse(origin, key, write.attempt, RefusalReason.OTHER_PROCESS, 0)
-            elif held and type(operation) is not OpenSession:
-                self._refuse(origin, key, write.attempt, held, 0)
+            elif refusal_of_new and type(operation) is not OpenSession:
+                self._refuse(origin, key, write.attempt, refusal_of_new, 0)
             else:
-                applying = 0 if operation is None else state_machine.work_of(operation)
-                if applying > SMALL_WORK and not (may_be_long and self._log_work.has_room):
+                apply_work = 0 if operation is None else state_machine.work_of(operation)
+                if apply_work > SMALL_WORK and not (may_be_long and self._log_work.has_room):
                     postponed.append(Postponed(write._replace(commands=(data,)), is_long=True))
                 elif reason := self._refusal_of(key, operation, data):
                     self._refuse(origin, key, write.attempt, reason, 0)
                 else:
-                    all_pending[key] = pending
+                    pending[key] = proposed
                     keys.append(key)
-                    work += self._gather(origin, key, data, operation, applying, now_us=now_us)
+                    work += self._gather(origin, key, data, operation, apply_work, now_us=now_us)
         if keys:
-            self._proposed.append(pending)
+            self._proposed.append(proposed)
         return postponed, work
 
     def _read_commands(self, write: Write) -> tuple[list[tuple[CommandKey, Operation | None]], int]:
@@ -295,7 +309,7 @@ class WriteRequests:
             if work >= STEP_WORK:
                 break
             commands.append(command := read_command(data))
-            work += CHANGE_WORK + len(data) // _BYTES_PER_KEY
+            work += CHANGE_WORK + len(data) // _BYTES_PER_WORK
             if (operation := command[1]) is not None and type(operation) not in _PUTS:
                 work += COMMAND_WORK + 2 * decoding_work(operation)  # it is checked too
         if len(commands) != 1 and len({key[0] for key, _ in commands}) != 1:
@@ -308,7 +322,7 @@ class WriteRequests:
         key: CommandKey,
         data: bytes,
         operation: Operation | None,
-        applying: int,
+        apply_work: int,
         *,
         now_us: int,
     ) -> int:
@@ -317,13 +331,13 @@ class WriteRequests:
         """
         # Searching is cheaper than decoding each command.
         if data.find(TOKEN_RECORD_PREFIX) >= 0 or type(operation) is DeletePrefix:
-            self._audit.begin(origin, key, operation or decode_command(data)[4])
+            self._audit.begin(origin, key, operation or decode_command(data).operation)
         if operation is not None and isinstance(origin, UnversionedOrigin):
             self._note_unversioned(origin, key, operation, now_us)
         self._gathered.append(data if operation is None else self._prepare(data, operation, now_us))
-        if applying <= SMALL_WORK:
-            return applying
-        self._log_work.add(applying)
+        if apply_work <= SMALL_WORK:
+            return apply_work
+        self._log_work.add(apply_work)
         return 0
 
     def _refusal_of(
@@ -340,11 +354,11 @@ class WriteRequests:
             return RefusalReason.INVALID
         # The store would refuse it too. But in the log it would delay the restore.
         if self._state_machine.restore is not None and self._keyspace.is_current_leader:
-            if self._state_machine.refuses(operation or decode_command(data)[4]):
+            if self._state_machine.refuses(operation or decode_command(data).operation):
                 return RefusalReason.RESTORING
         data_limit = self.data_limit
         if (data_limit.is_near or type(operation) in _OF_MANY_KEYS) and not data_limit.admits(
-            key, operation or decode_command(data)[4]
+            key, operation or decode_command(data).operation
         ):
             return RefusalReason.STORE_FULL
         return None
@@ -575,7 +589,7 @@ class WriteRequests:
 
 def _forbidden(origin: Origin, data: bytes, operation: Operation | None) -> RefusalReason | None:
     if origin.is_application and not may_run(
-        decode_command(data)[4] if operation is None else operation
+        decode_command(data).operation if operation is None else operation
     ):
         return RefusalReason.FORBIDDEN
     return None
