@@ -44,27 +44,27 @@ class Finding(NamedTuple):
 
     @property
     def text(self) -> str:
-        """For programs: all except the command."""
+        """The problem and the next step, without the command."""
         return _joined(self.problem, self.step)
 
     @property
     def command(self) -> str | None:
-        """For programs: the next command, if one helps."""
+        """The command to run next, if one helps."""
         return None if self.remedy is None else self.remedy.command
 
     def __str__(self) -> str:
-        """For the shell and for errors: a command has a line of its own."""
+        """The whole finding, for the shell and for errors. A command has a line of its own."""
         return f"{_joined(self.text, str(self.remedy or ''))}\n{self.footnote}".strip()
 
     @property
     def line(self) -> str:
-        """For `/readyz`: all in one line."""
+        """The whole finding in one line, for `/readyz`."""
         text = _joined(self.text, "" if self.remedy is None else self.remedy.line)
         return "; ".join(filter(None, (text.strip(), self.footnote))).replace("\n", " ")
 
     @property
     def log_line(self) -> str:
-        """For the log, whose message names a loss already."""
+        """The line for the log. It leaves out a loss, which the log's message names already."""
         return (self._replace(problem="") if self.is_loss else self).line
 
 

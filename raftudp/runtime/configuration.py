@@ -172,7 +172,7 @@ class Configuration:
     """
     history_bytes_maximum: int
     """The memory that the history of changes may take, in bytes; by default a part of the data
-    limit (`change_history.default_history_bytes`).
+    limit (`history.default_history_bytes`).
 
     With less, watches can resume and reads can go back only a shorter time.
     """

@@ -48,7 +48,7 @@ class Certificate:
     """A certificate, its key, and the authorities for clients, from files in PEM format."""
 
     def __init__(self, certificate_file: Path, settings: GatewaySettings) -> None:
-        """It can't be used before `load`."""
+        """Note the paths of the files. Call `load` before the first use."""
         self._certificate_file = certificate_file
         self._settings = settings
         paths = certificate_file, settings.tls_key_file, settings.tls_client_ca_file

@@ -174,7 +174,7 @@ class EncryptedTransport:
         """Ignored: servers keep their addresses here."""
 
     def heard_us(self) -> Sequence[tuple[str, int]]:
-        """Not known."""
+        """Empty, because this transport does not record when servers were heard."""
         return ()
 
     def unresolved(self) -> str:

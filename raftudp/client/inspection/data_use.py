@@ -20,7 +20,7 @@ class DataUse(NamedTuple):
 
     @property
     def text(self) -> str:
-        """In a few words."""
+        """The number of keys, their memory and its limit, as a short text."""
         keys = "1 key uses" if self.keys == 1 else f"{self.keys:,} keys use"
         used, maximum = size_text(self.data_memory_bytes), size_text(self.data_bytes_maximum)
         return f"{keys} {used} of {maximum}"

@@ -81,7 +81,7 @@ class _RecordedCluster(ScriptedCluster):
         self.arrivals_us: dict[str, int] = {}
         """When each server last got a message."""
         self.travelling: list[AddressedMessage] = []
-        """The messages that were sent since the last call of `Stage._record_losses`, or that were
+        """The messages that were sent since the last call of `_record_losses`, or that were
         still on their way then.
         """
         super().__init__((), seed, **settings)

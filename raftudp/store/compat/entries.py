@@ -29,7 +29,7 @@ class CommandParts:
         self._parts = [joined]
 
     def frozen(self) -> PartsSlice:
-        """For a snapshot. It has the arguments of the constructor."""
+        """A copy for a snapshot. Its fields are the arguments of the constructor."""
         return PartsSlice(self.term, self._size_bytes, b"".join(self._parts))
 
     def add(self, term: int, data: bytes, level: int) -> None:

@@ -20,7 +20,7 @@ FIRST_TRANSFER: Final = PACED
 
 
 class PartReceiver(current.PartReceiver):
-    """It acknowledges each transfer in the form that its sender knows."""
+    """A receiver that acknowledges each transfer in the form that its sender knows."""
 
     def _is_repetition(self, key: current.TransferKey, now_us: int) -> bool:
         # An old replica counts from 1 again when its process starts another instance.
