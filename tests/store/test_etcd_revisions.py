@@ -21,6 +21,7 @@ from raftudp.store.keys import commands as k
 from raftudp.store.keys.records import KeyValue, checksum_with
 from raftudp.store.state_machine import ReplicatedState
 from tests.store.applying import apply, execute, read_all, write
+from tests.store.compat.test_old_limits import machine_at
 from tests.store.test_keyspace import (
     ALL,
     apply_up_to,
@@ -30,7 +31,6 @@ from tests.store.test_keyspace import (
     small_blocks,
     through_stream,
 )
-from tests.store.test_old_limits import machine_at
 
 KEY = k.RestoreKey(b"a", None, b"v", 20, 3, 0, mod_revision=50)
 CHECKSUM = checksum_with(0, KeyValue(b"a", b"v", 20, 50, 3, 0))
