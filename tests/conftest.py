@@ -15,6 +15,7 @@ import pytest
 import structlog
 from hypothesis import HealthCheck, settings
 
+from tests import skip_check
 from tests.sleep_check import recorded_sleeps
 
 # A shell lets its background jobs ignore Ctrl-C, and all their processes inherit that. Tests that
@@ -33,6 +34,10 @@ settings.register_profile("unhurried", unhurried, derandomize=True)
 settings.register_profile("few", unhurried, derandomize=True, max_examples=15)
 settings.register_profile("random", unhurried, derandomize=False)
 settings.load_profile("unhurried")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(skip_check)
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -22,7 +22,7 @@ TIMEOUT_MS = 60_000
 def browser() -> Iterator[Browser]:
     program = next(filter(None, map(shutil.which, PROGRAMS)), None)
     if program is None:
-        pytest.skip("Chromium is not on the PATH")
+        pytest.skip("Chromium is not installed")
     expect.set_options(timeout=TIMEOUT_MS)
     with sync_playwright() as playwright:
         launched = playwright.chromium.launch(executable_path=program, args=OPTIONS)

@@ -18,7 +18,9 @@ MONITORING = DEPLOY / "chart" / "monitoring"
 (GROUP,) = yaml.safe_load((MONITORING / "alerts.yaml").read_text())["groups"]
 PANELS = json.loads((MONITORING / "dashboard.json").read_text())["panels"]
 QUERIES = [target["expr"] for panel in PANELS for target in panel["targets"]]
-needs_promtool = pytest.mark.skipif(not shutil.which("promtool"), reason="needs promtool")
+needs_promtool = pytest.mark.skipif(
+    not shutil.which("promtool"), reason="promtool is not installed"
+)
 
 SYNCS = "disk_sync_duration_seconds_bucket"
 HEALTHY = {

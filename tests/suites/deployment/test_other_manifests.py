@@ -67,7 +67,7 @@ def test_prometheus_finds_the_replicas(replica: dict[str, Any]) -> None:
     assert policy["ingress"][0]["ports"] == wanted
 
 
-@pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="systemd is not installed")
+@pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="this machine has no systemd")
 @pytest.mark.parametrize("name", sorted(path.name for path in UNITS.iterdir()))
 def test_systemd_accepts_the_unit(tmp_path: Path, name: str) -> None:
     """Without a warning. The test replaces the program by one that is installed."""

@@ -28,7 +28,8 @@ GUIDE = Path(__file__).resolve().parents[3] / "raftudp/docs/offsite-backups.md"
 STALL_BYTES = 100_000
 """Only the upload of a large value sends this much over one connection."""
 needs_restic = pytest.mark.skipif(
-    not (shutil.which("restic") and shutil.which("minio")), reason="needs restic and minio"
+    not (shutil.which("restic") and shutil.which("minio")),
+    reason="restic or minio is not installed",
 )
 
 

@@ -40,7 +40,7 @@ def why_not() -> str | None:
         return "only root can create network namespaces"
     missing = [tool for tool in ("ip", "iptables") if shutil.which(tool) is None]
     if missing:
-        return f"{' and '.join(missing)} not found: install iproute2 and iptables"
+        return f"{missing[0]} is not installed: install iproute2 and iptables"
     probe = f"raftudp-probe-{os.getpid()}"
     words = ["ip", "netns", "add", probe]
     made = subprocess.run(words, check=False, capture_output=True, text=True)

@@ -25,7 +25,7 @@ OPEN = ("--anonymous-token", "administrator")
 
 def program(name: str) -> str:
     """The path of a program. Without it, the test is skipped."""
-    return shutil.which(name) or pytest.skip(f"{name} is not on the PATH: see tests/README.md")
+    return shutil.which(name) or pytest.skip(f"{name} is not installed: see tests/README.md")
 
 
 def tcp_ports(count: int) -> list[int]:

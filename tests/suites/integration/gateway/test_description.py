@@ -23,7 +23,7 @@ CHECKS = (
     "not_a_server_error,status_code_conformance,content_type_conformance,"
     "response_headers_conformance,response_schema_conformance,unsupported_method"
 )
-needs_node = pytest.mark.skipif(not shutil.which("node"), reason="needs Node.js")
+needs_node = pytest.mark.skipif(not shutil.which("node"), reason="Node.js is not installed")
 
 
 def block(language: str, words: str) -> str:
@@ -71,7 +71,7 @@ def test_the_lock(gateway: LocalGateway, http: Http, client: Client) -> None:
     assert client.holder("reports/nightly") is None
 
 
-@pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")
+@pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed")
 def test_the_first_steps(gateway: LocalGateway) -> None:
     """curl alone writes, reads, locks and watches."""
     command = ["sh", "-ec", block("sh", "api()")]

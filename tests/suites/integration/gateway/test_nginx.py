@@ -26,7 +26,7 @@ from tests.suites.integration.gateway.test_description import block
 from tests.suites.integration.replicas import free_ports
 
 NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
-pytestmark = pytest.mark.skipif(NGINX is None, reason="needs nginx")
+pytestmark = pytest.mark.skipif(NGINX is None, reason="nginx is not installed")
 PAGE = {"Host": "store.example:8443", "Origin": "https://store.example:8443"}
 
 
