@@ -205,7 +205,7 @@ class Loop:
         publisher.cpu_us = max(publisher.cpu_us, (self._cpu_ns - before_ns) // 1_000)
 
     def _publish_and_maintain(self, now_us: int) -> None:
-        """Publish the status, maintain the transport, and run the periodic tasks if they are due."""
+        """Publish the status, maintain the transport, and run the periodic tasks when due."""
         self._published_us = now_us
         self._addresses.refresh(now_us)
         self._publisher.publish(None if self._ended else self._shutdown, now_us)

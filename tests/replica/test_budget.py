@@ -286,13 +286,13 @@ def test_a_digest_that_is_requested_just_before_a_command_ends(
     client, leader = with_old_keys(cluster), cluster.leader()
     index = begin(client, set_all(b"new"))
     client.execute(Put(b"other", b""))
-    apply_short = Applier._apply_short
+    apply_batch = Applier._apply_batch
 
     def never_in_vain(applier: Applier, first: int, entries: list[Entry], *rest: Any) -> None:
         assert entries, "the replica would be in an endless loop"
-        apply_short(applier, first, entries, *rest)
+        apply_batch(applier, first, entries, *rest)
 
-    monkeypatch.setattr(Applier, "_apply_short", never_in_vain)
+    monkeypatch.setattr(Applier, "_apply_batch", never_in_vain)
     administrator, request = InMemoryClient(cluster), w.DigestRequest(1, index - 1)
     while leader.replica.last_applied < index:
         administrator.send(leader, request)

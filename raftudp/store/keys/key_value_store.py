@@ -40,7 +40,7 @@ class KeyValueStore:
 
     def __init__(self, history_limits: HistoryLimits = HistoryLimits()) -> None:  # noqa: B008  # immutable
         self.records: Final = OrderedRecords()
-        """The record of each key (`keys.records`). Only this class and the native module change them."""
+        """See `keys.records`. Only this class and the native module change them."""
         self.history = ChangeHistory(history_limits)
         """The latest changes. Each change of a key is recorded there, in order."""
         self.ttls = TimesToLive()
