@@ -24,6 +24,7 @@ from raftudp.store.commands import Put
 from raftudp.store.state_machine import FrozenState, ReplicatedState
 from raftudp.store.work import STEP_WORK
 from raftudp.wire.client_messages import Backup, DigestRequest
+from tests.replica.in_memory_cluster import InMemoryCluster
 from tests.store.applying import empty_machine, execute, machine_with_session
 
 IDENTITY = ServerId("ss-0", b"i" * 16)
@@ -333,6 +334,27 @@ def test_an_invalid_snapshot_is_not_sent(monkeypatch: pytest.MonkeyPatch) -> Non
         scene.finish()
     assert scene.work._outgoing.index is None and not scene.machine.store.is_frozen
     scene.work._report.assert_called_once()
+
+
+def test_a_follower_catches_up_when_the_invalid_key_is_gone(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The core knows the first slices of the dropped snapshot, so it asks for no other one."""
+    monkeypatch.setattr("raftudp.replica.snapshots.snapshot_work.RETRY_US", 4_000_000)
+    cluster = InMemoryCluster(3, compaction=Compaction(4, 2_000)).create_cluster()
+    leader, client = cluster.leader(), cluster.connect()
+    client.open_session(leader)
+    for number in range(30):
+        client.execute(Put(b"%d" % number, b"v"))
+    monkeypatch.setattr(leader.replica._observer, "handle_format_fault", mock.Mock())
+    store = leader.replica.state_machine.store
+    store.put(b"large", bytes(VALUE_BYTES_MAXIMUM + 1), store.changed_at)
+    follower = cluster.restart(cluster.follower().name)
+    cluster.run(3_000_000)
+    assert follower.replica.last_applied == 0
+    store.delete(b"large", store.changed_at)
+    cluster.run(10_000_000)
+    assert follower.replica.last_applied == leader.replica.last_applied
 
 
 def test_a_snapshot_that_cannot_be_decoded_is_reported(work: SnapshotWork) -> None:

@@ -83,7 +83,7 @@ class SnapshotWork:
         self.is_log_long = True
         """Whether `compact` must be called although the log has not grown."""
         self._is_wanted = False
-        """A follower needs a snapshot, but the store is in the middle of a command."""
+        """A follower needs a snapshot, but none can begin now, as in the middle of a command."""
         self.is_transferring = False
         """Whether a snapshot is being sent or received."""
         self.alarm: Final = Alarm(self._deadline_us)
@@ -152,8 +152,7 @@ class SnapshotWork:
             self.backups.fail()
         else:
             self._retry_us = now_us + RETRY_US
-            self._abandon_saving()
-            self._outgoing.release()
+            self._drop_own()
         return STEP_WORK
 
     def load(self, allowance: int) -> int:
@@ -213,8 +212,8 @@ class SnapshotWork:
             restore = None  # its switch has begun
         has_ended = self._restore is not None and self._restore is not restore
         self._restore = restore
-        if has_ended:
-            self._drop_with_blocks()
+        if has_ended:  # the snapshots of a restore would keep a third copy of the data in memory
+            self._drop_own()
         if 0 < self._retry_us <= now_us:
             self._retry_us = 0
         if (
@@ -230,11 +229,10 @@ class SnapshotWork:
             self.begin_digest()
         return has_backup or has_ended
 
-    def _drop_with_blocks(self) -> None:
-        """Called when a restore has ended. Its snapshots would keep a third copy of the data in
-        memory.
-        """
+    def _drop_own(self) -> None:
+        """Drop the snapshots that are being saved or sent."""
         self._abandon_saving()
+        # The core may know a part of this snapshot. Then it does not ask for another one.
         self._is_wanted = self._is_wanted or self._outgoing.index is not None
         self._outgoing.release()
         self._announce()
@@ -349,6 +347,7 @@ class SnapshotWork:
         existing snapshot is used if the log continues from it.
         """
         if self._retry_us:
+            self._is_wanted = True
             return
         index = self._outgoing.index
         if index is None or index < self._server.first_log_index - 1:
