@@ -23,14 +23,15 @@ from raftudp.timeline.page import Timeline
 
 def has_timeline(bug: PlantedBug) -> bool:
     """Whether a bug can be shown as a timeline."""
-    # Schedules in Python test single parts, such as a file, so they have none.
-    return bug.script is None or bool(bug.script_name)
+    return bug.script is None or bool(bug.script_name or bug.timeline_settings)
 
 
 def catch(bug: PlantedBug, first_seed: int) -> Caught | Missed:
     """Run the bug until a check finds it: in its scene, if it has one."""
     if bug.name in BUG_SCENES:
         bug = bug._replace(script=BUG_SCENES[bug.name].play)
+    elif bug.timeline_settings is not None:
+        bug = bug._replace(script=None, settings=bug.timeline_settings)
     return run_planted_bug(bug, first_seed)
 
 
@@ -42,7 +43,7 @@ def bug_timeline(bug: PlantedBug, caught: Caught) -> tuple[Timeline, str]:
         title, verdict = f"The planted bug {bug.name}", _verdict(caught)
         if bug.script_name:
             return _of_script(bug.script_name, caught, title), verdict
-        world = World(bug.settings, caught.seed, keep_all_events=True)
+        world = World(bug.timeline_settings or bug.settings, caught.seed, keep_all_events=True)
         run_world(world)
     remark = f"Seed {caught.seed}. The run ends where the bug is caught. {verdict}"
     return world.timeline(title, remark), verdict

@@ -6,7 +6,7 @@ import pytest
 
 from raftudp.consensus.vocabulary import Entry, EntryKind
 from raftudp.encoding.records import encode_command
-from raftudp.simulation.bug_timeline import bug_timeline, catch
+from raftudp.simulation.bug_timeline import bug_timeline, catch, has_timeline
 from raftudp.simulation.checks.figure_3 import LEADER_APPEND_ONLY, Figure3, ServerView
 from raftudp.simulation.pictures.labels import entry_text
 from raftudp.simulation.pictures.links import Links
@@ -98,6 +98,14 @@ def test_each_script_of_a_bug_has_a_page(bug: PlantedBug) -> None:
     """Its last step is the one in which the bug is caught."""
     shown, _ = bug_timeline(bug, catch(bug, 0))
     assert shown.notes[-1].verdict
+
+
+def test_random_runs_give_a_page_to_a_bug_with_a_schedule_in_python() -> None:
+    """The schedule here would catch nothing."""
+    bug = next(bug for bug in all_planted_bugs() if bug.name == "half-is-a-quorum")
+    bug = bug._replace(script=lambda _: None, timeline_settings=bug.settings)
+    assert has_timeline(bug)
+    assert "“election” fails" in bug_timeline(bug, catch(bug, 0))[1]
 
 
 def test_a_leader_that_removes_an_entry() -> None:

@@ -34,7 +34,6 @@ SCHEDULES: dict[str, Callable[[int], object]] = {
     **{b.script.__name__: b.script for b in SCHEDULED_BUGS if b.script.__name__ != "<lambda>"},
 }
 ALSO_FOUND_BY = {
-    "vote-reset-within-term": "second_vote_in_one_term",
     "outdated-log-gets-votes": "long_log_with_an_older_term",
     "read-unconfirmed": "read_from_a_deposed_leader",
     "read-before-own-term-commit": "read_before_the_first_commit",
@@ -43,7 +42,7 @@ ALSO_FOUND_BY = {
     "consistency-unchecked": "bug_no_check",
     "conflict-kept": "figure_8",
 }
-"""Bugs that `simulate --plant` finds by random runs."""
+"""Bugs that `simulate --plant` finds by random runs, or by another script."""
 SCHEDULED_BUGS += [
     find_planted_bug(name)._replace(script=SCHEDULES[script])
     for name, script in ALSO_FOUND_BY.items()

@@ -29,7 +29,7 @@ from raftudp.disk.snapshot_file import SnapshotWriter
 from raftudp.limits import SECTOR_BYTES
 from raftudp.runtime import disk_storage
 from raftudp.simulation.planted_bugs.planting import Patch, also, always, bug, replaces
-from raftudp.simulation.schedules import part_schedules
+from raftudp.simulation.schedules import part_schedules, slow_schedules
 from raftudp.simulation.settings import Settings
 
 POWER: Final = Settings(seconds=5, faults=("disks",), is_exhaustive=False)
@@ -49,7 +49,12 @@ def _append_unsynced(self: Segment, records: list[Record]) -> None:
     self._sector += len(data) // SECTOR_BYTES
 
 
-@bug("sync-tried-again", ["durability"], settings=ERRORS)
+@bug(
+    "sync-tried-again",
+    ["durability"],
+    script=slow_schedules.sync_fails_once,
+    timeline_settings=ERRORS,
+)
 @replaces(Segment, "append")
 def _append_trying_again(self: Segment, records: list[Record]) -> None:
     """A failed sync is repeated, and its second result is trusted."""
@@ -116,7 +121,7 @@ def _finish_unsynced(self: SnapshotWriter) -> None:
 @bug(
     "committed-because-on-disk",
     ["commitment", "state machine safety", "committed truncated"],
-    settings=POWER,
+    script="restart_with_an_uncommitted_entry",
 )
 @replaces(transitions, "resume")
 def _resume_committed(state: State, kept: RecoveredState, now_us: int) -> None:

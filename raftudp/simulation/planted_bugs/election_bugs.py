@@ -85,7 +85,7 @@ def _grant_again(state: State, candidate: ServerId, now_us: int) -> None:
     _grant_vote(state, candidate, now_us)
 
 
-@bug("vote-reset-within-term", ["one vote"], settings=FIVE)
+@bug("vote-reset-within-term", ["one vote"], script="second_vote_in_one_term")
 @also(*UNGUARDED, Patch(transitions, "grant_vote", _grant_again))
 @replaces(election, "may_grant")
 def _may_grant_again(state: State, candidate: ServerId, message: RequestVote) -> bool:
@@ -144,7 +144,7 @@ def _higher_vote(state: State, message: Message) -> Message:
     return message
 
 
-@bug("refused-vote-counted", ["election"])
+@bug("refused-vote-counted", ["election"], script="refused_vote")
 @replaces(election, "_count")
 def _count_refusals(state: State, voter: ServerId, granted: bool) -> bool:
     """Any answer to a request for votes counts as a vote."""
@@ -163,7 +163,7 @@ def _half(membership: Membership) -> int:
 # ---- comparing logs
 
 
-@bug("outdated-log-gets-votes", ["leader completeness"])
+@bug("outdated-log-gets-votes", ["leader completeness"], script="short_log_of_the_same_term")
 @replaces(Log, "is_up_to_date")
 def _any_log(log: Log, last_index: int, last_term: int) -> bool:
     """A server votes without comparing logs."""
@@ -177,7 +177,7 @@ def _longer_log(log: Log, last_index: int, last_term: int) -> bool:
     return last_index >= log.last_index
 
 
-@bug("later-log-gets-votes", ["leader completeness"])
+@bug("later-log-gets-votes", ["leader completeness"], script="short_log_of_the_same_term")
 @replaces(Log, "is_up_to_date")
 def _later_log(log: Log, last_index: int, last_term: int) -> bool:
     """Logs are compared by their last terms only, not by length."""

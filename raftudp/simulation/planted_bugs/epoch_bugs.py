@@ -125,7 +125,12 @@ def _replace_blindly(
     return True
 
 
-@bug("recovery-while-a-quorum-lives", ["recovery"], settings=DISASTER)
+@bug(
+    "recovery-while-a-quorum-lives",
+    ["recovery"],
+    script=world_schedules.recovery_during_a_partition,
+    timeline_settings=DISASTER,
+)
 @replaces(Voters, "is_quorum_lost")
 def _lost_anyway(self: Voters) -> bool:
     """A recovery proceeds although a quorum may still run."""

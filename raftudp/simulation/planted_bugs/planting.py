@@ -61,6 +61,8 @@ class PlantedBug(NamedTuple):
     """A scripted schedule that always shows the bug, for bugs that random runs rarely find."""
     script_name: str = ""
     """The name of that schedule, if it is a text in `schedules/scripts`."""
+    timeline_settings: Settings | None = None
+    """A schedule in Python has no timeline. Random runs with these settings give the bug one."""
 
 
 class Caught(NamedTuple):
@@ -134,11 +136,14 @@ def bug(
     *,
     settings: Settings = SHORT,
     script: str | Callable[[int], object] | None = None,
+    timeline_settings: Settings | None = None,
 ) -> Callable[[Patches], PlantedBug]:
     """Turn the patches below into a `PlantedBug`. `script` may be the name of a script."""
     run = schedule(script) if isinstance(script, str) else script
     script_name = script if isinstance(script, str) else ""
-    return lambda changes: PlantedBug(name, tuple(caught_by), changes, settings, run, script_name)
+    return lambda changes: PlantedBug(
+        name, tuple(caught_by), changes, settings, run, script_name, timeline_settings
+    )
 
 
 def replaces(owner: object, name: str) -> Callable[[Callable[..., object]], Patches]:

@@ -116,11 +116,7 @@ def _cut_and_follow(state: State, message: AppendEntries) -> AppendEntriesRespon
     return _follow(state, message)
 
 
-@bug(
-    "consistency-unchecked",
-    ["log matching", "commitment"],
-    settings=SHORT._replace(faults=("delay", "holding", "partitions", "transfers")),
-)
+@bug("consistency-unchecked", ["log matching", "commitment"], script="conflict_before_new_entries")
 @replaces(replication, "append_from_leader")
 def _follow_blindly(state: State, message: AppendEntries) -> AppendEntriesResponse:
     """A follower appends entries without comparing the term of the previous one."""
@@ -131,7 +127,7 @@ def _follow_blindly(state: State, message: AppendEntries) -> AppendEntriesRespon
     return _follow(state, message)
 
 
-@bug("conflict-kept", ["log matching", "commitment"])
+@bug("conflict-kept", ["log matching", "commitment"], script="conflict_before_new_entries")
 @also(*UNGUARDED)
 @replaces(replication, "append_from_leader")
 def _follow_keeping_conflicts(state: State, message: AppendEntries) -> AppendEntriesResponse:

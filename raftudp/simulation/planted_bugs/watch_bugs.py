@@ -10,7 +10,7 @@ from raftudp.client.session.pending import PendingRequest
 from raftudp.consensus import replication
 from raftudp.errors import ClientError
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, do_nothing, replaces
-from raftudp.simulation.schedules import part_schedules
+from raftudp.simulation.schedules import part_schedules, world_schedules
 from raftudp.store.keys.key_value_store import KeyValueStore
 
 _finish = PendingRequest.finish
@@ -46,7 +46,8 @@ def _finish_without_progress(self: PendingRequest, value: Changes | ClientError)
 @bug(
     "watch-begins-with-old-contents",
     ["watch"],
-    settings=SHORT._replace(faults=("compaction", "delay", "loss")),
+    script=world_schedules.watch_begins_at_a_lagging_follower,
+    timeline_settings=SHORT._replace(faults=("compaction", "delay", "loss")),
 )
 @also(Patch(replication, "_is_notice_due", do_nothing))  # so followers are behind for longer
 @replaces(WatchProgress, "next_request")

@@ -1,4 +1,4 @@
-"""Schedules with slow disks, long round trips and pauses. Each seed draws who is slow.
+"""Schedules with slow or failing disks, long round trips and pauses. Each seed draws who is slow.
 
 See raftudp/consensus/README.md#timeouts-that-adapt.
 """
@@ -11,6 +11,7 @@ from random import Random
 from typing import Final
 
 from raftudp.simulation.checks.violations import Stuck
+from raftudp.simulation.disk import IO_ERROR
 from raftudp.simulation.schedules.world_schedules import ScriptedWorld
 from raftudp.simulation.simulated_clock import MILLION
 from raftudp.simulation.simulated_storage import Disk
@@ -26,6 +27,22 @@ def syncs_become_slow(seed: int) -> None:
         world.slow_down_disks(SYNC_US, *world.names)
         world.run_s(6)
         world.await_commit(5 * SYNC_US)
+
+
+def sync_fails_once(seed: int) -> None:
+    """A sync of the leader fails, and later the power. Its disk has all that it has promised."""
+    with SlowWorld(3, seed) as world:
+        world.create_cluster()
+        name, disk = world.leader.name, world.leader.disk
+        assert disk is not None
+        disk.files.fail_after(1, IO_ERROR)  # the write before it succeeds
+        world.start_clients()
+        # With many more entries, a snapshot would replace the one that was not synced.
+        last = world.leader.state.log.last_index + 10
+        world.run_until(lambda: len(world.checks.committed) >= last, step_us=STEP_US)
+        world.pods.latest[name].crash()
+        disk.files.lose_power(Random(seed))
+        world.heal_and_judge()
 
 
 def round_trips_become_long(seed: int) -> None:

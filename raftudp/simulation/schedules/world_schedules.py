@@ -1,4 +1,4 @@
-"""Schedules with administrators. They need whole replicas, so they run in a `World`."""
+"""Schedules with administrators or watchers. They need whole replicas, so they use a `World`."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from raftudp.simulation.operators import creation, recovery
 from raftudp.simulation.process import Process
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.simulated_clock import MILLION
+from raftudp.simulation.watchers import Watcher
 from raftudp.simulation.world import World
 
 
@@ -28,9 +29,7 @@ def paused_recovery(seed: int) -> None:
     with ScriptedWorld(5, seed) as world:
         world.create_cluster()
         world.forget("ss-2", "ss-3", "ss-4")
-        for name in world.names[1:]:
-            world.network.cut("ss-0", name)
-            world.network.cut(name, "ss-0")
+        world.isolate("ss-0")
         first = world.start_operator(recovery(world.names, "ss-0", ()))
         first.pauses_after = MarkerState.RECOVERING
         world.run_s(2)
@@ -58,6 +57,33 @@ def two_recoveries_at_once(seed: int) -> None:
             world.start_operator(recovery(world.names, survivor, ()))
         world.run_s(20)
         assert world.checks.recoveries == 1
+
+
+def recovery_during_a_partition(seed: int) -> None:
+    """All replicas have their data, but can't reach each other. A recovery must be refused."""
+    with ScriptedWorld(3, seed) as world:
+        world.create_cluster()
+        survivor = world.leader.name
+        for name in world.names:
+            world.isolate(name)
+        world.run_s(3)
+        world.start_operator(recovery(world.names, survivor, ()))
+        world.run_until(lambda: not world.administrators.running, step_us=MILLION)
+        assert world.is_marked(MarkerState.CREATED)
+
+
+def watch_begins_at_a_lagging_follower(seed: int) -> None:
+    """A watcher knows only a follower that lacks the latest writes. It must begin with them."""
+    with ScriptedWorld(3, seed) as world:
+        world.create_cluster()
+        world.start_clients()
+        world.run_s(1)
+        follower = next(name for name in world.names if name != world.leader.name)
+        world.isolate(follower)
+        world.run_s(1)
+        world.start_watcher(follower)
+        world.run_s(1)
+        world.heal_and_judge()
 
 
 def members_replaced_during_creation(seed: int) -> None:
@@ -157,6 +183,25 @@ class ScriptedWorld(World):
             if self.schedule.now_us > deadline_us:
                 raise Stuck("the expected state was not reached")
             self.schedule.run_until(self.schedule.now_us + step_us)
+
+    def isolate(self, name: str) -> None:
+        """Cut the links between this replica and the others. Clients still reach it."""
+        for other in self.names:
+            if other != name:
+                self.network.cut(name, other)
+                self.network.cut(other, name)
+
+    def start_watcher(self, server: str) -> None:
+        """Add a watcher that is given only this server."""
+        name = f"watcher-{len(self._watchers)}"
+        watcher = Watcher(name, self._new_environment((server,)), checks=self.checks)
+        self._callers[name] = watcher
+        self._watchers.append(watcher)
+
+    def heal_and_judge(self) -> None:
+        """End all faults, let the clients finish, and check what they saw."""
+        self._heal()
+        self._judge()
 
     def forget(self, *names: str) -> None:
         """Crash these replicas at the same time. They lose their data."""
