@@ -42,7 +42,7 @@ x-replica-environment: &replica-environment
   RAFTUDP_DATA_BYTES_MAXIMUM: ${RAFTUDP_DATA_BYTES_MAXIMUM:-1GiB}
   RAFTUDP_LOG_FORMAT: json
 
-x-server: &server
+x-gateway: &gateway
   <<: *image
   environment:
     <<: *environment
@@ -113,13 +113,13 @@ services:
 
   # The HTTP gateway. Only this machine and the other containers reach it.
   raftudp-http:
-    <<: *server
+    <<: *gateway
     command: [raftudp, http, --listen, "0.0.0.0:8080"]
     ports: ["127.0.0.1:${GATEWAY_PORT-8080}:8080"]
 
   # etcd's API, for the same callers. It starts only on request, because an etcd may have the port.
   raftudp-etcd:
-    <<: *server
+    <<: *gateway
     profiles: [etcd]
     command: [raftudp, etcd, --listen, "0.0.0.0:2379"]
     ports: ["127.0.0.1:${ETCD_PORT-2379}:2379"]

@@ -294,7 +294,7 @@ spec:
         raftudp-client: "true"
     spec:
       automountServiceAccountToken: false
-      # So the server is not process 1: for that, the kernel ignores SIGTERM until there is a handler.
+      # So the gateway is not process 1, for which the kernel ignores SIGTERM until there is a handler.
       shareProcessNamespace: true
       securityContext:
         fsGroup: 10001

@@ -39,7 +39,7 @@ spec:
       serviceAccountName: {{ . }}
       {{- end }}
       automountServiceAccountToken: false
-      # So the server is not process 1: for that, the kernel ignores SIGTERM until there is a handler.
+      # So the gateway is not process 1, for which the kernel ignores SIGTERM until there is a handler.
       shareProcessNamespace: true
       {{- include "raftudp.pod" . | nindent 6 }}
       affinity:

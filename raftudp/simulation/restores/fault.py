@@ -24,7 +24,7 @@ from raftudp.simulation.restores.commands import (
     RestoreCommand,
     SimulatedCommand,
 )
-from raftudp.simulation.restores.users import AccessServer, Reader, RestoreUser
+from raftudp.simulation.restores.users import AccessGateway, Reader, RestoreUser
 from raftudp.simulation.witness import Model
 from raftudp.store.commands import Outcome
 from raftudp.store.restores.commands import CancelRestore, LeaseRule, Source
@@ -131,7 +131,7 @@ class Restores:
         self._is_active = True
         self.start_user(Reader)
         if self._has_room:
-            self.start_user(AccessServer)
+            self.start_user(AccessGateway)
         self._schedule.after(self._random.randrange(INTERVAL_US), self._decide)
 
     def _decide(self) -> None:

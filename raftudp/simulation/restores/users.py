@@ -99,7 +99,7 @@ def _check_read(
         raise Violation("one moment", f"{read} gave {found} at {revision}, and not {wanted}")
 
 
-class AccessServer(RestoreUser):
+class AccessGateway(RestoreUser):
     """Writes what the gateways write for themselves."""
 
     _pause_us = 400_000

@@ -16,7 +16,7 @@ from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.operators import Operator, creation, recovery
 from raftudp.simulation.restores.commands import BackupCommand, CancelCommand, RestoreCommand
 from raftudp.simulation.restores.files import SimulatedBackup, empty_backup
-from raftudp.simulation.restores.users import AccessServer, Reader, TokenRevoker
+from raftudp.simulation.restores.users import AccessGateway, Reader, TokenRevoker
 from raftudp.simulation.schedules.world_schedules import ScriptedWorld
 from raftudp.simulation.settings import DrawnFaults
 from raftudp.simulation.simulated_clock import MILLION
@@ -44,7 +44,7 @@ class RestoreWorld(ScriptedWorld):
         self.reader = self.restores.start_user(Reader)
         if is_in_use:
             self.start_clients()
-            self.restores.start_user(AccessServer)
+            self.restores.start_user(AccessGateway)
             self.run_s(1)
             self.restores.run(BackupCommand)
             self.run_s(1)

@@ -44,14 +44,14 @@ def _count_row(
 def main(rows: list[tuple[str, str, int]], *, has_disks: bool, libraries: bool) -> None:
     gc.disable()
     install()
-    from tests.suites.calls import client_loads, programs, server_loads  # after `install`
+    from tests.suites.calls import client_loads, gateway_loads, programs  # after `install`
 
     loads = {
         "Client": client_loads.blocking_load,
         "AsyncClient": client_loads.async_load,
         "AsyncClients": partial(client_loads.async_load, shares_client=False),
-        "etcd": partial(server_loads.server_load, server_loads.EtcdCaller),
-        "gateway": partial(server_loads.server_load, server_loads.GatewayCaller),
+        "etcd": partial(gateway_loads.gateway_load, gateway_loads.EtcdCaller),
+        "gateway": partial(gateway_loads.gateway_load, gateway_loads.GatewayCaller),
     }
     cluster = programs.Cluster(has_disks=has_disks)
     counted = []

@@ -1,4 +1,4 @@
-"""Starts three replicas and the servers, with the functions that their commands use."""
+"""Starts three replicas and the gateways, with the functions that their commands use."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ TOKEN_NAME = "load"
 
 
 class LocalSocket(socket.socket):
-    """A Unix socket that a server takes for TCP. Real TCP has timers in the kernel."""
+    """A Unix socket that a gateway takes for TCP. Real TCP has timers in the kernel."""
 
     def getsockname(self) -> tuple[str, int]:
         return HOST, 1
@@ -96,14 +96,14 @@ class Cluster:
         return {item.key.decode(): item.revision for item in self.helper.list("key-")}
 
     @contextmanager
-    def server(self, api: Api) -> Iterator[None]:
-        """A server at `SOCKET_FILE`. It uses asyncio's event loop: uvloop has its own clock."""
+    def gateway(self, api: Api) -> Iterator[None]:
+        """A gateway at `SOCKET_FILE`. It uses asyncio's event loop: uvloop has its own clock."""
         settings = GatewaySettings(self.addresses, KEY_FILE, TOKEN_FILE)
         stops = []
 
-        def on_start(server: object) -> None:
+        def on_start(gateway: object) -> None:
             loop = asyncio.get_running_loop()
-            stops.append(partial(loop.call_soon_threadsafe, server.stopping.set))
+            stops.append(partial(loop.call_soon_threadsafe, gateway.stopping.set))
 
         with LocalSocket(socket.AF_UNIX) as listener:
             SOCKET_FILE.unlink(missing_ok=True)

@@ -22,7 +22,7 @@ WAYS = {
 """With the numbers of callers."""
 OPERATIONS = ("put", "get", "list", "transaction", "watch")
 PROGRAMS = {
-    "front": "client or server",
+    "front": "client / gateway",
     "leader": "leader",
     "follower-1": "follower 1",
     "follower-2": "follower 2",

@@ -169,10 +169,10 @@ def report(measured: Sequence[Measured], log_level: str) -> str:
     parts = [ABOUT.format(log_level=log_level)]
     if rates := [each.rate_cells() for each in measured if each.row in RATES]:
         heads = ["load", "raftudp, per second", "etcd", "ratio", "goal: at least"]
-        times = ["server, us", "replicas, us", "etcd, us", "load generator, us"]
+        times = ["gateway, us", "replicas, us", "etcd, us", "load generator, us"]
         parts.append(table([*heads, *times], rates))
     if costs := [each.cost_cells() for each in measured if each.row in COSTS]:
-        heads = ["processor time of", "server, ms", "replicas, ms", "etcd, ms"]
+        heads = ["processor time of", "gateway, ms", "replicas, ms", "etcd, ms"]
         parts.append(table([*heads, "ratio", "goal: at most"], costs))
     return "\n\n".join(parts)
 
@@ -189,7 +189,7 @@ Each side has three members on disks.
 - A transaction has no comparison, and one put unless its row says three.
 - An update of Kubernetes compares `mod_revision` and puts 2 kB, or else reads the key.
   Each writer has its own key, so the comparison succeeds.
-- The processor times are those of our server, of our three replicas together, of etcd's three
+- The processor times are those of our gateway, of our three replicas together, of etcd's three
   members together, and of the load generator with raftudp / with etcd."""
 
 

@@ -1,4 +1,4 @@
-"""The operations, as bytes to the two servers. Each caller has a connection."""
+"""The operations, as bytes to the two gateways. Each caller has a connection."""
 
 from __future__ import annotations
 
@@ -103,7 +103,7 @@ class GatewayCaller:
 
 
 @contextmanager
-def server_load(
+def gateway_load(
     kind: type[EtcdCaller | GatewayCaller], cluster: Cluster, operation: str, count: int
 ) -> Iterator[Callable[[], None]]:
     revisions, watches = cluster.revisions(), operation == "watch"
@@ -114,11 +114,11 @@ def server_load(
 
     async def run_round() -> None:
         if watches:
-            await asyncio.sleep(0.001)  # until the server waits at its replica
+            await asyncio.sleep(0.001)  # until the gateway waits at its replica
             cluster.write_watched()
         await asyncio.gather(*(getattr(caller, operation)() for caller in callers))
 
-    with cluster.server(kind.API), scheduler.program(""), asyncio.Runner() as runner:
+    with cluster.gateway(kind.API), scheduler.program(""), asyncio.Runner() as runner:
         runner.run(connect())
         yield lambda: runner.run(run_round())
         for caller in callers:
