@@ -123,8 +123,9 @@ class Dispatcher:
                 self._rights.permitted_part(origin, request) if origin.is_application else request
             )
             # Reads are frequent, and the cases of `_dispatch` are tried one after the other.
-            is_read = type(permitted) is Read or type(permitted) is wire.RangePages
-            if is_read and self._availability.serves(cluster):
+            if (type(permitted) is Read or type(permitted) is wire.RangePages) and (
+                self._availability.serves(cluster)
+            ):
                 self._reads.receive(origin, permitted, False, now_us)
             elif permitted is not None:
                 return self._dispatch(origin, permitted, cluster, now_us) + intake_work(request)
