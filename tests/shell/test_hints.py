@@ -153,7 +153,8 @@ def test_why_shows_the_command_first_at_a_terminal() -> None:
     """The lines about each server follow it."""
     context = context_for(FakeCluster(lost="quorum-lost", leader=""), FakeProcessManager())
     lines = str(why.run(context._replace(is_terminal=True)).text).splitlines()
-    assert lines[1:5] == ["Next, run:", "recover ss-0", "", "Servers:"]
+    assert lines[2].startswith("raftudp backup ")
+    assert lines[3:7] == ["Next, run:", "recover ss-0", "", "Servers:"]
 
 
 def test_the_error_without_a_quorum_is_short(capsys: Captured) -> None:
