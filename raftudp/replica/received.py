@@ -30,8 +30,8 @@ class Origin(NamedTuple):
         return len(self.process) > IDENTIFIER_BYTES
 
 
-class Protocol2Origin(Origin):
-    """A client of version 0.7.0. It does not know `CalledBatch`."""
+class UnbatchedOrigin(Origin):
+    """A client of protocol 1 (version 0.7.0) or 2. It does not know `CalledBatch`."""
 
     __slots__ = ()
 
@@ -53,7 +53,11 @@ class AdaptedOrigin(UnversionedOrigin):
     """Whether its watch can't continue within a revision."""
 
 
-EARLIER_ORIGINS: Final[dict[str, type[Origin]]] = {"": UnversionedOrigin, "p2": Protocol2Origin}
+EARLIER_ORIGINS: Final[dict[str, type[Origin]]] = {
+    "": UnversionedOrigin,
+    "p1": UnbatchedOrigin,
+    "p2": UnbatchedOrigin,
+}
 """By the sender's name in the envelope. All other clients have an `Origin`."""
 
 

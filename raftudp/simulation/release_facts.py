@@ -18,7 +18,7 @@ from raftudp.store.commands import (
 from raftudp.store.keys.commands import DECLARATIONS, KEYSPACE_OPERATIONS, AdvanceEpoch
 from raftudp.store.restores.commands import RESTORE_OPERATIONS
 
-PREVIOUS_CLIENT_NAME: Final = "p2"
+PREVIOUS_CLIENT_NAME: Final = "p1"
 PREVIOUS_VERSION: Final = "0.7.0"
 PREVIOUS_FLOOR: Final = 6
 """Its leaders raise their logs to this level."""

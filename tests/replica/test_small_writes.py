@@ -46,10 +46,10 @@ def test_a_repeated_batch_gets_its_first_receipts(client: InMemoryClient, leader
     assert client.result(Put(b"a", b"")).revision == first.answers[0].revision + 2
 
 
-@pytest.mark.parametrize("name", ["", "p2"])
+@pytest.mark.parametrize("name", ["", "p1", "p2"])
 def test_an_earlier_client_gets_single_receipts(client: InMemoryClient, name: str) -> None:
     """It would drop a CalledBatch."""
-    client.origin = EARLIER_ORIGINS[name](*client.origin)
+    client.origin = EARLIER_ORIGINS.get(name, Origin)(*client.origin)
     assert [*map(type, client.execute(CREATE, CREATE))] == [w.Called] * 2
 
 

@@ -159,6 +159,17 @@ def use_expiry_and_machine(client: Client) -> None:
     assert client.compare().equal
 
 
+def use_concurrent_calls(client: Client) -> None:
+    """Their answers are ready together, and a replica must send them in a form that is known."""
+
+    async def call_many() -> list[bytes]:
+        async with connect(raftudp.AsyncClient) as other:
+            return await asyncio.gather(*(other.call(b"1") for _ in range(50)))
+
+    first = int(client.ask(b"")) + 1
+    assert sorted(map(int, asyncio.run(call_many()))) == [*range(first, first + 50)]
+
+
 def use_recipes(client: Client) -> None:
     with client.present("here", "1"):
         assert [one.key for one in client.read_page("here").items] == [b"here"]
@@ -236,6 +247,7 @@ def use_all(client: Client) -> str:
         ((0, 2), use_watches),
         ((0, 3), use_locks),
         ((0, 3), use_expiry_and_machine),
+        ((0, 3), use_concurrent_calls),
         ((0, 4), use_recipes),
         ((0, 5), use_prefixes),
         ((0, 6), use_leases_and_revisions),
