@@ -62,6 +62,9 @@ EXCEPTIONS = {
         "integration/test_shell_revisions.py::test_a_new_cluster_has_the_floor": (
             "it has the newest level again, so that `level raise` needs no `--yes` in a script"
         ),
+        "shell/test_hints.py::test_why_shows_the_command_first_at_a_terminal": (
+            "`why` suggests a backup before `recover`"
+        ),
         "shell/test_loss.py::test_forget_of_a_majority_shows_the_next_command[names1": (
             "after a total loss, the advice has `restore` after `init`"
         ),
