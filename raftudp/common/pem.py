@@ -13,17 +13,22 @@ from typing import Final, NamedTuple
 
 CERTIFICATES: Final = ("CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE")
 KEYS: Final = ("PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY")
-KEY_DETAILS: Final = ("EC PARAMETERS", "DH PARAMETERS", "PUBLIC KEY", "CERTIFICATE REQUEST")
+KEY_DETAILS: Final = (
+    *("EC PARAMETERS", "DH PARAMETERS", "X9.42 DH PARAMETERS", "PUBLIC KEY", "RSA PUBLIC KEY"),
+    *("CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST"),
+)
 """Tools write these beside a key. They neither admit nor exclude anybody."""
 REVOCATION_LIST: Final = "X509 CRL"
 
-_BLOCK: Final = re.compile(rb"-----BEGIN ([A-Z0-9 ]{1,40})-----([^-]*)-----END \1-----")
-_COMMENT: Final = re.compile(rb"\n#[^\n\0-\x08]*")
+_BLOCK: Final = re.compile(rb"-----BEGIN ([A-Z0-9. ]{1,40})-----([^-]*)-----END \1-----")
+_COMMENT: Final = re.compile(rb"\n[ \t]*#[^\n\0-\x08]*")
 _BINARY: Final = re.compile(rb"[\0-\x08]")
 _REST_OF_BLOCK: Final = re.compile(
-    rb"-----[BE]|--\s?(BEGIN|END) |^[ \t]*(?![0-9a-fA-F]+\b)[A-Za-z0-9+/]{64}", re.MULTILINE
+    rb"-----(BEGIN|BEGI|BEG|BE|B|END|EN|E)\b|--\s?(BEGIN|END) [A-Z0-9 ]{0,40}(CERTIFICATE|KEY|CRL)"
+    rb"|^[ \t]*(?![0-9a-fA-F]+\b)[A-Za-z0-9+/]{64,}+(?![._-]\w)",
+    re.MULTILINE,
 )
-"""A part of a first or last line, or a line of Base64 that is no hexadecimal fingerprint."""
+"""A part of a first or last line, or a line of Base64 that is no fingerprint or path."""
 
 
 class PemError(ValueError):

@@ -36,6 +36,10 @@ DAMAGED: dict[str, Join] = {
     "only Base64": lambda a, b: a + body(b),
     "damaged first line": lambda a, b: a + b[1:],
     "cut in the first line": lambda a, b: a + b[:8],
+    "cut in the label": lambda a, b: a + b[:14],
+    "quoted, with spaces": lambda a, b: (
+        a + b"> " + b.replace(b"-----", b"---- ").replace(b"\n", b" ")
+    ),
     "cut in the body": lambda a, b: a + b[:100],
     "another kind": lambda a, b: a + b"-----BEGIN PKCS7-----\n%s-----END PKCS7-----\n" % body(b),
 }
@@ -46,6 +50,12 @@ COMPLETE: dict[str, Join] = {
     "no line end": lambda a, b: a.strip() + b,
     "indented": lambda a, b: a + b"  " + b.replace(b"\n", b"\n  "),
     "descriptions": lambda a, b: b"0 s:M\xfcller\n-----\n" + a + b"ab" * 32 + b"\n" + b,
+    "headings": lambda a, b: a + b"-----Example CA-----\n--- BEGIN new ---\n" + b + b"-- END --\n",
+    "a long path": lambda a, b: a + b"/certificates" * 6 + b"/root.crt\n" + b,
+    "indented comments": lambda a, b: a + b + b"  # " + a.replace(b"\n", b"\n  # "),
+    "a request": lambda a, b: a + b + b.replace(b"CERTIFICATE", b"NEW CERTIFICATE REQUEST"),
+    "a public key": lambda a, b: a + b + b.replace(b"CERTIFICATE", b"RSA PUBLIC KEY"),
+    "parameters": lambda a, b: a + b + b.replace(b"CERTIFICATE", b"X9.42 DH PARAMETERS"),
     "comments": lambda a, b: a + b + b"# " + a.replace(b"\n", b"\n# "),
 }
 
