@@ -511,5 +511,7 @@ async def _find(
 
 
 def _to_each(servers: Iterable[str], message: Request, timeout_s: float) -> TimedQuestions:
-    """Build the same question for each of these servers."""
+    """Build the same question for each of these servers. A string is one server."""
+    if isinstance(servers, str):
+        servers = [servers]
     return [(Question(message, server), timeout_s) for server in dict.fromkeys(servers)]
