@@ -114,7 +114,10 @@ if [[ $action == list ]]; then
   done' sh $names
   exit 0
 fi
-[[ $backup != latest ]] || backup=$(grep '^raftudp-' <<<"$names" | sort | tail -n 1)
+if [[ $backup == latest ]]; then
+  backup=$(grep '^raftudp-' <<<"$names" | sort | tail -n 1)
+  [[ $backup != *.not-uploaded-* ]] || die "the latest backup, $backup, was not uploaded, and may be that of a new, empty cluster. Run 'list', and give a name in place of 'latest'"
+fi
 grep -Fqx -- "$backup" <<<"$names" || die "there is no backup $backup. The volume has:
 $names"
 

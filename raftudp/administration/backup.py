@@ -204,6 +204,7 @@ class Download:
 
     def fetch(self, writer: BlockWriter, destination: Destination) -> None:
         """Fetch all blocks. Start again if that fails."""
+        told = ""
         while True:
             try:
                 self._fetch_once(writer)
@@ -213,12 +214,14 @@ class Download:
                         f"Only a part of the backup was written to {destination}"
                         f" ({error.without_advice}). Delete that part. {RUN_AGAIN}"
                     ) from None
-                why = _BUSY if OVERLOAD in str(error) else error
+                why = _BUSY if OVERLOAD in str(error) else str(error)
                 if self._settings.clock() >= self._deadline_s:
                     raise BackupError(f"The backup was not made: {why}") from None
-                self._settings.progress(
-                    f"The backup could not be made yet, and is tried again. {why}"
-                )
+                if why != told:
+                    told = why
+                    self._settings.progress(
+                        f"The backup could not be made yet, and is tried again. {why}"
+                    )
                 self._settings.sleep(RETRY_S)
                 writer.restart()
             except ClientError as error:

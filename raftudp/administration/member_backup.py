@@ -14,10 +14,11 @@ from typing import Final, NamedTuple
 from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.backup import Download, writing
 from raftudp.administration.backup_file import BackupFacts, BackupWriter
-from raftudp.administration.backup_places import Destination
+from raftudp.administration.backup_places import HELD_BYTES_MAXIMUM, Destination
 from raftudp.client.session.refusals import TEXTS
 from raftudp.client.steps import AdminSteps
 from raftudp.client.udp_client import Client
+from raftudp.common.machine_memory import free_in_container
 from raftudp.consensus.vocabulary import NOTHING, Entry, SnapshotHead
 from raftudp.disk import manifest
 from raftudp.disk.disk_log import SET_ASIDE
@@ -27,6 +28,7 @@ from raftudp.disk.replay import Replay
 from raftudp.encoding.log_tail import TailDecoder
 from raftudp.encoding.snapshots import SnapshotDecoder
 from raftudp.errors import BackupError, DamageError, MachineError
+from raftudp.limits import MIB
 from raftudp.machines.protocol import StateMachine
 from raftudp.replica.snapshots.backup_requests import backup_source
 from raftudp.store.machines.runner import MachineRunner
@@ -35,6 +37,7 @@ from raftudp.wire.client_messages import RefusalReason, StatusAnswer
 
 READ_ATTEMPTS: Final = 3
 """A running replica may write or delete a file while it is read, which looks like damage."""
+SPARE_MEMORY_BYTES: Final = 16 * MIB
 _OTHER_PLACES: Final = "Use a writable directory with free space, or - for standard output."
 _FROM_DIRECTORY: Final = "If the member has a data directory, use --from-directory on its machine."
 
@@ -108,12 +111,16 @@ class _Received:
     def restart(self) -> None:
         self._tail, self._snapshot = TailDecoder(), SnapshotDecoder()
         self._replay: Replay | None = None
+        self._size_bytes = 0
 
     @property
     def is_complete(self) -> bool:
         return self._tail.base_index == 0 or self._snapshot.is_complete
 
     def write(self, data: bytes) -> None:
+        self._size_bytes += len(data)
+        # Later, the command needs memory to encode the backup and to buffer standard output.
+        _require_memory(SPARE_MEMORY_BYTES + min(self._size_bytes, 2 * HELD_BYTES_MAXIMUM))
         if self._replay is None:
             data = self._tail.feed(data)
             if self._tail.base_index is None:
@@ -126,6 +133,16 @@ class _Received:
         assert self._replay is not None
         head = self._replay.finish(self._snapshot.head or NOTHING)
         return _Copy(member, self._replay.state, head)
+
+
+def _require_memory(needed_bytes: int) -> None:
+    """Stop before the container's limit. There, the kernel could kill the surviving replica."""
+    free_bytes = free_in_container()
+    if free_bytes is not None and free_bytes < needed_bytes:
+        raise _not_made(
+            "this container has too little memory left for a copy of the data. Run the same command"
+            " in another one, such as the pod of an empty replica or of the shell."
+        )
 
 
 def back_up_directory(
@@ -144,14 +161,20 @@ def _read_directory(directory: Path, machine: MachineChoice) -> _Copy:
             return _read_once(directory, machine)
         except DamageError as error:
             problem = f"is damaged ({error}). Use the directory of another member."
+            if not (_is_set_aside(directory) or (directory / manifest.NAME).exists()):
+                problem += f" If it is a folder that was set aside, name it {SET_ASIDE}000001."
         except OSError as error:
             problem = f"can't be read ({error.strerror}). Check its name and permissions."
     raise _not_made(f"{directory} {problem} If its replica is running, use --from MEMBER.")
 
 
+def _is_set_aside(directory: Path) -> bool:
+    return directory.resolve().name.startswith(SET_ASIDE)
+
+
 def _read_once(directory: Path, machine: MachineChoice) -> _Copy:
     files = ReadOnlyFiles(directory)
-    found = inspect(files, is_set_aside=directory.resolve().name.startswith(SET_ASIDE))
+    found = inspect(files, is_set_aside=_is_set_aside(directory))
     if found.damage is not None:
         raise DamageError(found.damage)
     if found.log is None:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -30,11 +32,22 @@ def default_data_bytes_maximum(memory_bytes: int) -> int:
 def memory_maximum(root: Path = Path("/")) -> int:
     """The memory of this machine, or of this process's container if it has less, in bytes."""
     machine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
-    return min([machine, *_cgroup_limits(root)])
+    return min([machine, *(limit for _, limit in _cgroup_limits(root))])
 
 
-def _cgroup_limits(root: Path) -> Iterator[int]:
-    """The memory limits of this process's control groups and all groups above them."""
+def free_in_container(root: Path = Path("/")) -> int | None:
+    """How many more bytes the processes of this container may use. None if no limit is known."""
+    free = []
+    for group, limit in _cgroup_limits(root):
+        with suppress(OSError):
+            statistics = (group / "memory.stat").read_text()
+            if used := re.search(r"^(?:anon|total_rss) (\d+)$", statistics, re.MULTILINE):
+                free.append(limit - int(used[1]))
+    return min(free, default=None)
+
+
+def _cgroup_limits(root: Path) -> Iterator[tuple[Path, int]]:
+    """The folders and memory limits of this process's control groups and all groups above them."""
     try:
         groups = (root / "proc/self/cgroup").read_text().splitlines()
     except OSError:
@@ -52,9 +65,10 @@ def _cgroup_limits(root: Path) -> Iterator[int]:
         # the top.
         names = [name for name in path.split("/") if name not in ("", "..")]
         for depth in range(len(names) + 1):
-            limit = _number_in(top.joinpath(*names[:depth], file))
+            folder = top.joinpath(*names[:depth])
+            limit = _number_in(folder / file)
             if limit is not None:
-                yield limit
+                yield folder, limit
 
 
 def _number_in(path: Path) -> int | None:

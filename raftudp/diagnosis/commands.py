@@ -226,7 +226,13 @@ def backup(it: Subject, *options: str, file: str = NEW_BACKUP) -> CommandLine:
 def member_backup(it: Subject) -> CommandLine:
     """`raftudp backup --from`, into a file whose name no earlier backup is likely to have."""
     member = it.survivor or UNKNOWN_NAME
-    return backup(it, "--from", member, file=f"{NEW_BACKUP}-of-{member}")
+    command = backup(it, "--from", member, file=f"{NEW_BACKUP}-of-{member}")
+    if it.site.places.known_in_pod is None:
+        return command
+    # The user's shell creates the file. It has secrets, and an existing one may be the only copy.
+    guarded = CommandLine(f"(umask 077; set -C; {command})")
+    guarded.program, guarded.arguments = command.program, command.arguments
+    return guarded
 
 
 def restore(it: Subject) -> CommandLine:

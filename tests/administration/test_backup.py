@@ -391,3 +391,11 @@ def test_a_file_that_appears_meanwhile_can_be_protected(tmp_path: Path) -> None:
     with pytest.raises(BackupError, match="File exists"):
         backed_up(Source(), late)
     assert [file.read_text() for file in tmp_path.iterdir()] == ["of the other one"]
+
+
+def test_a_reason_for_retries_is_told_once() -> None:
+    """Without a quorum there are five attempts in a second."""
+    told: list[str] = []
+    source = Source(*(NoAnswer(text, "slow") for text in ("one", "one", "two", "two")))
+    back_up(source, InMemory("backup"), CommandSettings(60, told.append, sleep=lambda _: None))
+    assert [line.split()[-1] for line in told] == ["one", "two"]

@@ -72,6 +72,15 @@ def test_only_an_incomplete_last_write_is_left_out(directory: Path) -> None:
         saved_keys(directory)
 
 
+def test_a_renamed_folder_that_was_set_aside(directory: Path) -> None:
+    """Only its name says that it needs no manifest."""
+    (directory / "manifest").unlink()
+    with pytest.raises(BackupError, match="name it set-aside-000001"):
+        saved_keys(directory)
+    folder = directory.rename(directory.with_name("set-aside-000001"))
+    assert saved_keys(folder) == [KEY, b"middle", b"tail"]
+
+
 def test_a_snapshot_is_deleted_meanwhile(directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A running replica does that. The directory is read again."""
     found = inspect(RealFiles(directory))

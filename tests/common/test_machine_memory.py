@@ -6,7 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.common.machine_memory import default_data_bytes_maximum, memory_maximum
+from raftudp.common.machine_memory import (
+    default_data_bytes_maximum,
+    free_in_container,
+    memory_maximum,
+)
 from raftudp.limits import MIB
 from raftudp.store.keys.history import default_history_bytes
 
@@ -84,3 +88,20 @@ def test_twice_the_data_fits_beside_everything_else() -> None:
         assert data >= memory_mib * MIB // 16
         assert 2 * data + 160 * MIB < memory_mib * MIB
     assert default_data_bytes_maximum(128 * MIB) == 8 * MIB
+
+
+@pytest.mark.parametrize(
+    ("group", "limit", "statistics"),
+    [
+        ("0::/", "memory.max", "anon 30\nfile 60\nanon_thp 2\n"),
+        ("4:memory:/", "memory/memory.limit_in_bytes", "cache 60\nrss 1\ntotal_rss 30\n"),
+    ],
+)
+def test_cached_files_count_as_free(
+    tmp_path: Path, group: str, limit: str, statistics: str
+) -> None:
+    """The kernel drops them before it kills a process."""
+    assert free_in_container(tmp_path) is None
+    path = Path("sys/fs/cgroup", limit)
+    files = {str(path): "100", str(path.with_name("memory.stat")): statistics}
+    assert free_in_container(tree(tmp_path, {"proc/self/cgroup": group, **files})) == 70

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import subprocess
+from pathlib import Path
+
 import pytest
 
 from raftudp.diagnosis import commands
@@ -93,3 +96,15 @@ def test_only_placeholders_are_explained() -> None:
     """They can stand anywhere, and a path can look like one."""
     command = commands.replace(Subject(Site(SERVERS, Places("FILES/marker")), ["ss-2"]))
     assert command.note == "Replace CLUSTER-ID by the `cluster_id` in the marker file."
+
+
+def test_a_rescued_backup_is_private_and_is_not_overwritten(tmp_path: Path) -> None:
+    """The shell would empty the only copy before a second attempt fails."""
+    places = places_of(MARKER, KEY_FILE, SETTINGS, parent_process=0)
+    command = commands.member_backup(Subject(Site(SERVERS, places), survivor="ss-1"))
+    for body in ('echo "$@"', "false"):
+        script = f"umask 022; kubectl() {{ {body}; }}; {command}"
+        subprocess.run(["/bin/sh", "-c", script], cwd=tmp_path, check=False)
+    saved = tmp_path / "backup-of-ss-1"
+    assert saved.read_text() == "exec -n raft c1 -- raftudp backup --from ss-1 -\n"
+    assert saved.stat().st_mode & 0o777 == 0o600

@@ -632,3 +632,15 @@ def test_options_of_a_restore_reach_the_pod(cluster: StandIns) -> None:
     options = "--resume --leases none --keep /a/ --keep /b/"
     assert cluster.run("backups.sh", "restore", "latest", *options.split()).returncode == 0
     assert cluster.called(f"{in_pod} raftudp restore /backups/raftudp-1 {options}")
+
+
+def test_latest_is_no_backup_whose_upload_failed(cluster: StandIns) -> None:
+    """It may be that of an empty cluster, which the repository has refused."""
+    here, refused = "kubectl --namespace default", "raftudp-2.not-uploaded-0123abcd"
+    in_pod = f"{here} exec pod/files --container backup --"
+    cluster.answer(f"{here} get cronjobs", "a-backup\n")
+    cluster.answer(f"{here} get pods", "pod/files\n")
+    cluster.answer(f"{in_pod} ls", f"raftudp-1\n{refused}\n")
+    assert "was not uploaded" in cluster.run("backups.sh", "restore", "latest").stderr
+    assert not cluster.called(f"{in_pod} raftudp restore")
+    assert cluster.run("backups.sh", "restore", refused).returncode == 0

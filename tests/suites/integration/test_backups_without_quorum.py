@@ -9,6 +9,7 @@ import pytest
 from click.testing import Result
 
 from raftudp import LocalCluster
+from raftudp.administration import member_backup
 from raftudp.administration.backup_file import OwnBackup, items, verify
 from raftudp.cli.backup import backup_command
 from raftudp.cli.inspect import inspect_command
@@ -80,7 +81,7 @@ def test_a_member_that_restarted_alone(tmp_path: Path, monkeypatch: pytest.Monke
         assert client.lifetime("expiring")
 
 
-def test_the_last_copy_in_memory(tmp_path: Path) -> None:
+def test_the_last_copy_in_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """It is larger than what a replica produces ahead. An empty member replaces no backup."""
     file = tmp_path / "rescued"
     with LocalCluster(2) as cluster:
@@ -92,6 +93,8 @@ def test_the_last_copy_in_memory(tmp_path: Path) -> None:
         cluster.wait_until_answering(["ss-1"])
         file.write_bytes(backup("-", "--from", "ss-0", *where(cluster)).stdout_bytes)
         assert "ss-1 is empty" in backup(file, "--from", "ss-1", *where(cluster)).stderr
+        monkeypatch.setattr(member_backup, "free_in_container", lambda: 24 * MIB)
+        assert "too little memory" in backup(file, "--from", "ss-0", *where(cluster)).stderr
     assert verify(file).keys == 20
 
 
