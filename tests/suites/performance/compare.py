@@ -6,7 +6,8 @@
     python -m tests.suites.performance.compare --only release --seconds 1      two or three minutes
     python -m tests.suites.performance.compare --only stress --update   replace only this section
 
-etcd, etcdctl and etcd-benchmark are taken from the PATH. The part `links` needs root.
+etcd, etcdctl, etcd-benchmark and kube-apiserver are taken from the PATH.
+The part `links` needs root.
 All parts run with Ethernet's packet size: see `ethernet.py`.
 A run in which all parts succeed replaces tests/suites/performance/RESULTS.md. Other runs only
 print, unless you give --results or --update.
@@ -51,6 +52,7 @@ def parts(options: argparse.Namespace) -> dict[str, tuple[str, Callable[[], str]
     links = ["backup-30"] if quick else []
     stress = ["watches", "nested", "--scale=0.1"] if quick else []
     restores = ["--keys=10000"] if quick else []
+    kubernetes = ["--objects=200", seconds] if quick else []
     return {
         "peers": ("Compared with other systems", lambda: peers.measure_systems(*runs)),
         "values": ("Values of 64 bytes to 1 MB", lambda: values.measure(*runs)),
@@ -59,6 +61,10 @@ def parts(options: argparse.Namespace) -> dict[str, tuple[str, Callable[[], str]
         "coordination": ("Transactions, leases and watches", lambda: coordination.measure(*runs)),
         "locks": ("Contended locks", lambda: printed_by("lock_handover", locking)),
         "etcd-api": ("Through etcd's API", lambda: printed_by("etcd_api", rounds, seconds)),
+        "kubernetes": (
+            "Under Kubernetes' API servers",
+            lambda: printed_by("api_servers", rounds, *kubernetes),
+        ),
         "links": ("On real links", lambda: printed_by("links", "--without-goals", *links)),
         "start": ("Start-up time", lambda: start_up.measure(starts)),
         "failover": ("Fail-over", lambda: failover.measure(*kills)),

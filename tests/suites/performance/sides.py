@@ -214,7 +214,7 @@ class Raftudp(Side):
         create_token_file(self.directory / "token")
         words = [sys.executable, "-m", "raftudp", command, *self.where, *options]
         words += [f"--listen=127.0.0.1:{port}", f"--token-file={self.directory}/token"]
-        with (self.directory / f"{command}-api.log").open("w") as log:
+        with (self.directory / f"{command}-api.log").open("a") as log:
             server = subprocess.Popen(
                 words,
                 stdin=subprocess.DEVNULL,
@@ -273,6 +273,9 @@ class Etcd(Side):
 
     def version(self) -> str:
         return output_of([etcd_program(), "--version"]).splitlines()[0]
+
+    def urls(self) -> list[str]:
+        return [f"http://{address}" for address in self._clients]
 
     def etcdctl(self, *words: str) -> list[str]:
         return [etcd_program("etcdctl"), self._endpoints, *words]

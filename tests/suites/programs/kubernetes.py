@@ -12,7 +12,7 @@ import subprocess
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from http.client import HTTPSConnection
+from http.client import HTTPException, HTTPSConnection
 from pathlib import Path
 from typing import Any
 
@@ -28,6 +28,8 @@ SCRIPTS = Path(os.environ.get("RAFTUDP_TEST_KUBE", ROOT.parent / "shared" / "kub
 """The folder of `up-current` and `down-current`, which start and stop a whole Kubernetes."""
 START_S = 180
 COMPLAINT = r'[EWF]\d{4} .*(etcdserver|mvcc|compact|cacher|watcher\.go)|.*"logger":"etcd-client"'
+ON_LOOPBACK = ("--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none")
+"""Options for an API server. The reconciler would refuse this address."""
 CONTENT_TYPES = {"PATCH": "application/merge-patch+json"}
 
 
@@ -37,6 +39,10 @@ class Refused(Exception):
     def __init__(self, status: int, text: str) -> None:
         super().__init__(status, text)
         self.status = status
+
+
+FAILURES = (OSError, HTTPException, json.JSONDecodeError, Refused)
+"""What a request can raise during a fault."""
 
 
 class Api:
@@ -101,6 +107,18 @@ class Kubernetes(ABC):
         with self.connect() as api:
             return api(method, path, body)
 
+    def kubeconfig(self) -> str:
+        """The configuration for a program that uses this API server."""
+        cluster = {"server": f"https://{self._address}", "insecure-skip-tls-verify": True}
+        return json.dumps(
+            {
+                "clusters": [{"name": "test", "cluster": cluster}],
+                "users": [{"name": "test", "user": {"token": self._token}}],
+                "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
+                "current-context": "test",
+            }
+        )
+
     def metric(self, name: str, **labels: str) -> float:
         """The sum of the API server's samples with these labels."""
         with self.connect() as api:
@@ -162,6 +180,7 @@ class ApiServerAlone(Kubernetes):
     has_pods = False
 
     def __init__(self, directory: Path) -> None:
+        directory.mkdir(exist_ok=True)
         (port,) = tcp_ports(1)
         self._address, self._token = f"127.0.0.1:{port}", secrets.token_hex()
         self.log_file = directory / "kube-apiserver.log"
@@ -182,15 +201,15 @@ class ApiServerAlone(Kubernetes):
     def start(self, store: str, options: Sequence[str] = ()) -> None:
         self.log_file.unlink(missing_ok=True)
         command = [*self._command, f"--etcd-servers={store}", *options]
-        self._process = self._running.enter_context(running(command, self.log_file))
+        self.process = self._running.enter_context(running(command, self.log_file))
         for _ in until_timeout(0.25, START_S):
-            assert self._process.poll() is None, "the API server has ended"
+            assert self.process.poll() is None, "the API server has ended"
             if self.is_ready():
                 return
         raise AssertionError("the API server is not ready")
 
     def stop_api_server(self) -> None:
-        self._process.kill()
+        self.process.kill()
         self._running.close()
 
     def end(self) -> None:

@@ -86,6 +86,7 @@ def _paused(*processes: subprocess.Popen[bytes]) -> Iterator[None]:
             process.send_signal(signal.SIGCONT)
 
 
+OUTAGES = (kill_all_replicas, cut_all_links)
 FAULTS = (
     kill_replica,
     kill_all_replicas,

@@ -40,6 +40,14 @@ class Program(ABC):
         """The block restores a backup. Set up the state in which that can do most harm."""
         return nullcontext()
 
+    def around_any_restore(self, backup: int) -> AbstractContextManager[object]:
+        """The block restores the backup with this number. The first one has 0."""
+        return nullcontext()
+
+    def around_outage(self) -> AbstractContextManager[object]:
+        """The block has a fault of all replicas."""
+        return nullcontext()
+
     def restore_options(self) -> list[str]:
         """What the manual tells the users of this program to add to `restore`."""
         return []

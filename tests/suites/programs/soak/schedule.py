@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 
 from tests.suites.integration.released_version import released_source, stop
-from tests.suites.programs.soak.faults import FAULTS, Victims
+from tests.suites.programs.soak.faults import FAULTS, OUTAGES, Victims
 from tests.suites.programs.soak.installation import Installation
 from tests.suites.programs.soak.program import Program
 from tests.suites.programs.soak.report import PROGRESS_S
@@ -43,7 +43,8 @@ class Schedule:
         deadline = time.monotonic() + duration_s
         self._check()
         # These come first, because a restore prevents a downgrade.
-        versions = [self._release, self._replica_release]
+        is_update = self._release != self._replica_release
+        versions = [self._release, self._replica_release] if is_update else []
         for release in versions * (duration_s // SECONDS_PER_DOWNGRADE):
             self._roll(release)
             self._check()
@@ -81,7 +82,8 @@ class Schedule:
         servers = [choice(installation.etcd_servers), choice(installation.gateways)]
         is_long = not self._is_first_round and self._random.random() < LONG_FAULT_SHARE
         seconds = self._random.uniform(*(LONG_FAULT_S if is_long else FAULT_S))
-        with fault(installation, Victims(replica, servers)) as names:
+        outages = (program.around_outage() for program in self._programs if fault in OUTAGES)
+        with _all_of(outages), fault(installation, Victims(replica, servers)) as names:
             detail = f"{names} for {seconds:.1f} s (leader: {leader})"
             self._report.event(fault.__name__.replace("_", " "), detail)
             time.sleep(seconds)
@@ -151,7 +153,9 @@ class Schedule:
         if self._release == "0.7.0":  # it does not have these options
             options = []
         self._report.event("restore", " ".join([file, *options]))
-        self._command_with_fault("restore", file, *options, "--yes", client.cluster_id.hex())
+        number = self._backups.index(file)
+        with _all_of(program.around_any_restore(number) for program in self._programs):
+            self._command_with_fault("restore", file, *options, "--yes", client.cluster_id.hex())
         if client.get("state", timeout=PROGRESS_S).value.decode() != file:
             self._report.violation(f"the restore did not bring back the data of {file}")
 

@@ -1,0 +1,1 @@
+"""Kubernetes as a program of the soak test."""
