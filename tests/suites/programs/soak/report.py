@@ -15,6 +15,8 @@ T = TypeVar("T")
 PROGRESS_S = 180
 """The time limit for anything that must happen. It is three times the longest lease."""
 LOG_LINES = 150
+SAVED_MAXIMUM = 30
+"""Logs are saved for so many violations. One fault can cause thousands."""
 
 
 def eventually(what: str, result: Callable[[], T | None]) -> T:
@@ -56,6 +58,9 @@ class Report:
         """Print it at once, and save the end of each log."""
         with self._mutex:
             self.violations.append(text)
+            if len(self.violations) > SAVED_MAXIMUM:
+                self.show(f"VIOLATION: {text}")
+                return
             saved = self._directory / f"violation-{len(self.violations)}"
             self.show(f"VIOLATION: {text}\n  logs: {saved}")
             logs = sorted([*self._directory.glob("*.log"), *self._directory.glob("*/*.log")])
