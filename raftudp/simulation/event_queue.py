@@ -31,9 +31,7 @@ class EventQueue:
     def at(self, when_us: int, action: Callable[..., None], *arguments: Any) -> None:
         """Schedule a call. A time in the past means now."""
         self._booked += 1
-        if when_us < self.now_us:  # noqa: PLR1730  # faster than `max`, and called for each packet
-            when_us = self.now_us
-        heappush(self._events, (when_us, self._booked, action, arguments))
+        heappush(self._events, (max(when_us, self.now_us), self._booked, action, arguments))
 
     def after(self, wait_us: int, action: Callable[..., None], *arguments: Any) -> None:
         """Schedule a call after this time."""

@@ -61,8 +61,7 @@ class RoundTrips:
 
     def note(self, round_trip_us: int) -> None:
         """Record how long an answer took since its first request."""
-        if round_trip_us > RETRY_US_MAXIMUM:  # noqa: PLR1730  # faster than `min`
-            round_trip_us = RETRY_US_MAXIMUM  # so an overload is soon forgotten
+        round_trip_us = min(round_trip_us, RETRY_US_MAXIMUM)  # so an overload is soon forgotten
         if self._smoothed_us is None:
             self._smoothed_us = round_trip_us
             self._variation_us = round_trip_us // 2

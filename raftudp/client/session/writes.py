@@ -165,12 +165,10 @@ class PendingWrite(PendingOperation):
 
     def value_of(self, result: WriteResult) -> Value:
         """The result for the caller."""
-        if isinstance(self.operation, Put):  # the most frequent, and faster than a pattern
-            return Written(result.revision, self.request_id)
         if is_keyspace_operation(self.operation):  # a Called answers all but PlainPut
             return Written(result.revision, self.request_id)
         match self.operation:
-            case PutWithTtl(expected=None):
+            case Put() | PutWithTtl(expected=None):
                 return Written(result.revision, self.request_id)
             case Delete():
                 found = result.outcome is not Outcome.ABSENT

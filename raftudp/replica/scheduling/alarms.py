@@ -57,10 +57,7 @@ class WorkStage:
 
     def is_due(self, now_us: int) -> bool:
         """Whether any alarm is due."""
-        for alarm, _ in self.tasks:  # noqa: SIM110  # `any` is slower, in each iteration
-            if now_us >= alarm.due_us:
-                return True
-        return False
+        return any(now_us >= alarm.due_us for alarm, _ in self.tasks)
 
     def run(self, allowance: int, now_us: int) -> int:
         """Call each part that is due with this allowance. Returns their work."""
@@ -103,6 +100,5 @@ class Schedule:
     def earliest_us(self, latest_us: int) -> int:
         """The time of the earliest alarm, but not later than `latest_us`."""
         for alarm in self._armed:
-            if alarm.due_us < latest_us:  # noqa: PLR1730  # `min` is slower, in each iteration
-                latest_us = alarm.due_us
+            latest_us = min(latest_us, alarm.due_us)
         return latest_us

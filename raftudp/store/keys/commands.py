@@ -288,7 +288,7 @@ KEYSPACE_OPERATIONS: Final = frozenset(get_args(KeyspaceOperation))
 
 def is_keyspace_operation(operation: object) -> "TypeIs[KeyspaceOperation]":
     """Whether this is one of the commands of this module."""
-    # In a tenth of the time of `isinstance`.
+    # `isinstance` would try each type of the union, which takes ten times as long.
     return type(operation) in KEYSPACE_OPERATIONS
 
 
