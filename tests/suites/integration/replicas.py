@@ -161,7 +161,8 @@ class RealCluster:
             return
         command = [sys.executable, "-m", "raftudp", "init", "--servers", self.servers]
         command += ["--marker", str(self.marker_file), "--key-file", str(self.key_file)]
-        subprocess.run(command, cwd=source, env=clean_environment(), timeout=CREATION_S, check=True)
+        # Its output must not get into the results that a benchmark prints.
+        subprocess.check_output(command, cwd=source, env=clean_environment(), timeout=CREATION_S)
 
     def _start_relay(self, drawn_faults: DrawnFaults) -> None:
         public = [int(address.rpartition(":")[2]) for address in self.addresses.values()]
