@@ -22,10 +22,11 @@ REVOCATION_LIST: Final = "X509 CRL"
 
 _BLOCK: Final = re.compile(rb"-----BEGIN ([A-Z0-9. ]{1,40})-----([^-]*)-----END \1-----")
 _COMMENT: Final = re.compile(rb"\n[ \t]*#[^\n\0-\x08]*")
+_INDENTED: Final = re.compile(rb"\n[ \t]+-----BEGIN ")
 _BINARY: Final = re.compile(rb"[\0-\x08]")
 _REST_OF_BLOCK: Final = re.compile(
     rb"-----(BEGIN|BEGI|BEG|BE|B|END|EN|E)\b|--\s?(BEGIN|END) [A-Z0-9 ]{0,40}(CERTIFICATE|KEY|CRL)"
-    rb"|^[ \t]*(?![0-9a-fA-F]+\b)[A-Za-z0-9+/]{64,}+(?![._-]\w)",
+    rb"|^[ \t]*(?![0-9a-fA-F]+\b)[A-Za-z0-9+/]{64,}(?![A-Za-z0-9+/]|[._-]\w)",
     re.MULTILINE,
 )
 """A part of a first or last line, or a line of Base64 that is no fingerprint or path."""
@@ -52,7 +53,11 @@ def parse(data: bytes, labels: Collection[str]) -> list[PemBlock]:
 
     Descriptions may stand between the blocks. A line that begins with `#` is a comment.
     """
-    parts = _BLOCK.split(_plain_text(data))
+    text = _plain_text(data)
+    # OpenSSL skips an indented block, so it may be an authority that was disabled on purpose.
+    if _INDENTED.search(text) and b"\n-----BEGIN " in text:
+        raise PemError("only some of its blocks are indented: delete them, or their indentation")
+    parts = _BLOCK.split(text)
     for number, between in enumerate(parts[::3]):
         where = f"after block {number}" if number else "at its start"
         if _BINARY.search(between.rstrip(b"\0")):

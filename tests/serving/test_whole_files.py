@@ -40,6 +40,7 @@ DAMAGED: dict[str, Join] = {
     "quoted, with spaces": lambda a, b: (
         a + b"> " + b.replace(b"-----", b"---- ").replace(b"\n", b" ")
     ),
+    "one is indented": lambda a, b: a + b"  " + b.replace(b"\n", b"\n  "),
     "cut in the body": lambda a, b: a + b[:100],
     "another kind": lambda a, b: a + b"-----BEGIN PKCS7-----\n%s-----END PKCS7-----\n" % body(b),
 }
@@ -48,7 +49,7 @@ COMPLETE: dict[str, Join] = {
     "UTF-16": lambda a, b: utf_16(a) + utf_16(b),
     "CR": lambda a, b: (a + b).replace(b"\n", b"\r"),
     "no line end": lambda a, b: a.strip() + b,
-    "indented": lambda a, b: a + b"  " + b.replace(b"\n", b"\n  "),
+    "indented": lambda a, b: b"  " + (a + b).replace(b"\n", b"\n  "),
     "descriptions": lambda a, b: b"0 s:M\xfcller\n-----\n" + a + b"ab" * 32 + b"\n" + b,
     "headings": lambda a, b: a + b"-----Example CA-----\n--- BEGIN new ---\n" + b + b"-- END --\n",
     "a long path": lambda a, b: a + b"/certificates" * 6 + b"/root.crt\n" + b,
