@@ -47,7 +47,7 @@ jobs:
   programs:
     if: vars.IMAGE_REGISTRY != ''
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
         with:
