@@ -178,7 +178,7 @@ class Probes:
     async def _ready(self, _request: Request) -> Response:
         if self._gateway.is_ready:
             return PlainTextResponse("ready\n")
-        if self._gateway.version_problem:  # its text names gateways
+        if self._gateway.version_problem:  # its text names replicas
             return PlainTextResponse(
                 "the replicas are too old: the log says what to install\n", 503
             )
