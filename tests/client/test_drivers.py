@@ -13,7 +13,7 @@ import pytest
 
 import raftudp
 from raftudp import AsyncClient, Client, ClientError, Found, InvalidRequest, Item, Swapped
-from tests.suites.repository import api_reference
+from tests.suites.repository.generated import api_reference
 
 OWN_LOGIC = {"close"}
 RETURN_OBJECTS = {

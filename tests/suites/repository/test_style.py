@@ -13,7 +13,7 @@ import pytest
 
 import raftudp
 from tests.suites.released.names import COMMANDS
-from tests.suites.repository import api_reference
+from tests.suites.repository.generated import api_reference
 
 ROOT = Path(__file__).resolve().parents[3]
 SOURCES = sorted([*ROOT.glob("raftudp/**/*.py"), *ROOT.glob("shell/**/*.py")])

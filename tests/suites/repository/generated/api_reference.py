@@ -1,7 +1,5 @@
 """Writes raftudp/docs/reference.md from the docstrings.
 
-Run it as `python -m tests.suites.repository.api_reference`.
-
 It reads the source and not the objects, so the page is the same with every version of Python, and
 has the docstrings of attributes.
 """
@@ -17,13 +15,14 @@ from itertools import zip_longest
 from pathlib import Path
 
 import raftudp
+from tests.suites.repository.generated import ROOT
 
-PAGE = Path(__file__).resolve().parents[3] / "raftudp/docs/reference.md"
+PAGE = ROOT / "raftudp/docs/reference.md"
 HEAD = """# Python reference
 
 Everything that `raftudp` exports. Other names in the package are internal, and can change.
 For an introduction, read raftudp/docs/python-client.md.
-This page is made from the docstrings, by `python -m tests.suites.repository.api_reference`.
+This page is made from the docstrings, by `python -m tests.suites.repository.generated`.
 
 `raftudp.__version__` is the version as text.
 """
@@ -170,7 +169,3 @@ def page() -> str:
             parts += described(kind)
     assert not kinds, f"add the modules of {kinds} to SECTIONS"
     return "\n\n".join(parts) + "\n"
-
-
-if __name__ == "__main__":
-    PAGE.write_text(page())
