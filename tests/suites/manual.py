@@ -1,0 +1,51 @@
+"""The code blocks of the manual, for the tests that run them.
+
+A page is a path below raftudp/docs, such as "guides/kubernetes/helm.md", or an absolute path.
+"""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from textwrap import dedent
+from typing import NamedTuple
+
+DOCS = Path(__file__).resolve().parents[2] / "raftudp/docs"
+_HEADING_OR_BLOCK = re.compile(r"(?m)^(#+) (.*)$|^ *```(\w*)\n((?s:.*?))^ *```$")
+
+
+class CodeBlock(NamedTuple):
+    """A fenced block, without its fences and its indentation."""
+
+    page: Path
+    headings: tuple[str, ...]
+    """Those of the sections that contain it, from the page's title on."""
+    language: str
+    text: str
+
+    @property
+    def commands(self) -> str:
+        """What a user types into a shell: all of a script, or else the lines after `$ `."""
+        if self.language in ("sh", "bash", "shell"):
+            return self.text
+        return "".join(re.findall(r"(?m)^\$ ((?:.*\\\n)*.*\n)", self.text))
+
+
+def blocks(page: str | Path, language: str | None = None, *, section: str = "") -> list[CodeBlock]:
+    """The blocks of a page, in order. A section includes its subsections, and must have a block."""
+    found, path = [], DOCS / page
+    headings: tuple[str, ...] = ()
+    for level, heading, kind, text in _HEADING_OR_BLOCK.findall(path.read_text("utf-8")):
+        if level:
+            headings = (*headings[: len(level) - 1], heading)
+        elif language in (None, kind) and section in ("", *headings):
+            found.append(CodeBlock(path, headings, kind, dedent(text)))
+    assert found or not section, f"{page} has no such block in a section {section!r}"
+    return found
+
+
+def block(page: str | Path, text: str) -> CodeBlock:
+    """The only block of a page that contains this text."""
+    found = [each for each in blocks(page) if text in each.text]
+    assert len(found) == 1, f"{page} has {len(found)} blocks with {text!r}"
+    return found[0]
