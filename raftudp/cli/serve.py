@@ -62,7 +62,11 @@ def _option(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
     "The address of this server for the others, if --servers lacks it or has a shorter name.",
 )
 @_option("--http", "HOST:PORT", "Serve /livez, /readyz and /metrics at this address.")
-@_option("--key-file", "FILE", "The cluster's key file, made by `raftudp keygen`.")
+@_option(
+    "--key-file",
+    "FILE",
+    "The cluster's key file, made by `raftudp keygen`. Without it, only loopback is served.",
+)
 @click.option(
     "--insecure",
     is_flag=True,
@@ -95,7 +99,7 @@ def _option(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
     "--own-marker",
     "yes|no",
     "yes if each machine has a marker file of its own. This replica then creates the file when it"
-    " has joined the cluster, and keeps it current.",
+    " has joined the cluster, and keeps it current. The default is no.",
 )
 @_option("--data-directory", "DIR", "Keep the data on disk in DIR, so that it survives restarts.")
 @_option(
@@ -108,7 +112,7 @@ def _option(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
     "--data-bytes-maximum",
     "SIZE",
     "Refuse writes that add data when the data takes this much memory, such as 400M or 2GiB; by"
-    " default a part of the memory of the container or machine.",
+    " default up to 40% of the memory of the container or machine.",
 )
 @_option(
     "--history-bytes-maximum",
@@ -119,9 +123,13 @@ def _option(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
 @_option(
     "--datagram-bytes",
     "BYTES",
-    "Upper limit for the UDP payload; by default each path gets what it carries.",
+    "Upper limit for the UDP payload; by default each path gets what it carries, up to 60000.",
 )
-@_option("--log-format", "|".join(LOG_FORMATS), "Format of the log on standard output.")
+@_option(
+    "--log-format",
+    "|".join(LOG_FORMATS),
+    "Format of the log on standard output; auto is console on a terminal, and json elsewhere.",
+)
 @_option("--log-level", "|".join(LOG_LEVELS), "Least important level that is logged.")
 @click.pass_context
 def serve(context: click.Context, /, insecure: bool, **options: str | None) -> None:

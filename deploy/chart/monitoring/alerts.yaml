@@ -14,7 +14,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.job }} has no leader, and refuses reads and writes."
-          description: Run `raftudp why`. It names the cause, and the command that helps.
+          description: Run `raftudp why`. It names the cause, and the command that helps. See raftudp/docs/guides/operate/troubleshoot.md.
 
       # Only the leader counts. A member that is cut off does not learn that a restore has ended.
       - alert: RaftudpRestoreInterrupted
@@ -28,7 +28,7 @@ groups:
           severity: critical
         annotations:
           summary: "A restore of {{ $labels.job }} was interrupted or makes no progress, so it refuses writes."
-          description: Run `raftudp why`. It shows the commands that finish the restore or give it up. Both work while a blocked command still exists.
+          description: Run `raftudp why`. It shows the commands that finish the restore or give it up. Both work while a blocked command still exists. See raftudp/docs/guides/operate/restore.md#if-a-restore-is-interrupted.
 
       - alert: RaftudpRestoreStuck
         expr: |
@@ -41,7 +41,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.job }} has refused writes for 15 minutes, because a restore is running."
-          description: Run `raftudp why` to see its progress, and `raftudp locks` to see where the command runs. `raftudp restore --cancel` gives it up.
+          description: Run `raftudp why` to see its progress, and `raftudp locks` to see where the command runs. `raftudp restore --cancel` gives it up. See raftudp/docs/guides/operate/restore.md#if-a-restore-is-interrupted.
 
       - alert: RaftudpNoFailureTolerated
         expr: max by (namespace, job) (raftudp_failures_tolerated{job=~".+"}) == 0
@@ -50,7 +50,7 @@ groups:
           severity: critical
         annotations:
           summary: "The next failure stops {{ $labels.job }}."
-          description: Do not restart or drain anything. Run `raftudp why`, and start the members that it names. A cluster needs three members to tolerate a failure.
+          description: Do not restart or drain anything. Run `raftudp why`, and start the members that it names. A cluster needs three members to tolerate a failure. See raftudp/docs/guides/operate/members.md.
 
       - alert: RaftudpMemberDown
         expr: max by (namespace, job, peer) (raftudp_peer_last_contact_seconds{job=~".+"}) > 10
@@ -59,7 +59,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.peer }} of {{ $labels.job }} does not answer the leader."
-          description: Start {{ $labels.peer }}, or repair its network. If its machine is lost, start it empty under the same name.
+          description: Start {{ $labels.peer }}, or repair its network. If its machine is lost, start it empty under the same name. See raftudp/docs/guides/operate/members.md#replace-a-replica.
 
       - alert: RaftudpMemberOutdated
         expr: max by (namespace, job, peer) (raftudp_peer_outdated{job=~".+"}) == 1
@@ -68,7 +68,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.peer }} of {{ $labels.job }} gets no data, because its version is too old."
-          description: Upgrade {{ $labels.peer }} before you stop another replica.
+          description: Upgrade {{ $labels.peer }} before you stop another replica. See raftudp/docs/guides/operate/upgrade.md#a-member-is-left-behind.
 
       # A rolling update of seven members can change the leader seven times.
       - alert: RaftudpFrequentElections
@@ -78,7 +78,7 @@ groups:
           severity: warning
         annotations:
           summary: "The leader of {{ $labels.job }} changed more than 8 times in 15 minutes."
-          description: Look for a CPU limit, a slow disk or lost datagrams. If the network stalls, raise the election timeout.
+          description: Look for restarts, a CPU limit, swapping or lost datagrams. If the network stalls, raise the election timeout. See raftudp/docs/guides/operate/troubleshoot.md#the-leader-changes-often.
 
       - alert: RaftudpSlowDisk
         expr: histogram_quantile(0.99, rate(raftudp_disk_sync_duration_seconds_bucket{job=~".+"}[5m])) > 0.1
@@ -87,7 +87,7 @@ groups:
           severity: warning
         annotations:
           summary: "The disk of {{ or $labels.pod $labels.instance }} takes more than 100 ms for 1 % of its syncs."
-          description: Move other programs off this disk, or give the replica a faster one.
+          description: Move other programs off this disk, or give the replica a faster one. See raftudp/docs/guides/operate/troubleshoot.md#requests-are-slow.
 
       - alert: RaftudpOverloaded
         expr: |
@@ -100,7 +100,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ or $labels.pod $labels.instance }} gets more requests than it can serve."
-          description: Send fewer or smaller requests, or give the replica more processor time. Its log names the clients of slow requests.
+          description: Send fewer or smaller requests, or give the replica more processor time. Its log names the clients of slow requests. See raftudp/docs/guides/operate/troubleshoot.md#requests-are-slow.
 
       # Full, or full within four hours at the speed of the last hour.
       - alert: RaftudpStoreFilling
@@ -117,7 +117,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.job }} is nearly full, or fills quickly. A full store refuses writes that add data."
-          description: Delete keys that are not needed, or give all replicas more memory. `raftudp du` shows the largest prefixes.
+          description: Delete keys that are not needed, or give all replicas more memory. `raftudp du` shows the largest prefixes. See raftudp/docs/reference/limits.md#how-much-data-fits.
 
       # A member that is down lags too, but has an alert of its own.
       - alert: RaftudpMemberLagging
@@ -146,7 +146,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.job }} had no backup for 26 hours."
-          description: The backup or its upload has failed. Read the log of the CronJob or of raftudp-backup.service, and start it again.
+          description: The backup or its upload has failed. Read the log of the CronJob or of raftudp-backup.service, and start it again. See raftudp/docs/reference/backups.md#failed-uploads.
 
       - alert: RaftudpFileRefused
         expr: |
@@ -158,7 +158,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ or $labels.pod $labels.instance }} can't use its {{ $labels.file }}, so changes in it are not in force."
-          description: Run `raftudp why`, and repair the file before the next restart. Users and keys that you removed from it still work.
+          description: Run `raftudp why`, and repair the file before the next restart. Users and keys that you removed from it still work. See raftudp/docs/reference/certificates.md#refused-files.
 
       # The rest is about gateways.
       - alert: RaftudpNoServerReady
@@ -170,7 +170,7 @@ groups:
           severity: critical
         annotations:
           summary: "No gateway of {{ $labels.job }} is ready, so its callers can't use the store."
-          description: Start the gateways, or read their logs. If they run, they reach no replica. Run `raftudp why` then.
+          description: Start the gateways, or read their logs. If they run, they reach no replica. Run `raftudp why` then. See raftudp/docs/guides/operate/troubleshoot.md#no-replica-answers.
 
       - alert: RaftudpServerDown
         expr: |
@@ -210,7 +210,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ or $labels.pod $labels.instance }} uses a whole processor, or its requests wait for memory."
-          description: Run more gateways. If large answers wait, give the gateways more memory, or read in pages.
+          description: Run more gateways. If large answers wait, give the gateways more memory, or read in pages. See raftudp/docs/reference/gateways.md#large-answers.
 
       # Gateways report the files that they use. So this also fires if a renewal has not reached one.
       - alert: RaftudpCertificateExpiresSoon
@@ -220,7 +220,7 @@ groups:
           severity: warning
         annotations:
           summary: "The {{ $labels.file }} of {{ $labels.job }} expires within 14 days."
-          description: Renew it. The gateways use new files by themselves. If they don't, look for `certificate_invalid` in their logs.
+          description: Renew it. The gateways use new files by themselves. If they don't, look for `certificate_invalid` in their logs. See raftudp/docs/guides/secure/certificates.md#renew-a-certificate.
 
       # A certificate for one day is usually renewed eight hours before its end.
       - alert: RaftudpCertificateExpiresNow
@@ -230,4 +230,4 @@ groups:
           severity: critical
         annotations:
           summary: "The {{ $labels.file }} of {{ $labels.job }} expires within 6 hours, or has expired. Callers can't connect then."
-          description: Renew it now. The gateways use new files by themselves. If they don't, look for `certificate_invalid` in their logs.
+          description: Renew it now. The gateways use new files by themselves. If they don't, look for `certificate_invalid` in their logs. See raftudp/docs/guides/secure/certificates.md#renew-a-certificate.

@@ -49,17 +49,16 @@ class StatusSnapshot(NamedTuple):
     refused_files: Mapping[str, bool] = {}
 
 
-DESCRIPTIONS: Final = {
+GAUGES: Final = {
     "term": "current term",
     "commit_index": "greatest log index known to be committed",
     "applied_index": "greatest log index applied to the store",
     "last_log_index": "last index of the log",
     "pending_writes": "writes proposed and not yet applied",
     "pending_reads": "linearizable reads not yet answered",
-    "requests_waiting": "requests that wait for their turn",
-    "request_wait_longest_seconds": "longest wait for a turn in the last 10 to 20 seconds",
-    "requests_dropped": "requests that were dropped or refused because of overload",
-    "event_loop_iteration_most_keys": "most work of an iteration in the last 10 to 20 seconds",
+    "requests_waiting": "requests that wait in the queue",
+    "request_wait_longest_seconds": "longest wait in the queue in the last 10 to 20 seconds",
+    "event_loop_iteration_most_keys": "most work of an iteration in the last 10 to 20 s, in keys",
     "longest_turn_us": "longest event-loop iteration of the last 10 to 20 seconds",
     "longest_turn_processor_us": "most CPU time of an iteration in the last 10 to 20 seconds",
     "receive_buffer_bytes": "size of the receive buffer",
@@ -73,28 +72,35 @@ DESCRIPTIONS: Final = {
     "data_memory_bytes": "memory that the keys and values take, estimated",
     "data_bytes_maximum": "limit for the memory that the keys and values take",
     "restore_running": "1 while a restore of a backup is running",
-    "restore_interrupted": "1 while an interrupted restore must be finished or cancelled",
+    "restore_interrupted": "1 while an interrupted or blocked restore is not finished or cancelled",
     "epoch": "recovery epoch of the cluster; 0 while the replica is empty",
     "members": "members of the cluster",
-    "members_vacant": "members without a running replica",
+    "members_vacant": "members that lost their data and do not vote again yet",
     "failures_tolerated": "how many more members can fail; only the leader reports it",
+    "last_backup_timestamp_seconds": "when this process last learnt of a saved or uploaded backup",
+    "lives": "1, plus the times that this process discarded its data and started empty",
+}
+PEER_GAUGES: Final = {
     "peer_last_contact_seconds": "time since the peer answered; only the leader reports it",
-    "peer_outdated": "1 if the peer gets no data, because it lacks the cluster's feature level",
+    "peer_outdated": "1 if the peer gets no data, because its version is too old",
     "peer_lag_bytes": "the size of the committed entries in the log that the peer lacks",
     "peer_lag_entries": "log entries that the peer lacks; only the leader reports it",
     "peer_round_trip_seconds": "smoothed time until the peer answers; only the leader reports it",
     "peer_loss_ratio": "share of recent messages to the peer that were lost, or whose answers were",
-    "last_backup_timestamp_seconds": "when a client last saved a backup from this process",
-    "lives": "instances that this process has started",
+}
+COUNTERS: Final = {
     "wakeups": "event-loop iterations with work",
     "datagrams_received": "datagrams received; divided by wakeups, the size of a batch",
     "leader_changes": "times that this replica saw another leader, or became the leader",
     "mails_without_address": "messages not sent because the receiver's name does not resolve",
     "kernel_drops": "datagrams that the kernel dropped because the receive buffer was full",
+    "requests_dropped": "requests that were dropped or refused because of overload",
     "writes_served": "commands answered with their result",
     "reads_served": "gets and lists answered",
     "writes_refused_store_full": "writes refused because the data has reached its limit",
 }
+DESCRIPTIONS: Final = GAUGES | PEER_GAUGES | COUNTERS
+"""The help texts, by metric name without prefix. The manual is generated from them."""
 
 
 IN_SECONDS: Final = {

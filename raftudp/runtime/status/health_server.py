@@ -27,7 +27,15 @@ from raftudp.common.clock import monotonic_us
 from raftudp.common.histogram import BOUNDS_US, Histogram
 from raftudp.network.addresses import HostPort
 from raftudp.network.binding import bind
-from raftudp.runtime.status.health import DESCRIPTIONS, IN_SECONDS, ROLES, STATES, HealthState
+from raftudp.runtime.status.health import (
+    COUNTERS,
+    GAUGES,
+    IN_SECONDS,
+    PEER_GAUGES,
+    ROLES,
+    STATES,
+    HealthState,
+)
 
 REQUEST_TIMEOUT_S: Final = 5.0
 REQUESTS_AT_A_TIME_MAXIMUM: Final = 16
@@ -53,17 +61,15 @@ class StatusCollector(Collector):
         ready = int(snapshot.state == "ready")
         yield GaugeMetricFamily("raftudp_ready", "1 when ready to serve", value=ready)
         for name, value in snapshot.gauges.items():
-            yield GaugeMetricFamily(f"raftudp_{name}", DESCRIPTIONS[name], value=value)
+            yield GaugeMetricFamily(f"raftudp_{name}", GAUGES[name], value=value)
         for name, value in snapshot.counters.items():
-            yield CounterMetricFamily(f"raftudp_{name}", DESCRIPTIONS[name], value=value)
+            yield CounterMetricFamily(f"raftudp_{name}", COUNTERS[name], value=value)
         for name, microseconds in IN_SECONDS.items():
             if microseconds in snapshot.gauges:
                 value_s = snapshot.gauges[microseconds] / 1_000_000
-                yield GaugeMetricFamily(
-                    f"raftudp_{name}", DESCRIPTIONS[microseconds], value=value_s
-                )
+                yield GaugeMetricFamily(f"raftudp_{name}", GAUGES[microseconds], value=value_s)
         for name, by_peer in snapshot.peers.items():
-            gauge = GaugeMetricFamily(f"raftudp_{name}", DESCRIPTIONS[name], labels=["peer"])
+            gauge = GaugeMetricFamily(f"raftudp_{name}", PEER_GAUGES[name], labels=["peer"])
             for peer, figure in by_peer.items():
                 gauge.add_metric([peer], figure)
             yield gauge

@@ -226,7 +226,7 @@ def test_the_queries_of_the_dashboard_are_valid(tmp_path: Path) -> None:
 
 def test_only_metrics_of_the_manual_are_used() -> None:
     """A query with a misspelt name shows nothing, and never fires."""
-    pages = ("raftudp/docs/monitoring.md", "raftudp/docs/http-gateway.md")
+    pages = ("raftudp/docs/reference/metrics.md", "raftudp/docs/reference/gateways.md")
     manual = "".join((ROOT / page).read_text() for page in pages)
     text = " ".join([*QUERIES, *(rule["expr"] for rule in GROUP["rules"])])
     used = {name.removesuffix("_bucket") for name in re.findall(r"raftudp_\w+", text)}
@@ -234,6 +234,9 @@ def test_only_metrics_of_the_manual_are_used() -> None:
 
 
 def test_the_manual_has_each_alert() -> None:
-    """And no other."""
-    manual = (ROOT / "raftudp/docs/monitoring.md").read_text()
-    assert re.findall(r"(?m)^\| `(Raftudp\w+)`", manual) == [one["alert"] for one in GROUP["rules"]]
+    """And no other, with the severity and the duration of its rule."""
+    manual = (ROOT / "raftudp/docs/reference/alerts.md").read_text()
+    rows = re.findall(r"(?m)^\| `(Raftudp\w+)` \| (\w+) \| [^|]+ \| (\w+) min \|", manual)
+    assert [(name, severity, f"{minutes}m") for name, severity, minutes in rows] == [
+        (rule["alert"], rule["labels"]["severity"], rule["for"]) for rule in GROUP["rules"]
+    ]

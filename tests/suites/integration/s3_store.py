@@ -22,9 +22,12 @@ from typing import Any
 import pytest
 
 from tests.serving.authority import Authority
-from tests.suites.integration.replicas import free_ports, wait_until
+from tests.suites.integration.replicas import ROOT, free_ports, wait_until
 
-GUIDE = Path(__file__).resolve().parents[3] / "raftudp/docs/offsite-backups.md"
+GUIDES = (
+    ROOT / "raftudp/docs/guides/operate/offsite-backups.md",
+    ROOT / "raftudp/docs/guides/operate/restore-site.md",
+)
 STALL_BYTES = 100_000
 """Only the upload of a large value sends this much over one connection."""
 needs_restic = pytest.mark.skipif(
@@ -34,8 +37,9 @@ needs_restic = pytest.mark.skipif(
 
 
 def guide(heading: str, language: str = "sh") -> list[str]:
-    """The blocks of code in one section of the guide."""
-    section = GUIDE.read_text().partition(f"# {heading}\n")[2].partition("\n#")[0]
+    """The blocks of code in one section of the guides."""
+    text = "".join(page.read_text() for page in GUIDES)
+    section = text.partition(f"# {heading}\n")[2].partition("\n#")[0]
     blocks = re.findall(rf"```{language}\n(.*?)```", section.replace("\\\n", ""), re.DOTALL)
     assert blocks, f"the guide has no commands below {heading}"
     return blocks

@@ -174,7 +174,7 @@ def test_the_guide_leads_from_the_repository_to_the_same_keys(site: Site) -> Non
     with site.client() as client:
         assert {key: item.value for key in DATA if (item := client.get(key))} == DATA
     assert f"RAFTUDP_REPLACES={lost}" in site.back_up(1)
-    site.follow(take_over.replace("LOST-ID", lost))
+    site.follow(take_over.replace("$lost_id", lost))
     old, new = store.clusters()
     assert old == lost != new
     store.run(*guide("Check the backups"), **store.settings)
