@@ -63,7 +63,7 @@ def test_no_row_is_lost_after_a_total_loss(tmp_path: Path) -> None:
         primary = last_primary(patroni)
         assert primary == patroni.primary.name
         patroni.stop(*patroni.databases.keys() - {first_standby})
-        restore = [word.replace("CLUSTER-ID", cluster_id) for word in arguments(STEPS)]
+        restore = [word.replace("$cluster_id", cluster_id) for word in arguments(STEPS)]
         installation.command(*restore, "--yes", cluster_id)
         installation.connect()
         patroni.start(primary)

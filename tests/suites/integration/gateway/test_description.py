@@ -16,9 +16,9 @@ from raftudp import Client, LocalCluster
 from raftudp.gateway.app import ROUTES
 from raftudp.gateway.local_gateway import LocalGateway
 from tests.suites.integration.gateway.callers import Http, until
-from tests.suites.integration.replicas import ROOT, free_ports
+from tests.suites.integration.replicas import free_ports
+from tests.suites.manual import DOCS, block
 
-MANUAL = (ROOT / "raftudp/docs/http-gateway.md").read_text()
 CHECKS = (
     "not_a_server_error,status_code_conformance,content_type_conformance,"
     "response_headers_conformance,response_schema_conformance,unsupported_method"
@@ -26,18 +26,13 @@ CHECKS = (
 needs_node = pytest.mark.skipif(not shutil.which("node"), reason="Node.js is not installed")
 
 
-def block(language: str, words: str) -> str:
-    blocks = re.findall(rf"^```{language}\n(.*?)^```$", MANUAL, re.MULTILINE | re.DOTALL)
-    (found,) = [each for each in blocks if words in each]
-    return found
-
-
 def environment(gateway: LocalGateway) -> dict[str, str]:
     return {**os.environ, "GATEWAY": gateway.url, "TOKEN": gateway.token, "no_proxy": "*"}
 
 
 def node(words: str, gateway: LocalGateway) -> subprocess.Popen[str]:
-    command = ["node", "--input-type=module", "--eval", block("js", words)]
+    program = block("guides/use/javascript.md", words).text
+    command = ["node", "--input-type=module", "--eval", program]
     return subprocess.Popen(command, env=environment(gateway), stdout=subprocess.PIPE, text=True)
 
 
@@ -74,7 +69,7 @@ def test_the_lock(gateway: LocalGateway, http: Http, client: Client) -> None:
 @pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed")
 def test_the_first_steps(gateway: LocalGateway) -> None:
     """curl alone writes, reads, locks and watches."""
-    command = ["sh", "-ec", block("sh", "api()")]
+    command = ["sh", "-ec", block("guides/use/http.md", "api()").text]
     with subprocess.Popen(
         command, env=environment(gateway), stdout=subprocess.PIPE, text=True, process_group=0
     ) as shell:
@@ -96,7 +91,8 @@ def test_each_route_and_metric_is_described(http: Http) -> None:
     }
     assert served == {path: {*each} for path, each in http("GET /v1/openapi.json")["paths"].items()}
     metrics = re.findall(r"# TYPE (raftudp_\w+)", http("GET /metrics").body.decode())
-    assert not [name for name in metrics if name not in MANUAL and not name.endswith("_created")]
+    page = (DOCS / "reference/gateways.md").read_text()
+    assert not [name for name in metrics if name not in page and not name.endswith("_created")]
 
 
 @pytest.mark.timeout(600)

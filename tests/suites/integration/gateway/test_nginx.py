@@ -22,8 +22,8 @@ from tests.suites.integration.gateway.callers import (
     until,
     write_certificate,
 )
-from tests.suites.integration.gateway.test_description import block
 from tests.suites.integration.replicas import free_ports
+from tests.suites.manual import block
 
 NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
 pytestmark = pytest.mark.skipif(NGINX is None, reason="nginx is not installed")
@@ -41,7 +41,7 @@ class Site(NamedTuple):
 
 
 def configuration(directory: Path, port: int, gateways: list[int], read_timeout: str) -> str:
-    text = block("nginx", "upstream")
+    text = block("guides/operate/http-gateway.md", "upstream").text
     for old, new in {
         "10.0.0.1:8080": f"127.0.0.1:{gateways[0]}",
         "10.0.0.2:8080": f"127.0.0.1:{gateways[1]}",

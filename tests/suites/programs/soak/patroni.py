@@ -9,7 +9,6 @@ from __future__ import annotations
 import itertools
 import json
 import os
-import re
 import shlex
 import signal
 import subprocess
@@ -25,12 +24,12 @@ import yaml
 
 from tests.suites.integration.etcd.databases import Database
 from tests.suites.integration.gateway.callers import Http
-from tests.suites.integration.replicas import ROOT
+from tests.suites.manual import blocks
 from tests.suites.programs.soak.installation import Installation
 from tests.suites.programs.soak.program import Program
 from tests.suites.programs.soak.report import PROGRESS_S, eventually
 
-GUIDE = ROOT / "raftudp/docs/patroni.md"
+GUIDE = "guides/etcd/patroni.md"
 KEYS = "/service/test/"
 POSTGRESQL = {
     "use_pg_rewind": True,
@@ -46,8 +45,8 @@ INSERT = "insert into numbers values (%s) returning left(pg_walfile_name(pg_curr
 
 def example(heading: str, beginning: str) -> str:
     """The first block of code below a heading of the guide that begins with this text."""
-    section = GUIDE.read_text().split(f"# {heading}\n")[1]
-    return re.search(rf"```\w+\n *({re.escape(beginning)}.*?)```", section, re.DOTALL)[1]
+    texts = (block.text for block in blocks(GUIDE, section=heading))
+    return next(text for text in texts if text.startswith(beginning))
 
 
 def arguments(heading: str) -> list[str]:
