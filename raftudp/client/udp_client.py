@@ -421,7 +421,7 @@ class Client(LowLevelMethods):
 
         Waits up to `timeout` seconds until it is free (by default the client's timeout), and then
         raises `LockHeld`. With `timeout=0` or `wait=False` it does not wait. The lock is renewed in
-        the background. If this client fails, the lock ends `ttl` seconds later at the earliest.
+        the background. If this client fails, the lock ends `ttl` plus 20% after its last renewal.
         `owner` tells others who holds it, see `holder`. See `Held`.
 
         `hold`: for how many seconds the lock stays taken at least, counted from the beginning of

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import subprocess
 import sys
 import time
@@ -13,18 +12,15 @@ import pytest
 from raftudp import Client
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.replicas import (
-    ROOT,
     TIMEOUT_S,
     RealCluster,
     clean_environment,
     until_timeout,
 )
+from tests.suites.manual import block
 
 pytestmark = pytest.mark.timeout(400)
-PAGE = ROOT / "raftudp/docs/locks.md"
-PROGRAM = re.compile(
-    r'^```python\n("""Usage: python transfers.py .*?)^```$', re.MULTILINE | re.DOTALL
-)
+PROGRAM = block("guides/python/transactions.md", "Usage: python transfers.py").text
 TOTAL = 1_000_000
 
 
@@ -49,9 +45,8 @@ def test_the_program_of_the_manual_works_while_every_replica_is_killed(tmp_path:
     """So is the process that holds the lock: another one continues. The configuration changes each
     time, no money is lost, and no account is overdrawn.
     """
-    (text,) = PROGRAM.findall(PAGE.read_text())
     program = tmp_path / "transfers.py"
-    program.write_text(text)
+    program.write_text(PROGRAM)
     with RealCluster(tmp_path, 3) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
         client.transact(put={"accounts/alice": str(TOTAL), "accounts/bob": "0"})
         client.put("settings/amount", "1")

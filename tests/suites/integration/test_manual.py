@@ -6,20 +6,24 @@ import re
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from raftudp import Client, LocalCluster
 from raftudp.common.connection import recorded
 from tests.suites.integration.replicas import ROOT, TIMEOUT_S, clean_environment, until_timeout
+from tests.suites.integration.test_recipes import RECIPES
+from tests.suites.manual import DOCS, blocks
 
 pytestmark = pytest.mark.timeout(300)
-PROGRAM = re.compile(r"^```python\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+TUTORIAL = DOCS / "tutorials/python.md"
 MANUAL = {
-    program: page
-    for page in sorted({ROOT / "README.md", *ROOT.glob("raftudp/**/*.md"), *ROOT.glob("*/*.md")})
-    if page.stem != "recipes"  # test_recipes.py runs these
-    for program in PROGRAM.findall(page.read_text())
+    program.text: page
+    for pattern in ("*.md", "*/*.md", "raftudp/**/*.md", "deploy/**/*.md")
+    for page in sorted(set(ROOT.glob(pattern)) - {TUTORIAL})
+    for program in blocks(page, "python")
+    if program not in RECIPES.values()
 }
 TESTED_ELSEWHERE = {
     "Usage: python transfers.py": "tests/suites/integration/test_example.py",
@@ -73,7 +77,7 @@ def first_steps(program: str, client: Client) -> None:
 
 
 def calls(program: str, client: Client) -> None:
-    """The first program of the client's page."""
+    """The list shows the swapped value."""
     shown, listed = ended(program)
     assert shown.startswith("b'1' ")
     assert "b'2'" in listed
@@ -82,11 +86,52 @@ def calls(program: str, client: Client) -> None:
 
 def transaction(program: str, client: Client) -> None:
     """The second run finds other values, and says so."""
-    client.transact(put={"alice": "100", "bob": "0"})
+    for printed in ("moved", "an account has changed"):
+        assert ended(program) == [printed]
+        assert (value(client, "alice"), value(client, "bob")) == ("70", "30")
+
+
+def connection(program: str, client: Client) -> None:
+    """The program writes to the servers that it names."""
     assert ended(program) == []
-    assert (value(client, "alice"), value(client, "bob")) == ("70", "30")
-    assert ended(program) == ["another client changed one of them"]
-    assert (value(client, "alice"), value(client, "transfers")) == ("70", "2")
+    assert value(client, "connected") == "yes"
+
+
+def pages(program: str, client: Client) -> None:
+    """Each key is printed once, with no page, with full ones, and with a last short one."""
+    for count in (0, 2_000, 2_001):
+        keys = [f"orders/{number:04}" for number in range(count)]
+        client.transact(put=dict.fromkeys(keys, ""))
+        assert ended(program) == keys
+    client.delete_prefix("orders/")
+
+
+def with_asyncio(program: str, _: Client) -> None:
+    """The list has both concurrent writes."""
+    assert ended(program) == ["apple", "banana"]
+
+
+LOST_ANSWER = """
+import raftudp
+
+class Client(raftudp.Client):
+    def transact(self, **arguments):
+        if result := super().transact(**arguments):
+            raise raftudp.OutcomeUnknown("no answer", result.request_id)
+        return result
+
+raftudp.Client = Client
+"""
+
+
+def receipt(program: str, client: Client) -> None:
+    """Each order counts once: also in a second run, and if the answer to its write is lost."""
+    for _ in range(2):
+        assert ended(program) == []
+        assert value(client, "balance") == "30"
+    next_order = program.replace("order-17", "order-18")
+    assert ended(LOST_ANSWER + next_order) == ["trying again: no answer"]
+    assert value(client, "balance") == "60"
 
 
 def time_to_live(program: str, client: Client) -> None:
@@ -191,6 +236,10 @@ CHECKS: dict[str, Callable[[str, Client], None]] = {
     "client.keep_lease_alive(": kept_lease,
     'client.lock("nightly", ttl=10, timeout=60)': lock,
     "threading.Thread(target=work": stopped_holder,
+    'client.put("connected"': connection,
+    "client.read_page(": pages,
+    "asyncio.gather(": with_asyncio,
+    "def deposit(": receipt,
     "client.compare()": comparison,
     "client.list_names(": names,
     'client.mirror("settings/") as settings:': mirror,
@@ -215,6 +264,40 @@ def test_a_program_of_the_manual_does_what_the_page_says(text: str, cluster: Loc
     (program,) = [program for program in MANUAL if text in program]
     with cluster.client(timeout=TIMEOUT_S) as client:
         CHECKS[text](adapted(program, cluster), client)
+
+
+def test_the_tutorial_prints_what_it_shows(cluster: LocalCluster) -> None:
+    """Its programs and its writes at the prompt run in order. Only the revisions may differ."""
+    hello, visit, follow = (program.text for program in blocks(TUTORIAL, "python"))
+    shown = "".join(session.text for session in blocks(TUTORIAL, ""))
+    printed = ended(hello)
+    # One process can lose each race until the other has ended.
+    visit = visit.replace("Client()", f"Client(timeout={4 * TIMEOUT_S})")
+    with ThreadPoolExecutor() as pool:
+        assert [*pool.map(ended, [visit, visit])] == [[], []]
+    command = [sys.executable, "-u", "-c", follow]
+    with (
+        cluster.client(timeout=TIMEOUT_S) as client,
+        subprocess.Popen(
+            command, stdout=subprocess.PIPE, text=True, env=clean_environment()
+        ) as watcher,
+    ):
+        try:
+            printed += [watcher.stdout.readline().strip() for _ in client.list("shop/")]
+            leader = cluster.leader()
+            for verb, arguments in re.findall(r"(?m)^raftudp> (put|stop) (.*)", shown):
+                if verb == "put":
+                    client.put(*arguments.split())
+                else:
+                    cluster.kill(leader)
+            assert watcher.wait(TIMEOUT_S) == 0
+            printed += watcher.stdout.read().splitlines()
+        finally:
+            watcher.kill()
+    cluster.start(leader)
+    cluster.wait_until_ready()
+    expected = re.findall(r"(?m)^b'.*'|^None$", shown)
+    assert [re.sub(r" \d+$", "", line) for line in printed] == expected
 
 
 def test_the_addresses_of_a_cluster_are_those_of_a_client(cluster: LocalCluster) -> None:

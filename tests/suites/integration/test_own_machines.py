@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 import subprocess
 import sys
 import time
@@ -11,15 +10,14 @@ from unittest.mock import patch
 
 import pytest
 
-import raftudp
 from raftudp import LocalCluster, NotDone, RaftudpError
 from raftudp.client.session.request_transport import RequestTransport
 from raftudp.wire.client_messages import ChallengeRequest, Write
 from tests.suites.integration.replicas import wait_until
 from tests.suites.integration.up_process import run_up
+from tests.suites.manual import blocks
 
-MANUAL = Path(raftudp.__file__).parents[1] / "raftudp/docs/state-machines.md"
-BANK, USAGE = re.findall(r"^```python\n(.*?)^```$", MANUAL.read_text(), re.MULTILINE | re.DOTALL)
+BANK, USAGE = (one.text for one in blocks("guides/python/state-machines.md", "python"))
 
 
 @pytest.fixture(autouse=True)

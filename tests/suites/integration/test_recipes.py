@@ -1,4 +1,7 @@
-"""The programs of raftudp/docs/recipes.md run as they are printed, with the real libraries."""
+"""The recipes of the manual run as they are printed, with the real libraries.
+
+A recipe is a program in a guide whose first line has the name of its file.
+"""
 
 from __future__ import annotations
 
@@ -19,13 +22,22 @@ from pathlib import Path
 import pytest
 
 from raftudp import AsyncClient, Client, InvalidRequest, LocalCluster, LockLost, NoAnswer
-from tests.suites.integration.replicas import ROOT, TIMEOUT_S, until_timeout
+from tests.suites.integration.replicas import TIMEOUT_S, until_timeout
+from tests.suites.manual import DOCS, block, blocks
 
 pytest_plugins = ["raftudp.testing"]
 
-PAGE = (ROOT / "raftudp/docs/recipes.md").read_text()
-PROGRAMS = dict(re.findall(r"^```python\n# (\S+)\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL))
-COMMANDS = {line.split()[0]: line for line in re.findall(r"```sh\n(.*)\n", PAGE)}
+RECIPES = {
+    name[1]: program
+    for page in sorted(DOCS.glob("guides/**/*.md"))
+    for program in blocks(page, "python")
+    if (name := re.match(r"# (\w+\.py)\n", program.text))
+}
+COMMANDS = {
+    "raftudp": block("guides/use/cron-jobs.md", "--forever").text,
+    "uvicorn": block("guides/python/asyncio.md", "uvicorn").text,
+    "gunicorn": block("guides/python/run-once.md", "gunicorn").text,
+}
 TTL_S = 5
 """For keys that must not expire. They are renewed after a third, so a stall of 3 s does no harm."""
 
@@ -94,8 +106,8 @@ def start(client: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> It
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
     monkeypatch.setenv("PYTHONUNBUFFERED", "1")
     monkeypatch.setenv("HOME", str(tmp_path))
-    for name, text in PROGRAMS.items():
-        (tmp_path / name).write_text(text)
+    for name, recipe in RECIPES.items():
+        (tmp_path / name).write_text(recipe.text)
     started: list[Program] = []
 
     def start(command: str) -> Program:
@@ -110,10 +122,11 @@ def start(client: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> It
         print(program.args, program.output)
 
 
-def test_the_page_needs_no_internal_terms() -> None:
-    """And this file knows each of its programs."""
-    assert not re.findall("(?i)marker|epoch|session", PAGE)
-    assert len(PROGRAMS) == PAGE.count("```python") == 13
+def test_the_pages_need_no_internal_terms() -> None:
+    """And this file knows each of their recipes."""
+    for recipe in RECIPES.values():
+        assert not re.findall("(?i)marker|epoch|session", recipe.page.read_text()), recipe.page
+    assert len(RECIPES) == 13
 
 
 def test_the_nightly_job_is_repeated_until_it_is_done(

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import os
-import re
 import signal
 import subprocess
 import sys
@@ -18,7 +17,6 @@ import pytest
 from raftudp import AsyncClient, Change, Client, ClientError, NoAnswer
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.replicas import (
-    ROOT,
     TIMEOUT_S,
     RealCluster,
     clean_environment,
@@ -28,6 +26,7 @@ from tests.suites.integration.replicas import (
 )
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 from tests.suites.integration.writers import Writers
+from tests.suites.manual import block
 
 pytestmark = pytest.mark.timeout(300)
 LONG_S = 600.0
@@ -177,9 +176,7 @@ def test_replicas_are_killed_while_clients_watch(tmp_path: Path) -> None:
 
 def test_the_example_of_the_manual(tmp_path: Path) -> None:
     """As it stands, with other addresses. Ctrl-C ends it."""
-    page = (ROOT / "raftudp/docs/watches.md").read_text()
-    examples = re.findall(r"^```python\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
-    (example,) = [one for one in examples if "client.watch(" in one]
+    example = block("guides/python/watches.md", "client.watch(").text
     with RealCluster(tmp_path, 3) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
         client.put("settings/a", "1")
         arguments = f"{cluster.addresses!r}, key_file={str(cluster.key_file)!r}"

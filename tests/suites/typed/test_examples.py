@@ -14,15 +14,11 @@ from zipfile import ZipFile
 import pytest
 
 from raftudp import Client
+from tests.suites.manual import DOCS, blocks
 
 ROOT = Path(__file__).resolve().parents[3]
-EXAMPLE = re.compile(r"^```python\n(.*?)^```$", re.MULTILINE | re.DOTALL)
-PAGES = [
-    page
-    for page in (ROOT / "README.md", *sorted(ROOT.glob("raftudp/docs/**/*.md")))
-    if EXAMPLE.search(page.read_text())
-    if page.stem != "recipes"  # these import other packages
-]
+OTHER_PACKAGES = re.compile(r"(?m)^from (apscheduler|celery|fastapi)\b")
+"""The user's environment does not have these."""
 
 
 @pytest.fixture(scope="module")
@@ -41,10 +37,10 @@ def user_python(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return environment / "bin" / "python"
 
 
-def errors_in(examples: list[str], user_python: Path, directory: Path) -> str:
+def errors_in(examples: dict[str, str], user_python: Path, directory: Path) -> str:
     """What `mypy --strict` says of these programs in the user's environment; '' if nothing."""
-    for number, example in enumerate(examples):
-        (directory / f"{directory.name}_{number}.py").write_text(example)
+    for name, example in examples.items():
+        (directory / f"{name}.py").write_text(example)
     check = [sys.executable, "-m", "mypy", "--strict", "--python-executable", str(user_python)]
     shared_cache = user_python.parent / "cache"  # so raftudp itself is analysed only once
     checked = subprocess.run(
@@ -57,19 +53,21 @@ def errors_in(examples: list[str], user_python: Path, directory: Path) -> str:
     return checked.stdout + checked.stderr
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
-def test_an_example_passes_a_strict_type_checker(
-    page: Path, user_python: Path, tmp_path: Path
-) -> None:
-    """As it stands: a user who copies it gets no error."""
-    examples = EXAMPLE.findall(page.read_text())
+def test_the_examples_pass_a_strict_type_checker(user_python: Path, tmp_path: Path) -> None:
+    """As they stand: a user who copies one gets no error."""
+    examples = {
+        re.sub(r"\W", "_", f"{page.relative_to(ROOT)}_{number}"): example.text
+        for page in (ROOT / "README.md", *DOCS.rglob("*.md"))
+        for number, example in enumerate(blocks(page, "python"), 1)
+        if not OTHER_PACKAGES.search(example.text)
+    }
     assert examples
     assert errors_in(examples, user_python, tmp_path) == ""
 
 
 def test_the_shell_is_typed_too(user_python: Path, tmp_path: Path) -> None:
     """Both packages of the wheel say that they have types."""
-    assert errors_in(["import raftudp_shell.entry"], user_python, tmp_path) == ""
+    assert errors_in({"shell": "import raftudp_shell.entry"}, user_python, tmp_path) == ""
 
 
 ASYNC_LEASE = """
@@ -88,7 +86,7 @@ async def hold(client: AsyncClient) -> None:
 
 def test_leases_are_typed_for_asyncio_too(user_python: Path, tmp_path: Path) -> None:
     """The only error is an ID as text."""
-    (error,) = errors_in([ASYNC_LEASE], user_python, tmp_path).splitlines()
+    (error,) = errors_in({"lease": ASYNC_LEASE}, user_python, tmp_path).splitlines()
     assert '"lease" to "put" of "AsyncClient" has incompatible type "str"' in error
 
 
@@ -113,4 +111,4 @@ async def use(client: Client) -> None:
 def test_all_methods_and_subclasses_are_typed(user_python: Path, tmp_path: Path) -> None:
     """No method exists only at run time, and a block keeps the type of a subclass."""
     names = "".join(f"Client.{name}\n" for name in dir(Client) if name[0] != "_")
-    assert errors_in([SUBCLASSES + names], user_python, tmp_path) == ""
+    assert errors_in({"subclasses": SUBCLASSES + names}, user_python, tmp_path) == ""

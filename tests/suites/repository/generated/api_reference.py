@@ -1,4 +1,4 @@
-"""Writes raftudp/docs/reference.md from the docstrings.
+"""Writes raftudp/docs/reference/python-api.md from the docstrings.
 
 It reads the source and not the objects, so the page is the same with every version of Python, and
 has the docstrings of attributes.
@@ -8,20 +8,22 @@ from __future__ import annotations
 
 import ast
 import inspect
+import os
 import re
 from collections.abc import Iterator
 from functools import cache
 from itertools import zip_longest
 from pathlib import Path
+from textwrap import fill
 
 import raftudp
 from tests.suites.repository.generated import ROOT
 
-PAGE = ROOT / "raftudp/docs/reference.md"
-HEAD = """# Python reference
+PAGE = ROOT / "raftudp/docs/reference/python-api.md"
+HEAD = """# The Python API
 
 Everything that `raftudp` exports. Other names in the package are internal, and can change.
-For an introduction, read raftudp/docs/python-client.md.
+To find the method for a task, see [the table of calls](python-client.md#calls).
 This page is made from the docstrings, by `python -m tests.suites.repository.generated`.
 
 `raftudp.__version__` is the version as text.
@@ -63,6 +65,11 @@ def definition(kind: type) -> ast.ClassDef:
     return next(n for n in tree.body if isinstance(n, ast.ClassDef) and n.name == kind.__name__)
 
 
+def link(reference: re.Match[str]) -> str:
+    """A link from this page to a path in the repository."""
+    return f"[{Path(reference[0]).name}]({os.path.relpath(ROOT / reference[0], PAGE.parent)})"
+
+
 def markdown(docstring: str) -> str:
     """A docstring with its indented examples as code blocks, and links to the manual."""
     paragraphs = []
@@ -70,7 +77,7 @@ def markdown(docstring: str) -> str:
         if paragraph.startswith("    "):
             paragraphs.append(paragraph)
         else:
-            paragraphs.append(re.sub(r"raftudp/docs/([\w#.-]*\w)", r"[\1](\1)", paragraph))
+            paragraphs.append(re.sub(r"raftudp/docs/[\w#./-]*\w", link, paragraph))
     return "\n\n".join(paragraphs)
 
 
@@ -144,11 +151,30 @@ def listed(found: dict[str, tuple[str, str]]) -> Iterator[str]:
         yield f"- `{declaration}`" + (f"\n\n{text}" if text else "")
 
 
+def differences(kind: type, blocking: type) -> Iterator[str]:
+    """The members of a class for asyncio. Those with the same signature are only named."""
+    known = {declaration for declaration, _ in members(blocking).values()}
+    found = members(kind)
+    if constructor := found.pop(kind.__name__, None):
+        assert constructor[0].removeprefix("Async") in known
+        yield f"It takes the arguments of `{blocking.__name__}`."
+    for prefix, manner in (("", "without"), ("await ", "with")):
+        same = {prefix + declaration for declaration in known}
+        if names := [name for name, (declaration, _) in found.items() if declaration in same]:
+            start = f"As in [`{blocking.__name__}`](#{blocking.__name__.lower()}), {manner} `await`"
+            yield fill(f"{start}: {', '.join(f'`{name}`' for name in names)}.", 100)
+        found = {name: one for name, one in found.items() if name not in names}
+    yield from listed(found)
+
+
 def described(kind: type) -> Iterator[str]:
     yield f"### {kind.__name__}"
     if issubclass(kind, Exception):
         yield "Derived from " + " and ".join(f"`{base.__name__}`" for base in kind.__bases__) + "."
     yield markdown(ast.get_docstring(definition(kind)) or "")
+    if kind.__name__.startswith("Async"):
+        yield from differences(kind, getattr(raftudp, kind.__name__.removeprefix("Async")))
+        return
     found = members(kind)
     reads = {name: found.pop(name) for name in ONLY_BLOCKING if name in found}
     yield from listed(found)
@@ -160,7 +186,8 @@ def described(kind: type) -> Iterator[str]:
 def page() -> str:
     """The whole text."""
     kinds = [getattr(raftudp, name) for name in raftudp.__all__ if name != "__version__"]
-    parts = [markdown(HEAD)]
+    contents = (f"- [{title}](#{title.lower().replace(' ', '-')})" for title in SECTIONS)
+    parts = [markdown(HEAD), "\n".join(contents)]
     for title, modules in SECTIONS.items():
         own = [one for one in kinds if one.__module__.removeprefix("raftudp.").startswith(modules)]
         kinds = [one for one in kinds if one not in own]
