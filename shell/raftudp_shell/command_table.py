@@ -10,7 +10,8 @@ To add a command:
 2. Add a row to `_MORE`. Its commands change no abbreviation, and are not in the overview of `help`,
    which already fills a terminal. Set `changes_state` if the command changes something: then its
    outcome is unknown after Ctrl-C. The file is loaded when the command is used.
-3. Describe the command and its JSON fields in raftudp/docs/shell.md.
+3. Describe its JSON fields in raftudp/docs/reference/json-output.md, and update the manual's table:
+   `python -m tests.suites.repository.generated shell_commands`.
 """
 
 from __future__ import annotations
@@ -139,7 +140,7 @@ _WRITE = ShellCommand(
         _EXACT,
         _detail("--new", "only if the key is absent"),
         _detail("--must-exist", "only if the key exists; use it with --keep-lease"),
-        _detail("--ttl", "delete it after 30 (seconds), 10m, 2h", "TIME"),
+        _detail("--ttl", "delete it after TIME plus 20%: 30 (seconds), 10m, 2h", "TIME"),
         *_FOR_LEASES,
     ),
     changes_state=True,
@@ -247,7 +248,7 @@ _MORE = (
         "which prefixes use the most space",
         "prefix_sizes",
         options=(
-            CommandOption("--count", "show so many prefixes; the default is 20", "N"),
+            CommandOption("--count", "show N prefixes; the default is 20", "N"),
             _detail("--separators", "each of them ends a prefix; the default is /:", "CHARACTERS"),
             _detail("--length", "group the keys by the N bytes after PREFIX", "N"),
         ),
@@ -308,7 +309,7 @@ _REST = (
         (_NAME,),
         "latest log entries of NAME and the others",
         "logs",
-        options=(CommandOption("--count", "how many entries", "N"),),
+        options=(CommandOption("--count", "how many entries, up to 64; the default is 12", "N"),),
         is_in_overview=False,
         has_low_priority=True,
     ),
@@ -377,7 +378,7 @@ _REST = (
         "leader:transfer",
         changes_state=True,
     ),
-    ShellCommand(("members",), (), "members, and who votes; also: servers", "members"),
+    ShellCommand(("members",), (), "members, and who votes; see also 'servers'", "members"),
     ShellCommand(
         ("member", "remove"),
         (_MEMBER,),

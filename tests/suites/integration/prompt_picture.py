@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 from tests.suites.integration.emulator import Emulator
 from tests.suites.integration.up_process import command, environment
 
-PICTURE = Path(__file__).parents[3] / "raftudp" / "docs" / "prompt.svg"
+PICTURE = Path(__file__).parents[3] / "raftudp" / "docs" / "images" / "prompt.svg"
 COLUMNS, CELL_WIDTH, CELL_HEIGHT, MARGIN = 88, 9, 21, 18
 COLOURS = {"default": "#e6edf3", "cyan": "#56d4dd", "brightblack": "#929ca7"}
 

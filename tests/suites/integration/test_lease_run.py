@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import signal
 import subprocess
 import sys
@@ -18,7 +17,6 @@ import pytest
 from raftudp import Client
 from tests.suites.integration import test_shell_revisions
 from tests.suites.integration.replicas import (
-    ROOT,
     TIMEOUT_S,
     RealCluster,
     clean_environment,
@@ -26,13 +24,13 @@ from tests.suites.integration.replicas import (
 )
 from tests.suites.integration.test_shell_revisions import Shell
 from tests.suites.integration.up_process import replicas_of, wait_until_gone
+from tests.suites.manual import block
 
 pytestmark = pytest.mark.timeout(120)
 cluster = test_shell_revisions.cluster
 client = test_shell_revisions.client
 shell = test_shell_revisions.shell
-PAGE = (ROOT / "raftudp/docs/shell.md").read_text()
-(SCRIPT,) = re.findall(r"keeps a key while it runs.*?```sh\n(.*?)```", PAGE, re.DOTALL)
+SCRIPT = block("guides/use/expiring-keys.md", "raftudp lease run").text
 SHELLS = ("dash", "bash")
 WORKER = """#!/bin/sh
 trap 'echo terminated; exit 143' TERM

@@ -1,0 +1,55 @@
+"""The commands of the shell and their options, from the table that its `help` uses."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+
+from raftudp_shell.arguments import ShellCommand
+from raftudp_shell.command_table import command_tree
+from tests.suites.repository.generated import ROOT, table
+
+PAGE = ROOT / "raftudp/docs/reference/shell.md"
+SECTIONS = {
+    "keys": ("submit", "watch", "history", "revert", "du", "export", "import"),
+    "leases and locks": ("lease", "locks", "unlock"),
+    "cluster": (
+        *("status", "why", "servers", "members", "member"),
+        *("leader", "stop", "store", "log", "compare"),
+    ),
+    "raftudp up": ("start", "forget", "recover", "init"),
+    "others": ("call", "ask", "help", "exit"),
+}
+"""The first words of the commands in each table."""
+FOR_UPGRADES = ("level",)
+"""The page links to the manual on upgrades for these."""
+
+
+def markdown(text: str) -> str:
+    """A help text with its quoted commands and its options as code."""
+    return re.sub(r"\B'([^']+)'\B|--[\w-]+", lambda found: f"`{found[1] or found[0]}`", text)
+
+
+def rows(command: ShellCommand) -> Iterator[tuple[str, str, str]]:
+    """One for the command, under its shortest name, and one for each option."""
+    names = (" ".join(command.words), *command.other_names)
+    name, *others = sorted(names, key=len)
+    usage = " ".join((name, *(argument.usage for argument in command.arguments)))
+    also = "; also " + ", ".join(f"`{other}`" for other in others) if others else ""
+    yield f"`{usage}`", "", markdown(command.help) + also
+    for option in command.options:
+        yield "", f"`{option.usage}`", markdown(option.help)
+
+
+def parts() -> dict[str, str]:
+    tree = command_tree(with_start=True)
+    first_words = {command.full_words[0] for command in tree.commands()}
+    missing = first_words.difference(FOR_UPGRADES, *SECTIONS.values())
+    assert not missing, f"add {missing} to SECTIONS"
+    return {
+        name: table(
+            ("command", "option", "meaning"),
+            (row for word in words for one in tree.children[word].commands() for row in rows(one)),
+        )
+        for name, words in SECTIONS.items()
+    }
