@@ -15,7 +15,6 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from textwrap import dedent
 from typing import Any
 
 import pytest
@@ -24,7 +23,8 @@ from raftudp import LocalCluster
 from tests.serving.authority import Authority
 from tests.suites.integration.etcd.servers import accepts, etcdctl, program, running, tcp_ports
 from tests.suites.integration.gateway.callers import until
-from tests.suites.integration.replicas import ROOT, clean_environment
+from tests.suites.integration.replicas import clean_environment
+from tests.suites.manual import block, blocks
 from tests.suites.programs.kubernetes import Kubernetes, Refused, any_kubernetes
 from tests.suites.programs.workloads import (
     CONFIG_MAPS,
@@ -42,10 +42,10 @@ OBJECTS = int(os.environ.get("RAFTUDP_TEST_OBJECTS", "5000"))
 KINDS = (CONFIG_MAPS, CONFIG_MAPS, SECRETS, SECRETS, EVENTS)
 """The objects are of these kinds in turn."""
 PAGE = 300
-MANUAL = (ROOT / "raftudp/docs/kubernetes-store.md").read_text()
-SAVE, RESTORE, START, API_SERVER, RESTORE_OLDER = map(
-    dedent, re.findall(r"```sh\n(.*?)```", MANUAL.split("## Replace its etcd")[1], re.DOTALL)
+SAVE, RESTORE, START, API_SERVER = (
+    step.text for step in blocks("guides/etcd/move-kubernetes-store.md")
 )
+RESTORE_OLDER = block("guides/etcd/kubernetes-store.md", "raftudp restore").text
 CREATE_FILES, SERVE = re.split(r"\n(?=raftudp etcd )", START)
 SHORT_LEASES = (b"/registry/masterleases/", b"/registry/peerserverleases/")
 """These keys expire some seconds after the API server has stopped."""

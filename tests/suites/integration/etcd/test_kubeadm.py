@@ -5,13 +5,11 @@ from __future__ import annotations
 import re
 import subprocess
 from pathlib import Path
-from textwrap import dedent
 
 from raftudp import LocalCluster
 from tests.suites.integration.etcd.servers import etcdctl, program, server
-from tests.suites.integration.replicas import ROOT
+from tests.suites.manual import blocks
 
-MANUAL = ROOT / "raftudp/docs/kubernetes-store.md"
 # With a version, kubeadm does not look for the latest one. The node's name needs no DNS, and its
 # container runtime does not exist. The advertised address is only written into files.
 LOCAL_SETTINGS = """
@@ -41,9 +39,8 @@ def kubeadm(folder: Path, *words: str) -> str:
 
 def test_kubeadm_accepts_the_gateway(cluster: LocalCluster, tmp_path: Path) -> None:
     """And the certificate in its manifest for the API server may write."""
-    section = MANUAL.read_text().split("## Create a cluster with kubeadm")[1].split("\n## ")[0]
-    blocks = re.findall(r"```\w+\n(.*?)```", section, re.DOTALL)
-    certificates, commands, users, external, _ = map(dedent, blocks)
+    steps = blocks("guides/etcd/kubernetes-store.md", section="Create a cluster with kubeadm")
+    certificates, commands, users, external, _ = (step.text for step in steps)
     version = re.split(r"[-+\s]", kubeadm(tmp_path, "version", "--output=short"))[0]
     local = LOCAL_SETTINGS.format(version=version, folder=tmp_path)
     (tmp_path / "certificates.yaml").write_text(certificates + local)
