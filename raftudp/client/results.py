@@ -233,7 +233,7 @@ class Change(KeyNumbers, _ChangeFields):
 
 
 class FeatureLevel(NamedTuple):
-    """Which features a cluster may use. See raftudp/docs/upgrading.md#go-back."""
+    """Which features a cluster may use. See raftudp/docs/guides/operate/upgrade.md#go-back."""
 
     level: int | None
     """The level of the cluster. None if no server has reported it."""

@@ -152,7 +152,8 @@ class Client(LowLevelMethods):
         The read is linearizable. With `stale`, any server answers, and the value may be old.
 
         With `revision`, the key as it was then. Raises Compacted if the history no longer has that
-        revision, and FutureRevision if it does not exist yet. See raftudp/docs/keys.md#reads.
+        revision, and FutureRevision if it does not exist yet.
+        See raftudp/docs/reference/keys.md#reads.
         """
         return run_blocking(methods.get, self, key, revision=revision, stale=stale, timeout=timeout)
 
@@ -571,7 +572,7 @@ class Client(LowLevelMethods):
 
     def raise_feature_level(self, *, timeout: float | None = None) -> Administered:
         """For upgrades: enable all features of this version. This prevents a downgrade: see
-        raftudp/docs/upgrading.md#go-back.
+        raftudp/docs/guides/operate/upgrade.md#go-back.
 
         All members must run. Raises `NotDone`, and names a member that is outdated or down.
         """

@@ -51,7 +51,7 @@ class Explanation(NamedTuple):
     """Why a cluster does not work, or that it does."""
 
     cause: str
-    """The most likely cause. Its names are in raftudp/docs/troubleshooting.md#causes."""
+    """The most likely cause. Its names are in raftudp/docs/reference/causes.md."""
     text: str
     """The cause as a sentence."""
     servers: tuple[ServerExplanation, ...]

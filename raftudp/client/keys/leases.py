@@ -91,7 +91,10 @@ class _Kept(NotCopied):
 
 
 class Lease(_Kept):
-    """A lease that this client keeps alive. Pass it to `put`. See raftudp/docs/keys.md#leases."""
+    """A lease that this client keeps alive. Pass it to `put`.
+
+    See raftudp/docs/reference/keys.md#leases.
+    """
 
     def __init__(self, ttl_s: int, lease_id: int) -> None:
         super().__init__(ttl_s, lease_id)

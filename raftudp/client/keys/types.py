@@ -64,7 +64,7 @@ class TxnResult(NamedTuple):
 
 
 class LeaseInfo(NamedTuple):
-    """What the leader knows about a lease. See raftudp/docs/keys.md#leases."""
+    """What the leader knows about a lease. See raftudp/docs/reference/keys.md#leases."""
 
     id: int
     """The shell and `etcdctl` show it in hexadecimal."""

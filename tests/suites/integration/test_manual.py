@@ -231,7 +231,6 @@ CHECKS: dict[str, Callable[[str, Client], None]] = {
     'client.put("workers/7", "10.0.0.7", ttl=30)': time_to_live,
     "revision=before.revision": earlier_revision,
     "revision=first": expected_revision,
-    '"ready", lease=lease)': lease,
     "keep_lease=True, must_exist=True)": lease,
     "client.keep_lease_alive(": kept_lease,
     'client.lock("nightly", ttl=10, timeout=60)': lock,
