@@ -216,7 +216,7 @@ doing='asking for volumes'
 # `helm uninstall raftudp` keeps a key and a marker that have the same names as ours.
 of_helm=$(kubectl_here get persistentvolumeclaims --selector app=raftudp --output name)
 [[ -n $whose || $of_helm != */raft-raftudp-[0-9]* ]] \
-  || die "key and marker in the namespace $namespace belong to the volumes of the Helm release raftudp; nothing was changed. To use or delete them, see 'Remove' in deploy/README.md"
+  || die "key and marker in the namespace $namespace belong to the volumes of the Helm release raftudp; nothing was changed. To use or delete them, see raftudp/docs/guides/kubernetes/helm.md#remove"
 claims=$(claims_seen)
 classes=''
 if [[ -n $volumes$claims ]]; then
@@ -246,7 +246,7 @@ replicas=${replicas:-${scale:-3}}
 if [[ -n $volumes && -n $whose$claims ]]; then
   [[ -n $size ]] || die "the replicas that are there have no volumes, and can't be given any: keep the data by 'raftudp backup', remove them with deploy/undeploy.sh --namespace $namespace, deploy with --volumes, and restore"
   [[ ${storage_class:-$class}/$(bytes_of "${volume_size:-$size}") == "$class/$(bytes_of "$size")" ]] \
-    || die "the volumes that are there have the storage class ${class:-(default)} and the size $size, which can't be changed here: leave these options out, or see 'Enlarge the volumes' in deploy/README.md"
+    || die "the volumes that are there have the storage class ${class:-(default)} and the size $size, which can't be changed here: leave these options out, or see raftudp/docs/guides/kubernetes/scale.md#enlarge-the-volumes"
   storage_class=$class volume_size=$size
 elif [[ -n $volumes ]]; then
   check_storage_class "$classes"

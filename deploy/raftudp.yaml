@@ -1,7 +1,7 @@
 # Made from deploy/chart by deploy/render.py.
 # Only members, and pods of any namespace with the label `raftudp-client: "true"`, reach the
 # replicas. The kubelet's probes come from the pod's own node, which every network plugin lets
-# through. To collect /metrics, see "Monitor" in deploy/README.md.
+# through. To collect /metrics, see raftudp/docs/guides/kubernetes/monitor.md#collect-metrics.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -42,7 +42,7 @@ metadata:
   name: raftudp-key
 automountServiceAccountToken: false
 ---
-# Access rights at the API server: see "Access rights" in deploy/README.md. Each account has one Role.
+# Access rights at the API server: see raftudp/docs/reference/kubernetes.md#pods. Each account has one Role.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

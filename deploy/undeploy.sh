@@ -71,7 +71,7 @@ doing='asking for volumes'
 # `helm uninstall raftudp` keeps a key and a marker that have the same names as ours.
 of_helm=$(kubectl_here get persistentvolumeclaims --selector app=raftudp --output name)
 [[ $of_helm != */raft-raftudp-[0-9]* ]] \
-  || die "key and marker in the namespace $namespace belong to the volumes of the Helm release raftudp; nothing was changed. To use or delete them, see 'Remove' in deploy/README.md"
+  || die "key and marker in the namespace $namespace belong to the volumes of the Helm release raftudp; nothing was changed. To use or delete them, see raftudp/docs/guides/kubernetes/helm.md#remove"
 claims=$(made_by_ss persistentvolumeclaims raft-ss)
 
 if [[ -n $claims && -z $purge && -n $whose ]]; then

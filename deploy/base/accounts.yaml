@@ -17,7 +17,7 @@ metadata:
   name: raftudp-key
 automountServiceAccountToken: false
 ---
-# Access rights at the API server: see "Access rights" in deploy/README.md. Each account has one Role.
+# Access rights at the API server: see raftudp/docs/reference/kubernetes.md#pods. Each account has one Role.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:

@@ -1,21 +1,25 @@
-# Three replicas tolerate one failure, five two, seven three.
+## The cluster
+
+# Up to 7. Three replicas tolerate one failure, five two, seven three.
 replicaCount: 3
 
 # The target `servidor` of the Dockerfile. All pods use it.
 image:
   repository: localhost:5001/servidor
+  # The image's tag.
   tag: latest
   # sha256:..., used instead of the tag.
   digest: ""
+  # Default: that of Kubernetes.
   pullPolicy: ""
-# For example [{name: my-registry}].
+# Secrets for a private registry, for example `[{name: my-registry}]`.
 imagePullSecrets: []
 
 # Values that a parent chart gives to all its dependencies.
 global:
   # Replaces the registry in image.repository.
   imageRegistry: ""
-  # Added to imagePullSecrets. For example [my-registry].
+  # Added to imagePullSecrets. For example `[my-registry]`.
   imagePullSecrets: []
 
 # The beginning of all names. Default: RELEASE-raftudp, or RELEASE if that contains "raftudp".
@@ -32,11 +36,11 @@ persistence:
   enabled: false
   # Default: the cluster's default class.
   storageClass: ""
+  # Of each volume.
   size: 5Gi
 
 # Of each replica. The data may take 40 % of the memory limit that is left after 160 MiB.
 # There is no CPU limit, because a throttled replica misses heartbeats.
-# The memory limit `auto` of gateway, etcd and shell is the same as this one, and at least 512Mi.
 resources:
   requests:
     cpu: 100m
@@ -51,7 +55,7 @@ historySize: ""
 # A Secret with the cluster key in its field `key`. Default: a Job creates NAME-key.
 existingSecret: ""
 
-# Settings of the replicas, for example [{name: RAFTUDP_LOG_LEVEL, value: debug}].
+# Settings of the replicas, for example `[{name: RAFTUDP_LOG_LEVEL, value: debug}]`.
 extraEnv: []
 
 # Your own state machine.
@@ -61,27 +65,32 @@ machine:
   # A ConfigMap with its Python files. Leave it empty if they are in the image.
   configMap: ""
 
-# For the replicas' pods. By default they prefer different nodes and zones.
+## Pods
+
+# For the replicas' pods.
 podLabels: {}
 podAnnotations: {}
+# By default the replicas prefer different nodes and zones.
 affinity: {}
 topologySpreadConstraints: []
-# As in `volumes` and `volumeMounts` of a pod.
+# For the replicas, as in `volumes` and `volumeMounts` of a pod.
 extraVolumes: []
 extraVolumeMounts: []
 
 # The replicas' service account. The chart gives it the rights that they need.
 serviceAccount:
-  # false: it exists already.
+  # Set false if it exists already.
   create: true
-  # Default: NAME-replica.
+  # Its name. Default: NAME-replica.
   name: ""
+  # For the account.
   annotations: {}
 
 # For all pods.
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
+# For all pods. It meets the Pod Security Standard `restricted`.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 10001
@@ -90,9 +99,12 @@ podSecurityContext:
   seccompProfile:
     type: RuntimeDefault
 
+## The HTTP gateway
+
 # The HTTP gateway: the Deployment and the Service NAME-http.
 gateway:
   enabled: true
+  # The number of pods. Use two or more if applications depend on it.
   replicaCount: 1
   # A Secret with the administrator's token in its field `token`. Default: NAME-admin-token.
   existingSecret: ""
@@ -107,6 +119,7 @@ gateway:
   # By default the pods prefer different nodes and zones.
   affinity: {}
   topologySpreadConstraints: []
+  # For its pods.
   extraEnv: []
   extraVolumes: []
   extraVolumeMounts: []
@@ -114,17 +127,22 @@ gateway:
   podAnnotations: {}
   # An account that exists. The gateway needs no rights, and gets no token.
   serviceAccountName: ""
+  # Its Service.
   service:
     type: ClusterIP
     port: 8080
     annotations: {}
+  # An Ingress for callers outside the cluster.
   ingress:
     enabled: false
+    # Its host name, which is required, and its class.
     host: ""
     className: ""
     # A Secret of the type kubernetes.io/tls for this host. Without it, tokens travel unencrypted.
     tlsSecret: ""
+    # For the Ingress.
     annotations: {}
+  # Of each pod. The memory limit `auto` is that of the replicas, and at least 512Mi.
   resources:
     requests:
       cpu: 20m
@@ -132,10 +150,13 @@ gateway:
     limits:
       memory: auto
 
+## etcd's API
+
 # etcd's API, for programs such as Patroni: the Deployment and the Service NAME-etcd. It has the
 # tokens of the gateway, also the administrator's in gateway.existingSecret.
 etcd:
   enabled: false
+  # The number of pods.
   replicaCount: 2
   # The name of a token or user. Callers without user and password get its rights. Default: they are refused.
   anonymousToken: ""
@@ -151,28 +172,35 @@ etcd:
   clientCrlSecret: ""
   # As for the gateway. Both can have the same Secret.
   usersSecret: ""
+  # With two or more pods: evict one at a time.
   disruptionBudget: true
+  # By default the pods prefer different nodes and zones.
   affinity: {}
   topologySpreadConstraints: []
   # Memory for large answers, such as 200MiB. Further ones wait, and a larger one is refused. Default:
   # half of the memory limit that is left after 160 MiB. With the limit `auto`, a full store fits.
   answerMemory: ""
+  # For its pods.
   extraEnv: []
   extraVolumes: []
   extraVolumeMounts: []
   podLabels: {}
   podAnnotations: {}
   serviceAccountName: ""
+  # Its Service.
   service:
     type: ClusterIP
     port: 2379
     annotations: {}
+  # Of each pod. The memory limit `auto` is that of the replicas, and at least 512Mi.
   resources:
     requests:
       cpu: 20m
       memory: 96Mi
     limits:
       memory: auto
+
+## The shell and the Secrets
 
 # The Secret NAME-application-key, for applications that use the Python client.
 applicationKey:
@@ -186,8 +214,10 @@ shell:
   # Room for files in /tmp, such as a snapshot of etcd. It is on the node's disk, and is not reserved.
   # Default: 10Gi, and 64Mi in plain manifests.
   temporarySize: ""
+  # For its pod.
   podLabels: {}
   podAnnotations: {}
+  # Of its pod. The memory limit `auto` is that of the replicas, and at least 512Mi.
   resources:
     requests:
       cpu: 10m
@@ -204,6 +234,7 @@ setup:
   # The right to create Secrets, which Kubernetes can't limit to some names. Without it, create
   # the Secrets yourself. They may be empty.
   createSecrets: true
+  # Of each container.
   resources:
     requests:
       cpu: 10m
@@ -211,16 +242,20 @@ setup:
     limits:
       memory: 128Mi
 
+## Backups
+
 # Regular backups to the volume NAME-backups, which `helm uninstall` keeps. Needs Kubernetes 1.21.
 backup:
   enabled: false
+  # When, in the format of cron.
   schedule: 15 2 * * *
+  # How many backups are kept.
   keep: 14
-  # Also upload each backup, encrypted: see raftudp/docs/offsite-backups.md.
+  # Also upload each backup, encrypted: see raftudp/docs/guides/operate/offsite-backups.md.
   restic:
     # A Secret with restic's variables, such as RESTIC_PASSWORD. It turns uploads on.
     existingSecret: ""
-    # Such as s3:https://s3.example.com/backups/raftudp. Default: RESTIC_REPOSITORY in the Secret.
+    # Such as `s3:https://s3.example.com/backups/raftudp`. Default: RESTIC_REPOSITORY in the Secret.
     repository: ""
     # A Secret with the store's private CA in its field `ca.crt`.
     caSecret: ""
@@ -228,11 +263,15 @@ backup:
     replaces: ""
     # With the fields of `image`. Default: restic/restic:0.18.1.
     image: {}
+  # For the Job's pod.
   podLabels: {}
   podAnnotations: {}
   serviceAccountName: ""
+  # Of the volume. Default: the cluster's default class.
   storageClass: ""
+  # Of the volume.
   size: 5Gi
+  # Of the Job's pod.
   resources:
     requests:
       cpu: 10m
@@ -240,9 +279,12 @@ backup:
     limits:
       memory: 512Mi
 
+## Monitoring
+
 # Metrics of the replicas, the gateway and etcd's API. Needs the Prometheus Operator.
 serviceMonitor:
   enabled: false
+  # How often Prometheus reads the metrics.
   interval: 15s
   # Many installations only take a ServiceMonitor with a label such as `release: prometheus`.
   labels: {}
@@ -252,7 +294,7 @@ prometheusRule:
   enabled: false
   # As for serviceMonitor.
   labels: {}
-  # Alerts to leave out, for example [RaftudpSlowDisk].
+  # Alerts to leave out, for example `[RaftudpSlowDisk]`.
   disabled: []
   # RaftudpBackupTooOld fires if there was no backup for this long. Only with backup.enabled.
   backupAgeHours: 26
@@ -264,21 +306,19 @@ grafanaDashboard:
   labels:
     grafana_dashboard: "1"
 
+## Network
+
 # Only members, and pods with the label `raftudp-client: "true"`, reach the replicas.
 networkPolicy:
   enabled: true
   # Who may read the replicas' metrics, if serviceMonitor is enabled.
-  metricsFrom:
-    - namespaceSelector: {}
-      podSelector:
-        matchLabels:
-          app.kubernetes.io/name: prometheus
+  metricsFrom: [{namespaceSelector: {}, podSelector: {matchLabels: {app.kubernetes.io/name: prometheus}}}]
   # Further rules, as in `spec.ingress` of a NetworkPolicy.
   extraIngress: []
 
-# Upgrade although that can lose data: there are no volumes, and replicas are not Ready, fewer than three
-# would restart, or none would run. It also allows an existingSecret with another key, fewer pods
-# than the cluster on the volumes has members, and an upgrade from a chart before the previous release.
+## Upgrades and plain manifests
+
+# Upgrade although that can lose data: see raftudp/docs/reference/kubernetes.md#checks-before-an-upgrade.
 force: false
 
 # Use the names of deployCluster.sh: ss, ss-service, c1, raftudp-... and the label app=rep.

@@ -1,6 +1,6 @@
 {{- $names := include "raftudp.names" . | fromYaml -}}
 {{- $own := .Values.serviceAccount | default dict -}}
-# Access rights at the API server: see "Access rights" in deploy/README.md. Each account has one Role.
+# Access rights at the API server: see raftudp/docs/reference/kubernetes.md#pods. Each account has one Role.
 {{- range $role := list "replica" "operator" (trimPrefix (print $names.prefix "-") $names.secretsAccount) | uniq }}
 {{- $name := print $names.prefix "-" $role }}
 {{- $isReplica := eq $role "replica" }}

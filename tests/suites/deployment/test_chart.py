@@ -28,7 +28,7 @@ from tests.suites.deployment.manifests import (
     pod_specs,
     run,
 )
-from tests.suites.kubernetes.release import example
+from tests.suites.manual import block
 
 pytestmark = pytest.mark.skipif(shutil.which("helm") is None, reason="helm is not installed")
 CHART = DEPLOY / "chart"
@@ -457,7 +457,7 @@ def test_etcds_service_gets_only_ready_servers_in_the_move() -> None:
 def test_the_authorities_of_clients_can_have_their_own_file(tmp_path: Path) -> None:
     """With the values of the manual."""
     values = tmp_path / "values.yaml"
-    values.write_text(example("deploy/README.md", "Other authorities for clients", "yaml"))
+    values.write_text(block("guides/kubernetes/secure.md", "client-authorities").text)
     done = run("helm", "template", "a", str(CHART), f"--values={values}")
     assert done.returncode == 0, done.stderr
     pod = pod_specs(objects(done.stdout))["a-raftudp-etcd"]
