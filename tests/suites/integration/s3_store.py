@@ -23,6 +23,7 @@ import pytest
 
 from tests.serving.authority import Authority
 from tests.suites.integration.replicas import ROOT, free_ports, wait_until
+from tests.suites.manual import blocks
 
 GUIDES = (
     ROOT / "raftudp/docs/guides/operate/offsite-backups.md",
@@ -38,11 +39,14 @@ needs_restic = pytest.mark.skipif(
 
 def guide(heading: str, language: str = "sh") -> list[str]:
     """The blocks of code in one section of the guides."""
-    text = "".join(page.read_text() for page in GUIDES)
-    section = text.partition(f"# {heading}\n")[2].partition("\n#")[0]
-    blocks = re.findall(rf"```{language}\n(.*?)```", section.replace("\\\n", ""), re.DOTALL)
-    assert blocks, f"the guide has no commands below {heading}"
-    return blocks
+    found = [
+        block.text.replace("\\\n", "")
+        for page in GUIDES
+        for block in blocks(page, language)
+        if heading in block.headings
+    ]
+    assert found, f"the guides have no commands below {heading}"
+    return found
 
 
 class Relay(socketserver.ThreadingTCPServer):
