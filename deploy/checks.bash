@@ -58,7 +58,7 @@ check_no_release_is_skipped() { # check_no_release_is_skipped PODS
   [[ -n $build ]] \
     || is_older "${previous%.*}" "$(release_of docker run --rm --pull always --network none "$registry/servidor:$tag")" \
     || return 0
-  die "the replicas run version $running, and the new ones can't run beside it; nothing was changed. Upgrade to $previous first: see 'From an older release' in raftudp/docs/upgrading.md"
+  die "the replicas run version $running, and the new ones can't run beside it; nothing was changed. Upgrade to $previous first: see 'From an older release' in raftudp/docs/guides/operate/upgrade.md"
 }
 
 # A member leaves only while it runs. One that never starts again counts as a failure for ever.

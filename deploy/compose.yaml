@@ -1,5 +1,5 @@
 # A cluster of three replicas, a gateway and a shell, without Kubernetes. See
-# raftudp/docs/without-kubernetes.md#docker-compose.
+# raftudp/docs/guides/hosts/compose.md.
 #
 #   docker-compose -f deploy/compose.yaml up --detach --build
 #   docker-compose -f deploy/compose.yaml exec client raftudp-shell

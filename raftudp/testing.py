@@ -1,4 +1,4 @@
-"""A pytest plugin with fixtures. See raftudp/docs/recipes.md#tests.
+"""A pytest plugin with fixtures. See raftudp/docs/guides/python/testing.md.
 
 It is not loaded by itself: pytest would then rewrite the assertions of the whole package in every
 project that has raftudp installed.

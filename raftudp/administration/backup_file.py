@@ -83,7 +83,7 @@ class EtcdFacts(NamedTuple):
         """What to know before it is restored."""
         conditions = {
             "etcd's users and roles are not restored. Give your programs access as described in"
-            " raftudp/docs/etcd.md#users-and-rights.": bool(self.users),
+            " raftudp/docs/guides/etcd/gateway.md#users-and-rights.": bool(self.users),
             f"{self.keys_with_missing_lease} of the keys name a lease that does not exist. They are"
             " restored without one, and never expire, as in etcd.": self.keys_with_missing_lease,
         }

@@ -222,7 +222,8 @@ def _require_able_servers(
             raise BackupError(
                 f"No key was restored: the keys of {backup} need {size_text(facts.memory_bytes)},"
                 f" and the data limit of {name} is {size_text(use.data_bytes_maximum)}.{largest}"
-                " Give the replicas more memory: see raftudp/docs/replicas.md#the-data-limit."
+                " Give the replicas more memory: see"
+                " raftudp/docs/reference/limits.md#how-much-data-fits."
             )
     return level >= KEPT_LEASES or not outdated(answers, KEPT_LEASES)
 
@@ -434,7 +435,7 @@ class _Run:
             raise BackupError(
                 f"The backup and the keys that stay need {size_text(begin.memory_bytes)} together,"
                 " which is above the data limit. Revoke leases, use fewer --keep, or give the"
-                " replicas more memory: see raftudp/docs/replicas.md#the-data-limit."
+                " replicas more memory: see raftudp/docs/reference/limits.md#how-much-data-fits."
             ) from None
         except NotDone as error:
             if not begin.machine:

@@ -29,7 +29,7 @@ def too_old_text(name: str, version: str) -> str:
     """Why nothing is done at this replica, and what to do."""
     return (
         f"{name} runs {version}, which is too old for this version of raftudp. Install {PREVIOUS}"
-        " on all replicas first (see raftudp/docs/upgrading.md#from-an-older-release)"
+        " on all replicas first (see raftudp/docs/guides/operate/upgrade.md#from-an-older-release)"
     )
 
 
@@ -39,5 +39,5 @@ def refusal_text(names: Sequence[str]) -> str:
         f"The version of {', '.join(names)} is older than {PREVIOUS}, and an upgrade of a"
         f" running cluster can't skip a release. Install version {PREVIOUS} on all replicas"
         " first, and begin with this one. Don't stop another replica before this one is ready. See"
-        " raftudp/docs/upgrading.md#from-an-older-release"
+        " raftudp/docs/guides/operate/upgrade.md#from-an-older-release"
     )

@@ -127,7 +127,7 @@ ROLLOUT_STOPPED = Case(
     "The upgrade has stopped: {servers} can't join, because other members run a version before"
     " {previous}.",
     "Don't restart the others now. Install {previous} first: on {servers}, and then on the others,"
-    " one at a time. See raftudp/docs/upgrading.md#from-an-older-release.",
+    " one at a time. See raftudp/docs/guides/operate/upgrade.md#from-an-older-release.",
     is_urgent=True,
 )
 MEMBER_IGNORED = Case(
@@ -142,7 +142,7 @@ LEFT_BEHIND = Case(
     "{servers} {servers:gets|get} no data, and {servers:counts|count} as down: {servers:its|their}"
     " version is too old for the feature level of the cluster.",
     "Upgrade {servers} before you stop another replica. See"
-    " raftudp/docs/upgrading.md#a-member-is-left-behind.",
+    " raftudp/docs/guides/operate/upgrade.md#a-member-is-left-behind.",
     is_urgent=True,
 )
 CLUSTER_OUTDATED = Case(
@@ -150,7 +150,7 @@ CLUSTER_OUTDATED = Case(
     "This version of raftudp can't read or write keys, because {servers} {servers:runs|run} a"
     " version before {previous}.",
     "Install {previous} on all replicas first. See"
-    " raftudp/docs/upgrading.md#from-an-older-release.",
+    " raftudp/docs/guides/operate/upgrade.md#from-an-older-release.",
 )
 MEMBER_OUTDATED = Case(
     "catching-up",
@@ -452,7 +452,8 @@ TOTAL_LOSS = Case(
     "total-loss",
     "Total loss: all servers are empty, but a cluster existed.",
     "{check}" + _ALSO_LATER + " If no server has data, the data of {cluster} is lost."
-    " If Patroni used it, follow raftudp/docs/patroni.md#restore-after-a-total-loss instead:"
+    " If Patroni used it, follow"
+    " raftudp/docs/guides/etcd/patroni.md#restore-after-a-total-loss instead:"
     " its old keys can promote a standby that lacks rows.",
     "To create a new cluster from a backup",
     commands.restore_after_loss,

@@ -14,7 +14,7 @@ class Finding(NamedTuple):
     """What is wrong with a cluster, and what to do."""
 
     cause: str
-    """A name from raftudp/docs/troubleshooting.md#causes."""
+    """A name from raftudp/docs/reference/causes.md."""
     problem: str
     step: str = ""
     """What to know and to do before the command."""

@@ -1,4 +1,4 @@
-"""What a user's own state machine must have. See raftudp/docs/state-machines.md."""
+"""What a user's own state machine must have. See raftudp/docs/guides/python/state-machines.md."""
 
 from __future__ import annotations
 

@@ -4,7 +4,7 @@ epoch.
 It is created in one atomic step, and changed only by compare-and-set. So if two commands create or
 recover a cluster at the same time, one of them sees the other's change.
 
-See raftudp/docs/administration.md#create-a-cluster.
+See raftudp/docs/guides/operate/create-cluster.md#the-marker-file.
 """
 
 from __future__ import annotations

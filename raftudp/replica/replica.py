@@ -478,7 +478,7 @@ class Replica:
     def state(self, now_us: int) -> str:
         """unformed, returning, ready, no-quorum, quorum-lost, total-loss, peers-too-old, outdated.
 
-        See raftudp/docs/shell.md#states-of-a-server.
+        See raftudp/docs/reference/shell.md#states-of-a-server.
 
         Ready means: this instance is a voting member of a committed membership, knows a leader, and
         has applied everything that it had when it joined or started.

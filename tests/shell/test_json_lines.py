@@ -1,4 +1,4 @@
-"""The exact fields that programs rely on. See raftudp/docs/shell.md#json-output."""
+"""The exact fields that programs rely on. See raftudp/docs/reference/json-output.md."""
 
 from __future__ import annotations
 

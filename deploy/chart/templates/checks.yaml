@@ -60,7 +60,7 @@ that would replace the clusters of existing releases. .Release is all that such 
 {{- $previous := index .Chart.Annotations "raftudp/upgrades-from" }}
 {{- if and $installed (dig "status" "readyReplicas" 0 $statefulSet) (not .Values.force) }}
 {{- if semverCompare (print "<" $previous) $installed }}
-{{- fail (printf "The installed version is %s, and replicas of %s can't run beside it. Upgrade to %s first: see \"From an older release\" in raftudp/docs/upgrading.md. If only the chart is that old, and all replicas run %s, add --set force=true." $installed .Chart.AppVersion $previous $previous) }}
+{{- fail (printf "The installed version is %s, and replicas of %s can't run beside it. Upgrade to %s first: see \"From an older release\" in raftudp/docs/guides/operate/upgrade.md. If only the chart is that old, and all replicas run %s, add --set force=true." $installed .Chart.AppVersion $previous $previous) }}
 {{- end }}
 {{- end }}
 

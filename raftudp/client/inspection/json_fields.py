@@ -1,4 +1,7 @@
-"""The client's results in JSON. The fields are released: see raftudp/docs/shell.md#json-output."""
+"""The client's results in JSON. The fields are released.
+
+See raftudp/docs/reference/json-output.md.
+"""
 
 from __future__ import annotations
 

@@ -4,7 +4,7 @@ A leader hands over leadership first. A follower asks the leader for permission,
 permits one stop after the other (`consensus.stop_permission`). A replica that does not come back
 asks the leader to remove it from the membership instead. After a timeout the replica ends without
 permission. The timeout is longer while the replica may have the only copy of the data, in memory.
-See raftudp/docs/replicas.md#stopping-a-replica.
+See raftudp/docs/reference/replicas.md#stopping-a-replica.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Tokens and their rights. See raftudp/docs/tokens.md."""
+"""Tokens and their rights. See raftudp/docs/guides/secure/tokens.md."""

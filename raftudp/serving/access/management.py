@@ -35,7 +35,7 @@ from raftudp.store.keys.visibility import USER_KEYS
 ALL_RIGHTS_ADVICE: Final = (
     "After a loss of the cluster's data, that includes names that had limited rights. Declare the"
     " certificates in --users-file, and don't use --anonymous-token administrator: see"
-    " raftudp/docs/etcd.md#who-gets-in"
+    " raftudp/docs/reference/access.md#who-gets-in"
 )
 
 

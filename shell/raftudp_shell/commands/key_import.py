@@ -71,7 +71,7 @@ def run(
             raise NotDone(
                 f"nothing was imported from {source}: its keys can't be kept in a temporary file"
                 f" ({error}). Set TMPDIR to a directory with more room: see"
-                " raftudp/docs/import-export.md#large-files"
+                " raftudp/docs/reference/file-formats.md#large-files"
             ) from None
         except MemoryError:
             raise NotDone(
