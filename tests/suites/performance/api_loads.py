@@ -9,15 +9,16 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Seque
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from itertools import cycle
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, TypeVar
 
 import uvloop
 
 from raftudp.etcd.protocol.messages import pb
 from raftudp.limits import ETCD_OPERATIONS_MAXIMUM
+from tests.suites.performance.comparison.group import Values
 from tests.suites.performance.etcd_members import etcd_generator
 from tests.suites.performance.measuring import AbsentError, children_s, processor_s
-from tests.suites.performance.sides import TIMEOUT_S, output_of
+from tests.suites.performance.sides import TIMEOUT_S, Etcd, output_of
 from tests.suites.performance.stress.grpc_client import (
     Call,
     CallError,
@@ -46,27 +47,27 @@ class Target:
 
     grpc_port: Callable[[], int]
     """This is asked before each measurement, because etcd's leader can change."""
-    http_port: Callable[[], int]
-    http_request: Callable[[str, bytes], bytes]
-    """The bytes of a request, from PUT or GET and a key."""
     servers: list[int]
     """The processes in front of the replicas. etcd has none."""
     replicas: list[int]
+    http: tuple[int, str] | None = None
+    """The port of the HTTP gateway, and a token. etcd has its JSON API on the port for gRPC."""
     keys: int = 0
     """How many keys `fill` has written."""
+    old_revision: int = 0
+    """The revision for `read_old_keys`, once its changes are written."""
 
 
-class Result(NamedTuple):
-    """The rate of calls, and the processor time of one."""
+class EtcdTarget(Etcd):
+    """etcd for many loads in a row. Callers go to its leader, which is its best case."""
 
-    rate_per_s: float
-    server_s: float
-    replicas_s: float
-    generator_s: float
+    def member_command(self, place: int) -> list[str]:
+        # Nothing compacts, so long runs with large values would exceed the default quota.
+        return [*super().member_command(place), f"--quota-backend-bytes={8 << 30}"]
 
-    @property
-    def total_s(self) -> float:
-        return self.server_s + self.replicas_s
+    def start(self) -> None:
+        super().start()
+        self.target = Target(lambda: int(self.where[1].rpartition(":")[2]), [], self.processes())
 
 
 class Meter:
@@ -80,38 +81,56 @@ class Meter:
         used_s = map(processor_s, (self._target.servers, self._target.replicas))
         return time.monotonic(), *used_s, time.process_time() + children_s()
 
-    def result(self, calls: int) -> Result:
+    def result(self, calls: int) -> Values:
+        """The rate of calls, and the processor time of one. The servers include the gateways."""
         if not calls:
             raise AbsentError("no call was answered in time: give more --seconds")
         readings = zip(self._start, self._read(), strict=True)
         took_s, *used_s = (end - start for start, end in readings)
-        return Result(calls / took_s, *(each / calls for each in used_s))
+        gateways_us, replicas_us, generator_us = (each * 1e6 / calls for each in used_s)
+        return {
+            "rate_per_s": calls / took_s,
+            "servers_us": gateways_us + replicas_us,
+            "gateways_us": gateways_us,
+            "generator_us": generator_us,
+        }
 
 
 class Generated:
     """A load by etcd's generator. That needs a number of calls, which the last rate decides."""
 
-    def __init__(self, words: Sequence[str], clients: int, connections: int) -> None:
+    def __init__(
+        self, words: Sequence[str], clients: int, connections: int, *, watches: int = 0
+    ) -> None:
+        """With `watches`, each call is a put, and the events of so many watches are counted."""
+        self._total, self._each = ("--put-total", watches) if watches else ("--total", 1)
         self._words = [f"--clients={clients}", f"--conns={connections}", *words]
         self._clients = clients
         self._rates: dict[Target, float] = {}
 
-    def __call__(self, target: Target, seconds: float) -> Result:
+    def __call__(self, target: Target, seconds: float) -> Values:
         if target not in self._rates:  # these runs are also the warm-up
             self._run(target, self._clients)
             self._run(target, round(self._rates[target] * min(seconds, WARM_UP_S)))
         return self._run(target, round(self._rates[target] * seconds))
 
-    def _run(self, target: Target, calls: int) -> Result:
+    def _run(self, target: Target, calls: int) -> Values:
         calls = max(calls, 2 * self._clients)
         command = [etcd_generator(), f"--endpoints=127.0.0.1:{target.grpc_port()}", *self._words]
         meter = Meter(target)
-        told = output_of([*command, f"--total={calls}"])
+        told = output_of([*command, f"{self._total}={calls}"])
         if errors := told.partition("Error distribution:")[2]:
             raise AbsentError(f"calls of the load generator failed: {' '.join(errors.split())}")
+        summary = told.rpartition("Summary:")[2]  # `watch` has an earlier one, for the creation
         # Its own rate is without the time to start and to connect.
-        self._rates[target] = float(re.findall(r"Requests/sec:\s+(\S+)", told)[-1])
-        return meter.result(calls)._replace(rate_per_s=self._rates[target])
+        rate_per_s = float(re.findall(r"Requests/sec:\s+(\S+)", summary)[0])
+        self._rates[target] = rate_per_s / self._each
+        values = meter.result(calls * self._each) | {"rate_per_s": rate_per_s}
+        for share in (50, 99):  # it leaves out percentiles for which it has too few calls
+            found = re.findall(rf" {share}% in (\S+) secs", summary)
+            found = found or re.findall(r"Slowest:\s+(\S+) secs", summary)
+            values[f"p{share}_ms"] = float(found[0]) * 1e3
+        return values
 
 
 def key(number: int) -> bytes:
@@ -139,7 +158,13 @@ async def _connections(target: Target, count: int) -> AsyncIterator[list[Connect
 
 def fill(target: Target, keys: int) -> None:
     """Write the first so many keys, if they are missing."""
-    starts = iter(range(target.keys, keys, ETCD_OPERATIONS_MAXIMUM))
+    if target.keys < keys:
+        _write_keys(target, target.keys, keys)
+        target.keys = keys
+
+
+def _write_keys(target: Target, first: int, keys: int) -> None:
+    starts = iter(range(first, keys, ETCD_OPERATIONS_MAXIMUM))
 
     async def write(connection: Connection) -> None:
         for start in starts:
@@ -151,14 +176,12 @@ def fill(target: Target, keys: int) -> None:
         async with _connections(target, 4) as connections:
             await asyncio.gather(*map(write, connections))
 
-    if target.keys < keys:
-        run(load())
-        target.keys = keys
+    run(load())
 
 
 def _by_callers(
     target: Target, seconds: float, call: Callable[[int, Connection], Awaitable[bool]]
-) -> Result:
+) -> Values:
     """Each caller has a number and a connection. `call` returns whether it counts."""
 
     async def repeat(number: int, connection: Connection, until_s: float) -> int:
@@ -171,7 +194,7 @@ def _by_callers(
         until_s = time.monotonic() + duration_s
         return sum(await asyncio.gather(*(repeat(*one, until_s) for one in enumerate(connections))))
 
-    async def load() -> Result:
+    async def load() -> Values:
         async with _connections(target, CALLERS) as connections:
             await call_for(connections, WARM_UP_S)
             meter = Meter(target)
@@ -180,9 +203,12 @@ def _by_callers(
     return run(load())
 
 
-def read_keys(target: Target, seconds: float) -> Result:
+def read_keys(target: Target, seconds: float, revision: int = 0) -> Values:
     """No two callers read the same key at the same time."""
-    requests = cycle([pb.RangeRequest(key=key(number)) for number in range(KEYS)])
+    fill(target, KEYS)
+    requests = cycle(
+        [pb.RangeRequest(key=key(number), revision=revision) for number in range(KEYS)]
+    )
 
     async def read(_number: int, connection: Connection) -> bool:
         response = await connection.ask("KV/Range", next(requests))
@@ -190,6 +216,21 @@ def read_keys(target: Target, seconds: float) -> Result:
         return True
 
     return _by_callers(target, seconds, read)
+
+
+def read_old_keys(target: Target, seconds: float) -> Values:
+    """The same at a revision since which each key has changed ten times."""
+
+    async def revision() -> int:
+        async with _connections(target, 1) as (connection,):
+            return (await connection.ask("KV/Range", pb.RangeRequest(key=key(0)))).header.revision
+
+    if not target.old_revision:
+        fill(target, KEYS)
+        target.old_revision = run(revision())
+        for _ in range(10):
+            _write_keys(target, 0, KEYS)
+    return read_keys(target, seconds, target.old_revision)
 
 
 def kubernetes_update(name: bytes, revision: int, value: bytes) -> Any:
@@ -201,7 +242,7 @@ def kubernetes_update(name: bytes, revision: int, value: bytes) -> Any:
     )
 
 
-def update_objects(target: Target, seconds: float) -> Result:
+def update_objects(target: Target, seconds: float) -> Values:
     """Each caller has its own key. Only its first comparison, in the warm-up, may fail."""
     names = [b"/registry/pods/default/pod-%02d" % number for number in range(CALLERS)]
     requests = [kubernetes_update(name, 0, OBJECT) for name in names]
@@ -258,10 +299,10 @@ async def _create(streams: Sequence[WatchStream], keys: Sequence[bytes]) -> None
     await asyncio.gather(*map(WatchStream.create, streams, shares))
 
 
-def create_watches(target: Target, seconds: float) -> Result:
+def create_watches(target: Target, seconds: float) -> Values:
     """A call is the creation of 1,000 watches of different keys."""
 
-    async def load() -> Result:
+    async def load() -> Values:
         repeats = _repeats(seconds)
         async with _connections(target, WATCH_STREAMS) as connections:
             streams = [*map(WatchStream, connections)]
@@ -272,10 +313,10 @@ def create_watches(target: Target, seconds: float) -> Result:
     return run(load())
 
 
-def put_to_watchers(target: Target, seconds: float) -> Result:
+def put_to_watchers(target: Target, seconds: float) -> Values:
     """A call is one large put, until all watches have its event."""
 
-    async def load() -> Result:
+    async def load() -> Values:
         repeats = _repeats(seconds)
         async with _connections(target, 1 + WATCH_STREAMS) as (writer, *connections):
             streams = [*map(WatchStream, connections)]

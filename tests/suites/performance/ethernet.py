@@ -26,12 +26,6 @@ def replica_host() -> str:
     return os.environ.get(HOST_VARIABLE, "127.0.0.1")
 
 
-def packets_text() -> str:
-    """A sentence for the results."""
-    host = replica_host()
-    return "Packets have at most 1,500 bytes." if host == HOST else f"Replicas are on {host}."
-
-
 def enter_ethernet() -> None:
     """Replace this process by the same command in the namespace, unless it is there already.
 

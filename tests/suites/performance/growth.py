@@ -3,14 +3,23 @@
 from __future__ import annotations
 
 import shutil
+import sys
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
+from raftudp_shell.signals import ending_by_signals
 from tests.suites.integration.replicas import RealCluster, time_s, until_timeout
+from tests.suites.performance.ethernet import enter_ethernet
 from tests.suites.performance.figures import Figure, Spread, ratio, table
-from tests.suites.performance.measuring import in_turn, resident_bytes, tell
+from tests.suites.performance.measuring import (
+    AbsentError,
+    in_turn,
+    parser_for,
+    resident_bytes,
+    tell,
+)
 from tests.suites.performance.sides import Load, Raftudp
 
 LOADS = (Load("write", 1, 64), Load("write", 1, 1_000))
@@ -161,3 +170,30 @@ def measure_sizes(sizes: Sequence[int], rounds: int, seconds: float) -> str:
             )  # fmt: skip
     heads = ["servers", "load", "a second", "p50 ms", f"of {sizes[0]} servers"]
     return f"In memory, all servers on this one machine.\n\n{table(heads, rows)}"
+
+
+def main() -> None:
+    parser = parser_for(__doc__)
+    parser.add_argument("part", choices=["store", "log", "members"])
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--seconds", type=float, default=2, help="of each measurement")
+    parser.add_argument("--keys", type=int, nargs="+", default=[1_000, 10_000, 100_000, 1_000_000])
+    parser.add_argument("--log-seconds", type=float, default=180, help="the time limit of `log`")
+    options = parser.parse_args()
+    if min(options.rounds, options.log_seconds, *options.keys) < 1 or options.seconds < 0.1:
+        parser.error("--seconds must be at least 0.1, and the other numbers at least 1")
+    enter_ethernet()
+    with ending_by_signals():
+        if options.part == "store":
+            print(measure_store(sorted(options.keys), options.rounds, options.seconds))
+        elif options.part == "log":
+            print(measure_log(10_000_000, options.log_seconds, 5 * options.seconds))
+        else:
+            print(measure_sizes((3, 5, 7), options.rounds, options.seconds))
+
+
+if __name__ == "__main__":
+    try:
+        main()
+    except AbsentError as error:
+        sys.exit(f"not measured: {error}")

@@ -1,4 +1,4 @@
-"""The load for the HTTP gateway and for etcd's JSON API. `etcd_api` compares them."""
+"""The load for the HTTP gateway and for etcd's JSON API."""
 
 from __future__ import annotations
 
@@ -6,11 +6,13 @@ import asyncio
 import base64
 import json
 from collections.abc import Callable
+from functools import partial
 from itertools import cycle
 
 import httptools
 
-from tests.suites.performance.api_loads import KEYS, VALUE, WARM_UP_S, Meter, Result, Target, run
+from tests.suites.performance.api_loads import KEYS, VALUE, WARM_UP_S, Meter, Target, run
+from tests.suites.performance.comparison.group import Values
 from tests.suites.performance.measuring import AbsentError
 
 
@@ -34,14 +36,15 @@ class Load(asyncio.Protocol):
         self._transport.write(self._next_request())
 
 
-def http_load(method: str, connections: int, target: Target, seconds: float) -> Result:
+def http_load(method: str, connections: int, target: Target, seconds: float) -> Values:
     """PUTs of many keys, or GETs of one."""
     keys = [b"benchmark-%06d" % number for number in range(KEYS if method == "PUT" else 1)]
-    requests = cycle([target.http_request(method, key) for key in keys])
-    port = target.http_port()
+    port, token = target.http or (target.grpc_port(), None)
+    request = partial(gateway_request, token) if token else etcd_request
+    requests = cycle([request(method, key) for key in keys])
     statuses: list[int] = []
 
-    async def load() -> Result:
+    async def load() -> Values:
         connect = asyncio.get_running_loop().create_connection
         opened = [
             await connect(lambda: Load(requests.__next__, statuses), "127.0.0.1", port)

@@ -22,11 +22,11 @@ from typing import Any
 from raftudp import AsyncClient, Client
 from raftudp.benchmark.latencies import Latencies
 from tests.suites.performance.figures import Figure
-from tests.suites.performance.measuring import processor_s
+from tests.suites.performance.measuring import AbsentError, processor_s
 
 KEYS = [f"benchmark-{number:06}" for number in range(10_000)]
 VALUE = "v" * 64
-WARM_UP_S = 0.5
+WARM_UP_S = 0.2
 PUT, RANGE = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range"
 
 
@@ -62,7 +62,8 @@ class Measurement:
         """Called as soon as the time is over."""
         servers_s = processor_s(self._servers) - self._servers_s
         own_s = time.process_time() - self._own_s
-        count = self._latencies.count
+        if not (count := self._latencies.count):
+            raise AbsentError("no call was answered in time: give more --seconds")
         figure = Figure.of(count / (self.end - self._start), self._latencies)
         return figure.with_processor_time(servers_s, own_s, count)
 

@@ -1,15 +1,12 @@
 """The systems that are compared: raftudp, other systems, and the limits of Python and the kernel.
 
-Each system is started again for each round. Its processes have sessions of their own, so that the
-kernel shares the processors out in the same way for all. Each has its own load generator in one
-more process. A system that is not installed reports why.
+Their processes have sessions of their own, so that the kernel shares the processors out in the
+same way for all. A system that is not installed reports why.
 """
 
 from __future__ import annotations
 
-import argparse
 import json
-import re
 import secrets
 import socket
 import subprocess
@@ -36,35 +33,18 @@ from tests.suites.integration.replicas import (
     until_timeout,
 )
 from tests.suites.performance.etcd_members import (
-    etcd_generator,
     etcd_program,
     find_leader,
     member_command,
 )
 from tests.suites.performance.ethernet import replica_host
 from tests.suites.performance.figures import ROOT, Figure
-from tests.suites.performance.measuring import AbsentError, children_s, parser_for, processor_s
+from tests.suites.performance.measuring import AbsentError
 
 KEYS = 10_000
 TIMEOUT_S = 300.0
 """The time limit for one run of a load generator. Filling a large store takes longest."""
 START_S = 30.0
-ETCD_PROBE_OPERATIONS = 50
-"""The least number of operations for a client.
-
-The load generator of etcd expects a number of operations, so a first run measures how many fit into
-the time.
-"""
-
-
-def comparison_parser(text: str | None) -> argparse.ArgumentParser:
-    """The options of each comparison with other systems."""
-    parser = parser_for(text)
-    parser.add_argument(
-        "--rounds", type=int, default=3, help="three or more show how much the results vary"
-    )
-    parser.add_argument("--seconds", type=float, default=2.0, help="of each measurement")
-    return parser
 
 
 class Load(NamedTuple):
@@ -103,17 +83,13 @@ class Side(ABC):
         self.directory = Path(self._directory.name)
         self._processes: list[subprocess.Popen[str]] = []
 
-    def version(self) -> str:
-        """The version of the system. Raises AbsentError."""
-        return ""
-
     @abstractmethod
     def start(self) -> None:
         """Start it, ready for load."""
 
-    @abstractmethod
-    def measure(self, load: Load, seconds: float) -> Figure:
-        """Measure this load for this time."""
+    def processes(self) -> list[int]:
+        """The process IDs of its servers."""
+        return [process.pid for process in self._processes]
 
     def stop(self) -> None:
         for process in self._processes:
@@ -177,7 +153,7 @@ def figure_of(module: str, *words: str) -> Figure:
     return Figure(**json.loads(told))
 
 
-def _package_version(name: str) -> str:
+def package_version(name: str) -> str:
     try:
         return f"{name} {version(name.lower())}"
     except PackageNotFoundError:
@@ -250,7 +226,7 @@ class Raftudp(Side):
     def measure(self, load: Load, seconds: float) -> Figure:
         words = [sys.executable, "-m", "tests.suites.performance.load_generator"]
         words += [f"--clients={load.clients}"]
-        words += [*_generator_options(self, load, seconds), f"--leader={self.leader_process()}"]
+        words += [*generator_options(self, load, seconds), f"--leader={self.leader_process()}"]
         return Figure(**json.loads(output_of(words, self._source, **self._settings)))
 
     def benchmark(self, *words: str) -> Figure:
@@ -270,9 +246,6 @@ class Etcd(Side):
         addresses = [f"127.0.0.1:{port}" for port in free_ports(2 * members, socket.SOCK_STREAM)]
         self._clients, self._peers = addresses[:members], addresses[members:]
         self._endpoints = f"--endpoints={','.join(self._clients)}"
-
-    def version(self) -> str:
-        return output_of([etcd_program(), "--version"]).splitlines()[0]
 
     def urls(self) -> list[str]:
         return [f"http://{address}" for address in self._clients]
@@ -298,9 +271,9 @@ class Etcd(Side):
         for place in range(len(self._clients)):
             self.start_member(place)
         find_leader(self._clients)
-        self._put_key_to_read(64)
+        self.put_key_to_read(64)
 
-    def _put_key_to_read(self, value_bytes: int) -> None:
+    def put_key_to_read(self, value_bytes: int) -> None:
         """The value is too long for an argument of `etcdctl`, so it goes to the JSON gateway."""
         fields = {"key": b"benchmark-000000", "value": b"v" * value_bytes}
         body = json.dumps({name: b64encode(field).decode() for name, field in fields.items()})
@@ -309,109 +282,20 @@ class Etcd(Side):
             if (status := connection.getresponse().status) != HTTPStatus.OK:
                 raise AbsentError(f"etcd answered a put with the status {status}")
 
-    def processes(self) -> list[int]:
-        """The process IDs of the members."""
-        return [process.pid for process in self._processes]
-
     @property
     def where(self) -> tuple[str, ...]:
         """The option of a load generator that says where the leader is."""
         return "--servers", find_leader(self._clients)
 
-    def measure(self, load: Load, seconds: float) -> Figure:
-        what = ["range", "benchmark-000000"]
-        if load.kind == "write":
-            what = ["put", "--key-size=16", f"--val-size={load.value_bytes}"]
-            what.append(f"--key-space-size={load.keys}")
-        else:
-            self._put_key_to_read(load.value_bytes)
-        return self.run_for(seconds, load, [*what, "--total"])
 
-    def run_for(self, seconds: float, load: Load, words: Sequence[str], each: int = 1) -> Figure:
-        """The processor time is the difference of two runs, so the time to connect does not count.
-
-        The last word is the option for the number of requests. A request is `each` operations.
-        """
-        few = max(2 * load.clients, 2 * load.outstanding, ETCD_PROBE_OPERATIONS)
-        probe, probe_servers_s, probe_generator_s = self._run(load, *words, str(few))
-        many = max(int(probe.rate_per_s * seconds / each), 2 * few)
-        figure, servers_s, generator_s = self._run(load, *words, str(many))
-        return figure.with_processor_time(
-            servers_s - probe_servers_s, generator_s - probe_generator_s, (many - few) * each
-        )
-
-    def _run(self, load: Load, *words: str) -> tuple[Figure, float, float]:
-        """The figure, and the processor times of all members and of the load generator."""
-        servers_s, generator_s = processor_s(self.processes()), children_s()
-        where = (self._endpoints, "--target-leader")
-        clients = (f"--conns={load.clients}", f"--clients={load.outstanding}")
-        told = output_of([etcd_generator(), *where, *clients, *words])
-        # `watch` reports the creation of the watches first, then the changes.
-        told = told.rpartition("Summary:")[2]
-        slowest_s = _number(r"Slowest:\s+(\S+) secs", told)
-        # The load generator leaves out percentiles for which it has too few operations.
-        times_s = [
-            _number(rf" {share}% in (\S+) secs", told, slowest_s) for share in ("50", "99", "99.9")
-        ]
-        rate_per_s = _number(r"Requests/sec:\s+(\S+)", told)
-        figure = Figure(rate_per_s, *(time_s * 1e3 for time_s in (*times_s, slowest_s)))
-        return figure, processor_s(self.processes()) - servers_s, children_s() - generator_s
-
-
-class EtcdWithGenerator(Etcd):
-    """For measurements with its own load generator. Without that, it counts as not installed."""
-
-    def version(self) -> str:
-        etcd_generator()
-        return super().version()
-
-
-def _generator_options(side: Raftudp | Etcd, load: Load, seconds: float) -> list[str]:
+def generator_options(side: Raftudp | Etcd, load: Load, seconds: float) -> list[str]:
     processes = ",".join(map(str, side.processes()))
     what = [f"--kind={load.kind}", f"--keys={load.keys}", f"--value-bytes={load.value_bytes}"]
     return [*side.where, f"--processes={processes}", *what, *load.options(seconds)]
 
 
-def _number(pattern: str, text: str, otherwise: float | None = None) -> float:
-    found = re.search(pattern, text)
-    if found is None and otherwise is not None:
-        return otherwise
-    if found is None:
-        raise AbsentError(f"the output of the load generator has no {pattern}")
-    return float(found[1])
-
-
-class RaftudpFromPython(Raftudp):
-    """Used by an ordinary program: see `python_program`."""
-
-    def __init__(self, style: str) -> None:
-        """`style`: threads or asyncio."""
-        super().__init__(on_disk=True)
-        self._program = ("python_program", "--system=raftudp", f"--style={style}")
-
-    def measure(self, load: Load, seconds: float) -> Figure:
-        return figure_of(*self._program, *_generator_options(self, load, seconds))
-
-
-class EtcdFromPython(Etcd):
-    """The same with etcd and grpcio."""
-
-    def __init__(self, style: str) -> None:
-        super().__init__()
-        self._program = ("python_program", "--system=etcd", f"--style={style}")
-
-    def version(self) -> str:
-        return f"{super().version()}, {_package_version('grpcio')}"
-
-    def measure(self, load: Load, seconds: float) -> Figure:
-        return figure_of(*self._program, *_generator_options(self, load, seconds))
-
-
 class PySyncObj(Side):
     """Three nodes of PySyncObj in memory, without encryption. The leader gets the commands."""
-
-    def version(self) -> str:
-        return _package_version("PySyncObj")
 
     def start(self) -> None:
         ports = free_ports(3)

@@ -18,13 +18,12 @@ from raftudp import LocalCluster
 from tests.suites.integration.replicas import clean_environment
 from tests.suites.integration.up_process import free_base_port
 from tests.suites.performance.figures import Spread, ratio, table
-from tests.suites.performance.measuring import AbsentError, children_s
-from tests.suites.performance.sides import TIMEOUT_S, Etcd, output_of
+from tests.suites.performance.measuring import AbsentError, children_s, parser_for
+from tests.suites.performance.sides import TIMEOUT_S, output_of
 
 PROGRAMS = Path(sys.executable).parent
 PYTHON = "`python -c pass`"
 KEY = "benchmark-000000"
-"""`Etcd` writes this key at its start."""
 CACHED = {"PYTHONDONTWRITEBYTECODE": ""}
 FIRST_WRITE = """
 from raftudp import LocalCluster
@@ -34,11 +33,6 @@ with LocalCluster() as cluster:
 """
 
 
-def measure(rounds: int) -> str:
-    """The section of the results."""
-    return f"{_commands(rounds)}\n\n{_clusters(rounds)}"
-
-
 def _commands(rounds: int) -> str:
     commands = {
         PYTHON: [sys.executable, "-c", "pass"],
@@ -46,15 +40,8 @@ def _commands(rounds: int) -> str:
         "`raftudp get KEY`": [str(PROGRAMS / "raftudp"), "get", KEY],
         "`raftudp-shell get KEY`": [str(PROGRAMS / "raftudp-shell"), "get", KEY],
     }
-    with LocalCluster() as cluster, ExitStack() as stack:
+    with LocalCluster() as cluster:
         cluster.client().put(KEY, "v" * 64)
-        etcd, absent = stack.push(Etcd()), ""
-        try:
-            etcd.version()
-            etcd.start()
-            commands["`etcdctl get KEY`"] = etcd.etcdctl("get", KEY)
-        except AbsentError as error:
-            absent = f" etcd was not measured: {error}."
         settings = {
             "RAFTUDP_SERVERS": ",".join(cluster.addresses.values()),
             "RAFTUDP_KEY_FILE": str(cluster.key_file),
@@ -66,7 +53,7 @@ def _commands(rounds: int) -> str:
         [name, Spread.of(values).text(3), ratio(values, times_s[PYTHON]).text(1)]
         for name, values in times_s.items()
     ]
-    method = f"Whole processes with cached byte code, in turn. Rounds: {rounds}.{absent}"
+    method = f"Whole processes with cached byte code, in turn. Rounds: {rounds}."
     return f"{method}\n\n{table(['command', 'processor time, s', 'ratio to Python'], rows)}"
 
 
@@ -113,3 +100,11 @@ def _until_s(words: Sequence[str], text: bytes) -> float:
         os.write(ours, b"exit\n")
         process.wait(TIMEOUT_S)
     return elapsed_s
+
+
+if __name__ == "__main__":
+    parser = parser_for(__doc__)
+    parser.add_argument("--rounds", type=int, default=15)
+    if (count := parser.parse_args().rounds) < 1:
+        parser.error("--rounds must be at least 1")
+    print(_commands(count), _clusters(count), sep="\n\n")

@@ -1,17 +1,16 @@
-"""Measures raftudp on links with delay, a rate and loss, compared with TCP and with etcd.
+"""Measures raftudp on links with delay, a rate and loss, compared with TCP.
 
-    python -m tests.suites.performance.links                      all rows; about five minutes
-    python -m tests.suites.performance.links backup loss-5        the rows whose names begin so
+    python -m tests.suites.performance.links                      all rows; a few minutes
+    python -m tests.suites.performance.links backup list          the rows whose names begin so
     python -m tests.suites.performance.links backup-30 --link 300,5,0,100
 
-This needs Linux, root, `cc`, `ip` and `nsenter`. The rows `loss-...` also need grpcio, and etcd in
-the PATH. The yardstick for TCP is one stream with BBR and large buffers.
+This needs Linux, root, `cc`, `ip` and `nsenter`.
+The yardstick for TCP is one stream with BBR and large buffers.
 """
 
 from __future__ import annotations
 
 import argparse
-import os
 import sys
 import tempfile
 import time
@@ -21,14 +20,12 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftudp_shell.signals import ending_by_signals
-from tests.suites.performance.figures import ROOT, table, write_results
+from tests.suites.performance.figures import ROOT, table
 from tests.suites.performance.links import measurements as measure
 from tests.suites.performance.links.hosts import Hosts, Link, TimeLimitError, build_emulator
 from tests.suites.performance.links.measurements import Line, Sources
 from tests.suites.performance.measuring import AbsentError, parser_for, tell
 from tests.suites.performance.release import RELEASE, build_release
-
-TITLE = "On real links"
 
 
 class Row(NamedTuple):
@@ -53,8 +50,6 @@ ROWS = {
     "near-catch-up": Row(Link(2, 1000), partial(measure.catch_up, size_mb=40, factor=2)),
     "beside-writes": Row(Link(30, 10, 0, 1000), partial(measure.beside, size_mb=4)),
     "beside-tcp": Row(Link(30, 100), partial(measure.beside_tcp, size_mb=20)),
-    "loss-1": Row(Link(30, 100, 1), partial(measure.under_loss, seconds=20)),
-    "loss-5": Row(Link(30, 100, 5), partial(measure.under_loss, seconds=20)),
 }
 
 
@@ -82,8 +77,6 @@ def _options() -> argparse.Namespace:
         choices=Sources._fields,
         help=f"this side runs the release {RELEASE}; repeatable",
     )
-    parser.add_argument("--without-goals", action="store_true", help="show only what was measured")
-    parser.add_argument("--results", type=Path, help="also save the table as this file")
     parser.add_argument("--keep", type=Path, help="keep the logs of the servers in this folder")
     options = parser.parse_args()
     for name in options.rows:
@@ -117,19 +110,15 @@ def _measure(options: argparse.Namespace, directory: Path) -> Iterator[list[str]
 
 
 def main() -> None:
-    options, load_before = _options(), os.getloadavg()[0]
+    options = _options()
     with ending_by_signals(), tempfile.TemporaryDirectory(prefix="raftudp-links-") as directory:
         try:
             lines = list(_measure(options, Path(directory)))
         except AbsentError as error:
             sys.exit(f"not measured: {error}")
-    heads = ["round trip, uplink", "task", "raftudp", "compared with"]
-    if not options.without_goals:
-        heads += ["goal", "reached"]
-    text = table(heads, [line[: len(heads)] for line in lines])
-    print(text)
-    if options.results:
-        write_results(options.results, {TITLE: text}, load_before, runs="")
+    print(
+        table(["round trip, uplink", "task", "raftudp", "compared with", "goal", "reached"], lines)
+    )
 
 
 if __name__ == "__main__":

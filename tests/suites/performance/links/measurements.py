@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from tests.suites.performance.etcd_members import member_command
 from tests.suites.performance.links.hosts import FAST, Hosts, Link, address_of
 
 REPLICAS = (0, 1, 2)
@@ -108,7 +107,7 @@ def _begin_tcp(hosts: Hosts, sender: int, size_bytes: int) -> subprocess.Popen[b
     return hosts.begin_task(SECOND_CLIENT, "tcp_receiver", sender=where, size_bytes=size_bytes)
 
 
-def _tcp_s(hosts: Hosts, size_bytes: int) -> float:
+def tcp_time_s(hosts: Hosts, size_bytes: int) -> float:
     """The time of one TCP stream with so many bytes."""
     return float(hosts.result_of(_begin_tcp(hosts, ETCD_MEMBERS[0], size_bytes))[0])
 
@@ -149,7 +148,7 @@ def far_writes(hosts: Hosts, sources: Sources, link: Link) -> Iterator[Line]:
 def large_value(hosts: Hosts, sources: Sources, link: Link) -> Iterator[Line]:
     cluster = Cluster(hosts, sources)
     hosts.set_links(link)
-    tcp_s = _tcp_s(hosts, 1 << 20)
+    tcp_s = tcp_time_s(hosts, 1 << 20)
     task = cluster.begin("put_and_get", value_bytes=1 << 20)
     yield _against_tcp("`put` of 1 MiB", hosts.result_of(task), tcp_s, 3)
     yield _against_tcp("`get` of 1 MiB", hosts.result_of(task), tcp_s, 1.2)
@@ -160,7 +159,7 @@ def backup(
 ) -> Iterator[Line]:
     cluster = Cluster(hosts, sources)
     cluster.fill(size_mb * MB, link)
-    tcp_s = _tcp_s(hosts, size_mb * MB)
+    tcp_s = tcp_time_s(hosts, size_mb * MB)
     time_s = cluster.run("backup", file=str(hosts.directory / "backup"))
     yield _against_tcp(f"`backup` of {size_mb} MB", time_s, tcp_s, factor)
 
@@ -168,7 +167,7 @@ def backup(
 def long_list(hosts: Hosts, sources: Sources, link: Link, size_mb: int) -> Iterator[Line]:
     cluster = Cluster(hosts, sources)
     cluster.fill(size_mb * MB, link, value_bytes=500)
-    tcp_s = _tcp_s(hosts, size_mb * MB)
+    tcp_s = tcp_time_s(hosts, size_mb * MB)
     task = f"`list` of {size_mb} MB, 500 bytes each"
     yield _against_tcp(task, cluster.run("list_all"), tcp_s, 1.5)
 
@@ -181,7 +180,7 @@ def catch_up(
     hosts.set_links(link)
     start_s = cluster.restart_follower()
     cluster.fill(size_mb * MB, link)
-    tcp_s = _tcp_s(hosts, size_mb * MB)
+    tcp_s = tcp_time_s(hosts, size_mb * MB)
     before = hosts.set_links(link)[cluster.leader]
     time_s = cluster.restart_follower()
     share = (hosts.set_links(link)[cluster.leader] - before) / (size_mb * MB)
@@ -235,42 +234,3 @@ def beside_tcp(hosts: Hosts, sources: Sources, link: Link, size_mb: int) -> Iter
     share = tcp_bytes * 8 / tcp_s / (link.mbit * MB)
     task = f"a TCP stream beside a `backup` of {size_mb} MB"
     yield Line(task, f"{share:.0%} of the link", f"backup {time_s:.1f} s", "33%", share >= 1 / 3)
-
-
-def under_loss(hosts: Hosts, sources: Sources, link: Link, seconds: float) -> Iterator[Line]:
-    """Both systems have their data on disk. They run at the same time, on hosts of their own."""
-    peers = [f"{address_of(host)}:2380" for host in ETCD_MEMBERS]
-    members = [f"{address_of(host)}:2379" for host in ETCD_MEMBERS]
-    for place, host in enumerate(ETCD_MEMBERS):
-        hosts.start(host, *member_command(place, members, peers, hosts.directory))
-    cluster = Cluster(hosts, sources, on_disk=True)
-    leader = hosts.result_of(hosts.begin_task(SECOND_CLIENT, "etcd_leader", servers=members))
-    hosts.set_links(link)
-    for clients, duration_s in ((1, seconds), (16, seconds / 4)):
-        theirs = {"system": "etcd", "place": {"leader": leader}, "clients": clients}
-        tasks = (
-            cluster.begin("small_writes", system="raftudp", clients=clients),
-            hosts.begin_task(SECOND_CLIENT, "small_writes", **theirs),
-        )
-        for task in tasks:
-            hosts.result_of(task)
-        for pause_s in (duration_s, 0):
-            for task in tasks:
-                hosts.tell(task)
-            time.sleep(pause_s)
-        ours_s, etcd_s = (hosts.result_of(task) for task in tasks)
-        yield Line(
-            f"p99 of small writes, {clients} client{'s' * (clients > 1)}",
-            _percentiles(ours_s),
-            f"etcd {_percentiles(etcd_s)}",
-            "below etcd",
-            _p99(ours_s) < _p99(etcd_s),
-        )
-
-
-def _p99(sorted_s: list[float]) -> float:
-    return sorted_s[len(sorted_s) * 99 // 100]
-
-
-def _percentiles(sorted_s: list[float]) -> str:
-    return f"{1000 * _p99(sorted_s):.0f} ms (median {1000 * statistics.median(sorted_s):.0f})"

@@ -66,7 +66,7 @@ HEADS = (
 )
 ABOUT = """\
 Three servers on disk, with default settings{etcd}.
-[The manual](../../raftudp/docs/benchmark.md#under-stress) describes the situations.
+tests/suites/performance/stress/README.md describes the situations.
 
 - Elections: those that no death caused. Lost: watches or leases, of those that were accepted.
 - Small write: the longest wait of another process, through etcd's API / with raftudp's own client.
@@ -155,7 +155,7 @@ def measure(
     limit_s: float,
     keep: Path | None,
 ) -> str:
-    """The text for the results."""
+    """The table, with its legend."""
     etcd = ""
     if "etcd" in systems:
         try:

@@ -1,6 +1,4 @@
-"""Measures restore, backup, restart and catch-up beside etcd: the part `restores` of `compare`.
-
-    python -m tests.suites.performance.restores --keys 200000 --rounds 1
+"""Restore, backup, restart and catch-up, and the memory of a server with data.
 
 Only one member of etcd is filled by writes. All other clusters get their data from its snapshot, or
 from a backup of that data.
@@ -16,23 +14,26 @@ import sys
 import tempfile
 import time
 import zlib
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
 from hashlib import shake_128
 from pathlib import Path
 from typing import NamedTuple
 
 from raftudp.errors import ClientError
 from raftudp.etcd.protocol.messages import Proto, pb
-from raftudp.limits import ETCD_OPERATIONS_MAXIMUM, MIB
-from raftudp_shell.signals import ending_by_signals
+from raftudp.limits import ETCD_OPERATIONS_MAXIMUM
 from tests.suites.integration.replicas import clean_environment, until_timeout
+from tests.suites.performance.comparison.group import Group, Pair, Values
 from tests.suites.performance.etcd_members import etcd_program, find_leader
-from tests.suites.performance.ethernet import enter_ethernet
-from tests.suites.performance.figures import ROOT, Spread, goal_text, ratio, table
+from tests.suites.performance.figures import ROOT
 from tests.suites.performance.growth import bring_back
-from tests.suites.performance.measuring import AbsentError, in_turn, parser_for, peak_bytes, tell
+from tests.suites.performance.measuring import (
+    AbsentError,
+    peak_bytes,
+    resident_bytes,
+)
 from tests.suites.performance.sides import TIMEOUT_S, Etcd, Raftudp
 from tests.suites.performance.stress.grpc_client import CallError, Connection, connect
 from tests.suites.performance.stress.trial import for_each
@@ -43,24 +44,7 @@ PAGE_KEYS = 5_000
 STRIDE = 1_000_003
 """A prime. Keys are not written in their order, because a real snapshot has them mixed too."""
 POLL_S = 0.02
-FROM_ETCD, FROM_OWN = "restore from etcd's snapshot", "restore from its own backup"
-BACKUP, RESTART, CATCH_UP = "backup", "restart of all", "catch-up of an empty replica"
-GOALS = {FROM_ETCD: 4, FROM_OWN: 2}
-"""The most time, as a multiple of etcd's."""
-TEXT = f"""\
-Three servers on disks, values of {VALUE_BYTES} bytes, no other load. Only the smallest store is
-measured in several rounds. Where a cell has two figures, the second one is etcd's.
-
-- A restore begins with the file and no running server, and ends when a linearizable read gets the
-  last key. For etcd it is `snapshot restore` for three members at once, and their start; both rows
-  have this figure. After each restore and restart, all keys and values are checked.
-- A restart follows `kill -9` of all servers, and ends with the same read.
-- A catch-up begins with the start of the process. It ends when the replica votes, or when the
-  member of etcd has applied the snapshot. The commands that remove and add this member do
-  not count.
-- Memory is the peak resident memory of one command; that of etcd includes the file that it maps.
-- Elections are the new terms during the task. A restore and a restart need one.
-"""
+KEYS = 200_000
 
 
 class Result(NamedTuple):
@@ -302,69 +286,32 @@ async def first_answer(addresses: Sequence[str], request: Proto) -> Proto:
     return await next(asyncio.as_completed([*map(ask, addresses)], timeout=TIMEOUT_S))
 
 
-def tasks_of(kind: type[Ours | Theirs], data: Data, snapshot: Path) -> Iterator[tuple[str, Result]]:
-    """One round of one side."""
+def one_round(kind: type[Ours | Theirs], data: Data, snapshot: Path) -> Values:
+    """etcd's own backup is its snapshot, so it has one result for both kinds of restore."""
     backup = snapshot.with_name("backup")
     with kind(data) as side:
-        yield FROM_ETCD, (restored := side.restore(snapshot))
-        yield BACKUP, side.back_up(backup)
-        yield RESTART, side.restart()
-        yield CATCH_UP, side.catch_up()
+        results = dict.fromkeys(("move", "restore"), side.restore(snapshot))
+        results["backup"] = side.back_up(backup)
+        results["restart"] = side.restart()
+        values = {"server_bytes": max(map(resident_bytes, side.processes()))}
+        results["catch_up"] = side.catch_up()
     if kind is Ours:
         with Ours(data) as side:
-            restored = side.restore(backup)
-    yield FROM_OWN, restored
+            results["restore"] = side.restore(backup)
     backup.unlink()
+    for task, result in results.items():
+        values |= {f"{task}_{name}": value for name, value in result._asdict().items()}
+    return values
 
 
-def rows_for(keys: int, rounds: int) -> Iterator[list[str]]:
-    data, results = Data(keys), defaultdict[tuple[type, str], list[Result]](list)
-    kinds: list[type[Ours | Theirs]] = [Theirs, Ours]
+@contextmanager
+def start(scale: float) -> Iterator[Pair]:
+    data = Data(max(1, round(KEYS * scale)))
     with Theirs(data, members=1) as source:
         source.fill()
         source.back_up(snapshot := source.directory / "snapshot")
         source.stop()
-        for _, kind in in_turn(rounds, kinds):
-            for task, result in tasks_of(kind, data, snapshot):
-                tell(f"{keys:,} keys, {kind.__name__.lower()}, {task}: {result}")
-                results[kind, task].append(result)
-    for task in (FROM_ETCD, FROM_OWN, BACKUP, RESTART, CATCH_UP):
-        sides = results[Ours, task], results[Theirs, task]
-        times_s = [[one.time_s for one in side] for side in sides]
-        memory = [max(one.command_bytes for one in side) for side in sides]
-        times, goal = ratio(*times_s), GOALS.get(task)
-        yield [
-            f"{keys:,}",
-            task,
-            *(f"{Spread.of(each).median:.1f}" for each in times_s),
-            times.text(1),
-            goal_text(goal, is_met=times.median <= goal) if goal else "",
-            " / ".join(f"{each / MIB:,.0f}" for each in memory) if any(memory) else "",
-            " / ".join(str(max(one.elections for one in side)) for side in sides),
-        ]
+        yield Pair(*(partial(one_round, kind, data, snapshot) for kind in (Ours, Theirs)))
 
 
-def measure(sizes: Sequence[int], rounds: int) -> str:
-    """The section of the results, for stores with these numbers of keys."""
-    rows = [row for keys in sizes for row in rows_for(keys, rounds if keys == min(sizes) else 1)]
-    heads = ["keys", "task", "raftudp, s", "etcd, s", "times etcd's", "goal", "MiB", "elections"]
-    return f"{TEXT}\n{table(heads, rows)}"
-
-
-def main() -> None:
-    parser = parser_for(__doc__)
-    parser.add_argument("--keys", type=int, nargs="+", default=[200_000, 2_000_000])
-    parser.add_argument("--rounds", type=int, default=3, help="for the smallest store")
-    options = parser.parse_args()
-    if min(options.rounds, *options.keys) < 1:
-        parser.error("--keys and --rounds must be at least 1")
-    try:
-        enter_ethernet()
-        with ending_by_signals():
-            print(measure(options.keys, options.rounds))
-    except AbsentError as error:
-        sys.exit(f"not measured: {error}")
-
-
-if __name__ == "__main__":
-    main()
+GROUP = Group(start, {"restores": lambda side, _seconds: side()})

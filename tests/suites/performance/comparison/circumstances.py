@@ -1,0 +1,40 @@
+"""What is saved with each measurement: the commit, the machine and the versions."""
+
+from __future__ import annotations
+
+import os
+import platform
+import re
+import sysconfig
+from contextlib import suppress
+from pathlib import Path
+
+from raftudp import native
+from tests.suites.performance.etcd_members import etcd_program
+from tests.suites.performance.measuring import AbsentError
+from tests.suites.performance.sides import output_of
+
+
+def commit() -> str:
+    try:
+        name = output_of(["git", "rev-parse", "--short=8", "HEAD"]).strip()
+        changes = output_of(["git", "status", "--porcelain", "--", "*.py", "*.c", "*.h"])
+    except (AbsentError, OSError):
+        return "unknown"
+    return f"{name} with changes" if changes else name
+
+
+def machine() -> str:
+    model = re.search(r"^model name\s*: (.*)$", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
+    name, kernel = model[1] if model else platform.machine(), platform.release().partition("-")[0]
+    return f"{len(os.sched_getaffinity(0))} processors ({name}), Linux {kernel}"
+
+
+def versions() -> list[str]:
+    python = f"CPython {platform.python_version()}"
+    if "--enable-optimizations" not in str(sysconfig.get_config_var("CONFIG_ARGS")):
+        python += " (built without optimisations)"
+    found = [f"{python} {'with' if native.IS_ACTIVE else 'without'} the native module"]
+    with suppress(AbsentError):
+        found.append(f"etcd {output_of([etcd_program(), '--version']).split()[2]}")
+    return found

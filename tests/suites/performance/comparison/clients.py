@@ -1,0 +1,113 @@
+"""Writes and reads with each system's own protocol: by load generators, and by Python programs."""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import cache, partial
+from pathlib import Path
+from typing import Any
+
+from tests.suites.performance.api_loads import EtcdTarget, Generated
+from tests.suites.performance.comparison.group import Group, Measure, Pair, Values, pair_of
+from tests.suites.performance.release import build_release
+from tests.suites.performance.sides import (
+    BarePipeline,
+    Echo,
+    Etcd,
+    Load,
+    PySyncObj,
+    Raftudp,
+    figure_of,
+    generator_options,
+    package_version,
+)
+
+LOADS = {
+    "write-one": Load("write", 1, 1),
+    "read-one": Load("read", 1, 1),
+    "write-clients": Load("write", 64, 64),
+    "read-clients": Load("read", 64, 64),
+    "write-1000-clients": Load("write", 1_000, 1_000),
+    "write-1000-at-once": Load("write", 1, 1_000),
+    "write-64B": Load("write", 1, 64),
+    "read-64B": Load("read", 1, 64),
+    "read-4kB": Load("read", 1, 64, 4_000),
+    "read-20kB": Load("read", 1, 64, 20_000),
+    "read-1MB": Load("read", 1, 2, 1_000_000),
+    # These come last, so that their data is not in the store for the others.
+    "write-4kB": Load("write", 1, 64, 4_000),
+    "write-20kB": Load("write", 1, 64, 20_000),
+    "write-1MB": Load("write", 1, 2, 1_000_000),
+}
+BATCHED = ("write-64B", "write-1000-at-once")
+on_disk = partial(Raftudp, on_disk=True)
+
+
+@cache
+def _etcd_generator(load: Load) -> Generated:
+    words = ["range", "benchmark-000000"]
+    if load.kind == "write":
+        words = ["put", "--key-size=16", f"--val-size={load.value_bytes}"]
+        words.append(f"--key-space-size={load.keys}")
+    return Generated(words, load.outstanding, load.clients)
+
+
+def _by_generator(load: Load, side: Any, seconds: float) -> Values:
+    if not isinstance(side, EtcdTarget):
+        return side.measure(load, seconds).values()
+    if load.kind == "read":
+        side.put_key_to_read(load.value_bytes)
+    return _etcd_generator(load)(side.target, seconds)
+
+
+def _by_program(style: str, load: Load, side: Raftudp | Etcd, seconds: float) -> Values:
+    words = [f"--system={'etcd' if isinstance(side, Etcd) else 'raftudp'}", f"--style={style}"]
+    return figure_of("python_program", *words, *generator_options(side, load, seconds)).values()
+
+
+def _generated(prefix: str, *names: str) -> dict[str, Measure]:
+    return {f"{prefix}-{name}": partial(_by_generator, LOADS[name]) for name in names}
+
+
+def _programs(styles: tuple[str, ...], *names: str) -> dict[str, Measure]:
+    return {
+        f"{style}-{name}": partial(_by_program, style, LOADS[name])
+        for name in names
+        for style in styles
+    }
+
+
+@contextmanager
+def _with_release(_scale: float) -> Iterator[Pair]:
+    with (
+        tempfile.TemporaryDirectory(prefix="raftudp-benchmark-") as directory,
+        pair_of(on_disk(), on_disk(source=build_release(Path(directory)))) as pair,
+    ):
+        yield pair
+
+
+GROUPS = (
+    Group(lambda _: pair_of(on_disk(), EtcdTarget()), _generated("own", *LOADS)),
+    Group(
+        lambda _: pair_of(on_disk(), EtcdTarget(), package_version("grpcio")),
+        _programs(("threads",), "write-one", "read-one")
+        | _programs(("threads", "asyncio"), "write-64B", "read-64B", "read-1MB", "write-1MB"),
+    ),
+    Group(
+        lambda _: pair_of(Raftudp(), PySyncObj(), package_version("PySyncObj")),
+        _generated("pysyncobj", *BATCHED),
+    ),
+    Group(_with_release, _generated("release", *LOADS)),
+    Group(lambda _: pair_of(on_disk(), on_disk(is_pure_python=True)), _generated("pure", *LOADS)),
+    Group(
+        lambda _: pair_of(on_disk(), BarePipeline(on_disk=True)),
+        _generated("bare-disk", "write-one", *BATCHED),
+    ),
+    Group(
+        lambda _: pair_of(Raftudp(), BarePipeline(on_disk=False)),
+        _generated("bare-memory", "write-one", *BATCHED),
+    ),
+    Group(lambda _: pair_of(Raftudp(), Echo()), _generated("echo", "write-one", "write-64B")),
+)

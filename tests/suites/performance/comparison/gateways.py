@@ -1,0 +1,76 @@
+"""The loads for `raftudp etcd` and `raftudp http`. etcd gets the same ones."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+
+from raftudp.serving.access.management import add_token, rights_from
+from tests.suites.integration.etcd.servers import OPEN, tcp_ports
+from tests.suites.performance import api_loads as loads
+from tests.suites.performance.api_loads import EtcdTarget, Generated, Target
+from tests.suites.performance.comparison.group import Group, Pair, Values
+from tests.suites.performance.http_load import http_load
+from tests.suites.performance.sides import Raftudp
+
+PUT = ("put", "--key-size=16", "--val-size=64", "--key-space-size=10000")
+TRANSACTION = ("txn-put", *PUT[1:])
+THREE_PUTS = (*TRANSACTION, "--txn-ops=3")
+GET = ("range", "benchmark-000000")
+
+
+@contextmanager
+def start(_scale: float) -> Iterator[Pair]:
+    with EtcdTarget() as etcd, Raftudp(on_disk=True) as side:
+        with side.cluster.client() as client:
+            client.put("benchmark-000000", loads.VALUE)
+            token = add_token(client, "load", rights_from([""], [""], []))
+        grpc_port, http_port = tcp_ports(2)
+        servers = [
+            side.start_server("etcd", grpc_port, *OPEN),
+            side.start_server("http", http_port),
+        ]
+        ours = Target(lambda: grpc_port, servers, side.processes(), (http_port, token))
+        yield Pair(ours, etcd.target, [*servers, *side.processes(), *etcd.processes()])
+
+
+def _ranges(keys: int, callers: int) -> Callable[[Target, float], Values]:
+    read = Generated(("range", loads.key(0).decode(), loads.key(keys).decode()), callers, callers)
+
+    def measure(target: Target, seconds: float) -> Values:
+        loads.fill(target, keys)
+        return read(target, seconds)
+
+    return measure
+
+
+def _puts(value_bytes: int, callers: int) -> Generated:
+    words = "put", "--key-size=16", f"--val-size={value_bytes}", "--key-space-size=10"
+    return Generated(words, callers, callers)
+
+
+GROUP = Group(
+    start,
+    {
+        "api-write-one": Generated(PUT, 1, 1),
+        "api-read-one": Generated(GET, 1, 1),
+        "api-write-64": Generated(PUT, 64, 64),
+        "api-read-64": Generated(GET, 64, 64),
+        "api-read-different": loads.read_keys,
+        "api-write-500": Generated(PUT, 500, 5),
+        "api-transaction": Generated(TRANSACTION, 64, 64),
+        "api-three-puts": Generated(THREE_PUTS, 64, 64),
+        "api-update": loads.update_objects,
+        "api-range": _ranges(100, 16),
+        "http-write": partial(http_load, "PUT", 32),
+        "http-read": partial(http_load, "GET", 32),
+        "api-watch-create": loads.create_watches,
+        "api-watch-event": loads.put_to_watchers,
+        # These come last, so that their data is not in the store for the others.
+        "api-read-old": loads.read_old_keys,
+        "api-large-range": _ranges(100_000, 1),
+        "api-write-4kB": _puts(4_000, 64),
+        "api-write-1MB": _puts(1_000_000, 2),
+    },
+)

@@ -1,0 +1,93 @@
+"""A group of loads that share two running systems, and the rounds of one load."""
+
+from __future__ import annotations
+
+import signal
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager
+from typing import Any, NamedTuple, TypeAlias
+
+from tests.suites.performance.measuring import AbsentError, in_turn, processor_s
+from tests.suites.performance.report.data import Rounds
+from tests.suites.performance.sides import Side
+
+PAUSE_S, PAUSES_MAXIMUM = 0.1, 10
+IDLE_SHARE = 0.35
+"""Both sides count as idle if they use less of a processor during a pause."""
+
+Values: TypeAlias = dict[str, float]
+"""The figures of one side in one round, by name."""
+Round: TypeAlias = Callable[[float], Values]
+"""Measures for about so many seconds."""
+Measure: TypeAlias = Callable[[Any, float], Values]
+"""The same for a given side of a `Pair`."""
+
+
+class Pair(NamedTuple):
+    """raftudp, and what it is compared with."""
+
+    ours: Any
+    theirs: Any
+    processes: Sequence[int] = ()
+    """A round begins when these are idle."""
+    version: str = ""
+    """Of a program that only this group uses."""
+
+
+class Group(NamedTuple):
+    start: Callable[[float], AbstractContextManager[Pair]]
+    """Its argument is the factor for the amount of prepared data."""
+    loads: Mapping[str, Measure]
+    rounds_factor: int = 1
+    """For loads whose round is a single short event."""
+
+
+@contextmanager
+def pair_of(ours: Side, theirs: Side, version: str = "") -> Iterator[Pair]:
+    with theirs, ours:
+        yield Pair(ours, theirs, [*ours.processes(), *theirs.processes()], version)
+
+
+def alternate(
+    pair: Pair, measure: Measure, rounds: int, seconds: float, limit_s: float
+) -> tuple[Rounds, Rounds]:
+    """Measure the sides in turn. Raises AbsentError if a round takes longer than the limit."""
+    ours: Rounds = {}
+    theirs: Rounds = {}
+    for _, (side, figures) in in_turn(rounds, [(pair.ours, ours), (pair.theirs, theirs)]):
+        _wait_until_idle(pair.processes)
+        with _time_limit(limit_s):
+            for name, value in measure(side, seconds).items():
+                figures.setdefault(name, []).append(float(f"{value:.4g}"))
+    return ours, theirs
+
+
+def _wait_until_idle(processes: Sequence[int]) -> None:
+    """What is left from one round, such as ending its watches, must not count in the next."""
+    for _ in range(PAUSES_MAXIMUM if processes else 0):
+        before_s = processor_s(processes)
+        time.sleep(PAUSE_S)
+        if processor_s(processes) - before_s < IDLE_SHARE * PAUSE_S:
+            return
+
+
+class _Overdue(KeyboardInterrupt):
+    """asyncio would swallow most other exceptions from a signal handler."""
+
+
+@contextmanager
+def _time_limit(limit_s: float) -> Iterator[None]:
+    def interrupt(*_: object) -> None:
+        raise _Overdue
+
+    before = signal.signal(signal.SIGALRM, interrupt)
+    timer = signal.getitimer(signal.ITIMER_REAL)
+    try:
+        signal.setitimer(signal.ITIMER_REAL, limit_s)
+        yield
+    except _Overdue:
+        raise AbsentError(f"a round took longer than {limit_s:g} s") from None
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, *timer)
+        signal.signal(signal.SIGALRM, before)

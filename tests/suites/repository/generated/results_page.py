@@ -1,0 +1,13 @@
+"""The results of the benchmarks."""
+
+from __future__ import annotations
+
+from tests.suites.performance.report import data
+from tests.suites.performance.report.page import page_text
+from tests.suites.repository.generated import ROOT
+
+PAGE = ROOT / "tests/suites/performance/RESULTS.md"
+
+
+def page() -> str:
+    return page_text(data.read())
