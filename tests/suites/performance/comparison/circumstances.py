@@ -16,9 +16,11 @@ from tests.suites.performance.sides import output_of
 
 
 def commit() -> str:
+    """The latest one that changed code."""
+    code = ("--", "*.py", "*.c", "*.h")
     try:
-        name = output_of(["git", "rev-parse", "--short=8", "HEAD"]).strip()
-        changes = output_of(["git", "status", "--porcelain", "--", "*.py", "*.c", "*.h"])
+        name = output_of(["git", "log", "-1", "--format=%h", *code]).strip()
+        changes = output_of(["git", "status", "--porcelain", *code])
     except (AbsentError, OSError):
         return "unknown"
     return f"{name} with changes" if changes else name

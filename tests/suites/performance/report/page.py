@@ -35,8 +35,8 @@ more. [Where the time goes](README.md#where-the-time-goes) gives reasons.
 ## All figures
 
 A cell has the median of the rounds, then the lowest and the highest. The ratio is raftudp's value
-divided by the other's, round by round. A side is better if it won every round, and the median
-by {margin:.0%} or more. p99 is the time within which 99% of the requests were answered.
+divided by the other's, round by round. A side is better if it won every round, and leads by
+{margin:.0%} or more in the median. p99 is the time within which 99% of the requests were answered.
 
 {sections}
 
