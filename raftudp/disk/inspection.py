@@ -5,7 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from raftudp.consensus.vocabulary import NOTHING, HardState, Index, ServerId, SnapshotHead, Term
+from raftudp.consensus.vocabulary import (
+    NOTHING,
+    EntryKind,
+    HardState,
+    Index,
+    ServerId,
+    SnapshotHead,
+    Term,
+)
 from raftudp.disk.disk_log import set_aside_folders
 from raftudp.disk.files import Files
 from raftudp.disk.log_file import read_segment, segment_name, segment_number
@@ -72,7 +80,7 @@ class Inspection(NamedTuple):
     damage: str | None
     """Why a replica would set all files aside and start empty; None if it would not."""
     level: int = 0
-    """The highest feature level that the log ever had."""
+    """The highest feature level that the log ever had. Without a manifest, that of the data."""
 
     @property
     def hard_state(self) -> HardState | None:
@@ -88,9 +96,10 @@ def inspect(files: Files, *, is_set_aside: bool = False) -> Inspection:
     """
     names = files.names()
     numbers = sorted(number for name in names if (number := segment_number(name)))
-    snapshots = [
+    level_of_snapshot = dict(
         _inspect_snapshot(files, index) for name in names if (index := snapshot_index(name))
-    ]
+    )
+    snapshots = [*level_of_snapshot]
     server, log, base, damage, level = None, None, 0, None, 0
     newest = numbers[-1] if numbers else 0
     try:
@@ -120,6 +129,8 @@ def inspect(files: Files, *, is_set_aside: bool = False) -> Inspection:
     headers = [segment.header for segment in announced if segment.header is not None]
     if is_set_aside and headers:
         server = headers[-1].identity.name
+    if not level:  # only the manifest records it
+        level = max([0, *level_of_snapshot.values(), *_levels_in(log)])
     return Inspection(
         server,
         [*announced, *(segment._replace(is_unannounced=True) for segment in later)],
@@ -148,6 +159,12 @@ def replay_directory(files: Files, found: Inspection, replay: Replay) -> Snapsho
     """Give the snapshot to a replay of the log, and finish it. Raises DamageError."""
     index = found.base_index
     return replay.finish(read_snapshot(files, index, replay.load) if index else NOTHING)
+
+
+def _levels_in(log: LogContent | None) -> Iterator[int]:
+    for _, kind, data in [] if log is None else log.entries:
+        if kind is EntryKind.LEVEL and isinstance(data, int):
+            yield data
 
 
 def _inspect_segments(files: Files, numbers: list[int]) -> list[SegmentFacts]:
@@ -193,7 +210,8 @@ def _entries_of(records: list[Record]) -> tuple[Index | None, Index | None, Term
     return first, last, term
 
 
-def _inspect_snapshot(files: Files, index: Index) -> SnapshotFacts:
+def _inspect_snapshot(files: Files, index: Index) -> tuple[SnapshotFacts, int]:
+    """The facts, and the feature level; 0 if the snapshot is damaged."""
     file = files.open(snapshot_name(index))
     size_bytes = file.size()
     file.close()
@@ -207,5 +225,5 @@ def _inspect_snapshot(files: Files, index: Index) -> SnapshotFacts:
     try:
         head = read_snapshot(files, index, count)
     except DamageError as error:
-        return facts._replace(damage=str(error))
-    return facts._replace(term=head.term, keys=keys)
+        return facts._replace(damage=str(error)), 0
+    return facts._replace(term=head.term, keys=keys), head.level

@@ -227,6 +227,23 @@ def test_data_that_was_set_aside(directory: Path) -> None:
     assert max(map(len, done.output.splitlines())) <= COLUMNS
 
 
+@pytest.mark.parametrize("place", ["log", "snapshot"])
+def test_data_that_was_set_aside_has_its_feature_level(directory: Path, place: str) -> None:
+    """The folder has no manifest, which records the level of a directory in use."""
+    with started(directory) as recovery:
+        if place == "log":
+            entry = Entry(1, EntryKind.LEVEL, MACHINES)
+            write(recovery.log, Outputs(first_index=8, entries=[entry]))
+        recovery.log.set_aside()
+    aside = directory / "set-aside-000001"
+    if place == "snapshot":
+        encoder, head = SnapshotEncoder(), head_at(5, 1)._replace(level=MACHINES)
+        records = [encoder.head(head), encoder.slice(PartsSlice(0, 0, b"")), encoder.end()]
+        (aside / snapshot_name(5)).write_bytes(b"".join(records))
+    assert f"feature level {MACHINES}\n" in inspect(aside).output
+    assert json.loads(inspect(aside, "--json").output.splitlines()[0])["feature_level"] == MACHINES
+
+
 def test_keys_are_those_of_the_snapshot_and_the_log(tmp_path: Path) -> None:
     """The list includes the last writes, which may not be committed."""
     operations = [OpenSession(), Put(b"colour", b"red"), Put(b"shape", b"\xff")]
