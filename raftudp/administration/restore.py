@@ -95,6 +95,8 @@ class Restored(NamedTuple):
 
     created: CreatedCluster
     facts: BackupFacts
+    is_changed: bool
+    """False if the cluster already had this data."""
 
 
 def restore(
@@ -135,7 +137,7 @@ def restore(
         except KeyboardInterrupt:
             raise BackupError(f"Interrupted. No key was changed. {advice.RUN_AGAIN}") from None
         site = commands.Site(expected, places_of(str(marker), settings.key_file))
-        _Run(
+        is_changed = _Run(
             backup,
             created,
             site,
@@ -145,7 +147,7 @@ def restore(
             options=options,
             can_keep=can_keep,
         ).run()
-        return Restored(created, backup.facts)
+        return Restored(created, backup.facts, is_changed)
 
 
 def cancel_restore(client: Client, timeout_s: float) -> bool:
@@ -308,8 +310,10 @@ class _Run:
         if created.is_new:
             self._steps.stage = RestoreStage.CLOSED
 
-    def run(self) -> None:
-        """Do all steps. Raises BackupError, or the error of a refused confirmation."""
+    def run(self) -> bool:
+        """Do all steps, and return whether they changed the data. Raises BackupError, or the error
+        of a refused confirmation.
+        """
         try:
             with closing(self._lock):
                 self._lock.take()
@@ -325,6 +329,7 @@ class _Run:
                     self._look_for_interrupted()
                 if not self._do_steps():
                     self._report_no_change()
+                    return False
         except KeyboardInterrupt:
             if self._steps.stage is not RestoreStage.RESTORED:
                 raise self._failure("Interrupted.") from None
@@ -334,6 +339,7 @@ class _Run:
             raise self._failure(str(error)) from None
         except ClientError as error:
             raise self._failure(f"The restore of {self._backup} failed: {error}") from None
+        return True
 
     def _show_work(self, work: str, share: float | None) -> None:
         self._lock.note_progress()

@@ -169,7 +169,7 @@ def restore_command(
         expected, place = parse_named_servers(servers), marker_at(marker)
         key = optional_text(key_file)
         with client_of(expected, key_file, marker) as client:
-            created, facts = restore(
+            created, facts, is_changed = restore(
                 backup,
                 expected,
                 place,
@@ -185,6 +185,8 @@ def restore_command(
     if as_json:
         told = (str(file), cluster_id.hex(), epoch, created.is_new, facts.keys)
         click.echo(json.dumps(dict(zip(_FIELDS, told, strict=True))), err=is_stdout)
+    elif not is_changed:
+        click.echo(f"Nothing was changed in the cluster {cluster_id.hex()}", err=is_stdout)
     else:
         text = f"Restored {facts.size_text} into the cluster {cluster_id.hex()} from {backup}"
         click.echo(text, err=is_stdout)

@@ -81,7 +81,9 @@ def test_each_format_is_restored_by_one_rule(tmp_path: Path, number: int) -> Non
         restore(cluster, file)
         check_restored(client, file)
         plain = client.get("plain")
-        assert "already has exactly the data" in restore(cluster, file)
+        again = raftudp(cluster, "restore", str(file))
+        assert again.returncode == 0 and "already has exactly the data" in again.stderr
+        assert again.stdout.startswith("Nothing was changed in the cluster ")
         assert client.get("plain") == plain
         with client.lock("job") as held:
             assert held.token > backup_file.verify(file).latest_token
