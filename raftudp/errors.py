@@ -190,8 +190,10 @@ class LockLost(ClientError):
 
 
 class OutcomeUnknown(ClientError):
-    """A write may have been executed, or not. Read the key to find out. `request_id` identifies the
-    write in the replicas' logs.
+    """A write may have been executed, or may still be. So a read that shows the old value does not
+    prove that it failed. See raftudp/docs/guides/python/timeouts.md.
+
+    `request_id` identifies the write in the replicas' logs.
     """
 
     def __init__(self, message: str, request_id: str) -> None:

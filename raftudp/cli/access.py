@@ -89,8 +89,8 @@ def _connected(
         except OutcomeUnknown as error:
             raise OutcomeUnknown(
                 for_same_cluster(
-                    "the cluster did not answer in time, so the change may have been made, or not."
-                    " To find out:\nraftudp access list"
+                    "the cluster did not answer in time, so the change may have been made, or may"
+                    " still be. To see the present tokens:\nraftudp access list"
                 ),
                 error.request_id,
             ) from error

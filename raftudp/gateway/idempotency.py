@@ -21,7 +21,7 @@ from starlette.responses import Response
 from raftudp.client.async_client import AsyncClient
 from raftudp.errors import ClientError, OutcomeUnknown, StoreFull
 from raftudp.limits import HTTP_REQUEST_RECORD_S, REQUEST_RECORD_PREFIX
-from raftudp.serving.responses import TEMPORARY, UNKNOWN, HttpError
+from raftudp.serving.responses import MAY_STILL_CHANGE, TEMPORARY, UNKNOWN, HttpError
 
 POLL_S: Final = 0.1
 """How often an attempt looks for the answer of another one."""
@@ -99,7 +99,7 @@ class RequestRecords:
                 504,
                 "it is not known whether a request with this Idempotency-Key was executed: the"
                 " cluster does not answer, or another attempt has not ended. Send it again with the"
-                " same key. If this answer stays, read the data to find out",
+                f" same key. If this answer stays, {MAY_STILL_CHANGE}",
                 outcome=UNKNOWN,
             ) from (error if isinstance(error, ClientError) else None)
         return None

@@ -19,7 +19,14 @@ from raftudp.errors import (
     RestoreInProgress,
     StoreFull,
 )
-from raftudp.serving.responses import TEMPORARY, UNKNOWN, BytesResponse, Headers, HttpError
+from raftudp.serving.responses import (
+    MAY_STILL_CHANGE,
+    TEMPORARY,
+    UNKNOWN,
+    BytesResponse,
+    Headers,
+    HttpError,
+)
 
 EVENT_STREAM: Final = "text/event-stream"
 RECONNECT: Final = b"retry: 1000\n"
@@ -50,7 +57,7 @@ def http_error(error: ClientError, *, with_reason: bool) -> HttpError:
         case StoreFull():
             return HttpError(507, reason or "the store is full: delete keys that are not needed")
         case OutcomeUnknown():
-            text = reason or "the change may have been made, or not: read the data to find out"
+            text = reason or MAY_STILL_CHANGE
             return HttpError(504, text, outcome=UNKNOWN, request_id=error.request_id)
         case _:
             return HttpError(

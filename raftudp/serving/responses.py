@@ -16,6 +16,10 @@ JSON: Final = b"application/json"
 DONE: Final = "done"
 NOT_DONE: Final = "not done"
 UNKNOWN: Final = "unknown"
+MAY_STILL_CHANGE: Final = (
+    "the change may have been made or may still be, so an old value does not prove that it failed."
+    " See raftudp/docs/guides/python/timeouts.md"
+)
 TEMPORARY: Final = frozenset({429, 503})
 """After these statuses, the same request may succeed later."""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -9,7 +10,8 @@ import pytest
 
 from raftudp.cli import access
 from raftudp.common.connection import recorded
-from raftudp.errors import StoreFull
+from raftudp.errors import OutcomeUnknown, StoreFull
+from raftudp.serving.access import management
 from raftudp.serving.access.management import remove_token
 from raftudp.serving.access.tokens import record_key
 from tests.command_runner import CommandRunner
@@ -51,3 +53,11 @@ def test_a_record_is_emptied_if_its_mark_has_no_room() -> None:
         remove_token(client, "app")
     client.put.assert_called_once_with(record_key("app"), b"")
     client.delete.assert_not_called()
+
+
+def test_an_unanswered_change_may_still_be_made(monkeypatch: pytest.MonkeyPatch) -> None:
+    """So the list of tokens does not prove that it has failed."""
+    monkeypatch.setattr(management, "remove_token", Mock(side_effect=OutcomeUnknown("silent", "")))
+    monkeypatch.setattr(access, "Client", lambda *_, **__: nullcontext(Mock()))
+    result = CommandRunner().invoke(access.access, ["remove", "app", "--servers", "127.0.0.1:6000"])
+    assert result.exit_code != 0 and "may still be" in " ".join(result.stderr.split())

@@ -113,6 +113,7 @@ def test_what_was_sent_and_not_answered_is_unknown() -> None:
     assert outcome.request_id == b"clie".hex() + "-2"
     assert str(outcome).startswith(f"result unknown: write {outcome.request_id} ")
     assert ". Read the key to check. Reason: " in str(outcome)
+    assert "may still be done, so an old value does not prove that it failed" in str(outcome)
 
 
 @pytest.mark.parametrize(

@@ -82,6 +82,20 @@ def test_only_a_refusal_allows_another_execution(http: Served, world: World) -> 
     assert world.store.value(b"a") is None
 
 
+def test_each_unknown_outcome_says_that_the_change_may_follow(http: Served, world: World) -> None:
+    """A caller that reads the old value must not conclude that the write has failed."""
+    token = world.add_token("app", ["a"], ["a"])
+    http.client.before = failing(OutcomeUnknown("no answer", "request"), is_put)
+    answers = [http("PUT /v1/keys/a", b"1", {}, token)]
+    pause = http.client.before = Pause(is_put)
+    first = http.begin("PUT /v1/keys/a", b"1", NAMED)
+    world.until(lambda: pause.is_reached)
+    answers.append(world.gateway(timeout_s=0.02)("PUT /v1/keys/a", b"1", NAMED))
+    pause.resume()
+    assert first.answer().status == 200
+    assert [(one.status, "may still be" in one["error"]) for one in answers] == [(504, True)] * 2
+
+
 def test_a_record_that_cannot_be_checked(http: Served) -> None:
     """An earlier attempt may have been executed. A record without an answer blocks no retry."""
     http.client.after = failing(OutcomeUnknown("no answer", "request"), lambda _: True)

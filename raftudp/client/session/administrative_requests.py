@@ -258,7 +258,7 @@ class PendingAction(PendingRequest):
             return
         number = next(iter(self._open_attempts), self._unconfirmed_skip)
         request_id = f"{self._client_name}-r{number}"
-        text = f"result unknown: request {request_id} may have been done. Reason: "
+        text = f"result unknown: request {request_id} may have been done, or may still be. Reason: "
         self.finish(OutcomeUnknown(text, request_id).because(why))
 
     def drop(self, *, is_answered: bool = False) -> None:

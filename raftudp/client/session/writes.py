@@ -830,8 +830,9 @@ class Writes:
             is_working = why is None or why.reason in _REASONS_WITH_LEADER
             check = "Read" if is_working else "When the cluster works again, read"
             return OutcomeUnknown(
-                f"result unknown: write {write.request_id} {what}. {check} the key to"
-                f" check{reason}",
+                f"result unknown: write {write.request_id} {what}. It may have been done or may"
+                " still be done, so an old value does not prove that it failed."
+                f" {check} the key to check{reason}",
                 write.request_id,
             ).because(why or "")
         if write.refusal is RefusalReason.STORE_FULL:

@@ -14,7 +14,7 @@ from raftudp.gateway.idempotency import new_attempt, raise_for_all_attempts
 from raftudp.gateway.routing import RouteHandler, RunsOnce, shared_of
 from raftudp.limits import HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM
 from raftudp.serving.requests import read_body
-from raftudp.serving.responses import UNKNOWN, HttpError
+from raftudp.serving.responses import MAY_STILL_CHANGE, UNKNOWN, HttpError
 
 Refresh: TypeAlias = Callable[[Request, Caller, Response], Awaitable[Response]]
 _DECIDED: Final = (404, 409, 412, 422)
@@ -78,6 +78,6 @@ def _final_answer(error: Exception, caller: Caller) -> HttpError | None:
     if isinstance(error, HttpError) and (error.status in _DECIDED or error.is_unknown):
         return error
     if caller.may_have_changed:
-        text = "the first attempt may have made the change, or not: read the data to find out"
+        text = f"the first attempt has no result: {MAY_STILL_CHANGE}"
         return HttpError(504, text, outcome=UNKNOWN)
     return None

@@ -30,7 +30,7 @@ _ERRORS: Final = {
     414: "The URL is too long.",
     431: "URL and headers are too large.",
     503: "The cluster can't serve the request now. A retry is safe.",
-    504: "The change may have been made, or not.",
+    504: "The change may have been made, or may still be.",
     507: "The store is full.",
 }
 _ALWAYS: Final = (400, 401, 403, 414, 429, 431, 503)
