@@ -7,21 +7,29 @@ their facts from the methods that wait.
 
 from __future__ import annotations
 
+import atexit
 import json
 import os
 import re
 import secrets
+import shutil
 import subprocess
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
+from tempfile import mkdtemp
 from typing import Any, TypeVar
+
+from tests.suites.kubernetes.user import changed, paste
+from tests.suites.manual import CodeBlock, block
 
 ROOT = Path(__file__).resolve().parents[3]
 TIMEOUT_S = 300.0
 """For whatever a healthy cluster does, on a busy machine."""
+LONG_TIMEOUT = f"RAFTUDP_TIMEOUT={TIMEOUT_S:.0f}"
 POLL_S = 1.0
 REGISTRY = os.environ.get("RAFTUDP_TEST_REGISTRY", "localhost:5001")
 TAG = f"test-{secrets.token_hex(3)}"
@@ -53,6 +61,9 @@ class Cluster:
     label = "app=rep"
     name = "ss"
     """Of the StatefulSet."""
+    chart = str(ROOT / "deploy/chart")
+    values = f"image.repository={REGISTRY}/servidor,image.tag={TAG},resources.requests.cpu=30m"
+    """For an installation of the chart. With small requests, many pods fit on a node."""
 
     def __init__(self, namespace: str) -> None:
         self.namespace = namespace
@@ -73,6 +84,64 @@ class Cluster:
             assert done.returncode == 0, f"kubectl {' '.join(words)}: {done.stderr}{done.stdout}"
             return done.stdout
         return done.stdout + done.stderr
+
+    @cached_property
+    def home(self) -> Path:
+        """The directory in which commands of the manual run."""
+        directory = Path(mkdtemp(prefix=self.namespace))
+        atexit.register(shutil.rmtree, directory)
+        return directory
+
+    def follow(self, commands: CodeBlock | str, *, check: bool = True, **variables: str) -> str:
+        """Run commands of the manual for this cluster, and return all their output."""
+        return paste(self.adapted(commands), self.home, check=check, **variables)
+
+    def follow_until(self, text: str, commands: CodeBlock | str) -> str:
+        """Repeat commands until their output has this text. They may fail."""
+        return self.wait_for(
+            repr(text), lambda: self.follow(commands, check=False), lambda told: text in told
+        )
+
+    def adapted(self, commands: CodeBlock | str) -> str:
+        """The commands with this cluster's namespace, names and images, and with long timeouts."""
+        script = commands if isinstance(commands, str) else commands.commands
+        for old, new in (
+            *self.names().items(),
+            (r" --namespace default", ""),
+            (r"\b(kubectl|helm|deploy/\w+\.sh)(?=\s)", rf"\1 --namespace {self.namespace}"),
+            (r"deployCluster\.sh", rf"\g<0> --registry {REGISTRY} --tag {TAG}"),
+            (r"(install|template) \S+ deploy/chart", rf"\g<0> --set '{self.values}'"),
+            (r"deploy/chart", self.chart),
+            (r"deploy/\w+\.sh", rf"{ROOT}/\g<0>"),
+            (r"-- (?=raftudp (put|get|access|backup|restore) )", f"-- env {LONG_TIMEOUT} "),
+        ):
+            script = re.sub(old, new, script)
+        if "deploy/base" in script:
+            self._write_base()
+        return with_own_images(script)
+
+    def names(self) -> dict[str, str]:
+        """Patterns for the names in the guides, and this cluster's names for them."""
+        return {
+            r"deploy/raftudp-shell": "c1",
+            r"raftudp-replicas": "ss-service",
+            r"raftudp(?=-\d)|(?<=statefulset/)raftudp": "ss",
+            r"app=raftudp(?!-)": self.label,
+        }
+
+    def _write_base(self) -> None:
+        """In `home`, deploy/base is the real one with the images of this run."""
+        (layer := self.home / "deploy/base").mkdir(parents=True, exist_ok=True)
+        base = os.path.relpath(ROOT / "deploy/base", layer)
+        (layer / "kustomization.yaml").write_text(
+            "apiVersion: kustomize.config.k8s.io/v1beta1\nkind: Kustomization\n"
+            f"resources: [{base}]\nimages:\n"
+            + "".join(
+                f"  - name: localhost:5001/{name}\n    newName: {REGISTRY}/{name}\n"
+                f"    newTag: '{TAG}'\n"
+                for name in ("servidor", "cliente")
+            )
+        )
 
     def in_client(self, *words: str) -> str:
         """The output of a command in the client's pod, also if it fails."""
@@ -178,13 +247,13 @@ class Cluster:
 
     def scale(self, replicas: int) -> None:
         """Set the number of replicas, and wait until there are so many pods."""
-        self.kubectl("scale", "statefulset", "ss", f"--replicas={replicas}")
+        scale = block("guides/kubernetes/kubectl.md", "kubectl scale")
+        self.follow(changed(scale, {"=5": f"={replicas}"}))
         self.wait_for(f"{replicas} pods", self.pods, lambda pods: len(pods) == replicas)
 
     def roll(self) -> None:
         """Run `kubectl rollout restart`, and wait until it is done."""
-        self.kubectl("rollout", "restart", "statefulset/ss")
-        self.kubectl("rollout", "status", "statefulset/ss", f"--timeout={TIMEOUT_S:.0f}s")
+        self.follow(block("guides/kubernetes/upgrade.md", "rollout restart"))
         self.wait_for_voters(*THREE)
 
     def leader_status(self) -> dict[str, Any]:
@@ -262,6 +331,22 @@ class Cluster:
             if holds(seen):
                 return seen
         raise AssertionError(f"{what}: not within the time limit; last status: {seen}")
+
+
+def default_storage_class() -> dict[str, Any]:
+    classes = json.loads(run("kubectl", "get", "storageclasses", "-o", "json"))["items"]
+    is_default = "storageclass.kubernetes.io/is-default-class"
+    (found,) = (
+        each
+        for each in classes
+        if (each["metadata"].get("annotations") or {}).get(is_default) == "true"
+    )
+    return dict(found)
+
+
+def with_own_images(text: str) -> str:
+    """Commands or manifests of the manual, with the registry and the tag of this run."""
+    return text.replace("localhost:5001", REGISTRY).replace(":latest", f":{TAG}")
 
 
 def run(*words: str) -> str:

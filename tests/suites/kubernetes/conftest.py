@@ -5,18 +5,30 @@ from __future__ import annotations
 import fcntl
 import os
 import secrets
+import shutil
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
+from pathlib import Path
 
 import pytest
 
-from tests.suites.kubernetes.cluster import REGISTRY, ROOT, TAG, TIMEOUT_S, Cluster, run
+from tests.suites.kubernetes.cluster import (
+    REGISTRY,
+    ROOT,
+    TAG,
+    TIMEOUT_S,
+    Cluster,
+    run,
+    with_own_images,
+)
+from tests.suites.kubernetes.user import paste
+from tests.suites.manual import block
 
 BURIAL_INTERVAL_S = 1.0
 LONGEST_FIRST = (
     *("mistakes", "helm_changes", "volumes", "helm", "offsite_backups", "operations"),
-    *("upgrades", "changes", "losses", "clients"),
+    *("upgrades", "changes", "losses", "clients", "tutorial", "stops", "move_from_etcd"),
 )
 """These files run first, so that all workers end at about the same time."""
 
@@ -77,19 +89,32 @@ def namespace(*, made: bool) -> Iterator[Cluster]:
 @pytest.fixture(scope="session")
 def images() -> Iterator[None]:
     """Both images, in the registry."""
-    options = os.environ.get("DOCKER_BUILD_OPTIONS", "").split()
-    places = {name: f"{REGISTRY}/{name}:{TAG}" for name in ("servidor", "cliente")}
+    places = [f"{REGISTRY}/{name}:{TAG}" for name in ("servidor", "cliente")]
     with (ROOT / "Dockerfile").open() as file:
         fcntl.flock(file, fcntl.LOCK_EX)  # One process builds, and the others use its layers.
-        for name, place in places.items():
-            run("docker", "build", "--quiet", *options, "--target", name, "--tag", place, ".")
-            run("docker", "push", "--quiet", place)
+        paste(with_own_images(block("guides/kubernetes/kubectl.md", "docker build").text), ROOT)
     yield
-    run("docker", "image", "rm", "--force", "--no-prune", *places.values())
+    run("docker", "image", "rm", "--force", "--no-prune", *places)
+
+
+@contextmanager
+def image_with(program: str, directory: Path) -> Iterator[None]:
+    """An image in the registry that runs a program of this machine, as root."""
+    context, place = directory / "image", f"{REGISTRY}/{program}:{TAG}"
+    context.mkdir()
+    shutil.copy(str(shutil.which(program)), context)
+    (context / "Dockerfile").write_text(
+        f"FROM {REGISTRY}/servidor:{TAG}\nCOPY {program} /usr/bin/\nUSER 0\n"
+        f'ENTRYPOINT ["/usr/bin/{program}"]\n'
+    )
+    run("docker", "build", "--quiet", "--tag", place, str(context))
+    run("docker", "push", "--quiet", place)
+    yield
+    run("docker", "image", "rm", "--force", "--no-prune", place)
 
 
 @pytest.fixture(scope="module")
-def cluster(images: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def cluster(images: None) -> Iterator[Cluster]:
     """Three replicas in a cluster, and the client's pod. Their namespace is removed at the end.
 
     It has the strictest Pod Security Standard, which Kubernetes enforces since 1.23.
@@ -97,18 +122,7 @@ def cluster(images: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
     with namespace(made=True) as cluster:
         standard = "pod-security.kubernetes.io/enforce=restricted"
         run("kubectl", "label", "namespace", cluster.namespace, standard)
-        layer = tmp_path_factory.mktemp("layer")
-        base = os.path.relpath(ROOT / "deploy" / "base", layer)
-        (layer / "kustomization.yaml").write_text(
-            "apiVersion: kustomize.config.k8s.io/v1beta1\nkind: Kustomization\n"
-            f"resources: [{base}]\nimages:\n"
-            + "".join(
-                f"  - name: localhost:5001/{name}\n    newName: {REGISTRY}/{name}\n"
-                f"    newTag: '{TAG}'\n"
-                for name in ("servidor", "cliente")
-            )
-        )
-        cluster.kubectl("apply", "-k", str(layer))
+        cluster.follow(block("guides/kubernetes/kubectl.md", "-f deploy/raftudp.yaml"))
         seconds = f"--timeout={TIMEOUT_S:.0f}s"
         cluster.kubectl("wait", "--for=condition=complete", "job/raftudp-founding", seconds)
         cluster.kubectl("rollout", "status", "statefulset/ss", seconds)

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from tests.kubernetes.api_server import write_certificate
 from tests.suites.kubernetes.cluster import Cluster
-from tests.suites.kubernetes.release import example
+from tests.suites.manual import block
 
 TLS_SECRET, USERS_SECRET = "raftudp-etcd-tls", "raftudp-users"
 VALUES = (
@@ -62,7 +62,9 @@ class EtcdService(Cluster):
 
     def declare_users(self) -> None:
         """Create the Secret of the manual."""
-        self.kubectl("apply", "-f", "-", text=example("deploy/README.md", "Declared users", "yaml"))
+        self.kubectl(
+            "apply", "-f", "-", text=block("guides/kubernetes/secure.md", "users.toml").text
+        )
 
     def renew(self) -> str:
         """Put new certificates into the Secret, and return the server's.

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import re
 import shutil
 
 import pytest
 
-from tests.suites.kubernetes.cluster import REGISTRY, ROOT, TAG, TIMEOUT_S, Cluster, run
+from tests.suites.kubernetes.cluster import TIMEOUT_S, Cluster, run
 
 needs_helm = pytest.mark.skipif(shutil.which("helm") is None, reason="helm is not installed")
 WAIT = ("--wait", f"--timeout={TIMEOUT_S:.0f}s")
@@ -19,15 +18,20 @@ class Release(Cluster):
     def __init__(self, namespace: str, release: str) -> None:
         super().__init__(namespace)
         self.release = release
-        self.name = f"{release}-raftudp"
+        self.name = release if "raftudp" in release else f"{release}-raftudp"
         self.client = f"{self.name}-0"
         self.label = f"app={self.name}"
-        self.chart = "deploy/chart"
+
+    def names(self) -> dict[str, str]:
+        return {
+            r"(helm \w+ |instance=)raftudp": rf"\1{self.release}",
+            r"(deploy/|statefulset[ /]|app=)raftudp": rf"\1{self.name}",
+            r"([ /]|raft-)raftudp(?=-(?!shell))": rf"\1{self.name}",
+        }
 
     def install(self, *options: str) -> str:
-        """Install it with small requests, so that many fit on a node. Returns the notes."""
-        values = f"image.repository={REGISTRY}/servidor,image.tag={TAG},resources.requests.cpu=30m"
-        told = self._helm("install", self.chart, "--set", values, *options)
+        """Install it, and return the notes."""
+        told = self._helm("install", self.chart, "--set", self.values, *options)
         return told.partition("NOTES:\n")[2]
 
     def upgrade(self, *options: str) -> None:
@@ -60,11 +64,3 @@ class Release(Cluster):
 
     def _helm(self, verb: str, *words: str) -> str:
         return run("helm", verb, "--namespace", self.namespace, self.release, *words)
-
-
-def example(page: str, heading: str, language: str) -> str:
-    """The first block of code in this language after a heading of the manual."""
-    text = (ROOT / page).read_text().partition(f"# {heading}\n")[2]
-    found = re.search(rf"```{language}\n(.*?)```", text, re.DOTALL)
-    assert found, f"{page} has no example below {heading}"
-    return found[1]

@@ -11,6 +11,8 @@ import pytest
 from tests.suites.kubernetes.cluster import REGISTRY, TAG, THREE, TIMEOUT_S, Cluster
 from tests.suites.kubernetes.conftest import namespace
 from tests.suites.kubernetes.load import Load
+from tests.suites.kubernetes.user import changed
+from tests.suites.manual import block
 
 pytestmark = pytest.mark.timeout(1200)
 
@@ -30,15 +32,9 @@ def test_a_client_in_another_namespace_writes(cluster: Cluster) -> None:
 
     It finds the leader by the name that this server reports.
     """
-    key = cluster.kubectl("get", "secret", "raftudp-application-key", "-o", "jsonpath={.data.key}")
     with namespace(made=True) as other:
-        secret = {
-            "apiVersion": "v1",
-            "kind": "Secret",
-            "metadata": {"name": "raftudp-key"},
-            "data": {"key": key},
-        }
-        other.kubectl("apply", "-f", "-", text=json.dumps(secret))
+        copy = block("guides/kubernetes/kubectl.md", "raftudp-application-key")
+        cluster.follow(changed(copy, {"my-app": other.namespace}))
         container = {
             "name": "app",
             "image": f"{REGISTRY}/cliente:{TAG}",
@@ -53,7 +49,7 @@ def test_a_client_in_another_namespace_writes(cluster: Cluster) -> None:
             "spec": {
                 "containers": [container],
                 "terminationGracePeriodSeconds": 1,
-                "volumes": [{"name": "key", "secret": {"secretName": "raftudp-key"}}],
+                "volumes": [{"name": "key", "secret": {"secretName": "raftudp-application-key"}}],
             },
         }
         # A new namespace refuses pods until Kubernetes has created this account.
@@ -102,7 +98,7 @@ def test_the_clients_pod_is_not_needed(cluster: Cluster) -> None:
     from_replica.client = "ss-0"
     from_replica.wait_for_state("ready")
     assert "exists already" in cluster.kubectl("exec", "ss-0", "--", "raftudp", "init")
-    cluster.script("deployCluster.sh", "--registry", REGISTRY, "--tag", TAG, "--client")
+    cluster.follow(block("guides/kubernetes/kubectl.md", "--client"))
     (written,) = cluster.shell("submit write c1 back")
     assert written["outcome"] == "done"
     assert cluster.pods() == before

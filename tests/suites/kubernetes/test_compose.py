@@ -4,16 +4,21 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import secrets
 import shutil
+import socket
 import subprocess
 from collections.abc import Callable, Iterator
 from typing import Any, TypeAlias
 
 import pytest
 
-from tests.suites.kubernetes.cluster import REGISTRY, ROOT, TAG, THREE, run, until_timeout
+from tests.suites.integration.replicas import free_ports
+from tests.suites.kubernetes.cluster import ROOT, TAG, THREE, run, until_timeout
 from tests.suites.kubernetes.gateway import Gateway
+from tests.suites.kubernetes.user import changed, paste
+from tests.suites.manual import block
 
 pytestmark = pytest.mark.timeout(1200)
 SHELL = ("raftudp-shell", "--timeout", "120")
@@ -21,17 +26,30 @@ Compose: TypeAlias = Callable[..., str]
 
 
 @pytest.fixture(scope="module")
-def compose(images: None) -> Iterator[Compose]:
-    """`docker-compose` for a project of its own, which is removed at the end."""
+def settings() -> dict[str, str]:
+    """Variables for a project, an image and ports of its own."""
+    gateway_port, etcd_port = free_ports(2, socket.SOCK_STREAM)
+    network = re.search(r"--network[= ](\S+)", os.environ.get("DOCKER_BUILD_OPTIONS", ""))
+    return {
+        "COMPOSE_PROJECT_NAME": f"raftudp-test-{secrets.token_hex(3)}",
+        "RAFTUDP_IMAGE": f"raftudp/cliente:{TAG}",
+        "RAFTUDP_BUILD_NETWORK": network[1] if network else "default",
+        "GATEWAY_PORT": str(gateway_port),
+        "ETCD_PORT": str(etcd_port),
+        "ETCDCTL_ENDPOINTS": f"127.0.0.1:{etcd_port}",
+        "ETCDCTL_COMMAND_TIMEOUT": "120s",
+    }
+
+
+@pytest.fixture(scope="module")
+def compose(images: None, settings: dict[str, str]) -> Iterator[Compose]:
+    """`docker-compose` for that project, which is removed at the end."""
     if shutil.which("docker-compose") is None:
         pytest.skip("docker-compose is not installed")
-    project = f"raftudp-test-{secrets.token_hex(3)}"
-    file = str(ROOT / "deploy" / "compose.yaml")
-    environment = {**os.environ, "RAFTUDP_IMAGE": f"{REGISTRY}/cliente:{TAG}", "GATEWAY_PORT": ""}
-    environment["ETCD_PORT"] = ""
+    file, environment = str(ROOT / "deploy" / "compose.yaml"), os.environ | settings
 
     def call(*words: str, check: bool = True) -> str:
-        command = ["docker-compose", "--project-name", project, "--file", file, *words]
+        command = ["docker-compose", "--file", file, *words]
         done = subprocess.run(
             command, capture_output=True, text=True, check=False, env=environment, timeout=300
         )
@@ -40,6 +58,7 @@ def compose(images: None) -> Iterator[Compose]:
 
     yield call
     call("--profile", "etcd", "down", "--volumes")
+    run("docker", "image", "rm", "--force", "--no-prune", settings["RAFTUDP_IMAGE"])
 
 
 def shell(compose: Compose, *commands: str, check: bool = True) -> list[dict[str, Any]]:
@@ -49,13 +68,14 @@ def shell(compose: Compose, *commands: str, check: bool = True) -> list[dict[str
     return [json.loads(line) for line in told.splitlines()]
 
 
-def test_containers_keep_the_data(compose: Compose) -> None:
+def test_containers_keep_the_data(compose: Compose, settings: dict[str, str]) -> None:
     """`up` alone starts three replicas, a gateway and a client, and makes the application key.
 
     After they were removed and started again with other addresses, they have the data. A replica
     that was killed restarts.
     """
-    compose("up", "--detach")
+    start = block("guides/hosts/compose.md", "raftudp-shell")
+    paste(changed(start, {"exec": "exec -T"}), ROOT, **settings)
     (written,) = shell(compose, "submit write kept yes")
     assert written["outcome"] == "done"
     compose("down")
@@ -77,11 +97,14 @@ def test_containers_keep_the_data(compose: Compose) -> None:
     raise AssertionError(f"not all are ready: {states}")
 
 
-def test_etcds_api_starts_on_request(compose: Compose) -> None:
+@pytest.mark.skipif(shutil.which("etcdctl") is None, reason="etcdctl is not installed")
+def test_etcds_api_starts_on_request(compose: Compose, settings: dict[str, str]) -> None:
     """It needs a password. Its list of members has an address that this machine can reach."""
-    compose("up", "--detach")
     assert "raftudp-etcd" not in compose("ps")
-    compose("--profile", "etcd", "up", "--detach")
+    write = changed(block("guides/hosts/compose.md", "curl"), {"8080": settings["GATEWAY_PORT"]})
+    paste(write, ROOT, **settings)
+    told = paste(block("guides/hosts/compose.md", "etcdctl").text, ROOT, **settings)
+    assert told.endswith("colour\nred\n")
     url = f"http://{compose('port', 'raftudp-etcd', '2379').strip()}"
     assert url.startswith("http://127.0.0.1:")
     add = ("raftudp", "access", "add", "app", "--read", "a", "--write", "a")

@@ -2,29 +2,35 @@
 
 from __future__ import annotations
 
-import base64
 import json
 import re
 import socket
 from collections.abc import Iterator
+from functools import partial
 from secrets import token_hex
 
 import pytest
 import yaml
 
-from raftudp.runtime.key_files.key_creation import new_key_text
 from raftudp.wire.keys import application_key_text
 from tests.suites.integration.replicas import free_ports
-from tests.suites.kubernetes.cluster import REGISTRY, TAG, TIMEOUT_S, Cluster, run
+from tests.suites.kubernetes.cluster import (
+    ROOT,
+    TIMEOUT_S,
+    Cluster,
+    default_storage_class,
+    run,
+    with_own_images,
+)
 from tests.suites.kubernetes.conftest import namespace
 from tests.suites.kubernetes.etcd_service import USERS_SECRET, VALUES, EtcdService, is_done
 from tests.suites.kubernetes.gateway import forwarded
-from tests.suites.kubernetes.release import WAIT, Release, example, needs_helm
+from tests.suites.kubernetes.release import WAIT, Release, needs_helm
+from tests.suites.kubernetes.user import changed, paste
+from tests.suites.manual import block
 
 pytestmark = [pytest.mark.timeout(1200), needs_helm]
 SECONDS = f"--timeout={TIMEOUT_S:.0f}s"
-SMALL = ("--set", "shell.enabled=false,gateway.enabled=false")
-DURABLE = ("--set", "persistence.enabled=true,backup.enabled=true")
 MACHINE = ("--set", "machine.class=bank:Bank,machine.configMap=bank-1")
 
 
@@ -51,18 +57,31 @@ def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdService]:
 def orders(images: None, applications: Cluster, etcd: EtcdService) -> Release:
     """A release in that namespace. Its API for etcd needs client certificates."""
     release = Release(etcd.namespace, "orders")
-    values = f"applicationKey.namespaces={{{applications.namespace}}}"
-    release.install("--set", values, "--set", VALUES, *WAIT)
+    release.values += f",applicationKey.namespaces={{{applications.namespace}}},{VALUES}"
+    paste(with_own_images(block("guides/kubernetes/helm.md", "docker build").text), ROOT)
+    assert "done: colour" in release.follow(block("guides/kubernetes/helm.md", "put colour"))
     return release
 
 
 @pytest.fixture(scope="module")
-def bank(orders: Release) -> Release:
+def expandable(orders: Release) -> Iterator[str]:
+    """The name of a copy of the default storage class that allows larger claims."""
+    copy = default_storage_class() | {"allowVolumeExpansion": True}
+    copy["metadata"] = {"name": orders.namespace}
+    orders.kubectl("create", "-f", "-", text=json.dumps(copy))
+    yield orders.namespace
+    orders.kubectl("delete", "storageclass", orders.namespace)
+
+
+@pytest.fixture(scope="module")
+def bank(orders: Release, expandable: str) -> Release:
     """A second one, with volumes and the state machine of the manual."""
     release = Release(orders.namespace, "bank")
-    source = example("raftudp/docs/state-machines.md", "A bank", "python")
-    release.kubectl("create", "configmap", "bank-1", f"--from-literal=bank.py={source}")
-    release.install(*SMALL, *DURABLE, *MACHINE, *WAIT)
+    release.values += ",shell.enabled=false,gateway.enabled=false,backup.enabled=true"
+    release.values += f",persistence.enabled=true,persistence.storageClass={expandable}"
+    source = block("guides/python/state-machines.md", "class Bank").text
+    (release.home / "bank.py").write_text(source)
+    release.follow(block("guides/kubernetes/helm.md", "bank.py"))
     return release
 
 
@@ -88,11 +107,12 @@ def test_the_notes_can_be_copied(orders: Release) -> None:
 
 def test_a_program_for_etcd_writes_through_the_service(orders: Release, etcd: EtcdService) -> None:
     """It signs in with a token, and `raftudp get` reads what it wrote."""
-    in_pod = ("exec", orders.client, "--")
-    token = orders.kubectl(*in_pod, "raftudp", "access", "add", "for-etcd", "--write", "etcd/")
+    # The name patroni is that of the declared user.
+    add = changed(block("guides/kubernetes/connect.md", "add patroni"), {"patroni": "for-etcd"})
+    token = orders.follow(f"{add.strip()} 2> messages")
     # The servers learn of a new token a moment later.
-    orders.wait_for("a write", lambda: etcd.put("etcd/a", "for-etcd", token.strip()), is_done)
-    assert orders.shell("get etcd/a")[0]["value"] == "1"
+    orders.wait_for("a write", lambda: etcd.put("/service/b", "for-etcd", token.strip()), is_done)
+    assert orders.shell("get /service/b")[0]["value"] == "1"
 
 
 def test_a_declared_user_needs_a_certificate(orders: Release, etcd: EtcdService) -> None:
@@ -148,24 +168,38 @@ def test_two_clusters_share_a_namespace(orders: Release, bank: Release) -> None:
     assert orders.key() != bank.key()
 
 
-def test_a_backup_is_written_to_its_volume(bank: Release) -> None:
-    """By the CronJob of the release."""
-    bank.kubectl("create", "job", f"--from=cronjob/{bank.name}-backup", "now")
-    bank.kubectl("wait", "--for=condition=complete", "job/now", SECONDS)
-    assert " raftudp-20" in bank.kubectl("logs", "job/now")
-
-
 def test_volumes_and_key_survive_the_removal(orders: Release, bank: Release) -> None:
     """The next installation must use them. The other cluster is not changed."""
     pods, key = orders.ready_pods(), bank.key()
     assert with_client(bank, bank.client, "call(b'cash alice 100')") == "b'100'"
     bank.uninstall()
     with pytest.raises(AssertionError, match="To continue with their data, add --set persistence"):
-        bank.install(*SMALL, *MACHINE)
-    bank.install(*SMALL, *DURABLE, *MACHINE, *WAIT)
+        bank.install(*MACHINE, "--set", "persistence.enabled=false,persistence.storageClass=")
+    bank.install(*MACHINE, *WAIT)
     assert with_client(bank, bank.client, "ask(b'alice')") == "b'100'"
     assert bank.key() == key
-    bank.uninstall()
+    assert orders.pods() == pods
+
+
+def test_volumes_are_enlarged_without_a_restart(bank: Release) -> None:
+    """Claims and StatefulSet ask for the new size. The rest is up to the storage's driver."""
+    pods = bank.ready_pods()
+    bank.follow(block("guides/kubernetes/scale.md", "patch pvc"))
+    bank.follow(block("guides/kubernetes/scale.md", "--cascade=orphan"))
+    claims = [f"pvc/raft-{name}" for name in pods]
+    sizes = bank.kubectl("get", f"sts/{bank.name}", *claims, "-o=jsonpath={..requests.storage}")
+    assert sizes.split() == ["20Gi"] * 4
+    assert bank.pods() == pods
+
+
+def test_only_the_backups_are_left_after_a_full_removal(orders: Release, bank: Release) -> None:
+    """The other cluster is not changed."""
+    pods = orders.ready_pods()
+    bank.follow(block("guides/kubernetes/helm.md", "helm uninstall"))
+    bank.follow(block("guides/kubernetes/helm.md", "delete pvc"))
+    names = bank.kubectl("get", "statefulsets,jobs,pvc,secrets,configmaps", "-o", "name").split()
+    left = [name for name in names if bank.name in name]
+    assert left == [f"persistentvolumeclaim/{bank.name}-backups"]
     assert orders.pods() == pods
 
 
@@ -174,7 +208,8 @@ def test_upgrades_keep_the_data(orders: Release) -> None:
     orders.shell("put upgraded yes")
     orders.wait_for_ready_count(3)
     before, key = orders.ready_pods(), orders.key()
-    orders.upgrade("--set", "replicaCount=4,resources.limits.memory=2Gi", "--wait-for-jobs", *WAIT)
+    scale = block("guides/kubernetes/scale.md", "replicaCount=5")
+    orders.follow(changed(scale, {"=5": "=4,resources.limits.memory=2Gi --wait-for-jobs"}))
     orders.wait_for_rollout(4)
     assert not {pod.uid for pod in before.values()} & {pod.uid for pod in orders.pods().values()}
     run("helm", "rollback", "-n", orders.namespace, "orders", "--wait-for-jobs", *WAIT)
@@ -186,10 +221,9 @@ def test_upgrades_keep_the_data(orders: Release) -> None:
 @pytest.fixture(scope="module")
 def worker(orders: Release, applications: Cluster) -> str:
     """The application of the manual, with a standby."""
-    manifest = example("deploy/README.md", "With the Python client", "yaml")
+    manifest = with_own_images(block("guides/kubernetes/connect.md", "kind: Deployment").text)
     manifest = re.sub("raftudp-(?!client)", f"{orders.name}-", manifest)
     manifest = manifest.replace(".default.svc", f".{orders.namespace}.svc")
-    manifest = manifest.replace("localhost:5001/servidor:latest", f"{REGISTRY}/servidor:{TAG}")
     deployment = yaml.safe_load(manifest)
     # Without a request, a pod on a busy node gets too little processor time to keep a lock.
     (container,) = deployment["spec"]["template"]["spec"]["containers"]
@@ -228,13 +262,30 @@ def test_applications_follow_a_change_of_the_key(
 
         cluster.wait_for(f"the new {path}", texts, lambda seen: seen == {text})
 
-    old, new = orders.key(), new_key_text()
-    for step, text in enumerate((old + new, new + old, new)):
-        patch = json.dumps({"data": {"key": base64.b64encode(text.encode()).decode()}})
-        orders.kubectl("patch", "secret", f"{orders.name}-key", "--patch", patch)
+    script = block("guides/kubernetes/keys.md", "use old new").text
+    *preparation, function, first, second, third = script.replace("; sleep 180", "").splitlines()
+    orders.follow("\n".join(preparation))
+    old, new = orders.key(), (orders.home / "new").read_text()
+    for step, (line, text) in enumerate({first: old + new, second: new + old, third: new}.items()):
+        orders.follow(f"{function}\n{line}")
         label = f"app in ({orders.name}, {orders.name}-http)"
         wait_for_file(orders, label, "/etc/raftudp/key/key", text)
         wait_for_file(applications, "app=worker", "/etc/raftudp/key", application_key_text(text))
         with_client(applications, worker, f"put('step', '{step}')")
         with forwarded(orders, orders.name) as gateway:
             assert gateway.curl("keys/step") == str(step)
+
+
+def test_a_deleted_token_is_replaced(orders: Release) -> None:
+    words = ("get", "secret", f"{orders.name}-admin-token", "--ignore-not-found")
+    token = partial(orders.kubectl, *words, "-o=jsonpath={.data.token}")
+    old = token()
+    orders.follow(block("guides/kubernetes/keys.md", "delete secret"))
+    orders.wait_for("a new token", token, lambda seen: seen not in ("", old))
+
+
+def test_an_ingress_names_the_gateway(orders: Release) -> None:
+    orders.wait_for_ready_count(3)
+    orders.follow(block("guides/kubernetes/connect.md", "ingress"))
+    rule = orders.kubectl("get", "ingress", "-o=jsonpath={..host} {..service.name}")
+    assert rule == f"store.example.com {orders.name}-http"

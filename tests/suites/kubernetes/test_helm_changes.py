@@ -5,13 +5,14 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from tests.suites.kubernetes.cluster import REGISTRY, TAG, THREE, TIMEOUT_S, run
 from tests.suites.kubernetes.conftest import namespace
-from tests.suites.kubernetes.release import Release, example, needs_helm
+from tests.suites.kubernetes.release import Release, needs_helm
+from tests.suites.kubernetes.user import changed
+from tests.suites.manual import block
 
 pytestmark = [pytest.mark.timeout(1200), needs_helm]
 NO_GATEWAY = ("--set", "gateway.enabled=false")
@@ -107,7 +108,7 @@ def test_without_volumes_only_the_secrets_are_kept(release: Release) -> None:
 
 
 @pytest.mark.parametrize("options", [(), ("--volumes",)], ids=["memory", "volumes"])
-def test_a_deployment_moves_to_helm(images: None, tmp_path: Path, options: tuple[str, ...]) -> None:
+def test_a_deployment_moves_to_helm(images: None, options: tuple[str, ...]) -> None:
     """With the commands of the manual. No replica restarts, and upgrades work afterwards."""
     with namespace(made=False) as cluster:
         images_there = ("--registry", REGISTRY, "--tag", TAG, "--no-build")
@@ -115,16 +116,16 @@ def test_a_deployment_moves_to_helm(images: None, tmp_path: Path, options: tuple
         cluster.shell("put moved yes")
         before = cluster.ready_pods()
         moved = Release(cluster.namespace, "raftudp")
-        with pytest.raises(AssertionError, match="Move to Helm"):
+        with pytest.raises(AssertionError, match="move-to-helm"):
             moved.install("--take-ownership")
-        commands = example("deploy/KUBECTL.md", "Move to Helm", "sh")
-        commands = commands.replace("--namespace default", f"--namespace {cluster.namespace}")
-        run("sh", "-ec", commands.replace("values.yaml", str(tmp_path / "values.yaml")))
+        cluster.values = ""  # all come from the running cluster
+        cluster.follow(block("guides/kubernetes/move-to-helm.md", "helm install"))
         assert cluster.pods() == before
         with pytest.raises(AssertionError, match="Helm manages this cluster"):
             cluster.script("undeploy.sh")
         cluster.wait_for_ready_count(3)
-        moved.upgrade("--set", "resources.limits.memory=2Gi")
+        memory = block("guides/kubernetes/scale.md", "limits.memory")
+        cluster.follow(changed(memory, {"requests.memory=1Gi": "requests.memory=160Mi"}))
         cluster.kubectl("rollout", "status", "statefulset/ss", f"--timeout={TIMEOUT_S:.0f}s")
         cluster.wait_until_replaced(before, *THREE)
         cluster.client = "deploy/c1"

@@ -5,6 +5,7 @@ the manual that help.
 from __future__ import annotations
 
 import re
+import shlex
 from pathlib import Path
 
 import pexpect
@@ -12,6 +13,8 @@ import pytest
 
 from tests.suites.kubernetes.cluster import SILENCE, THREE, TIMEOUT_S, Cluster, run
 from tests.suites.kubernetes.gateway import forwarded
+from tests.suites.kubernetes.user import changed
+from tests.suites.manual import CodeBlock, block
 
 pytestmark = pytest.mark.timeout(1200)
 FIVE = (*THREE, "ss-3", "ss-4")
@@ -42,6 +45,11 @@ def command_told(cluster: Cluster, program: str, *servers: str) -> list[str]:
     )
     (line,) = (line for line in told.splitlines() if program in line)
     return line[line.index(program) :].split()
+
+
+def in_pod(cluster: Cluster, commands: CodeBlock | str) -> list[str]:
+    """The words that a `kubectl exec` of the manual runs in the pod."""
+    return shlex.split(cluster.adapted(commands).partition(" -- ")[2])
 
 
 def give(cluster: Cluster, words: list[str], cluster_id: str, pod: str = "c1") -> str:
@@ -78,8 +86,8 @@ def test_a_lost_quorum_is_reported_and_recovered(cluster: Cluster) -> None:
     cluster.shell("submit write before-the-recovery yes")
     cluster.wait_until_kept_by("ss-0")
     lose(cluster, ("ss-1", "ss-2"), "quorum-lost")
-    in_pod = f"kubectl exec -n {cluster.namespace} -ti ss-0 --"
-    advice = f"{in_pod} raftudp recover --from ss-0 --accept-data-loss"
+    in_first = f"kubectl exec -n {cluster.namespace} -ti ss-0 --"
+    advice = f"{in_first} raftudp recover --from ss-0 --accept-data-loss"
     assert "quorum-lost" in cluster.wait_for_output(advice, "logs", "ss-0")
     (refused,) = cluster.attempt("submit read before-the-recovery")
     assert "a majority of the members lost their data" in refused["error"]
@@ -90,7 +98,7 @@ def test_a_lost_quorum_is_reported_and_recovered(cluster: Cluster) -> None:
     with pytest.raises(AssertionError, match="only 0 of 3 replicas are Ready"):
         cluster.script("deployCluster.sh", "--no-build")
     words = command_told(cluster, "raftudp recover")
-    assert words[-3:] == ["--from", "ss-0", "--accept-data-loss"]
+    assert words == in_pod(cluster, block("guides/kubernetes/repair.md", "--accept-data-loss"))
     before = cluster.pods()
     cluster.kubectl("delete", "pod", "ss-0", "--wait=false")
     cluster.wait_for_output("last_copy_is_to_stop", "logs", "ss-0")
@@ -121,7 +129,8 @@ def test_a_total_loss_is_reported_and_a_new_cluster_created(
     assert refused["error"]
     refusal(cluster, "Total loss", "init")
     words = command_told(cluster, "raftudp init")
-    assert lost in words
+    init = block("guides/kubernetes/repair.md", "raftudp init")
+    assert words == in_pod(cluster, changed(init, {"$id": lost}))
     told = give(cluster, words, lost)
     seen = cluster.wait_for_voters(*THREE)
     assert seen["ss-0"]["cluster_id"] != lost
@@ -153,6 +162,7 @@ def test_the_first_members_are_lost(cluster: Cluster) -> None:
     # The marker has the later members, so this command asks them too.
     after_loss = ("init", "--after-total-loss", cluster_id, "--yes", cluster_id)
     refusal(cluster, "This is no total loss: ss-", *after_loss)
+    cluster.follow_until("\nss-3 ", block("guides/kubernetes/repair.md", "--servers"))
     words = command_told(cluster, "raftudp recover", *FIVE)
     survivor = words[words.index("--from") + 1]
     assert survivor in ("ss-3", "ss-4")

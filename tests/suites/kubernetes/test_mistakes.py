@@ -11,8 +11,18 @@ from typing import Any
 
 import pytest
 
-from tests.suites.kubernetes.cluster import REGISTRY, ROOT, TAG, THREE, TIMEOUT_S, Cluster, run
+from tests.suites.kubernetes.cluster import (
+    REGISTRY,
+    ROOT,
+    TAG,
+    THREE,
+    TIMEOUT_S,
+    Cluster,
+    run,
+    with_own_images,
+)
 from tests.suites.kubernetes.conftest import namespace
+from tests.suites.manual import block
 
 pytestmark = pytest.mark.timeout(1200)
 PLACES = ("--registry", REGISTRY, "--no-build")
@@ -41,7 +51,7 @@ class Manifests:
 
     def delete(self) -> None:
         """Delete them, and wait until all pods are gone."""
-        self._cluster.kubectl("delete", "-f", str(self._path), *COMPLETELY)
+        self._cluster.follow(block("guides/kubernetes/kubectl.md", "delete -k"))
         self._cluster.wait_for("no pods", self._cluster.pods, lambda pods: not pods)
 
 
@@ -90,20 +100,17 @@ def test_a_wrong_image_in_the_first_deployment(deployed: Cluster, manifests: Man
     wait_until_it_works(deployed)
 
 
-def test_key_and_marker_are_kept_when_the_manifests_are_applied(
-    deployed: Cluster, manifests: Manifests
-) -> None:
+def test_key_and_marker_are_kept_when_the_manifests_are_applied(deployed: Cluster) -> None:
     """Also if they were set by `kubectl apply`, as from a copy in Git."""
     before = data_of(deployed)
     for (kind, name), data in zip(KEPT, before, strict=True):
         kept = {"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, "data": data}
         deployed.kubectl("apply", "-f", "-", text=json.dumps(kept))
     pods = deployed.ready_pods()
-    manifests.apply()
+    deployed.follow(block("guides/kubernetes/kubectl.md", "job/raftudp-founding"))
     wait_until_it_works(deployed)
     assert data_of(deployed) == before
-    single_file = (ROOT / "deploy" / "raftudp.yaml").read_text()
-    single_file = single_file.replace("localhost:5001", REGISTRY).replace(":latest", f":{TAG}")
+    single_file = with_own_images((ROOT / "deploy" / "raftudp.yaml").read_text())
     for _ in range(2):
         deployed.kubectl("apply", "-f", "-", text=single_file)
     wait_until_it_works(deployed)
@@ -116,9 +123,11 @@ def test_a_deleted_key_is_not_replaced_by_another(deployed: Cluster, manifests: 
     for kind, name in KEPT:
         deployed.kubectl("delete", kind, name)
     manifests.apply()
-    told = deployed.wait_for_output("\nkubectl exec", "logs", "job/raftudp-key")
+    told = deployed.follow_until(
+        "\nkubectl exec", block("guides/kubernetes/repair.md", "app=raftudp-key")
+    )
     assert "To put the key back:" in told
-    (command,) = (line for line in told.splitlines() if line.startswith("kubectl exec"))
+    (command,) = {line for line in told.splitlines() if line.startswith("kubectl exec")}
     assert data_of(deployed)[0] is None
     run("sh", "-c", command)
     wait_until_it_works(deployed)
@@ -212,13 +221,13 @@ def test_a_storage_class_that_does_not_exist(images: None, tmp_path: Path) -> No
         durable.script("deployCluster.sh", *words)
         durable.shell("put kept yes")
         before = data_of(durable)
-        durable.kubectl("set", "env", "statefulset/ss", "OWN=setting")
+        durable.follow(block("guides/kubernetes/kubectl.md", "set env"))
         durable.kubectl("rollout", "status", "statefulset/ss", f"--timeout={TIMEOUT_S:.0f}s")
         durable.script("undeploy.sh")
         assert data_of(durable) == before
         durable.wait_for("no pods", durable.pods, lambda pods: not pods)
         durable.script("deployCluster.sh", *words)
-        assert "OWN=setting" in durable.kubectl("set", "env", "statefulset/ss", "--list")
+        assert "LOG_LEVEL=debug" in durable.kubectl("set", "env", "statefulset/ss", "--list")
         durable.kubectl("delete", "-f", path, *COMPLETELY)
         durable.wait_for("no pods", durable.pods, lambda pods: not pods)
         assert data_of(durable) == before

@@ -12,6 +12,8 @@ import pytest
 from tests.suites.kubernetes.cluster import THREE, TIMEOUT_S, Cluster
 from tests.suites.kubernetes.load import Load
 from tests.suites.kubernetes.nodes import lost, nodes_of, ready_nodes
+from tests.suites.kubernetes.user import changed
+from tests.suites.manual import block
 
 pytestmark = pytest.mark.timeout(1200)
 Tell = Callable[[str], None]
@@ -67,7 +69,8 @@ def test_a_lost_node_is_replaced(cluster: Cluster, tmp_path: Path, tell: Tell) -
         cluster.wait_for(f"{name} as the leader", leader_after_transfer, name.__eq__)
         with lost(cluster, name) as node:
             cluster.wait_for("a lost node", lambda: ready_nodes(cluster), lambda n: node not in n)
-            cluster.kubectl("delete", "pod", name, "--force")
+            force = block("guides/kubernetes/repair.md", "--force")
+            cluster.follow(changed(force, {"raftudp-1": name}))
             after = cluster.instance_ids()
             assert nodes_of(cluster, name)[name] != node
         cluster.wait_for("the node again", lambda: ready_nodes(cluster), lambda n: node in n)

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import json
-import os
 import random
-import shutil
 import socket
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,9 +11,10 @@ from pathlib import Path
 import pytest
 
 from tests.suites.integration.s3_store import STALL_BYTES, S3Store, guide, needs_restic, s3_store
-from tests.suites.kubernetes.cluster import REGISTRY, ROOT, TAG, run
-from tests.suites.kubernetes.conftest import namespace
+from tests.suites.kubernetes.cluster import REGISTRY, TAG, run
+from tests.suites.kubernetes.conftest import image_with, namespace
 from tests.suites.kubernetes.release import Release, needs_helm
+from tests.suites.manual import block
 
 pytestmark = [pytest.mark.timeout(1200), needs_helm, needs_restic]
 LARGE = random.Random(1).randbytes(3 * STALL_BYTES)
@@ -24,7 +23,6 @@ PUT_LARGE = (
     f"  client.put('app/large', random.Random(1).randbytes({len(LARGE)}))"
 )
 VALUES = (
-    f"image.repository={REGISTRY}/servidor,image.tag={TAG},resources.requests.cpu=30m,"
     f"backup.restic.image.repository={REGISTRY}/restic,backup.restic.image.tag={TAG},"
     "backup.restic.caSecret=restic-ca,backup.keep=1,backup.schedule=0 0 29 2 *,"
     "persistence.enabled=true,gateway.enabled=false,"
@@ -37,19 +35,12 @@ class Site(Release):
 
     def __init__(self, namespace: str) -> None:
         super().__init__(namespace, "raftudp")
-        self.name, self.client, self.label = "raftudp", "raftudp-0", "app=raftudp"
+        self.values += f",{VALUES}"
 
     def create_namespace(self) -> None:
         run("kubectl", "create", "namespace", self.namespace)
         standard = "pod-security.kubernetes.io/enforce=restricted"
         run("kubectl", "label", "namespace", self.namespace, standard)
-
-    def follow(self, store: S3Store, block: str) -> None:
-        """Run commands of the guide in this namespace, with the test's values."""
-        for program in ("kubectl", "helm"):
-            block = block.replace(f"{program} ", f"{program} --namespace {self.namespace} ")
-        block = block.replace("deploy/chart", f"{ROOT}/deploy/chart --set '{VALUES}'")
-        store.run(block, **(os.environ | store.settings))
 
     def start_job(self, name: str, **variables: str) -> None:
         """Start the CronJob's job, without retries."""
@@ -83,17 +74,8 @@ class Site(Release):
 @pytest.fixture
 def restic_image(images: None, tmp_path: Path) -> Iterator[None]:
     """Like the official image, it has /usr/bin/restic as its entry point, and the user root."""
-    context, place = tmp_path / "image", f"{REGISTRY}/restic:{TAG}"
-    context.mkdir()
-    shutil.copy(str(shutil.which("restic")), context)
-    (context / "Dockerfile").write_text(
-        f"FROM {REGISTRY}/servidor:{TAG}\nCOPY restic /usr/bin/\nUSER 0\n"
-        'ENTRYPOINT ["/usr/bin/restic"]\n'
-    )
-    run("docker", "build", "--quiet", "--tag", place, str(context))
-    run("docker", "push", "--quiet", place)
-    yield
-    run("docker", "image", "rm", "--force", "--no-prune", place)
+    with image_with("restic", tmp_path):
+        yield
 
 
 @pytest.fixture
@@ -101,7 +83,8 @@ def site(restic_image: None) -> Iterator[Site]:
     with namespace(made=False) as found:
         site = Site(found.namespace)
         site.create_namespace()
-        site.install("--set", VALUES)
+        site.follow(block("guides/kubernetes/keys.md", "helm install"))
+        assert "secret/raftudp-key" not in site.kubectl("get", "secrets", "-o", "name").split()
         yield site
 
 
@@ -112,14 +95,16 @@ def store(site: Site, tmp_path: Path) -> Iterator[S3Store]:
         probe.connect((site.ready_pods()[site.client].address, 6000))
         host = probe.getsockname()[0]
     with s3_store(tmp_path / "store", host) as found:
+        site.home = found.home
         yield found
 
 
 def test_the_guide_leads_from_the_repository_to_the_same_keys(site: Site, store: S3Store) -> None:
     """Failed uploads, and the job of the new cluster, neither add nor delete a backup."""
     store.run(*guide("Create the repository"))
-    site.follow(store, *guide("A private CA"))
-    site.follow(store, *guide("Upload from Kubernetes"))
+    private_ca = block("guides/operate/offsite-backups.md", "restic-ca")
+    site.follow(private_ca, RESTIC_CACERT=store.settings["RESTIC_CACERT"])
+    site.follow(block("guides/operate/offsite-backups.md", "helm upgrade"))
     (first,) = store.objects("snapshots")
 
     wrong = store.settings["RESTIC_PASSWORD"] + "x"
@@ -146,14 +131,14 @@ def test_the_guide_leads_from_the_repository_to_the_same_keys(site: Site, store:
     site.create_namespace()
     lost = store.fetch()
     store.assert_encrypted(LARGE, b"app/password", b"correct-horse-battery")
-    site.follow(store, *guide("A private CA"))
-    steps, take_over = guide("Restore on Kubernetes")
+    site.follow(private_ca, RESTIC_CACERT=store.settings["RESTIC_CACERT"])
+    steps = block("guides/operate/restore-site.md", "helm install").text
     install, _, restore = steps.strip().rpartition("\n")
-    site.follow(store, install)
+    site.follow(install)
     assert site.export() == []
     assert f"backup.restic.replaces={lost}" in site.job_log("empty", 1)
-    site.follow(store, restore)
+    site.follow(restore)
     assert site.export() == keys
-    site.follow(store, take_over.replace("LOST-ID", lost))
+    site.follow(block("guides/operate/restore-site.md", "helm upgrade"), lost_id=lost)
     *old, new = store.clusters()
     assert old == [lost, lost] and new != lost

@@ -5,17 +5,17 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from raftudp.administration.backup_file import verify
-from tests.suites.kubernetes.cluster import TIMEOUT_S, run
+from tests.suites.kubernetes.cluster import REGISTRY, run
 from tests.suites.kubernetes.conftest import namespace
 from tests.suites.kubernetes.release import Release, needs_helm
+from tests.suites.manual import block
 
 pytestmark = [pytest.mark.timeout(1200), needs_helm]
-FIVE = ("--set", "replicaCount=5,gateway.enabled=false")
+FIVE = "replicaCount=5,gateway.enabled=false"
 
 
 @pytest.fixture
@@ -46,33 +46,37 @@ def advice(release: Release, text: str) -> str:
     return release.wait_for_output(text, "exec", release.client, "--", "raftudp", "status")
 
 
-def test_a_nightly_backup_is_restored_after_a_total_loss(release: Release, tmp_path: Path) -> None:
+def test_a_nightly_backup_is_restored_after_a_total_loss(release: Release) -> None:
     """The cluster was scaled down before, and its settings still name the pods that have left."""
-    release.install(*FIVE, "--set", "backup.enabled=true,shell.enabled=false")
+    release.values += f",{FIVE},shell.enabled=false"
+    install = block("guides/kubernetes/helm.md", "docker-registry")
+    release.follow(install, registry=REGISTRY, user="test", password="test")
+    secrets = "-o=jsonpath={.spec.imagePullSecrets[*].name}"
+    assert release.kubectl("get", "pod", release.client, secrets) == "my-registry"
     lost = release.wait_for_voters(*release.replicas(5))[release.client]["cluster_id"]
     release.shell("put saved yes")
-    release.kubectl("create", "job", f"--from=cronjob/{release.name}-backup", "night")
+    release.wait_for_ready_count(5)
+    assert " raftudp-20" in release.follow(block("guides/kubernetes/back-up.md", "backup-now"))
     scale(release, 3)
     wait_for_recorded(release, 3)
-    release.kubectl("wait", "--for=condition=complete", "job/night", f"--timeout={TIMEOUT_S:.0f}s")
     release.kill(*release.replicas())
     told = advice(release, "--after-total-loss")
     assert f"{release.name}-3" not in told
     init = re.findall("kubectl exec .* raftudp init .*", told)[0].replace(" -ti", "")
     done = release.run_when_answered("sh", "-c", f"{init} --yes {lost}")
     assert done.returncode == 0, done.stderr
-    (line,) = release.script("backups.sh", "list").splitlines()
+    listing, rest = block("guides/kubernetes/back-up.md", "backups.sh").text.split("\n", 1)
+    (line,) = release.follow(listing).splitlines()
     assert "1 key" in line and line.endswith(f"of the cluster {lost}")
-    release.script("backups.sh", "fetch", line.split()[0], str(tmp_path / "copy"))
-    assert verify(tmp_path / "copy").keys == 1
-    release.script("backups.sh", "restore", "latest")
+    release.follow(rest.replace("fetch latest", f"fetch {line.split()[0]}"))
+    assert verify(release.home / "nightly").keys == 1
     assert release.shell("get saved")[0]["value"] == "yes"
 
 
 def test_members_without_pods_are_reported_and_do_not_end_the_service(release: Release) -> None:
     """Five members with volumes are scaled to 0, and then to 3."""
     soon = "extraEnv[0].name=RAFTUDP_STOP_TIMEOUT,extraEnv[0].value=3"
-    release.install(*FIVE, "--set", f"persistence.enabled=true,shell.enabled=false,{soon}")
+    release.install("--set", f"{FIVE},persistence.enabled=true,shell.enabled=false,{soon}")
     release.wait_for_voters(*release.replicas(5))
     scale(release, 0)
     with pytest.raises(AssertionError, match="--set replicaCount=5"):

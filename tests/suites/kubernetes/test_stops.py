@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import shlex
 import subprocess
 from collections.abc import Iterator
 
 import pytest
 
-from tests.suites.kubernetes.cluster import REGISTRY, TAG, THREE, TIMEOUT_S, Cluster
+from tests.suites.kubernetes.cluster import THREE, TIMEOUT_S, Cluster
 from tests.suites.kubernetes.conftest import namespace
+from tests.suites.kubernetes.release import needs_helm
+from tests.suites.kubernetes.user import changed
+from tests.suites.manual import block
 
 pytestmark = pytest.mark.timeout(1200)
 STOP = ("raftudp-shell", "-c", "stop ss-1")
@@ -18,9 +22,12 @@ OUTCOME_UNKNOWN = 3
 
 @pytest.fixture
 def removable(images: None) -> Iterator[Cluster]:
-    """A deployment of its own."""
-    with namespace(made=False) as cluster:
-        cluster.script("deployCluster.sh", "--registry", REGISTRY, "--tag", TAG, "--no-build")
+    """A deployment of its own, applied as from Git."""
+    with namespace(made=True) as cluster:
+        (cluster.home / "values.yaml").write_text("{scriptNames: true, gateway: {enabled: false}}")
+        cluster.follow(block("guides/kubernetes/gitops.md", "helm template"))
+        cluster.client = "deploy/c1"
+        cluster.ready_pods()
         yield cluster
 
 
@@ -44,6 +51,7 @@ def test_the_replica_is_not_process_1(cluster: Cluster) -> None:
     assert "raftudp" not in cluster.kubectl("exec", "ss-0", "--", "cat", "/proc/1/cmdline")
 
 
+@needs_helm
 def test_a_removed_deployment_ends_without_the_right_to_ask(removable: Cluster) -> None:
     """`kubectl delete -k` deletes the service accounts first.
 
@@ -65,20 +73,31 @@ def test_a_removed_deployment_ends_without_the_right_to_ask(removable: Cluster) 
 
 def test_a_pod_with_the_only_copy_says_why_it_stays(cluster: Cluster) -> None:
     """`kubectl describe` shows the reason, the command that helps, and the one that ends the
-    pod. This test is last, because the cluster is lost afterwards.
+    pod. A backup from that pod brings the data back after the total loss.
     """
-    cluster.wait_for_voters(*THREE)
+    lost = cluster.wait_for_voters(*THREE)["ss-0"]["cluster_id"]
+    cluster.shell("put rescued yes")
+    cluster.wait_until_kept_by("ss-0")
     before = cluster.ready_pods()
     cluster.kill("ss-1", "ss-2")
     cluster.wait_for_state("quorum-lost")
     cluster.kubectl("delete", "pod", "ss-0", "--wait=false")
-    told = cluster.wait_for_output("MayHoldOnlyCopy", "describe", "pod", "ss-0")
+    cluster.follow_until("raftudp recover", block("guides/kubernetes/repair.md", "shell -c status"))
+    cluster.follow(block("guides/kubernetes/repair.md", "> rescued"))
+    told = cluster.follow_until("MayHoldOnlyCopy", block("guides/kubernetes/repair.md", "describe"))
     assert "raftudp recover --from ss-0" in told
     assert f"kubectl exec -n {cluster.namespace} ss-0 -- sh -c 'kill -9 -1'" in told
     # It kills its own container, so it may end with an error, or wait for an answer.
-    killing = subprocess.Popen(cluster.exec_words("ss-0", "sh", "-c", "kill -9 -1"))
+    kill = cluster.adapted(block("guides/kubernetes/repair.md", "kill -9"))
+    killing = subprocess.Popen(shlex.split(kill))
     try:
         cluster.wait_until_recreated(before, "ss-0")
     finally:
         killing.kill()
         killing.wait()
+    cluster.wait_for_state("total-loss")
+    restore = block("guides/kubernetes/repair.md", "raftudp restore")
+    script = changed(restore, {"$id": lost, "monday": str(cluster.home / "rescued")})
+    done = cluster.run_when_answered("sh", "-c", cluster.adapted(script))
+    assert done.returncode == 0, done.stderr
+    assert cluster.shell("get rescued")[0]["value"] == "yes"

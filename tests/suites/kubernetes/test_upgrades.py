@@ -14,11 +14,13 @@ from tests.suites.kubernetes.cluster import REGISTRY, TAG, run
 from tests.suites.kubernetes.conftest import namespace
 from tests.suites.kubernetes.gateway import forwarded
 from tests.suites.kubernetes.release import WAIT, Release, needs_helm
+from tests.suites.kubernetes.user import changed, paste
+from tests.suites.manual import block
 from tests.suites.released.sources import PREVIOUS, TOO_OLD, unpack, unpack_package
 
 pytestmark = [pytest.mark.timeout(1200), needs_helm]
 DOCKERFILE = f"""
-FROM {REGISTRY}/servidor:{TAG}
+FROM {REGISTRY}/servidor:{TAG} AS servidor
 USER 0
 COPY . /released
 RUN python -m compileall -q /released
@@ -67,7 +69,7 @@ def check_runs(release: Release, version: str) -> None:
 def test_a_rollout_that_skips_a_release_stops_and_goes_back(release: Release) -> None:
     """Helm refuses it. If it is forced, the other replicas and the old gateway continue."""
     before, (*others, last) = release.ready_pods(), release.replicas()
-    release.chart = "deploy/chart"
+    release.chart = Release.chart
     with pytest.raises(AssertionError, match=f"Upgrade to {PREVIOUS} first"):
         release.upgrade("--set", f"image.tag={TAG}")
     release.upgrade("--set", f"image.tag={TAG},force=true")
@@ -94,10 +96,11 @@ def test_a_rollout_that_skips_a_release_stops_and_goes_back(release: Release) ->
 def test_the_way_through_the_previous_release(release: Release, sources: Path) -> None:
     """Nobody has to raise the feature level."""
     release.chart = str(sources / PREVIOUS / "deploy/chart")
-    release.upgrade("--set", f"image.tag={TAG}-{PREVIOUS}")
+    steps = block("guides/operate/upgrade.md", "helm upgrade")
+    paste(release.adapted(changed(steps, {PREVIOUS: f"{TAG}-{PREVIOUS}"})), sources / PREVIOUS)
     check_runs(release, PREVIOUS)
-    release.chart = "deploy/chart"
-    release.upgrade("--set", f"image.tag={TAG}")
+    release.chart = Release.chart
+    release.follow(block("guides/kubernetes/upgrade.md", "helm upgrade"), tag=TAG)
     check_runs(release, __version__)
     assert release.shell("level")[0]["level"] == FLOOR
     with forwarded(release, release.name) as gateway:

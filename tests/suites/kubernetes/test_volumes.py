@@ -10,9 +10,18 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.suites.kubernetes.cluster import REGISTRY, TAG, THREE, TIMEOUT_S, Cluster, run
+from tests.suites.kubernetes.cluster import (
+    REGISTRY,
+    TAG,
+    THREE,
+    TIMEOUT_S,
+    Cluster,
+    default_storage_class,
+    run,
+)
 from tests.suites.kubernetes.conftest import namespace
 from tests.suites.kubernetes.load import Load
+from tests.suites.manual import block
 
 pytestmark = pytest.mark.timeout(1200)
 Tell = Callable[[str], None]
@@ -42,21 +51,15 @@ def wait_until_gone(cluster: Cluster, kinds: str) -> None:
 def durable(images: None) -> Iterator[Cluster]:
     """A deployment by the script, which also creates the namespace."""
     with namespace(made=False) as cluster:
-        told = deploy(cluster)
-        assert told == f"next: kubectl exec -n {cluster.namespace} c1 -ti -- raftudp-shell\n"
+        told = cluster.follow(block("guides/kubernetes/kubectl.md", "--volumes"))
+        assert f"next: kubectl exec -n {cluster.namespace} c1 -ti -- raftudp-shell\n" in told
         yield cluster
 
 
 def test_every_replica_has_a_volume(durable: Cluster) -> None:
     """5Gi of the default storage class, bound. The replica reports that its data is on disk."""
     claims = json.loads(durable.kubectl("get", "persistentvolumeclaims", "-o", "json"))["items"]
-    classes = json.loads(durable.kubectl("get", "storageclasses", "-o", "json"))["items"]
-    is_default = "storageclass.kubernetes.io/is-default-class"
-    (default,) = (
-        each["metadata"]["name"]
-        for each in classes
-        if (each["metadata"].get("annotations") or {}).get(is_default) == "true"
-    )
+    default = default_storage_class()["metadata"]["name"]
     assert {claim["metadata"]["name"] for claim in claims} == {f"raft-{name}" for name in THREE}
     for claim in claims:
         assert claim["status"]["phase"] == "Bound"
@@ -202,7 +205,7 @@ def test_a_removed_deployment_keeps_its_data_until_it_is_purged(durable: Cluster
     before = durable.instance_ids()
     durable.shell("submit write removed no")
     for _ in range(2):
-        durable.script("undeploy.sh")
+        durable.follow(block("guides/kubernetes/kubectl.md", "undeploy.sh"))
         wait_until_gone(durable, "all")
     deploy(durable, "--no-build")
     assert durable.instance_ids() == before
