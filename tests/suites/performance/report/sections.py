@@ -173,7 +173,9 @@ SECTIONS = (
         " etcd's own backup is its snapshot, so it has one time for both restores.",
         (
             Row("restores", "backup", "backup_time_s"),
-            Row("restores", "restore of its own backup", "restore_time_s", "restore of 200,000 keys"),
+            Row(
+                "restores", "restore of its own backup", "restore_time_s", "restore of 200,000 keys"
+            ),
             Row("restores", "restore of etcd's snapshot", "move_time_s"),
             Row("restores", "restart of all servers", "restart_time_s"),
             Row("restores", "catch-up of an empty server", "catch_up_time_s"),

@@ -26,10 +26,6 @@ class System(Side):
     """The revision before the many changes, if they were made already."""
 
     @abstractmethod
-    def processes(self) -> list[int]:
-        """The replicas or members."""
-
-    @abstractmethod
     def terms(self, role: str) -> list[tuple[int, int]]:
         """Each time that a server became `candidate` or `leader`: the term, and its process.
 
