@@ -7,9 +7,12 @@ import time
 from pathlib import Path
 
 import pytest
+import yaml
 
 from tests.suites.integration.etcd.servers import program as require
 from tests.suites.integration.released_version import NEW
+from tests.suites.manual import block
+from tests.suites.programs.soak.faults import Victims, pause_servers
 from tests.suites.programs.soak.kubernetes.control_plane import (
     ControlPlane,
     installation_with_certificates,
@@ -23,6 +26,8 @@ CALM_SECONDS = int(os.environ.get("RAFTUDP_TEST_CALM_SECONDS", "1200"))
 OBJECTS = int(os.environ.get("RAFTUDP_TEST_OBJECTS", "30000"))
 RATE = int(os.environ.get("RAFTUDP_TEST_RATE", "80"))
 COMPACTION_S = max(5, min(60, CALM_SECONDS // 20))
+FROZEN_S = 80
+"""Longer than the lease of a leader."""
 
 
 @pytest.mark.timeout(SECONDS + CALM_SECONDS + 3_600)
@@ -52,6 +57,27 @@ def test_kubernetes_keeps_its_promises(tmp_path: Path) -> None:
         finally:
             report.show_counts()
     assert not report.violations
+
+
+@pytest.mark.timeout(900)
+def test_a_frozen_gateway_costs_no_leadership(tmp_path: Path) -> None:
+    """With the manual's times for the election. Kubernetes' default times are too short."""
+    require("kube-apiserver")
+    require("kube-controller-manager")
+    settings = yaml.safe_load(block("guides/etcd/kubernetes-store.md", "# kubeadm.yaml").text)
+    options = [
+        "--{name}={value}".format(**one) for one in settings["controllerManager"]["extraArgs"]
+    ]
+    installation = installation_with_certificates(tmp_path)
+    kubernetes = ControlPlane(installation, 100, 5, COMPACTION_S, options)
+    with installation.running(), kubernetes.running():
+        kubernetes.check()
+        for gateway in installation.etcd_servers:
+            with pause_servers(installation, Victims("", [gateway])):
+                time.sleep(FROZEN_S)
+                kubernetes.check()
+        kubernetes.compare()
+    assert not installation.report.violations
 
 
 def test_only_lasting_growth_counts() -> None:

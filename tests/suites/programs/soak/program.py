@@ -45,7 +45,7 @@ class Program(ABC):
         return nullcontext()
 
     def around_outage(self) -> AbstractContextManager[object]:
-        """The block has a fault of all replicas."""
+        """The block has a fault of all replicas, or a long pause of a gateway."""
         return nullcontext()
 
     def restore_options(self) -> list[str]:

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 
 from tests.suites.integration.released_version import released_source, stop
-from tests.suites.programs.soak.faults import FAULTS, OUTAGES, Victims
+from tests.suites.programs.soak.faults import FAULTS, OUTAGES, Victims, pause_servers
 from tests.suites.programs.soak.installation import Installation
 from tests.suites.programs.soak.program import Program
 from tests.suites.programs.soak.report import PROGRESS_S
@@ -82,7 +82,9 @@ class Schedule:
         servers = [choice(installation.etcd_servers), choice(installation.gateways)]
         is_long = not self._is_first_round and self._random.random() < LONG_FAULT_SHARE
         seconds = self._random.uniform(*(LONG_FAULT_S if is_long else FAULT_S))
-        outages = (program.around_outage() for program in self._programs if fault in OUTAGES)
+        # etcd's client needs 40 s to give up a silent gateway. A test of its own covers that.
+        is_outage = fault in OUTAGES or (is_long and fault is pause_servers)
+        outages = (program.around_outage() for program in self._programs if is_outage)
         with _all_of(outages), fault(installation, Victims(replica, servers)) as names:
             detail = f"{names} for {seconds:.1f} s (leader: {leader})"
             self._report.event(fault.__name__.replace("_", " "), detail)

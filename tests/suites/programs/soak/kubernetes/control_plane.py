@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from functools import partial
@@ -24,8 +24,6 @@ from tests.suites.programs.soak.report import PROGRESS_S, eventually
 WRITERS = 12
 COMPARISON_S = 120
 """The time between two comparisons of all objects. The writers wait during each."""
-ROLLOUT_S = 300 + PROGRESS_S
-"""A controller waits five minutes for a new pod that a restore has removed."""
 KEYS = "/registry/configmaps/default/"
 
 
@@ -44,13 +42,18 @@ def installation_with_certificates(directory: Path) -> Installation:
     return installation
 
 
-def _becomes_true(condition: Callable[[], bool], seconds: float = PROGRESS_S) -> bool:
-    return any(condition() for _ in until_timeout(0.25, seconds))
+def _becomes_true(condition: Callable[[], bool]) -> bool:
+    return any(condition() for _ in until_timeout(0.25, PROGRESS_S))
 
 
 class ControlPlane(Program):
     def __init__(
-        self, installation: Installation, objects: int, updates_per_s: int, compaction_s: int
+        self,
+        installation: Installation,
+        objects: int,
+        updates_per_s: int,
+        compaction_s: int,
+        controller_options: Sequence[str] = (),
     ) -> None:
         super().__init__(installation)
         directory = installation.directory
@@ -63,7 +66,7 @@ class ControlPlane(Program):
             *(f"--etcd-compaction-interval={compaction_s}s", f"--event-ttl={compaction_s}s"),
         ]
         self._servers = servers = [ApiServerAlone(directory / f"node-{n}") for n in range(3)]
-        self._controllers = Controllers(self.report, servers[:2])
+        self._controllers = Controllers(self.report, servers[:2], controller_options)
         names = [f"soak-{number}" for number in range(objects)]
         self._writers = [
             Writer(
@@ -141,7 +144,7 @@ class ControlPlane(Program):
         eventually(
             "each writer succeeds", lambda: all(one.updates > n for one, n in updates.items())
         )
-        if not _becomes_true(lambda: self.report.counts[ROLLOUTS] > rollouts, ROLLOUT_S):
+        if not _becomes_true(lambda: self.report.counts[ROLLOUTS] > rollouts):
             self.report.violation("the Deployment has stopped rolling")
         if time.monotonic() > self._next_comparison:
             self.compare()
@@ -193,11 +196,12 @@ class ControlPlane(Program):
 
     @contextmanager
     def around_any_restore(self, backup: int) -> Iterator[None]:
-        """The writers wait, and go on from the restored objects. All else keeps running."""
+        """The writers wait, and go on from the restored objects. API servers keep running."""
         self.compare()  # the restore would hide a loss
         with self._without_writes():
             with self._controllers.outage():
                 yield
+                self._controllers.kill_leader()  # the manual says to restart it
             found, saved = self._objects_of(self._servers[0]), self._backups[backup]
             wrong = [
                 name

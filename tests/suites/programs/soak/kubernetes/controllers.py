@@ -18,9 +18,10 @@ ROLLOUTS = "Kubernetes: rollouts"
 
 
 class ControllerManager:
-    """It has the default times for its election, and ends when it loses its leadership."""
+    """It ends when it loses its leadership."""
 
-    def __init__(self, server: Kubernetes) -> None:
+    def __init__(self, server: Kubernetes, options: Sequence[str]) -> None:
+        self._options = options
         self.log_file = server.log_file.with_name("kube-controller-manager.log")
         self.log_file.touch()
         self.log_file.with_name("kubeconfig").write_text(server.kubeconfig())
@@ -34,6 +35,7 @@ class ControllerManager:
             "--bind-address=127.0.0.1",
             "--secure-port=0",
             "--flex-volume-plugin-dir=plugins",
+            *self._options,
         ]
         self.process = self._stack.enter_context(running(command, self.log_file))
 
@@ -49,9 +51,11 @@ class ControllerManager:
 class Controllers:
     """Each controller manager uses one API server, as with kubeadm."""
 
-    def __init__(self, report: Report, servers: Sequence[Kubernetes]) -> None:
+    def __init__(
+        self, report: Report, servers: Sequence[Kubernetes], options: Sequence[str]
+    ) -> None:
         self._report, self._server = report, servers[0]
-        self._managers = [ControllerManager(server) for server in servers]
+        self._managers = [ControllerManager(server, options) for server in servers]
         self._is_outage = False
         self._mutex = threading.Lock()
 
