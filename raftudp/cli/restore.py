@@ -145,12 +145,7 @@ def restore_command(
     first. FILE is checked before anything is changed. Clients never see a part of it. If this
     command is interrupted, run it again.
     """
-    if cancel == (file is not None):
-        raise click.UsageError("Give either the FILE of a backup, or --cancel.")
-    if cancel and resume:
-        raise click.UsageError("Give either --resume or --cancel.")
-    if gone and lost is None:
-        raise WrongSettings("--gone is only for --after-total-loss: leave it out")
+    _check_combination(file, lost, gone, resume=resume, cancel=cancel)
     if file is None:
         _cancel(servers, marker, key_file, timeout, as_json=as_json)
         return
@@ -190,6 +185,17 @@ def restore_command(
     else:
         text = f"Restored {facts.size_text} into the cluster {cluster_id.hex()} from {backup}"
         click.echo(text, err=is_stdout)
+
+
+def _check_combination(
+    file: Path | None, lost: str | None, gone: Sequence[str], *, resume: bool, cancel: bool
+) -> None:
+    if cancel == (file is not None):
+        raise click.UsageError("Give either the FILE of a backup, or --cancel.")
+    if cancel and resume:
+        raise click.UsageError("Give either --resume or --cancel.")
+    if gone and lost is None:
+        raise WrongSettings("--gone is only for --after-total-loss: leave it out")
 
 
 def _kept_prefixes(texts: Sequence[str]) -> tuple[bytes, ...]:
