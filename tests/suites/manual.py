@@ -11,6 +11,13 @@ from textwrap import dedent
 from typing import NamedTuple
 
 DOCS = Path(__file__).resolve().parents[2] / "raftudp/docs"
+GUIDES = sorted(
+    str(page.relative_to(DOCS))
+    for folder in ("tutorials", "guides")
+    for page in (DOCS / folder).rglob("*.md")
+)
+"""The pages whose commands run as tests."""
+_COMMAND = re.compile(r"(?m)^\$ ((?:.*\\\n)*.*\n)")
 _HEADING_OR_BLOCK = re.compile(r"(?m)^(#+) (.*)$|^ *```(\w*)\n((?s:.*?))^ *```$")
 
 
@@ -28,7 +35,12 @@ class CodeBlock(NamedTuple):
         """What a user types into a shell: all of a script, or else the lines after `$ `."""
         if self.language in ("sh", "bash", "shell"):
             return self.text
-        return "".join(re.findall(r"(?m)^\$ ((?:.*\\\n)*.*\n)", self.text))
+        return "".join(_COMMAND.findall(self.text))
+
+    @property
+    def output(self) -> str:
+        """The other lines."""
+        return "" if self.commands == self.text else _COMMAND.sub("", self.text)
 
 
 def blocks(page: str | Path, language: str | None = None, *, section: str = "") -> list[CodeBlock]:

@@ -23,7 +23,7 @@ import pytest
 
 from tests.serving.authority import Authority
 from tests.suites.integration.replicas import ROOT, free_ports, wait_until
-from tests.suites.manual import blocks
+from tests.suites.manual import CodeBlock, blocks
 
 GUIDES = (
     ROOT / "raftudp/docs/guides/operate/offsite-backups.md",
@@ -37,16 +37,18 @@ needs_restic = pytest.mark.skipif(
 )
 
 
-def guide(heading: str, language: str = "sh") -> list[str]:
+def guide_blocks(heading: str, language: str = "sh") -> list[CodeBlock]:
     """The blocks of code in one section of the guides."""
     found = [
-        block.text.replace("\\\n", "")
-        for page in GUIDES
-        for block in blocks(page, language)
-        if heading in block.headings
+        block for page in GUIDES for block in blocks(page, language) if heading in block.headings
     ]
     assert found, f"the guides have no commands below {heading}"
     return found
+
+
+def guide(heading: str, language: str = "sh") -> list[str]:
+    """Their texts, with each command on one line."""
+    return [block.text.replace("\\\n", "") for block in guide_blocks(heading, language)]
 
 
 class Relay(socketserver.ThreadingTCPServer):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import shlex
 import shutil
@@ -13,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from raftudp import Client
 from tests.suites.integration.replicas import free_ports, replica_environment, wait_until
 
 pytestmark = pytest.mark.timeout(400)
@@ -24,6 +26,8 @@ class Machines:
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
+        self.first = directory / "ss-0"
+        self.backups = self.first / "var/lib/raftudp-backups"
         self.ports = dict(zip(NAMES, free_ports(len(NAMES)), strict=True))
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
 
@@ -49,6 +53,29 @@ class Machines:
         """Start another service of a machine."""
         command, environment = self.command(name, unit), self.environment(name, unit)
         self.processes[f"{name}/{unit}"] = subprocess.Popen(command, env=environment)
+
+    def start_backup(self, **changes: str) -> subprocess.Popen[str]:
+        """Run the commands of raftudp-backup.service on the first machine."""
+        unit = (self.first / "etc/systemd/system/raftudp-backup.service").read_text()
+        unit = unit.replace("\\\n", " ").replace("/etc/", f"{self.first}/etc/")
+        unit = unit.replace("%t", str(self.first)).replace("%%", "%").replace("$$", "$")
+        files = re.findall("\nEnvironmentFile=-?(.*)", unit)
+        lines = re.findall("\nEnvironment=(.*)", unit)
+        lines += [path.read_text() for path in map(Path, files) if path.exists()]
+        variables = dict(re.findall(r"(\w+)=(.*)", "\n".join(lines)))
+        return subprocess.Popen(
+            ["sh", "-ec", "\n".join(re.findall("\nExecStart=(.*)", unit))],
+            cwd=self.backups,
+            env={"PATH": os.environ["PATH"], **variables, "KEEP": "1", **changes},
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            start_new_session=True,
+        )
+
+    def client(self) -> Client:
+        servers = [f"127.0.0.1:{port}" for port in self.ports.values()]
+        return Client(servers, key_file=self.first / "etc/raftudp/key", timeout=60)
 
     def _values(self, name: str, unit: str, setting: str) -> list[str]:
         text = (self.directory / name / f"etc/systemd/system/{unit}.service").read_text()

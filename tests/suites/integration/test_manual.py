@@ -14,7 +14,7 @@ from raftudp import Client, LocalCluster
 from raftudp.common.connection import recorded
 from tests.suites.integration.replicas import ROOT, TIMEOUT_S, clean_environment, until_timeout
 from tests.suites.integration.test_recipes import RECIPES
-from tests.suites.manual import DOCS, blocks
+from tests.suites.manual import DOCS, block, blocks
 
 pytestmark = pytest.mark.timeout(300)
 TUTORIAL = DOCS / "tutorials/python.md"
@@ -268,12 +268,16 @@ def test_a_program_of_the_manual_does_what_the_page_says(text: str, cluster: Loc
 def test_the_tutorial_prints_what_it_shows(cluster: LocalCluster) -> None:
     """Its programs and its writes at the prompt run in order. Only the revisions may differ."""
     hello, visit, follow = (program.text for program in blocks(TUTORIAL, "python"))
-    shown = "".join(session.text for session in blocks(TUTORIAL, ""))
+    shown = "".join(session.text for session in blocks("tutorials/python.md", ""))
     printed = ended(hello)
     # One process can lose each race until the other has ended.
     visit = visit.replace("Client()", f"Client(timeout={4 * TIMEOUT_S})")
     with ThreadPoolExecutor() as pool:
         assert [*pool.map(ended, [visit, visit])] == [[], []]
+    count = block(TUTORIAL, "$ raftudp get")
+    get = [sys.executable, "-m", *count.commands.splitlines()[-1].split()]
+    answer = subprocess.check_output(get, text=True, env=clean_environment())
+    assert answer.startswith(count.output.partition("(")[0])
     command = [sys.executable, "-u", "-c", follow]
     with (
         cluster.client(timeout=TIMEOUT_S) as client,

@@ -27,6 +27,7 @@ from tests.suites.integration.replicas import (
     free_ports,
     wait_until,
 )
+from tests.suites.manual import block
 
 LAST_BACKUP = "raftudp_last_backup_timestamp_seconds"
 
@@ -84,6 +85,15 @@ def test_the_leader_reports_a_dead_member(cluster: RealCluster) -> None:
     seen = metrics(cluster, leader)
     assert seen[f'raftudp_peer_last_contact_seconds{{peer="{dead}"}}'] >= 2
     assert seen[f'raftudp_peer_lag_entries{{peer="{dead}"}}'] >= 1
+
+
+@pytest.mark.skipif(shutil.which("promtool") is None, reason="promtool is not installed")
+def test_prometheus_accepts_the_settings_of_the_guide(tmp_path: Path) -> None:
+    """With the file of alerts that they name."""
+    shutil.copy(ROOT / "deploy/chart/monitoring/alerts.yaml", tmp_path)
+    settings = tmp_path / "prometheus.yaml"
+    settings.write_text(block("guides/operate/monitor.md", "scrape_configs").text)
+    subprocess.run(["promtool", "check", "config", settings], check=True)
 
 
 @contextmanager

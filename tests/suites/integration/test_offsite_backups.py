@@ -18,7 +18,6 @@ from socket import SOCK_STREAM
 
 import pytest
 
-from raftudp import Client
 from raftudp.administration.restic import latest_cluster
 from raftudp.errors import BackupError
 from tests.suites.integration.replicas import free_ports, wait_until
@@ -36,8 +35,6 @@ class Site(Machines):
     def __init__(self, directory: Path, store: S3Store) -> None:
         super().__init__(directory)
         self.store = store
-        self.first = directory / "ss-0"
-        self.backups = self.first / "var/lib/raftudp-backups"
         self._metrics_ports = dict(zip(NAMES, free_ports(3, SOCK_STREAM), strict=True))
 
     def follow(self, block: str, name: str = "ss-0") -> None:
@@ -70,25 +67,6 @@ class Site(Machines):
             self.processes[name] = subprocess.Popen(self.command(name), env=environment)
         self.backups.mkdir()
 
-    def start_backup(self, **changes: str) -> subprocess.Popen[str]:
-        """Run the commands of raftudp-backup.service, with its settings."""
-        unit = (self.first / "etc/systemd/system/raftudp-backup.service").read_text()
-        unit = unit.replace("\\\n", " ").replace("/etc/", f"{self.first}/etc/")
-        unit = unit.replace("%t", str(self.first)).replace("%%", "%").replace("$$", "$")
-        files = re.findall("\nEnvironmentFile=-?(.*)", unit)
-        lines = re.findall("\nEnvironment=(.*)", unit)
-        lines += [path.read_text() for path in map(Path, files) if path.exists()]
-        variables = dict(re.findall(r"(\w+)=(.*)", "\n".join(lines)))
-        return subprocess.Popen(
-            ["sh", "-ec", "\n".join(re.findall("\nExecStart=(.*)", unit))],
-            cwd=self.backups,
-            env={"PATH": os.environ["PATH"], **variables, "KEEP": "1", **changes},
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            start_new_session=True,
-        )
-
     def back_up(self, status: int = 0, /, **changes: str) -> str:
         """The log of a run that must end with this exit status."""
         process = self.start_backup(**changes)
@@ -106,10 +84,6 @@ class Site(Machines):
                 text += page.read().decode()
         times = re.findall(r"\nraftudp_last_backup_timestamp_seconds (.*)", text)
         return max(map(float, times), default=0)
-
-    def client(self) -> Client:
-        servers = [f"127.0.0.1:{port}" for port in self.ports.values()]
-        return Client(servers, key_file=self.first / "etc/raftudp/key", timeout=60)
 
 
 @pytest.fixture

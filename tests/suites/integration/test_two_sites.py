@@ -10,6 +10,11 @@ import pytest
 from raftudp import Client, LocalCluster, RaftudpError
 from tests.suites.integration.replicas import until_timeout
 from tests.suites.integration.test_recovery import run_command
+from tests.suites.manual import block
+
+RECOVER = block("guides/operate/two-sites.md", "raftudp recover").text.strip()
+CHECK = block("guides/operate/two-sites.md", "raftudp why").text.strip()
+INSPECT = block("guides/operate/recover.md", "raftudp inspect").text.strip()
 
 
 def test_a_split_is_reported_and_ends_when_the_link_returns(tmp_path: Path) -> None:
@@ -27,9 +32,7 @@ def test_a_split_is_reported_and_ends_when_the_link_returns(tmp_path: Path) -> N
         marker = shutil.copy(cluster.marker_file, tmp_path)  # the old site does not see this copy
         servers = ",".join(f"{name}={address}" for name, address in addresses.items())
         options = f"--servers {servers} --key-file {cluster.key_file} --marker {marker}"
-        recover = (
-            f"raftudp recover {options} --from ss-0 --accept-data-loss --gone ss-1 --gone ss-2"
-        )
+        recover = f"{RECOVER} {options}"
         done = run_command(tmp_path, recover, "--yes", both.cluster_id.hex())
         print(done.stderr, done.stdout)
         assert done.returncode == 0, done.stderr
@@ -41,7 +44,7 @@ def test_a_split_is_reported_and_ends_when_the_link_returns(tmp_path: Path) -> N
             old.put("k", "old-site", timeout=30)
             assert old.epoch == 1
 
-        why = run_command(tmp_path, f"raftudp why --check {options}")
+        why = run_command(tmp_path, f"{CHECK} {options}")
         print(why.stdout, why.stderr)
         assert why.returncode == 1
         for text in (why.stdout, run_command(tmp_path, f"raftudp status {options}").stdout):
@@ -61,4 +64,5 @@ def test_a_split_is_reported_and_ends_when_the_link_returns(tmp_path: Path) -> N
         assert both.explain().cause != "split-brain"
         assert both.get("k").value == b"new-site"
         folder = next(cluster.directory.rglob("set-aside-*"))
-        assert "old-site" in run_command(tmp_path, f"raftudp inspect {folder} --keys").stdout
+        inspect = INSPECT.replace("data-1", str(folder.parent))
+        assert "old-site" in run_command(tmp_path, inspect).stdout

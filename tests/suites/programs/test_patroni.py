@@ -10,11 +10,13 @@ import pytest
 from tests.suites.integration.cluster_status import answers
 from tests.suites.integration.gateway.callers import Http
 from tests.suites.integration.released_version import NEW
+from tests.suites.manual import block, blocks
 from tests.suites.programs.soak.installation import Installation
-from tests.suites.programs.soak.patroni import Patroni, arguments, example
+from tests.suites.programs.soak.patroni import Patroni, arguments
 from tests.suites.programs.soak.report import eventually
 
-STEPS = "Restore after a total loss"
+GUIDE = "guides/etcd/patroni.md"
+LOG_LINE, RESTORE = blocks(GUIDE, section="Restore after a total loss")
 
 
 def lose_all_data(installation: Installation) -> None:
@@ -30,7 +32,7 @@ def lose_all_data(installation: Installation) -> None:
 
 def last_primary(patroni: Patroni) -> str:
     """According to Patroni's logs, whose lines begin with the time."""
-    text = example(STEPS, "the leader").strip()
+    text = LOG_LINE.text.strip()
     return max(
         (line, name)
         for name, database in patroni.databases.items()
@@ -49,7 +51,7 @@ def test_no_row_is_lost_after_a_total_loss(tmp_path: Path) -> None:
         Patroni(installation).running() as patroni,
     ):
         first_primary, first_standby = patroni.roles()
-        installation.command(*arguments("Back up"))
+        installation.command(*arguments(block(GUIDE, "raftudp backup")))
         cluster_id = installation.client.cluster_id.hex()
         api = Http(patroni.databases[first_primary].api_port)
         eventually("a new setting", lambda: api("PATCH /config", {"ttl": 25}).status == 200)
@@ -63,7 +65,7 @@ def test_no_row_is_lost_after_a_total_loss(tmp_path: Path) -> None:
         primary = last_primary(patroni)
         assert primary == patroni.primary.name
         patroni.stop(*patroni.databases.keys() - {first_standby})
-        restore = [word.replace("$cluster_id", cluster_id) for word in arguments(STEPS)]
+        restore = [word.replace("$cluster_id", cluster_id) for word in arguments(RESTORE)]
         installation.command(*restore, "--yes", cluster_id)
         installation.connect()
         patroni.start(primary)

@@ -1,4 +1,4 @@
-"""The tables of the manual are complete."""
+"""The manual is complete. test_generated.py checks the parts that come from the code."""
 
 from __future__ import annotations
 
@@ -9,28 +9,23 @@ from pathlib import Path
 import pytest
 
 from raftudp.cli.main import COMMANDS
-from raftudp.cli.serve import serve
-from raftudp.common.program import variable
 from raftudp.consensus.trace import Action
 from raftudp.runtime.log.telemetry import snake_case
-from raftudp.runtime.status.health import DESCRIPTIONS
-from raftudp_shell.command_table import command_tree
+from tests.suites.manual import DOCS
+from tests.suites.repository.test_references import LINK, without_code
 
 pytestmark = pytest.mark.thorough
 
 ROOT = Path(__file__).resolve().parents[3]
-REPLICAS = (ROOT / "raftudp/docs/replicas.md").read_text()
-MONITORING = (ROOT / "raftudp/docs/monitoring.md").read_text()
-SHELL = (ROOT / "raftudp/docs/shell.md").read_text()
-PAGES = [*ROOT.glob("raftudp/docs/*.md"), *ROOT.glob("deploy/*.md")]
-MANUAL = "\n".join(page.read_text() for page in PAGES)
+PAGES = {str(page.relative_to(DOCS)): page.read_text() for page in DOCS.rglob("*.md")}
+MANUAL = "\n".join([*PAGES.values(), *map(Path.read_text, ROOT.glob("deploy/*.md"))])
 FOR_DEBUGGING = {Action.UPDATE_TERM, Action.TRUNCATE}
 """Events that only developers of the core need."""
 
 
 def named(text: str) -> set[str]:
     """Every word between backticks on a page, outside of code blocks."""
-    prose = re.sub(r"^```.*?^```$", "", text, flags=re.MULTILINE | re.DOTALL)
+    prose = without_code(text)
     return {word for code in re.findall(r"`([^`]+)`", prose) for word in re.split(r"[\s,]+", code)}
 
 
@@ -49,32 +44,24 @@ def logged_events() -> set[str]:
     }
 
 
-def test_only_the_page_on_upgrades_names_releases_and_feature_levels() -> None:
-    """Other pages describe the present product, and may link to that page."""
+def test_the_index_links_to_each_page() -> None:
+    """So each is at most two clicks away from the README."""
+    linked = {target.partition("#")[0] for target in LINK.findall(PAGES["README.md"])}
+    assert not sorted(PAGES.keys() - linked - {"README.md"})
+
+
+def test_only_the_pages_on_upgrades_name_releases_and_feature_levels() -> None:
+    """Other pages describe the present product, and may link to these."""
     history = re.compile(
         r"(?<![\d.])0\.\d\.0(?!\.?\d)|feature\s+levels?|\blevel\s+\d"
         r"|\bold(?:er)?\s+(?:client|release|version)s?\b",
         re.IGNORECASE,
     )
-    pages = [ROOT / "README.md", *ROOT.glob("raftudp/docs/*.md"), *ROOT.glob("deploy/**/*.md")]
+    pages = [ROOT / "README.md", *DOCS.rglob("*.md"), *ROOT.glob("deploy/**/*.md")]
     found = {str(page.relative_to(ROOT)): history.findall(page.read_text()) for page in pages}
-    assert found.pop("raftudp/docs/upgrading.md")
+    assert found.pop("raftudp/docs/guides/operate/upgrade.md")
+    assert found.pop("raftudp/docs/reference/compatibility.md")
     assert not {page: words for page, words in found.items() if words}
-
-
-def test_each_setting_is_described() -> None:
-    """With its environment variable."""
-    options = {name for option in serve.params for name in option.opts if name != "--help"}
-    variables = {variable(name) for name in options}
-    missing = sorted((options | variables) - named(REPLICAS))
-    assert not missing
-
-
-def test_each_metric_is_described() -> None:
-    """Names of counters end in _total."""
-    known = {name.removesuffix("_total") for name in named(MONITORING)}
-    missing = sorted({f"raftudp_{name}" for name in DESCRIPTIONS} - known)
-    assert not missing
 
 
 def test_each_log_event_is_described() -> None:
@@ -82,7 +69,7 @@ def test_each_log_event_is_described() -> None:
     core = {snake_case(action) for action in Action if action not in FOR_DEBUGGING}
     found = logged_events()
     assert {"started", "client_request"} <= found
-    missing = sorted((core | found) - named(MONITORING))
+    missing = sorted((core | found) - named(PAGES["reference/log-events.md"]))
     assert not missing
 
 
@@ -93,16 +80,8 @@ def test_each_log_event_of_the_other_programs_is_described() -> None:
         name for path in ROOT.glob("raftudp/**/*.py") for name in call.findall(path.read_text())
     }
     assert "replicas_too_old" in found
-    assert not found - set(re.findall(r"\w+", MANUAL))
-
-
-def test_each_command_of_the_shell_is_described() -> None:
-    """The shell's page has its words. That page or another one has each of its options."""
-    commands = command_tree(with_start=True).commands()
-    names = {" ".join(command.words) for command in commands}
-    assert not [name for name in names if not re.search(rf"`{name}[ `]", SHELL)]
-    options = {option.name for command in commands for option in command.options}
-    assert not options - set(re.findall(r"--[\w-]+", MANUAL))
+    missing = sorted(found - set(re.findall(r"\w+", MANUAL)))
+    assert not missing
 
 
 def test_each_folder_has_a_page_for_developers() -> None:
@@ -115,13 +94,7 @@ def test_each_folder_has_a_page_for_developers() -> None:
 
 
 def test_each_subcommand_is_described() -> None:
-    """The list has exactly these, and at least one other page has the whole command."""
-    listing = ROOT / "raftudp/docs/commands.md"
-    assert set(re.findall(r"^\| `raftudp ([\w-]+)`", listing.read_text(), re.MULTILINE)) == set(
-        COMMANDS
-    )
-    pages = set(ROOT.glob("raftudp/docs/*.md")) - {listing}
-    manual = "\n".join(page.read_text() for page in pages)
-    manual += SHELL + "\n".join(page.read_text() for page in ROOT.glob("deploy/*.md"))
+    """Not only in the generated list."""
+    manual = MANUAL.replace(PAGES["reference/commands.md"], "")
     missing = sorted(name for name in COMMANDS if f"raftudp {name}" not in manual)
     assert not missing

@@ -1,8 +1,9 @@
 """References to the manual must resolve: the file and the heading exist.
 
 Code, tests and scripts refer to a page by its path from the top of the repository, with the heading
-as GitHub links it: `raftudp/docs/shell.md#scripts`. Pages link to each other by relative paths.
-Files of the code that a page names must exist too.
+as GitHub links it: `raftudp/docs/tutorials/shell.md#next-steps`. Tests may leave out
+`raftudp/docs/`. Pages link to each other by relative paths. Files of the code that a page names
+must exist too.
 """
 
 from __future__ import annotations
@@ -15,12 +16,14 @@ from pathlib import Path
 
 import pytest
 
+from tests.suites.manual import DOCS, GUIDES, blocks
+
 pytestmark = pytest.mark.thorough
 
 ROOT = Path(__file__).resolve().parents[3]
 
-REFERENCE = re.compile(r"(?<![\w./-])((?:[\w-]+/)*[\w-]+\.md)(#[\w-]*)?")
-"""A page in code, with its heading."""
+REFERENCE = re.compile(r"(?<![\w./-])(?<!\]\()((?:[\w-]+/)*[\w-]+\.md)(#[\w-]*)?")
+"""A page in code, with its heading. A link in code is checked on the page that it generates."""
 LINK = re.compile(r"\[[^\]]*\]\(([^)\s]+)\)")
 """A link on a page."""
 FILE = re.compile(r"`((?:[\w.-]+/)*[\w-]+\.(?:ini|py|sh|toml|txt|yaml))`")
@@ -61,6 +64,13 @@ def anchors(page: Path) -> frozenset[str]:
     return frozenset(found)
 
 
+@cache
+def files_in_examples() -> frozenset[str]:
+    """Names without a folder. The manual may use them too: most are the reader's own files."""
+    text = "".join(one.text for page in GUIDES for one in blocks(page))
+    return frozenset(re.findall(r"[\w-]+\.\w+", text))
+
+
 def problem(page: Path, anchor: str) -> str | None:
     """Why a reference does not resolve, or None."""
     if not page.exists():
@@ -72,9 +82,10 @@ def problem(page: Path, anchor: str) -> str | None:
 
 def broken_in_code(path: Path, text: str) -> Iterator[str]:
     """References in code, tests and scripts that do not resolve."""
+    folders = [path.parent, ROOT, DOCS] if path.is_relative_to(ROOT / "tests") else [path.parent]
     for name, anchor in REFERENCE.findall(text):
-        beside = path.parent / name
-        why = problem(beside if beside.exists() else ROOT / name, anchor[1:])
+        folder = next((each for each in folders if (each / name).exists()), ROOT)
+        why = problem(folder / name, anchor[1:])
         if why:
             yield f"{name}{anchor}: {why}"
     for numbered in NUMBERED.findall(text):
@@ -86,11 +97,13 @@ def broken_in_page(path: Path, text: str) -> Iterator[str]:
     text = without_code(text)
     for target in LINK.findall(text):
         name, _, anchor = target.partition("#")
-        if not re.match(r"[a-z]+:", target):
+        if not re.match(r"https?:|mailto:", target):
             why = problem((path.parent / name).resolve() if name else path, anchor)
             if why:
                 yield f"{target}: {why}"
     for name in FILE.findall(text):
+        if path.is_relative_to(DOCS) and name in files_in_examples():
+            continue
         folders = [folder for folder in path.parents if folder.is_relative_to(ROOT)]
         if not any((folder / name).exists() for folder in folders):
             yield f"{name}: there is no such file"
@@ -117,7 +130,8 @@ def test_references_resolve() -> None:
 @pytest.mark.parametrize(
     "text",
     [
-        "see raftudp/docs/shell.md#no-such-heading",
+        "see raftudp/docs/tutorials/shell.md#no-such-heading",
+        "see tutorials/shell.md",
         "see shell/MISSING.md",
         "section 2 of the design",
         "(design, section 3)",
@@ -146,7 +160,8 @@ def test_a_link_that_leads_nowhere_is_found(text: str) -> None:
 
 def test_good_references_pass() -> None:
     """References to papers and to other sites are allowed too."""
-    code = "See raftudp/docs/shell.md#scripts. Paper, section 5.3."
+    code = "See raftudp/docs/tutorials/shell.md#next-steps. Paper, section 5.3."
     assert not broken(ROOT / "raftudp" / "code.py", code)
-    page = "[a](../../README.md#licence) [b](https://example.com/c.md#d) [c](#scripts) `tox.ini`"
-    assert not broken(ROOT / "raftudp/docs/shell.md", page)
+    assert not broken(ROOT / "tests" / "code.py", "tutorials/shell.md")
+    page = "[a](../../../README.md#licence) [b](https://example.com/c.md#d) [c](#next-steps)"
+    assert not broken(DOCS / "tutorials/shell.md", f"{page} `tox.ini`")

@@ -24,7 +24,7 @@ import yaml
 
 from tests.suites.integration.etcd.databases import Database
 from tests.suites.integration.gateway.callers import Http
-from tests.suites.manual import blocks
+from tests.suites.manual import CodeBlock, block
 from tests.suites.programs.soak.installation import Installation
 from tests.suites.programs.soak.program import Program
 from tests.suites.programs.soak.report import PROGRESS_S, eventually
@@ -43,15 +43,9 @@ POSTGRESQL = {
 INSERT = "insert into numbers values (%s) returning left(pg_walfile_name(pg_current_wal_lsn()), 8)"
 
 
-def example(heading: str, beginning: str) -> str:
-    """The first block of code below a heading of the guide that begins with this text."""
-    texts = (block.text for block in blocks(GUIDE, section=heading))
-    return next(text for text in texts if text.startswith(beginning))
-
-
-def arguments(heading: str) -> list[str]:
-    """Those of the first command `raftudp` below a heading of the guide."""
-    return shlex.split(example(heading, "raftudp "))[1:]
+def arguments(command: CodeBlock) -> list[str]:
+    """The words after `raftudp`."""
+    return shlex.split(command.text)[1:]
 
 
 class Primary(NamedTuple):
@@ -80,12 +74,12 @@ class Patroni(Program):
 
     @contextmanager
     def running(self) -> Iterator[Patroni]:
-        settings = yaml.safe_load(example("Set up", "# patroni.yml"))
+        settings = yaml.safe_load(block(GUIDE, "# patroni.yml").text)
         self._dcs = {**settings["bootstrap"]["dcs"], "postgresql": POSTGRESQL}
         self._etcd3 = {
             **settings["etcd3"],
             "hosts": ",".join(f"127.0.0.1:{one.port}" for one in self.installation.etcd_servers),
-            "password": self.installation.command(*arguments("Set up")).strip(),
+            "password": self.installation.command(*arguments(block(GUIDE, "access add"))).strip(),
         }
         writers = [partial(self._write, database) for database in self.databases.values()]
         with self.repeating(writers, lambda: self.kill(*self._processes)):
@@ -237,5 +231,5 @@ class Patroni(Program):
             yield
 
     def restore_options(self) -> list[str]:
-        _restore, _file, *options = arguments("Restore a cluster in use")
+        _restore, _file, *options = arguments(block(GUIDE, "monday --keep"))
         return options

@@ -1,0 +1,184 @@
+"""The guides for machines with systemd, and for the move from a real etcd and back."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from tests.suites.integration.etcd.databases import Database
+from tests.suites.integration.etcd.hosts import Hosts
+from tests.suites.integration.etcd.servers import etcdctl, real_etcd
+from tests.suites.integration.gateway.callers import TIMEOUT_S, until
+from tests.suites.integration.test_machines_with_systemd import NAMES
+from tests.suites.integration.up_process import started_up
+from tests.suites.integration.user_shell import Ports, UserShell
+from tests.suites.manual import CodeBlock, block, blocks
+
+pytestmark = pytest.mark.timeout(400)
+INSTALL = "guides/hosts/systemd.md"
+MAINTAIN = "guides/hosts/maintain.md"
+GATEWAYS = "guides/hosts/gateways.md"
+MOVE = "guides/etcd/move.md"
+MOVE_BACK = "guides/etcd/move-back.md"
+CERTIFICATES = block("guides/secure/client-certificates.md", "new ca")
+
+
+@pytest.fixture
+def hosts(tmp_path: Path) -> Iterator[Hosts]:
+    """A new installation, in which `colour` is red."""
+    with closing(Hosts(tmp_path)) as hosts:
+        hosts.follow(block(INSTALL, "servers="), *NAMES)
+        hosts.follow(block(INSTALL, "--new-key"))
+        hosts.follow(block(INSTALL, "--key-file -"), "ss-1", "ss-2")
+        hosts.follow(block(INSTALL, "raftudp init"))
+        hosts.wait_until_ready()
+        yield hosts
+
+
+def confirmed(step: CodeBlock) -> str:
+    """A block whose last command asks for the cluster ID."""
+    return f'{step.text.strip()} --yes "$(jq -r .cluster_id /var/lib/raftudp-marker/marker)"'
+
+
+def maintain(hosts: Hosts) -> None:
+    """New limits, a restore, an upgrade and a new machine."""
+    hosts.follow(block(INSTALL, "--application"))
+    limits, restart = blocks(INSTALL, section="Share a machine")
+    hosts.add_settings("ss-0.env", limits)
+    hosts.follow(restart)
+    hosts.wait_until_ready()
+    metrics = hosts.follow("curl -s 10.0.0.1:9600/metrics")
+    assert float(metrics.split("\nraftudp_data_bytes_maximum ")[1].split()[0]) == 256 * 2**20
+
+    back_up, restore = blocks(MAINTAIN, section="Back up and restore")
+    hosts.follow(back_up)
+    hosts.follow("raftudp put colour blue")
+    hosts.follow(confirmed(restore))
+
+    hosts.follow(*blocks(MAINTAIN, section="Upgrade"))
+    hosts.wait_until_ready()
+
+    hosts.replace("ss-2", "10.0.0.4")
+    on_the_new_one, on_the_others = blocks(MAINTAIN, section="Replace a machine")
+    hosts.follow(on_the_new_one, "ss-2")
+    hosts.wait_until_ready()
+    hosts.follow(on_the_others)
+    hosts.wait_until_ready()
+    assert "red" in hosts.follow("raftudp get colour --key-file application-key")
+
+
+def add_gateways(hosts: Hosts) -> None:
+    """Patroni's user gets in with its password, and later with its certificate."""
+    assert "ss-2" in hosts.follow(block(GATEWAYS, "--gateway"))
+    first, others, add_user = blocks(GATEWAYS, section="The etcd gateway")
+    for step, name in ((first, "ss-0"), (others, "ss-1")):
+        hosts.wait_until_ready()
+        hosts.follow(step, name)
+    (password,) = (word for word in hosts.follow(add_user).split() if word.startswith("raftudp_"))
+    put = "put", "/service/test/config", '{"ttl": 77}'
+    etcdctl(hosts.addresses["10.0.0.2:2379"], f"--user=patroni:{password}", *put)
+    hosts.follow("systemctl disable --now raftudp-etcd", "ss-1")
+
+    hosts.follow(CERTIFICATES.text.replace("new app", "new patroni"))
+    users, install_users = blocks(GATEWAYS, section="Declare users in a file")
+    (hosts.first / "users.toml").write_text(users.text)
+    hosts.follow(install_users)
+    install, tls, restart, certificates, patroni = blocks(GATEWAYS, section="Use TLS")
+    hosts.follow(install)
+    hosts.add_settings("etcd-api.env", tls)
+    hosts.add_settings("etcd-api.env", certificates)
+    hosts.follow(restart)
+    settings = patroni.text.replace("/etc/patroni/", "").replace("client.", "patroni.")
+    (hosts.first / "patroni.yml").write_text(hosts.addresses.applied(settings))
+    assert "ttl: 77" in hosts.follow("patronictl -c patroni.yml show-config test")
+
+
+def test_an_installation_gets_gateways_and_is_maintained(hosts: Hosts) -> None:
+    """One installation serves both guides, to save time."""
+    add_gateways(hosts)
+    hosts.kill("ss-0/raftudp-http", "ss-0/raftudp-etcd")
+    maintain(hosts)
+
+
+def test_a_move_is_tried_beside_etcd(tmp_path: Path) -> None:
+    """The key of etcd appears in the cluster of `raftudp up`."""
+    ports = Ports()
+    options = "--replicas=1", "--gateway-port=0", f"--etcd-port={ports['127.0.0.1:23790']}"
+    with real_etcd(tmp_path) as port, started_up(tmp_path, *options) as up:
+        ports["127.0.0.1:2379"] = port
+        etcdctl(port, "put", "from-etcd", "1")
+        print("get started", file=up.stdin, flush=True)
+        assert any("started is absent" in line for line in up.stdout)
+        with closing(UserShell(tmp_path, ports)) as shell:
+            assert "from-etcd" in shell.run(block(MOVE, ":23790").text).splitlines()
+        up.communicate(timeout=TIMEOUT_S)
+
+
+def wait_for_etcd(hosts: Hosts) -> None:
+    port = hosts.addresses["10.0.0.1:2379"]
+    until(lambda: etcdctl(port, "endpoint", "health", check=False).returncode == 0)
+
+
+def resume_patroni(hosts: Hosts, step: CodeBlock) -> None:
+    """The guides say to wait until the list shows the leader."""
+    show, resume = step.text.splitlines()
+    hosts.wait_for("pg-0", "etcdctl get /service/test/leader")
+    hosts.wait_for("Leader", show)
+    assert "resumed" in hosts.follow(resume)
+
+
+def move_to_raftudp(hosts: Hosts) -> None:
+    trial, pause, save, restore, users, start, resume = blocks(MOVE, section="On plain hosts")
+    for step in (trial, pause, save):
+        hosts.follow(step)
+    hosts.follow(save.text.splitlines()[-1], "ss-1", "ss-2")
+    hosts.follow(confirmed(restore))
+    (hosts.first / "etc/raftudp/users.toml").write_text(users.text)
+    (hosts.first / "etc/raftudp/etcd-api.env").write_text(
+        "RAFTUDP_USERS_FILE=/etc/raftudp/users.toml\nRAFTUDP_ANONYMOUS_TOKEN=root\n"
+    )
+    assert "/service/test/config" in hosts.follow(start)
+    resume_patroni(hosts, resume)
+
+
+def move_back(hosts: Hosts) -> None:
+    hosts.follow(block(MOVE_BACK, "patronictl pause"))
+    hosts.follow(block(MOVE_BACK, "> keys.json"))
+    for name in NAMES[1:]:
+        for file in ("keys.json", "etcd.db"):
+            shutil.copy(hosts.first / file, hosts.directory / name)
+    hosts.follow(block(MOVE_BACK, "etcdutl"), *NAMES)
+    wait_for_etcd(hosts)
+    hosts.follow(block(MOVE_BACK, "send put"))
+    resume_patroni(hosts, block(MOVE_BACK, "patronictl resume"))
+
+
+def test_patroni_moves_from_etcd_and_back(hosts: Hosts) -> None:
+    """PostgreSQL keeps running, and changes in between reach etcd. Then etcd fails for good."""
+    hosts.follow("systemctl start etcd", *NAMES)
+    wait_for_etcd(hosts)
+    hosts.follow("etcdctl put app/changed 1; etcdctl put app/deleted 1")
+    database = Database("pg-0", hosts.directory)
+    hosts.follow(f"export PATRONICTL_CONFIG_FILE={database.directory}/patroni.yml")
+    with database.run({"hosts": hosts.addresses.applied("10.0.0.1:2379"), "use_proxies": True}):
+        hosts.wait_for('"running"', "etcdctl get /service/test/members/pg-0")
+        hosts.wait_for("loop_wait", "etcdctl get /service/test/config")
+        started = database.query("select pg_postmaster_start_time()")
+        move_to_raftudp(hosts)
+        hosts.follow("etcdctl put app/changed 2; etcdctl del app/deleted")
+        last = json.loads(hosts.follow("etcdctl put app/new 3 -w json"))["header"]["revision"]
+        move_back(hosts)
+        assert database.is_primary
+        assert database.query("select pg_postmaster_start_time()") == started
+    assert hosts.follow("etcdctl get app/ --prefix").split() == ["app/changed", "2", "app/new", "3"]
+    assert json.loads(hosts.follow("etcdctl put app/new 4 -w json"))["header"]["revision"] > last
+
+    inspect, restore = blocks(MOVE, section="If etcd no longer starts")
+    hosts.follow(inspect)
+    hosts.follow(confirmed(restore))
+    assert hosts.follow("raftudp get app/new --raw").strip() == "4"

@@ -1,0 +1,70 @@
+"""The manual's sessions at the prompt `raftudp>`, typed at a terminal."""
+
+from __future__ import annotations
+
+import re
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from tests.suites.integration.emulator import PROMPT, Emulator
+from tests.suites.integration.replicas import ROOT, until_timeout
+from tests.suites.integration.up_process import command, environment
+from tests.suites.integration.user_shell import Ports, UserShell, missing_lines
+from tests.suites.manual import CodeBlock, block, blocks
+
+pytestmark = pytest.mark.timeout(300)
+READS = ("status", "store", "get")
+"""A test types faster than a replica catches up, so it repeats these."""
+
+
+def without_roles(text: str) -> str:
+    """Any replica can be the leader. A row of `status` keeps its name and its state."""
+    return re.sub(r"(leader|follower) [-\d ]+ ss-\d +(\S+).*", r"\2", text)
+
+
+def enter(window: Emulator, line: str, shown: str) -> None:
+    """Type a line. It must print what the page shows, and fail only where the page does."""
+    for _ in until_timeout(0.2):
+        printed = re.sub(r"\x1b\[[\d;?]*\w", "", window.run(f"{line}\r"))
+        if line.startswith("leader transfer") and "already" in printed:
+            return
+        missing = missing_lines(without_roles(shown), without_roles(printed))
+        if not (missing and line.startswith(READS)):
+            break
+    assert not missing and ("Error" in printed) == ("Error" in shown), printed
+
+
+def follow(directory: Path, start: CodeBlock, *sessions: CodeBlock) -> None:
+    """Start `raftudp up` with free ports, and type the sessions."""
+    options = start.commands.removeprefix("raftudp up").split()
+    up = command("--gateway-port=0", *options)
+    with closing(Emulator(up, environment(directory), (50, 200), cwd=directory)) as window:
+        window.run("")
+        for session in sessions:
+            for step in session.text.split(PROMPT)[1:]:
+                line, _, shown = step.partition("\n")
+                if line != "exit":
+                    enter(window, line, shown)
+        window.end("exit\r")
+
+
+def test_the_tutorial_of_the_shell(tmp_path: Path) -> None:
+    """With a failover, a lost majority, and the timeline of both."""
+    follow(tmp_path, block("tutorials/shell.md", "raftudp up"), *blocks("tutorials/shell.md", ""))
+    with closing(UserShell(tmp_path, Ports())) as shell:
+        shell.run(block("tutorials/shell.md", "raftudp timeline").text)
+    assert "was elected" in (tmp_path / "timeline.html").read_text()
+
+
+def test_the_sessions_without_a_data_directory(tmp_path: Path) -> None:
+    """One cluster serves three pages. test_manual.py runs the programs of the tutorial."""
+    follow(
+        tmp_path,
+        block("tutorials/python.md", "raftudp up"),
+        block(ROOT / "README.md", PROMPT),
+        block("guides/use/local-cluster.md", "raftudp> stop"),
+        block("tutorials/python.md", "put shop/offer apples"),
+        block("tutorials/python.md", "put shop/offer pears"),
+    )

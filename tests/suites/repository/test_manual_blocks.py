@@ -1,0 +1,118 @@
+"""Each block of a tutorial or guide is run by a test, or has a reason here. `-s` prints the counts.
+
+test_manual_scripts.py runs the commands that need only a cluster, and test_manual.py requires a
+test for each Python program. Any other test names what it runs by a call of `block` or `blocks`,
+whose arguments are literals or constants of its module.
+"""
+
+from __future__ import annotations
+
+import ast
+import subprocess
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.suites.integration.replicas import ROOT
+from tests.suites.integration.s3_store import guide_blocks
+from tests.suites.integration.test_manual_scripts import SCRIPTS
+from tests.suites.manual import DOCS, GUIDES, CodeBlock, block, blocks
+
+pytestmark = pytest.mark.thorough
+NOT_RUN = {
+    "it installs packages": [
+        ("tutorials/shell.md", "pip install"),
+    ],
+    "it checks out or installs a release; the tests of upgrades unpack releases themselves": [
+        ("guides/operate/upgrade.md", "git worktree"),
+        ("guides/operate/upgrade.md", "pip install"),
+    ],
+    "kind must pull its node image": [
+        ("tutorials/kubernetes.md", "kind-with-registry.sh"),
+    ],
+    "it makes this machine a node; test_kubeadm.py has a dry run of two phases": [
+        ("guides/etcd/kubernetes-store.md", "kubeadm init --config"),
+    ],
+    "the tests on Kubernetes have no Patroni; the same commands run in the move on hosts": [
+        ("guides/etcd/move-on-kubernetes.md", "patronictl pause"),
+        ("guides/etcd/move-on-kubernetes.md", "patronictl resume"),
+    ],
+    "the tests have no Consul, Argo CD, cert-manager or Prometheus Operator": [
+        ("guides/use/import-export.md", "consul kv export"),
+        ("guides/kubernetes/gitops.md", "kind: Application"),
+        ("guides/kubernetes/secure.md", "kind: Certificate"),
+        ("guides/kubernetes/monitor.md", "serviceMonitor.enabled"),
+    ],
+    "it has no command, and is only a part of the user's own settings": [
+        ("guides/secure/users.md", "password_hash"),
+        ("guides/hosts/compose.md", "my-app:"),
+        ("guides/kubernetes/connect.md", "etcd3:"),
+        ("guides/kubernetes/gitops.md", "fullnameOverride"),
+        ("guides/kubernetes/monitor.md", "extraEnv"),
+    ],
+}
+"""For each reason, the pages with a text of the block."""
+READERS = {"block": lambda *names: [block(*names)], "blocks": blocks, "guide": guide_blocks}
+
+
+def blocks_named_in(path: Path) -> Iterator[CodeBlock]:
+    """Without an import, because some tests need other packages. Fails if a block is gone."""
+    module = ast.parse(path.read_text())
+    constants = {
+        ast.unparse(line.targets[0]): line.value.value
+        for line in module.body
+        if isinstance(line, ast.Assign) and isinstance(line.value, ast.Constant)
+    }
+
+    def value(node: ast.expr) -> object:
+        return node.value if isinstance(node, ast.Constant) else constants.get(ast.unparse(node))
+
+    for call in ast.walk(module):
+        if isinstance(call, ast.Call) and (read := READERS.get(getattr(call.func, "id", ""))):
+            arguments = [*map(value, call.args)]
+            options = {option.arg: value(option.value) for option in call.keywords}
+            if None not in (*arguments, *options.values()):
+                yield from read(*arguments, **options)
+
+
+def is_only_output(one: CodeBlock) -> bool:
+    return one.language in ("", "text") and not one.commands and "raftudp> " not in one.text
+
+
+def test_each_block_is_run_or_has_a_reason() -> None:
+    """See the top of this file for what to do about a new one."""
+    excused = {block(*place) for places in NOT_RUN.values() for place in places}
+    in_scripts = {step for steps in SCRIPTS.values() for step in steps}
+    named = {
+        one
+        for path in (ROOT / "tests/suites").rglob("*.py")
+        if any(module in path.read_text() for module in ("suites.manual ", ".s3_store "))
+        for one in blocks_named_in(path)
+    }
+    counts, forgotten = Counter[str](), []
+    for one in (one for page in GUIDES for one in blocks(page)):
+        if one in excused:
+            counts["not run"] += 1
+        elif one in in_scripts:
+            counts["run by test_manual_scripts.py"] += 1
+        elif one in named or one.language == "python":
+            counts["run by another test"] += 1
+        elif is_only_output(one):
+            counts["only output"] += 1
+        else:
+            forgotten.append(f"{one.page.relative_to(DOCS)}: {one.text.splitlines()[0]}")
+    print(dict(counts))
+    assert not forgotten, "\n".join(forgotten)
+    assert not excused & in_scripts
+
+
+@pytest.mark.parametrize("shell", ["dash", "bash"])
+def test_each_command_has_valid_syntax(shell: str) -> None:
+    """Also in the reference and on the pages for developers."""
+    for pattern in ("*.md", ".github/*.md", "raftudp/**/*.md", "deploy/**/*.md", "*/README.md"):
+        for page in ROOT.glob(pattern):
+            if text := "".join(one.commands for one in blocks(page)):
+                done = subprocess.run([shell, "-n"], input=text, text=True, check=False)
+                assert done.returncode == 0, page
