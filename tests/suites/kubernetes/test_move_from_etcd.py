@@ -83,7 +83,9 @@ def test_programs_find_their_keys_at_the_same_address(release: Release) -> None:
     wait_for_answer(release, '"revision"', "put", key=KEY, value=VALUE)
     (port,) = free_ports(1, socket.SOCK_STREAM)
     snapshot = block("guides/etcd/move-on-kubernetes.md", "snapshot save")
-    release.follow(changed(snapshot, {"23790": str(port), "30s": f"{TIMEOUT_S:.0f}s"}))
+    # kubectl may have stopped forwarding by itself, if etcdctl has reset the connection.
+    changes = {"23790": str(port), "30s": f"{TIMEOUT_S:.0f}s", "kill $!": "kill $! || true"}
+    release.follow(changed(snapshot, changes))
     release.follow(block("guides/etcd/move-on-kubernetes.md", "raftudp restore"))
     assert release.shell("get moved")[0]["value"] == "yes"
 

@@ -68,7 +68,7 @@ def test_a_nightly_backup_is_restored_after_a_total_loss(release: Release) -> No
     listing, rest = block("guides/kubernetes/back-up.md", "backups.sh").text.split("\n", 1)
     (line,) = release.follow(listing).splitlines()
     assert "1 key" in line and line.endswith(f"of the cluster {lost}")
-    release.follow(rest.replace("fetch latest", f"fetch {line.split()[0]}"))
+    release.follow(rest.replace("fetch latest", "fetch $name"), name=line.split()[0])
     assert verify(release.home / "nightly").keys == 1
     assert release.shell("get saved")[0]["value"] == "yes"
 

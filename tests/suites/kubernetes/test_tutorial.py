@@ -32,7 +32,11 @@ def test_the_key_survives_a_deleted_pod(cluster: Cluster) -> None:
     session = block("tutorials/kubernetes.md", "raftudp> ")
     typed = "\n".join(re.findall("raftudp> (.*)", session.text))
     script = f"{session.commands.strip()} <<< '{typed}'"
-    assert "\ncolour = red" in cluster.follow_until("APPLIED", script)
+    cluster.wait_for(
+        "the value and the status",
+        lambda: cluster.follow(script, check=False),
+        lambda told: "\ncolour = red" in told and "APPLIED" in told,
+    )
     cluster.follow_until("is open to clients.", block("tutorials/kubernetes.md", "open to clients"))
     assert "colour = red" in cluster.follow(block("tutorials/kubernetes.md", "delete pod"))
     cluster.follow_until("This replica is ready.", block("tutorials/kubernetes.md", "rollout"))
