@@ -100,7 +100,7 @@ COUNTERS: Final = {
     "writes_refused_store_full": "writes refused because the data has reached its limit",
 }
 DESCRIPTIONS: Final = GAUGES | PEER_GAUGES | COUNTERS
-"""The help texts, by metric name without prefix. The manual is generated from them."""
+"""The help texts, by metric name without prefix."""
 
 
 IN_SECONDS: Final = {
