@@ -17,7 +17,7 @@ def skip_command(
     client: Client, index: int, confirm: Confirm, *, timeout: float, force: bool
 ) -> None:
     """Let all replicas skip the command at this index. Raises ClientError."""
-    answers = _ask(client, index)
+    answers = _ask(client, index, timeout)
     reported = map(stopped_machine, client.ask_diagnosis(answers, timeout=timeout).values())
     stopped = next((one for one in reported if one and one.stopped_at == index), None)
     cluster = next((answer.cluster for answer in answers.values() if answer.cluster), None)
@@ -37,13 +37,13 @@ def skip_command(
         ),
     ]
     confirm(cluster.cluster_id, lines)
-    _ask(client, index)  # the question may have taken long
+    _ask(client, index, timeout)  # the question may have taken long
     AdminSteps(client).skip_command(index, timeout=timeout, force=force)
 
 
-def _ask(client: Client, index: int) -> dict[str, StatusAnswer]:
+def _ask(client: Client, index: int, timeout_s: float) -> dict[str, StatusAnswer]:
     """The status of the servers, by address. Raises NotDone if the command must not be skipped."""
-    reports = client.status()
+    reports = AdminSteps(client).wait_for_answer(timeout=timeout_s)
     answers = {report.server: report.answer for report in reports if report.answer is not None}
     if not answers:
         raise NotDone(f"nothing was changed: {reports[0].error}")

@@ -70,7 +70,7 @@ def back_up_member(
     machine: MachineChoice,
 ) -> BackupFacts:
     """Save the data of a member, given by name or address. Raises BackupError."""
-    address, status = _find(client, member)
+    address, status = _find(client, member, settings.timeout_s)
     with writing(place, _OTHER_PLACES) as destination, _explaining(machine):
         received = _Received(machine)
         download = Download(AdminSteps(client, backup_from=address), settings, None)
@@ -87,9 +87,9 @@ def back_up_member(
         return _save(received.finish(status.name), destination)
 
 
-def _find(client: Client, member: str) -> tuple[str, StatusAnswer]:
+def _find(client: Client, member: str, timeout_s: float) -> tuple[str, StatusAnswer]:
     """The address and status of a member that has data."""
-    reports = client.status()
+    reports = AdminSteps(client).wait_for_answer(member, timeout=timeout_s)
     names = [one.answer.name for one in reports if one.answer]
     for address, name, answer, *_ in reports:
         if member in (name, address) and answer is not None:

@@ -374,6 +374,32 @@ async def status(client: ClientBase, *, timeout: float | None) -> list[ServerRep
     return client._directory.report(outcomes)
 
 
+async def wait_for_answer(
+    client: ClientBase, timeout_s: float, server: str | None = None
+) -> list[ServerReport]:
+    """Repeat `status` until a server answers or the time is over, and return the last reports.
+
+    With `server`, a name or `HOST:PORT`, wait also while a silent server may be that one.
+    """
+    deadline_s = monotonic_s() + timeout_s
+    # `status` may ask twice, because answers name more servers.
+    attempt_s = min(STATUS_TIMEOUT_S, timeout_s / 4)
+    while True:
+        reports = await _awaited(client.status(timeout=attempt_s))
+        if _has_answer(reports, server) or monotonic_s() + 2 * attempt_s >= deadline_s:
+            return reports
+        client._directory.forget_silence()
+        await client._raftudp_sleep(attempt_s / 10)  # an unknown host name fails at once
+
+
+def _has_answer(reports: Sequence[ServerReport], server: str | None) -> bool:
+    if server is None:
+        return any(one.answer for one in reports)
+    if named := [one for one in reports if server in (one.name, one.server)]:
+        return any(one.answer for one in named)
+    return all(one.name for one in reports)  # then there is no such server
+
+
 async def explain(client: ClientBase, *, timeout: float | None) -> Explanation:
     """Ask all servers, and judge their answers."""
     from raftudp.client.inspection import explanation
@@ -503,11 +529,10 @@ async def _find(
     timeout_s = calls.call_timeout(timeout, client._timeout_s)
     began_us = monotonic_us()
     if client._directory.address_of(server) is None:
-        # `status` may ask twice, because answers name more servers.
-        await _awaited(client.status(timeout=min(STATUS_TIMEOUT_S, timeout_s / 4)))
+        await wait_for_answer(client, timeout_s)
     address = client._directory.require_address(server, is_change=is_change)
     left_s = timeout_s - (monotonic_us() - began_us) / 1_000_000
-    return address, max(left_s, timeout_s / 4)
+    return address, max(left_s, min(STATUS_TIMEOUT_S, timeout_s / 4))
 
 
 def _to_each(servers: Iterable[str], message: Request, timeout_s: float) -> TimedQuestions:

@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
-from raftudp.client import calls
+from raftudp.client import calls, methods
 from raftudp.client.blocking_base import BlockingBase
 from raftudp.client.calls import ValueT, run
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.requests import Administer, ClientOperation, Question
-from raftudp.client.results import Administered, Fetched, Reported
+from raftudp.client.results import Administered, Fetched, Reported, ServerReport
 from raftudp.common.clock import monotonic_us
 from raftudp.consensus.vocabulary import Cluster, Membership
 from raftudp.errors import ClientError
@@ -53,6 +53,10 @@ class AdminSteps:
     ) -> Mapping[str, Reported | ClientError]:
         """The status of these servers, or an error for each."""
         return self._client.ask_status(servers, timeout=timeout)
+
+    def wait_for_answer(self, server: str | None = None, *, timeout: float) -> list[ServerReport]:
+        """The status of all servers, once this one or any answers, or after the timeout."""
+        return run_blocking(methods.wait_for_answer, self._client, timeout, server)
 
     def create_cluster(
         self, server: str, cluster: Cluster, membership: Membership, *, timeout: float

@@ -15,5 +15,5 @@ def test_nothing_is_asked_or_skipped_if_no_server_answers() -> None:
     client, confirm = Mock(Client), Mock()
     client.status.return_value = [Mock(answer=None, error="a:1 does not answer")]
     with pytest.raises(NotDone, match="nothing was changed: a:1 does not answer"):
-        skip_command(client, 7, confirm, timeout=1, force=True)
+        skip_command(client, 7, confirm, timeout=0, force=True)
     assert not confirm.called and not client._result_of.called

@@ -50,6 +50,10 @@ class Directory:
         """Record that a server was told to stop."""
         self._silent.add(server)
 
+    def forget_silence(self) -> None:
+        """Give each server the full timeout again."""
+        self._silent.clear()
+
     def _learn_names(self, server: str, answer: StatusAnswer) -> None:
         self._addresses = {
             name: address for name, address in self._addresses.items() if address != server

@@ -71,7 +71,8 @@ def test_a_member_that_restarted_alone(tmp_path: Path, monkeypatch: pytest.Monke
         options = ("--from=ss-0", "--gone=ss-1", f"--marker={cluster.marker_file}")
         asked = raftudp("recover", "--accept-data-loss", *options, *where(cluster))
         assert "--from ss-0 backup-of-ss-0" in asked.stderr
-        assert "ss-1 does not answer" in backup(file, "--from", "ss-1", *where(cluster)).stderr
+        silent = backup(file, "--from=ss-1", "--timeout=4", *where(cluster))
+        assert "ss-1 does not answer" in silent.stderr
     assert "data of ss-0 alone" in CommandRunner().invoke(inspect_command, [str(file)]).stdout
     with LocalCluster(1) as new:
         restored = raftudp("restore", str(file), *where(new), f"--marker={new.marker_file}")

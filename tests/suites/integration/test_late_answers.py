@@ -1,0 +1,63 @@
+"""Commands that first have to find a server use their whole timeout for that."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from raftudp import Client, LocalCluster, NotDone
+from raftudp.administration.backup_file import verify
+from raftudp.administration.command_skipping import skip_command
+from tests.suites.integration.replicas import TIMEOUT_S
+from tests.suites.integration.test_backups_without_quorum import backup, where
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[LocalCluster]:
+    with LocalCluster(2) as cluster:
+        cluster.client(timeout=TIMEOUT_S).put("key", "")
+        yield cluster
+
+
+def miss_first_status(cluster: LocalCluster, patch: pytest.MonkeyPatch, names: list[str]) -> None:
+    status = Client.status
+
+    def while_paused(client: Client, **options: float) -> object:
+        patch.undo()
+        for name in names:
+            cluster.pause(name)
+        reports = status(client, **options)
+        for name in names:
+            cluster.resume(name)
+        return reports
+
+    patch.setattr(Client, "status", while_paused)
+
+
+@pytest.mark.parametrize("late", [["ss-0"], ["ss-0", "ss-1"]])
+def test_a_backup_of_a_member(
+    cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, late: list[str]
+) -> None:
+    miss_first_status(cluster, monkeypatch, late)
+    done = backup(tmp_path / "rescued", "--from=ss-0", *where(cluster))
+    assert done.exit_code == 0, done.stderr
+    assert verify(tmp_path / "rescued").keys == 1
+
+
+def test_a_wrong_name_is_refused_without_waiting(cluster: LocalCluster, tmp_path: Path) -> None:
+    done = backup(tmp_path / "rescued", "--from=ss-9", "--timeout=3600", *where(cluster))
+    assert "ss-9 does not answer, only ss-" in done.stderr
+
+
+def test_a_call_that_names_a_server(cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    miss_first_status(cluster, monkeypatch, cluster.names)
+    assert cluster.client(timeout=TIMEOUT_S).store("ss-1").name == "ss-1"
+
+
+def test_skip(cluster: LocalCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    miss_first_status(cluster, monkeypatch, cluster.names)
+    with pytest.raises(NotDone, match="no replica has stopped at index 700"):
+        skip_command(cluster.client(), 700, Mock(), timeout=TIMEOUT_S, force=False)
