@@ -35,6 +35,8 @@ class RaftudpError(Exception):
     """With a finding: the beginning of the text, which says what happened to the request."""
     setting: tuple[str, str] | None = None
     """If the error is about one setting: its name, such as `data_directory`, and the problem."""
+    is_overload = False
+    """Whether too many requests are the reason."""
 
     def __reduce__(self) -> tuple[object, ...]:
         # By default, pickle calls the class with `args`. That fails for errors whose constructor
@@ -52,6 +54,7 @@ class RaftudpError(Exception):
         """This error, with the reason appended to its text. It takes over the finding."""
         if isinstance(why, RaftudpError):
             self.finding, self.outcome = why.finding, f"{self}{why.outcome}"
+            self.is_overload = why.is_overload
         self.args = (f"{self}{why}",)
         return self
 

@@ -19,7 +19,6 @@ from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.backup_file import BackupFacts, BackupWriter
 from raftudp.administration.backup_places import STANDARD_STREAM, Destination, NewFile
 from raftudp.client.results import Fetched
-from raftudp.client.session.refusals import OVERLOAD
 from raftudp.congestion.backlog import Backlog
 from raftudp.diagnosis.advice import RUN_AGAIN
 from raftudp.diagnosis.commands import kubectl_command
@@ -37,7 +36,7 @@ REPORT_TIMEOUT_S: Final = 1.0
 TELL_BYTES: Final = 16 * MIB
 """Size of the data between two lines of progress."""
 _BUSY: Final = (
-    f"The replica is sending another backup, or {OVERLOAD}. It drops a backup whose command is"
+    "The replica is sending another backup, or is overloaded. It drops a backup whose command is"
     f" blocked after {BACKUP_TIMEOUT_US // 1_000_000} s."
 )
 
@@ -214,7 +213,7 @@ class Download:
                         f"Only a part of the backup was written to {destination}"
                         f" ({error.without_advice}). Delete that part. {RUN_AGAIN}"
                     ) from None
-                why = _BUSY if OVERLOAD in str(error) else str(error)
+                why = _BUSY if error.is_overload else str(error)
                 if self._settings.clock() >= self._deadline_s:
                     raise BackupError(f"The backup was not made: {why}") from None
                 if why != told:

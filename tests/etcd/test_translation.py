@@ -43,6 +43,10 @@ def test_a_range_is_covered_if_each_of_its_keys_is(
         (NoAnswer("", "slow"), "request timed out"),
         (NoAnswer("", "no-leader"), "no leader"),
         (NotDone(""), "no leader"),
+        (
+            NotDone("").because(NoAnswer("Perhaps a machine is overloaded", "no-leader")),
+            "no leader",
+        ),
         (NotDone("not done: ").because(not_sent(5)), "too many requests"),
     ],
 )

@@ -119,27 +119,29 @@ TEXTS: Final = {
         " replicas with the same --machine"
     ),
 }
-OVERLOAD: Final = "is overloaded"
-"""In the text of each error that an overload has caused."""
-_SEND_LESS: Final = (
-    "Make fewer calls at a time, or give them a longer timeout. 'why' in raftudp-shell shows what"
-    " slows the cluster down"
-)
+
+
+def _overload(problem: str) -> NoAnswer:
+    error = NoAnswer(
+        f"{problem}. Make fewer calls at a time, or give them a longer timeout. 'why' in"
+        " raftudp-shell shows what slows the cluster down",
+        "slow",
+    )
+    error.is_overload = True
+    return error
 
 
 def not_sent(waiting_count: int) -> NoAnswer:
     """The error of a call whose time ended before it got a place in its window."""
-    return NoAnswer(
-        f"the cluster {OVERLOAD}: the request was not sent, because earlier ones of this client"
-        f" were not answered yet ({waiting_count:,} are waiting). {_SEND_LESS}",
-        "slow",
+    return _overload(
+        "the cluster is overloaded: the request was not sent, because earlier ones of this client"
+        f" were not answered yet ({waiting_count:,} are waiting)"
     )
 
 
 def overloaded(server: KnownServer) -> NoAnswer:
     """The error of a call that was refused as overload until its time ended."""
-    name = server.name or server.address
-    return NoAnswer(f"{name} {OVERLOAD}, and refused the request. {_SEND_LESS}", "slow")
+    return _overload(f"{server.name or server.address} is overloaded, and refused the request")
 
 
 def restore_in_progress() -> RestoreInProgress:

@@ -14,7 +14,6 @@ from raftudp.client.keys import (
     LeaseNotFound,
     ReservedKey,
 )
-from raftudp.client.session.refusals import OVERLOAD
 from raftudp.errors import (
     ClientError,
     InvalidRequest,
@@ -163,6 +162,6 @@ def etcd_error(error: ClientError | HttpError) -> EtcdError:
         return EtcdError(Code.RESOURCE_EXHAUSTED, f"raftudp: {error}")
     if isinstance(error, NoAnswer) and error.reason != "slow":
         return EtcdError(*NO_LEADER)
-    if isinstance(error, NotDone) and OVERLOAD in str(error):
+    if isinstance(error, NotDone) and error.is_overload:
         return EtcdError(*TOO_MANY_REQUESTS)
     return EtcdError(*next((one for kind, one in _REFUSALS if isinstance(error, kind)), TIMED_OUT))
