@@ -68,6 +68,8 @@ if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
 
 T = TypeVar("T")
 LIFETIMES_AT_A_TIME: Final = 64
+ATTEMPT_S_MAXIMUM: Final = 4.0
+"""Longer attempts reach a slow server, but each also waits for those that are down."""
 
 
 async def _awaited(result: Awaitable[T] | T) -> T:
@@ -382,14 +384,16 @@ async def wait_for_answer(
     With `server`, a name or `HOST:PORT`, wait also while a silent server may be that one.
     """
     deadline_s = monotonic_s() + timeout_s
-    # `status` may ask twice, because answers name more servers.
-    attempt_s = min(STATUS_TIMEOUT_S, timeout_s / 4)
+    attempt_s = first_s = min(STATUS_TIMEOUT_S, timeout_s / 4)
     while True:
         reports = await _awaited(client.status(timeout=attempt_s))
-        if _has_answer(reports, server) or monotonic_s() + 2 * attempt_s >= deadline_s:
+        left_s = deadline_s - monotonic_s()
+        if _has_answer(reports, server) or left_s <= first_s:
             return reports
+        # `status` may ask twice, because answers name more servers.
+        attempt_s = min(2 * attempt_s, ATTEMPT_S_MAXIMUM, left_s / 2)
         client._directory.forget_silence()
-        await client._raftudp_sleep(attempt_s / 10)  # an unknown host name fails at once
+        await client._raftudp_sleep(first_s / 10)  # an unknown host name fails at once
 
 
 def _has_answer(reports: Sequence[ServerReport], server: str | None) -> bool:

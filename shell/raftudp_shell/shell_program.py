@@ -46,7 +46,9 @@ _EXAMPLES = examples(
     metavar=METAVAR,
     help="The cluster's marker file; 'status' names it in the commands that it advises.",
 )
-@timeout_option(TIMEOUT_S, "How long a command waits for an answer.")
+@timeout_option(
+    TIMEOUT_S, "How long a command waits for an answer. For a server's status, it waits one second."
+)
 @reading_options
 @click.argument("words", nargs=-1, metavar="[COMMAND]...")
 def main(
