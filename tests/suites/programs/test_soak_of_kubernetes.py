@@ -44,10 +44,7 @@ def test_kubernetes_keeps_its_promises(tmp_path: Path) -> None:
     with installation.running(), kubernetes.running():
         try:
             Schedule(installation, [kubernetes], NEW, SEED).run(SECONDS)
-            kubernetes.levels.end_phase("with faults", must_be_level=False)
-            if CALM_SECONDS:
-                time.sleep(CALM_SECONDS)
-                kubernetes.levels.end_phase("without faults", must_be_level=True)
+            kubernetes.stay_calm(CALM_SECONDS)
             installation.check_health()
             kubernetes.check()
             kubernetes.compare()

@@ -9,7 +9,6 @@ from contextlib import suppress
 from pathlib import Path
 from statistics import median, quantiles
 
-from raftudp import ClientError
 from tests.suites.performance.measuring import resident_bytes
 from tests.suites.programs.soak.installation import Installation
 
@@ -40,15 +39,12 @@ class Levels:
         """Of the updates since the last sample. The load adds them."""
         self._installation, self._report = installation, installation.report
         self._samples: list[dict[str, float]] = []
-        self._compactions: set[int] = set()
+        self._earlier_compactions = 0
         self._next_shown = 0.0
 
     def record(self) -> None:
         """Wait, and take one sample."""
         time.sleep(SAMPLE_S)
-        with suppress(ClientError):
-            if item := self._installation.client.get("compact_rev_key", timeout=SAMPLE_S):
-                self._compactions.add(item.revision)
         sample = self._resources()
         latencies_s, self.latencies_s = self.latencies_s, []
         if latencies_s:
@@ -76,10 +72,16 @@ class Levels:
                 sample[f"{name} files"] = len(list(Path(f"/proc/{process.pid}/fd").iterdir()))
         return sample
 
+    def _compactions(self) -> int:
+        """Those that have succeeded, by the gateways' audit logs."""
+        logs = self._installation.directory.glob("etcd-*.log")
+        return sum(log.read_bytes().count(b"compact by client: done.") for log in logs)
+
     def end_phase(self, title: str, *, must_be_level: bool) -> None:
         """Print the figures since the last call."""
         samples, self._samples = self._samples, []
-        compactions, self._compactions = max(0, len(self._compactions) - 1), set()
+        compactions = self._compactions() - self._earlier_compactions
+        self._earlier_compactions += compactions
         self._report.show(f"{title}, {compactions} compactions; the median of each third:")
         if must_be_level and compactions < COMPACTIONS_MINIMUM:
             self._report.violation(f"too few compactions to judge the levels: {compactions}")

@@ -16,7 +16,15 @@ from tests.suites.integration.replicas import until_timeout
 from tests.suites.programs.kubernetes import FAILURES, ON_LOOPBACK, ApiServerAlone
 from tests.suites.programs.soak.installation import Installation, Server
 from tests.suites.programs.soak.kubernetes.controllers import ROLLOUTS, Controllers
-from tests.suites.programs.soak.kubernetes.objects import State, Watcher, Writer, difference, listed
+from tests.suites.programs.soak.kubernetes.objects import (
+    FAILED_WRITES,
+    LISTS,
+    State,
+    Watcher,
+    Writer,
+    difference,
+    listed,
+)
 from tests.suites.programs.soak.levels import Levels
 from tests.suites.programs.soak.program import Program
 from tests.suites.programs.soak.report import PROGRESS_S, eventually
@@ -108,7 +116,8 @@ class ControlPlane(Program):
 
     def _write(self, writer: Writer) -> None:
         while not (self.stopping.is_set() or self._pausing.is_set()):
-            self.levels.latencies_s.append(took_s := writer.update())
+            took_s = writer.update()  # first, because each sample replaces the list
+            self.levels.latencies_s.append(took_s)
             self.stopping.wait(max(0, self._interval_s - took_s))
 
     @contextmanager
@@ -148,6 +157,19 @@ class ControlPlane(Program):
             self.report.violation("the Deployment has stopped rolling")
         if time.monotonic() > self._next_comparison:
             self.compare()
+
+    def stay_calm(self, seconds: int) -> None:
+        """Without faults, no write may fail, and no watcher may have to list again."""
+        self.compare()  # now the writers and watchers have recovered from the last fault
+        self.levels.end_phase("with faults", must_be_level=False)
+        if not seconds:
+            return
+        before = self.report.counts.copy()
+        time.sleep(seconds)
+        self.levels.end_phase("without faults", must_be_level=True)
+        for name in (FAILED_WRITES, LISTS):
+            if count := self.report.counts[name] - before[name]:
+                self.report.violation(f"{name} without a fault: {count}")
 
     def compare(self) -> None:
         """The store, each API server and each watcher must have exactly what was acknowledged."""

@@ -15,6 +15,7 @@ from tests.suites.programs.kubernetes import FAILURES, Api, Kubernetes, Refused
 from tests.suites.programs.soak.report import Report
 from tests.suites.programs.workloads import CONFIG_MAPS, new_object
 
+FAILED_WRITES, LISTS = "Kubernetes: failed writes", "Kubernetes: lists of watchers"
 SELECTED = f"{CONFIG_MAPS}?labelSelector=test=soak"
 BUSY_OBJECTS = 5
 """So many objects of each writer get half of its updates."""
@@ -97,7 +98,7 @@ class Writer:
             try:
                 self.acknowledged[name] = self._attempt(name)
             except FAILURES as error:
-                self._report.count("Kubernetes: failed writes")
+                self._report.count(FAILED_WRITES)
                 self._report.log("callers", f"{name}: {error!r}")
                 self._api = next(self._connections)
                 self._stopping.wait(0.5)
@@ -142,7 +143,7 @@ class Watcher:
         with suppress(*FAILURES), self._server.connect() as api:
             if not self._version:
                 self.seen, self._version = listed(self._server)
-                self._report.count("Kubernetes: lists of watchers")
+                self._report.count(LISTS)
             query = f"watch=true&timeoutSeconds=10&resourceVersion={self._version}"
             for event in api.events(f"{SELECTED}&{query}"):
                 self._receive(event["type"], event["object"])
