@@ -99,7 +99,7 @@ class Directory:
 
         text = (
             f"the address of {server!r} is not known, because no server answered (asked"
-            f" {', '.join(self.servers)}). {SILENT_ADVICE}"
+            f" {', '.join(self.servers)}); {SILENT_ADVICE}"
         )
         raise NotDone(f"not done: {text}") if is_change else NoAnswer(text, "silent")
 
