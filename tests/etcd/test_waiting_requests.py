@@ -36,8 +36,9 @@ def test_the_leader_resigns_behind_large_campaigns(
         client.until(lambda: waiting(served))  # the first one is next in the queue
     client.until(lambda: waiting(served) == count)
     assert served.gateway.body_memory.used == 0
-    held = gc.get_referents(*gc.get_objects())
-    assert not any(type(each) is pb.CampaignRequest and len(each.value) == size for each in held)
+    own = pb.CampaignRequest(value=bytes(size))  # shows that the search finds such requests
+    held = [each for each in gc.get_objects() if type(each) is pb.CampaignRequest]
+    assert [id(each) for each in held if len(each.value) == size] == [id(own)]
     (won,) = first.messages(pb.CampaignResponse)
     assert error(client, begin(client, "Resign", leader=won.leader)) is None
     assert client.response(calls[0]).body
