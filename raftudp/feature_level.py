@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import Final
 
-FLOOR: Final = 7
+FLOOR: Final = 8
 """The highest level of the previous release. A leader raises its log to it."""
 SERVING_LEVEL: Final = 6
 """From this level on, a log has today's revisions and limits, and a replica serves clients. It does

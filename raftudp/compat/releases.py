@@ -6,7 +6,9 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-PREVIOUS: Final = "0.7.0"
+PREVIOUS: Final = "0.8.0"
+PREVIOUS_PROTOCOL: Final = 3
+"""A replica that says a lower one is asked for its version."""
 
 
 def _release(version: str) -> tuple[int, ...]:

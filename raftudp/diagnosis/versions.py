@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from raftudp.compat.releases import PREVIOUS, is_too_old
+from raftudp.compat.releases import PREVIOUS, is_previous, is_too_old
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
@@ -32,7 +32,7 @@ def left_behind(evidence: Evidence) -> list[str]:
 
 
 def _leads_without_old_ones(answer: StatusAnswer) -> bool:
-    is_newer = not answer.version.startswith(PREVIOUS) and not is_too_old(answer.version)
+    is_newer = not is_previous(answer.version) and not is_too_old(answer.version)
     return is_newer and answer.role == "leader"
 
 

@@ -20,7 +20,6 @@ from raftudp.simulation.release_facts import (
     PREVIOUS_FLOOR,
     PREVIOUS_VERSION,
     as_read,
-    is_known_to_servers,
     level_needed,
 )
 from raftudp.store.compat import entries
@@ -35,7 +34,6 @@ __all__ = [
     "PREVIOUS_VERSION",
     "as_read",
     "entries",
-    "is_known_to_servers",
     "level_needed",
 ]
 

@@ -43,7 +43,6 @@ from raftudp.simulation.previous_release import (
     PREVIOUS_FLOOR,
     PREVIOUS_VERSION,
     as_read,
-    is_known_to_servers,
     request_as_read,
 )
 from raftudp.simulation.settings import BODY_BYTES, DrawnFaults
@@ -480,7 +479,6 @@ class Process:
         )
         addressed_messages, requests = self.transport.open(packets)
         if self.runs_previous_release:
-            addressed_messages = [*filter(is_known_to_servers, addressed_messages)]
             requests = [
                 one._replace(request=request_as_read(one.request))
                 for one in requests
@@ -579,8 +577,8 @@ class Process:
 
 
 class _PreviousServer(WatchedServer):
-    """A server of the previous release. The previous release opens a cluster at its floor. Only a
-    restore needs its highest level.
+    """A server of the previous release. It opens a cluster at its floor, which is the level of a
+    cluster that was upgraded to it. Only a restore needs its highest level.
     """
 
     def _open(self, request: OpenRequested, now_us: int) -> None:

@@ -7,7 +7,6 @@ from __future__ import annotations
 from typing import Any, Final
 
 from raftudp.congestion.runs import Run
-from raftudp.consensus.messages import AddressedMessage, LeftBehind
 from raftudp.store.commands import (
     ExpireKey,
     Operation,
@@ -18,9 +17,9 @@ from raftudp.store.commands import (
 from raftudp.store.keys.commands import DECLARATIONS, KEYSPACE_OPERATIONS, AdvanceEpoch
 from raftudp.store.restores.commands import RESTORE_OPERATIONS
 
-PREVIOUS_CLIENT_NAME: Final = "p1"
-PREVIOUS_VERSION: Final = "0.7.0"
-PREVIOUS_FLOOR: Final = 6
+PREVIOUS_CLIENT_NAME: Final = "p3"
+PREVIOUS_VERSION: Final = "0.8.0"
+PREVIOUS_FLOOR: Final = 7
 """Its leaders raise their logs to this level."""
 PART_BYTES: Final = 768
 """A larger command was several entries."""
@@ -47,6 +46,7 @@ _FIELDS: Final = {
     "BackupNoted": 1,
     "BackupSaved": 2,
     "Called": 5,
+    "CalledBatch": 1,
     "ChallengeAnswer": 2,
     "ChallengeRequest": 1,
     "DiagnosisAnswer": 4,
@@ -55,7 +55,7 @@ _FIELDS: Final = {
     "DigestRequest": 2,
     "EventsAnswer": 5,
     "Hello": 1,
-    "HelloAnswer": 5,
+    "HelloAnswer": 6,
     "HistoryAnswer": 5,
     "HistoryRequest": 3,
     "LeaseAnswer": 7,
@@ -67,6 +67,7 @@ _FIELDS: Final = {
     "LifetimeRequest": 2,
     "LockTurn": 1,
     "LockWait": 4,
+    "MemberBackup": 3,
     "Part": 5,
     "PartsArrived": 1,
     "RangePage": 8,
@@ -76,6 +77,8 @@ _FIELDS: Final = {
     "RenewLeases": 2,
     "RenewalAnswer": 3,
     "RequestRefused": 4,
+    "RestoreAnswer": 5,
+    "RestoreRequest": 1,
     "SessionOpened": 4,
     "Status": 1,
     "StatusAnswer": 19,
@@ -87,20 +90,15 @@ _FIELDS: Final = {
     "WriteAnswer": 2,
     "WriteRefused": 5,
 }
-"""The requests and answers of 0.7.0, with the number of their fields."""
+"""The requests and answers of 0.8.0, with the number of their fields."""
 
 
 def as_read(message: Any) -> Any:
-    """A request or answer without the fields that 0.7.0 ignores. None if it lacks the type."""
+    """A request or answer without the fields that 0.8.0 ignores. None if it lacks the type."""
     if isinstance(message, Run):
         return message
     count = _FIELDS.get(type(message).__name__)
     return None if count is None else type(message)(*message[:count])
-
-
-def is_known_to_servers(addressed: AddressedMessage) -> bool:
-    """Whether 0.7.0 can decode this message between servers."""
-    return not isinstance(addressed.message, LeftBehind)
 
 
 def level_needed(operation: Operation) -> int:

@@ -17,6 +17,7 @@ from raftudp.client.results import Value, Written
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.client.session.roster import AnswerSource
+from raftudp.compat.releases import is_too_old
 from raftudp.congestion.runs import Run, cut
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, ServerId
 from raftudp.diagnosis.commands import Places
@@ -38,6 +39,7 @@ from raftudp.store.machines.runner import MachineRunner
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import finish
 from raftudp.wire.client_messages import (
+    PROTOCOL,
     AddressAnswer,
     AddressRequest,
     Admin,
@@ -321,8 +323,8 @@ class Replica:
     def _answer(self, request: Request) -> list[Answer]:
         match request:
             case Hello(number):
-                level = self.state.level if self.version == __version__ else 0
-                protocol = int(self.version > "0.6.0")
+                level = 0 if is_too_old(self.version) else self.state.level
+                protocol = int(self.version > "0.6.0") if is_too_old(self.version) else PROTOCOL
                 return [HelloAnswer(number, self.process, self.hint, self.is_open, protocol, level)]
             case Write():
                 return [self._write(request)]

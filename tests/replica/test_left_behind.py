@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.store.commands import Put
 from raftudp.store.keys.changes import Place
 from raftudp.wire import client_messages as w
@@ -11,12 +11,12 @@ from tests.replica.in_memory_cluster import ELECTION_US, InMemoryCluster
 
 def test_it_serves_nobody_and_is_not_ready() -> None:
     """It has gone back while it was cut off. The leader goes on, and does not count on it."""
-    cluster = InMemoryCluster(3).run_version(FLOOR).create_cluster()
+    cluster = InMemoryCluster(3).run_version(LEVEL_SUPPORTED - 1).create_cluster()
     client, leader, old = cluster.connect(), cluster.leader(), cluster.follower()
     client.result(Put(b"a", b"1"))
     cluster.run_version(LEVEL_SUPPORTED).run(ELECTION_US)
     state = old.replica._server._state
-    state.configuration = state.configuration._replace(level=FLOOR)
+    state.configuration = state.configuration._replace(level=LEVEL_SUPPORTED - 1)
     cluster.cut_off.add(old.name)
     client.command(leader, w.RaiseLevel(LEVEL_SUPPORTED))
     cluster.cut_off.clear()

@@ -37,7 +37,6 @@ from raftudp.client.session.address_requests import AddressRequests
 from raftudp.client.session.administrative_requests import PendingAction
 from raftudp.client.session.change_requests import PendingChanges, WatchedServers
 from raftudp.client.session.leadership import LeaderSearch
-from raftudp.client.session.left_behind import LeftBehindCheck
 from raftudp.client.session.lock_endings import ENDING_US, LockEndings, wants_lock
 from raftudp.client.session.member_discovery import MemberDiscovery
 from raftudp.client.session.monotonic_reads import REVISION_FIELDS
@@ -51,7 +50,7 @@ from raftudp.client.session.response_timer import ResponseTimers
 from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
 from raftudp.client.session.timers import Deadlines, Timers
 from raftudp.client.session.writes import RECOVERED, RENEWALS, PendingWrite, Writes
-from raftudp.compat.releases import is_too_old
+from raftudp.compat.releases import PREVIOUS_PROTOCOL, is_too_old
 from raftudp.congestion.runs import Run
 from raftudp.diagnosis.commands import NOWHERE, Places
 from raftudp.errors import ClientError, NoAnswer, NotDone
@@ -142,7 +141,6 @@ class Session:
         self.terms = self._requests.terms
         self.address_requests = AddressRequests(self._requests)
         self._old_replicas = OldReplicas(self._requests)
-        self._left_behind = LeftBehindCheck(self._requests, self.receive_answer)
         self._member_discovery = MemberDiscovery(self._requests, self._timers)
         self._random = random
         self._writes = Writes(client_id, self._requests, random)
@@ -244,9 +242,6 @@ class Session:
             self._note_epoch(source, now_us)
         if scope is Scope.STORE:
             self._served(source)
-            if server is not None and server.trusted_process != source.process:
-                if self._left_behind.takes(server, source, answer, now_us):
-                    return
         self._dispatch(server, source, answer, now_us)
 
     def _dispatch(  # one case for each answer
@@ -259,13 +254,13 @@ class Session:
                 body = self._transport.receive_part(address, source.process, answer, now_us)
                 if body is not None:
                     self._receive_whole(source, decode_answer(body), now_us)
-            case WriteAnswer(results=(WriteResult(sequence=0, outcome=Outcome.DONE), *_)):
-                # Only a replica that is too old opens a session in this way.
+            case SessionOpened() if server is None or server.checked_process == source.process:
+                self._writes_of(answer.client_id).receive_session(source, answer)
+            case SessionOpened() | WriteAnswer(results=(WriteResult(0, Outcome.DONE), *_)):
+                # The replica may be too old. Nothing is written before its version is known.
                 self._old_replicas.takes(server, source, answer, now_us)
             case WriteAnswer():
                 self._writes_of(answer.client_id).receive_results(source, answer)
-            case SessionOpened():
-                self._writes_of(answer.client_id).receive_session(source, answer)
             case Called() | CalledBatch():
                 calls = answer.answers if isinstance(answer, CalledBatch) else (answer,)
                 self._writes_of(calls[0].client_id).receive_calls(source, calls)
@@ -294,7 +289,7 @@ class Session:
         """Record what an answer shows about the servers, also if no request waits for it."""
         if server is not None and isinstance(answer, HelloAnswer | StatusAnswer):
             if (
-                answer.protocol
+                answer.protocol >= PREVIOUS_PROTOCOL
                 if isinstance(answer, HelloAnswer)
                 else not is_too_old(answer.version)
             ):
@@ -307,8 +302,6 @@ class Session:
             self._note_process(source, now_us)
             self._member_discovery.receive(answer)
             self.terms.receive(server, answer, now_us)
-        if isinstance(answer, HelloAnswer | StatusAnswer):
-            self._left_behind.learn(server, source, answer, now_us)
 
     def _server_of(self, source: AnswerSource, answer: Answer) -> KnownServer | None:
         """The server that answered. For a Hello, the one that was asked."""

@@ -1,7 +1,7 @@
-"""What a session does about replicas that have not said their version.
+"""What a session does about replicas that have not said a current protocol.
 
-Up to 0.6.0 only the status has it. That is asked for beside the first request, so no call waits
-for it. If the leader is older than 0.7.0, all reads and writes end with an error. Backups,
+Their status has the version. It is asked for beside the first request, so no call waits for it. If
+the leader is older than the previous release, all reads and writes end with an error. Backups,
 questions about servers and changes of members go on. An older follower only counts as silent.
 """
 

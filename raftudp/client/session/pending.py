@@ -91,7 +91,7 @@ class PendingRequests:
         return number
 
     def ask_version(self, server: KnownServer, now_us: int) -> None:
-        """Ask for the status, unless that was just done. Up to 0.6.0, only it has the version."""
+        """Ask for the status, unless that was just done. Only it has the version."""
         if now_us >= self._ask_version_us.get(server, 0):
             self._ask_version_us[server] = now_us + ASK_VERSION_AGAIN_US
             self.send_once(server.address, Status, now_us)

@@ -63,8 +63,6 @@ class KnownServer:
         """The cluster of its latest answer."""
         self.checked_process: bytes | None = None
         """Its process, if that has shown that it speaks the protocol of this version."""
-        self.trusted_process: bytes | None = None
-        """Its process, if that refuses stale reads once it lacks the cluster's feature level."""
 
 
 class Roster:

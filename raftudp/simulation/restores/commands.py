@@ -175,7 +175,6 @@ class CommandOptions(NamedTuple):
     keys_only: bool = False
     leases: LeaseRule | None = None
     kept_prefixes: tuple[bytes, ...] = ()
-    can_keep: bool = True
     """These are as in `RestoreSteps`."""
     window: int = 1
     """The number of blocks that are on their way at once."""
@@ -269,7 +268,6 @@ class RestoreCommand(SimulatedCommand):
             options=restore_steps.RestoreOptions(
                 options.keys_only, options.leases, options.kept_prefixes
             ),
-            can_keep=options.can_keep,
             block_bytes=BLOCK_BYTES,
         )
         steps = self._restore.run(is_new=options.is_new, is_pending=options.is_pending)

@@ -166,7 +166,6 @@ class Restores:
             keys_only=not is_own or random.random() < 0.2,
             leases=random.choice((None, None, *LeaseRule)),
             kept_prefixes=tuple(random.sample(KEPT_PREFIXES, random.choice((0, 0, 1, 3)))),
-            can_keep=not self._pods.outdated,
             window=random.choice((1, 1, 4)),
             omits_block=self._is_active and random.random() < 0.08,
         )

@@ -18,59 +18,24 @@ from tests.suites.integration.replicas import ROOT, clean_environment
 from tests.suites.released.sources import PREVIOUS, unpack
 
 FILES = {
-    "client": """
-        abandoned_locks calls drivers elected_workers event_loops hanging_calls imports lock_calls
-        mirrors results timeouts wrong_arguments
-    """,
+    "client": "calls drivers imports results wrong_arguments",
     "shell": "*",
-    "integration": """
-        clients default_connection env_files expiring_keys gevent lease_calls manual many_keys
-        one_program reads shell_command shell_revisions shell_terminal watches
+    "suites/real_time": "live_status shell_signals",
+    "suites/real_time/client": """
+        abandoned_locks elected_workers event_loops hanging_calls lock_calls mirrors timeouts
+    """,
+    "suites/integration": """
+        blocks clients default_connection env_files expiring_keys gevent lease_calls manual
+        many_keys one_program reads shell_command shell_revisions shell_terminal subclasses watches
     """,
 }
 """By folder. The other files test internal parts or replicas, or mostly wait for timeouts."""
 FAKE_REPLICAS = "tests/client/world.py"
 """Today's file is used. The old one may speak a protocol that clients no longer support."""
-MOVED = {
-    "0.7.0": {
-        "from raftudp.compat.clients.methods import RELEASED\n": "",
-        "client.steps import Steps": "client.steps import AdminSteps as Steps",
-        "binding import Place": "binding import BindAddress as Place",
-        "store.work import Steps": "store.work import Stepwise as Steps",
-        "ConditionalChange, Get, Operation": "ConditionalChange, Get, ClientOperation as Operation",
-        "item_table import Row,": "item_table import ItemRow as Row,",
-        "raftudp.compat.clients.messages import WatchRequest\n": (
-            "raftudp.wire.client_messages import Watch as WatchRequest\n"
-        ),
-        "raftudp.compat.clients.messages": "raftudp.wire.compat.messages",
-        "raftudp.compat.clients.parts": "raftudp.wire.compat.parts",
-        "raftudp.compat.clients.": "raftudp.replica.compat.",
-        "raftudp_shell.commands.server_status import duration": (
-            "raftudp.common.durations import duration_text as duration"
-        ),
-    },
-}
-"""Replacements in the old tests, for internal names that were moved or deleted."""
-EXCEPTIONS = {
-    "0.7.0": {
-        "client/test_drivers.py::test_internal_methods_are_hidden_and_still_there": (
-            "`dir` shows all methods, because `Mock(spec=client)` needs them"
-        ),
-        "client/test_imports.py::test_the_released_steps_of_administration_are_ordinary_methods": (
-            "it looks into `vars(Client)`, and a base class declares them now"
-        ),
-        "integration/test_shell_revisions.py::test_a_new_cluster_has_the_floor": (
-            "it has the newest level again, so that `level raise` needs no `--yes` in a script"
-        ),
-        "shell/test_hints.py::test_why_shows_the_command_first_at_a_terminal": (
-            "`why` suggests a backup before `recover`"
-        ),
-        "shell/test_loss.py::test_forget_of_a_majority_shows_the_next_command[names1": (
-            "after a total loss, the advice has `restore` after `init`"
-        ),
-    },
-}
-"""The tests that are not run, each with its reason."""
+MOVED: dict[str, dict[str, str]] = {}
+"""By release: replacements in the old tests, for internal names that were moved or deleted."""
+EXCEPTIONS: dict[str, dict[str, str]] = {}
+"""By release: the tests that are not run (`client/test_x.py::test_y`), each with its reason."""
 RETRIES = 2
 """For all tests together. Nobody can repair a released test that fails by chance."""
 

@@ -171,8 +171,11 @@ def test_a_rollout_from_the_first_release_stops(tmp_path: Path) -> None:
 
 def test_only_a_new_leader_raises_the_level_to_the_floor(tmp_path: Path) -> None:
     """New clients and followers work below it, with the same revisions."""
-    cluster = cluster_of(PREVIOUS, "disk", tmp_path, options=STABLE_LEADER)
+    cluster = cluster_of(TOO_OLD, "disk", tmp_path, options=STABLE_LEADER)
     with cluster, cluster.client(timeout=LONG_TIMEOUT_S) as client:
+        wait_for_voters(client, *cluster.names)
+        cluster.end()  # a cluster that the previous release creates has the floor already
+        start(cluster, PREVIOUS, *cluster.names)
         wait_for_voters(client, *cluster.names)
         new = min({*cluster.names} - {cluster.leader(client)})
         roll(cluster, client, NEW, new)

@@ -28,6 +28,7 @@ from tests.suites.integration.replicas import (
 )
 from tests.suites.integration.test_backups import on
 from tests.suites.integration.test_interrupted_restores import id_of
+from tests.suites.released.sources import PREVIOUS
 
 pytestmark = pytest.mark.timeout(300)
 SOONER = """
@@ -159,9 +160,9 @@ def test_input_that_stood_still_is_not_restored(
 
 
 def test_replicas_of_the_previous_release(tmp_path: Path) -> None:
-    """They report it too. `--resume` works, although they may not know its question."""
+    """They report it too. `--resume` works."""
     old, path = RealCluster(tmp_path, 1), str(tmp_path / "backup")
-    old.sources["ss-0"] = released_source("0.7.0")
+    old.sources["ss-0"] = released_source(PREVIOUS)
     with old, old.client(timeout=TIMEOUT_S) as client:
         assert on(old, "backup", path).returncode == 0
         client.put("large", LARGE)

@@ -113,8 +113,10 @@ def draw_restore(random: Random, machine: ReplicatedState, backups: list[Any]) -
     backups.append(tuple(one for one in iter(frozen.read, None) if isinstance(one, r.DataSlice)))
     frozen.release()
     source, expects_empty = random.choice([*r.Source]), random.random() < 0.1
+    begin = r.BeginRestore(9, "file", source, 1, 1, expects_empty, revision=machine.revision)
+    keeping = r.Keeping(random.choice([*r.LeaseRule]), random.choice(((), (), (b"a", b"c"))))
     steps = (
-        r.BeginRestore(9, "file", source, 1, 1, expects_empty, revision=machine.revision),
+        random.choice((begin, begin._replace(keeping=keeping))),
         r.RestoreBlock(9, int(random.random() < 0.05), random.choice(backups)),
         r.SwitchRestore(9, 1, random.choice((0, 1 << 40)), random.choice((0, 1 << 45))),
         r.CancelRestore(random.choice((0, 8, 9))),
