@@ -38,7 +38,7 @@ def _leads_without_old_ones(answer: StatusAnswer) -> bool:
 
 def ignored_members(leader: StatusAnswer, unheard: Collection[StatusAnswer]) -> Finding | None:
     """The finding about members that are too old for the log."""
-    # With a disk such a replica says that it is ready, because it hears the leader.
+    # With a disk such a replica says that it is ready, as long as it hears the leader.
     names = sorted(answer.name for answer in unheard if is_too_old(answer.version))
     if not names or not _leads_without_old_ones(leader):
         return None
