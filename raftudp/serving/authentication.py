@@ -335,17 +335,34 @@ class Authenticator:
         return identity
 
     async def _recent(self, name: str, since_us: int) -> _Read:
-        """A read that began after `since_us`. Requests share reads, so this waits for up to two."""
+        """A read that began after `since_us`. Requests share reads, so this waits for up to two.
+
+        A read that was already running may have had little time left. If it fails, the request
+        waits for the next one until its own timeout.
+        """
         read = self._latest.get(name)
-        while read is None or read.asked_us < since_us:
-            if name not in self._reading:
-                self._reading[name] = asyncio.create_task(self._read(name))
-            result = await asyncio.shield(self._reading[name])
-            if isinstance(result, ClientError):
+        if read is not None and read.asked_us >= since_us:
+            return read
+        end_s = asyncio.get_running_loop().time() + self._timeout_s
+        earlier = self._reading.get(name)
+        deadline_s: float | None = None
+        failure: ClientError | None = None
+        while True:
+            if (task := self._reading.get(name)) is None:
+                task = self._reading[name] = asyncio.create_task(self._read(name))
+            try:
+                async with asyncio.timeout_at(deadline_s):
+                    result = await asyncio.shield(task)
+            except TimeoutError:
+                raise HttpError(503, _UNCHECKED) from failure
+            if not isinstance(result, ClientError):
+                if result.asked_us >= since_us:
+                    return result
+            elif task is earlier:
+                deadline_s, failure = end_s, result
+            else:
                 text = str(result) if isinstance(result, RestoreInProgress) else _UNCHECKED
                 raise HttpError(503, text) from result
-            read = result
-        return read
 
     async def _read(self, name: str) -> _Read | ClientError:
         asked_us = boot_us()

@@ -5,9 +5,12 @@ from __future__ import annotations
 import asyncio
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
+from raftudp.errors import NoAnswer
+from raftudp.etcd.context import latest_revision
 from raftudp.etcd.context.latest_revision import LatestRevision
 
 
@@ -34,3 +37,23 @@ def test_a_watch_starts_with_the_known_revision_only_in_the_same_cluster(
         return latest.revision, len(news)
 
     assert asyncio.run(start_after_an_outage()) == expected
+
+
+def test_a_watch_does_not_fail_with_the_read_of_an_earlier_one(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """That read may have had only a moment left."""
+    monkeypatch.setattr(latest_revision, "PATIENCE_S", 0)
+    error = NoAnswer("no answer", "silent")
+
+    async def start_two() -> list[object]:
+        served: Any = SimpleNamespace(
+            client=SimpleNamespace(cluster_id=b"c"),
+            keyspace=SimpleNamespace(revision=AsyncMock(side_effect=[error, error, 7])),
+            start_task=asyncio.create_task,
+        )
+        latest = LatestRevision(served, lambda: None)
+        both = (latest.refresh(requires_leader=False) for _ in range(2))
+        return [*await asyncio.gather(*both, return_exceptions=True)]
+
+    assert asyncio.run(start_two()) == [error, None]

@@ -57,7 +57,9 @@ class LatestRevision:
                 self._begun += 1
                 self._gateway.start_task(self._read())
             await self._changed.wait()
-            if self._failure is not None and (requires_leader or not self._is_recent):
+            # An earlier read may have had little time left. It only shows that there is no leader.
+            is_unknown = self._ended >= wanted and not self._is_recent
+            if self._failure is not None and (requires_leader or is_unknown):
                 raise self._failure.with_traceback(None)
 
     def _knows_this_cluster(self) -> bool:
