@@ -9,9 +9,10 @@ from typing import Final, NamedTuple
 from raftudp.administration import restic
 from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.backup import BlockSource, back_up
-from raftudp.administration.backup_file import BackupFacts
+from raftudp.administration.backup_file import BackupFacts, OwnBackup
 from raftudp.errors import BackupError, ClientError
 from raftudp.limits import IDENTIFIER_BYTES
+from raftudp.store.slices import RevisionsSlice
 
 NOT_UPLOADED_DAYS: Final = 3
 
@@ -31,21 +32,29 @@ def back_up_offsite(
 ) -> tuple[Path, BackupFacts]:
     """Return the local file and its facts. Raises BackupError.
 
-    The backup counts for the metrics, and older ones are deleted, only after the upload.
+    The backup counts for the metrics, and older ones are deleted, only after it was fetched back.
     """
     path = directory / f"raftudp-{datetime.now(UTC):%Y%m%dT%H%M%SZ}"
     advice = "Use a directory that is writable and has free space."
     facts = back_up(source, path, settings, advice=advice, is_kept=False)
-    cluster_id = facts.cluster[0].hex()
+    cluster_id, made_at = facts.cluster[0].hex(), datetime.now(UTC)
     saved = path
     try:
         saved = path.replace(path.with_suffix(f".not-uploaded-{cluster_id[:8]}"))
         delete_earlier_attempts(saved)
-        _require_own_repository(cluster_id, upload)
-        restic.upload(saved, cluster_id, facts.keys)
-        saved.replace(path)
+        _require_own_repository(OwnBackup(saved, facts), upload)
+        keys = facts.keys - facts.dropped_keys
+        restic.upload(saved, cluster_id, keys, made_at, settings.progress)
     except (BackupError, OSError) as error:
         raise BackupError(f"The backup was not uploaded, and is only in {saved}. {error}") from None
+    try:
+        if not restic.is_latest(saved):
+            _require_newer_data(restic.backups(upload.open_timeout_s), cluster_id, made_at)
+        saved.replace(path)
+    except (BackupError, OSError) as error:
+        raise BackupError(
+            f"The backup {saved} was uploaded, but `restic dump latest` does not fetch it. {error}"
+        ) from None
     try:
         token = settings.random_bytes(IDENTIFIER_BYTES)
         source.report_backup(token, None, timeout=settings.timeout_s)
@@ -76,15 +85,50 @@ def delete_earlier_attempts(latest: Path) -> None:
         path.unlink(missing_ok=True)
 
 
-def _require_own_repository(cluster_id: str, upload: UploadSettings) -> None:
+def _require_newer_data(
+    found: list[restic.UploadedBackup], cluster_id: str, made_at: datetime
+) -> None:
+    """Only a later backup of this cluster, from another machine, may be `latest` instead."""
+    now = datetime.now(UTC)
+    if future := [one.short_id for one in found if one.made_at > now]:
+        raise BackupError(
+            f"The latest snapshot is dated {found[0].made_at:%Y-%m-%d %H:%M:%S %Z}, but this"
+            f" machine's time is {now:%Y-%m-%d %H:%M:%S %Z}. Check the clocks. If this one is"
+            " right, take the snapshots with a future date out of the backups:\n"
+            f"restic tag --remove {restic.TAG} {' '.join(future)}"
+        )
+    if not found or found[0].cluster_id != cluster_id or found[0].made_at <= made_at:
+        raise BackupError(
+            "Check that no other cluster uses the repository, and run:\nrestic check --read-data"
+        )
+
+
+def _was_restored(backup: OwnBackup) -> bool:
+    """Whether its cluster has got another cluster's data. Revisions advance once for each such
+    restore, and once for each recovery epoch after the first.
+    """
+    found = (one.revisions for one in backup.slices() if isinstance(one, RevisionsSlice))
+    return any(len(revisions.advances) >= revisions.epoch for revisions in found)
+
+
+def _require_own_repository(backup: OwnBackup, upload: UploadSettings) -> None:
     """A cluster that was installed after a loss must not become `latest` before it is restored.
     Its number of keys does not show that, because programs may already write to it.
     """
-    owner = restic.latest_cluster(upload.open_timeout_s)
-    if owner not in (None, cluster_id, upload.replaces):
+    cluster_id = backup.facts.cluster.cluster_id.hex()
+    found = restic.backups(upload.open_timeout_s)
+    if not found or (owner := found[0].cluster_id) == cluster_id:
+        return
+    if owner != upload.replaces:
         raise BackupError(
             f"The repository belongs to the cluster {owner}, and this is {cluster_id}. Each cluster"
             " needs its own repository. If this one replaces the other, restore the data first."
             f" Then set the chart's value backup.restic.replaces={owner}, or add this line to"
             f" /etc/raftudp/backup.env:\nRAFTUDP_REPLACES={owner}"
+        )
+    if not found[0].is_empty and not _was_restored(backup):
+        raise BackupError(
+            f"This cluster replaces {owner}, but its data is not restored yet. Follow"
+            " raftudp/docs/guides/operate/restore-site.md. To go on without a restore, use a new"
+            " repository."
         )

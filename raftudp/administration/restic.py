@@ -10,23 +10,49 @@ import json
 import os
 import re
 import subprocess
-from collections.abc import Mapping
-from datetime import datetime
+import time
+from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from datetime import UTC, datetime
+from hashlib import file_digest
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import BinaryIO, Final, NamedTuple
 
 from raftudp.errors import BackupError
 
 TAG: Final = "raftudp"
 FILE_NAME: Final = "raftudp.backup"
 """Of the only file in each snapshot."""
+_OURS: Final = ("--tag", TAG, "--path", f"/{FILE_NAME}")
+"""Selects the snapshots that are backups. The guide "Restore a lost site" has the same options."""
 TRANSFER_TIMEOUT_S: Final = 6 * 3600.0
 """A run that hangs must end before the next night's."""
+LOCK_WAIT_S: Final = 35 * 60
+"""The lock of a killed process becomes stale after 30 minutes."""
+_PAUSE_S_MAXIMUM: Final = 60
+_UNLOCK_TIMEOUT_S: Final = 120
 _ERROR_LINES: Final = 8
+_LOCKED: Final = "repository is already locked"
+"""Older versions have neither an exit status for this nor --retry-lock."""
+_INCOMPLETE: Final = re.compile(
+    rb'^(could not load snapshot|Ignoring "|unable to remove )', re.MULTILINE
+)
+"""After these warnings, `snapshots`, `forget` and `prune` can end with status 0."""
+_STACK_FRAME: Final = re.compile(r"^.*\n\t.*\.(go|s):\d+.*\n?", re.MULTILINE)
 _REQUIRED: Final = (
     ("RESTIC_REPOSITORY", "RESTIC_REPOSITORY_FILE"),
     ("RESTIC_PASSWORD", "RESTIC_PASSWORD_FILE", "RESTIC_PASSWORD_COMMAND"),
 )
+
+
+class UploadedBackup(NamedTuple):
+    """One of our snapshots."""
+
+    made_at: datetime
+    short_id: str
+    cluster_id: str
+    is_empty: bool
 
 
 def missing_settings(variables: Mapping[str, str]) -> list[str]:
@@ -34,48 +60,86 @@ def missing_settings(variables: Mapping[str, str]) -> list[str]:
     return [names[0] for names in _REQUIRED if not any(map(variables.get, names))]
 
 
-def latest_cluster(timeout_s: float) -> str | None:
-    """The ID of the cluster that made the latest backup, if there is one. Raises BackupError.
+def backups(timeout_s: float) -> list[UploadedBackup]:
+    """The backups of all clusters, the latest first. Raises BackupError.
 
     A missing repository is not created: a mistyped address would get the backups unnoticed.
     """
     if missing := missing_settings(os.environ):
         raise BackupError(f"Set {' and '.join(missing)} in restic's Secret or file of settings.")
     output = _run(
-        *("snapshots", "--no-lock", "--json", "--tag", TAG),
+        *("snapshots", "--no-lock", "--json", *_OURS),
         timeout_s=timeout_s,
         advice="Check the address, the password, the credentials and the network."
-        " A new repository needs `restic init` first.",
+        " A new repository needs `restic init` first. `restic check` finds damaged files.",
     )
-    snapshots = json.loads(output)
-    if not snapshots:
-        return None
-    return str(max(snapshots, key=lambda one: datetime.fromisoformat(one["time"]))["hostname"])
+    return sorted(
+        (
+            UploadedBackup(
+                datetime.fromisoformat(one["time"]),
+                one["short_id"],
+                one.get("hostname", ""),
+                "keys=0" in one["tags"],
+            )
+            for one in json.loads(output) or ()
+        ),
+        reverse=True,
+    )
 
 
-def upload(backup: Path, cluster_id: str, keys: int) -> None:
-    """Add a complete backup. Raises BackupError or OSError."""
-    _run("unlock")  # removes only stale locks
-    # restic reads the file itself. From a pipe, it would save a part if this process is killed.
-    with backup.open("rb") as file:
-        _run(
-            *("backup", "--stdin", "--stdin-filename", FILE_NAME),
-            *("--host", cluster_id, "--tag", f"{TAG},keys={keys}"),
-            stdin=file,
-        )
+def upload(
+    backup: Path, cluster_id: str, keys: int, made_at: datetime, tell: Callable[[str], None]
+) -> None:
+    """Add a complete backup. Waits while another machine prunes. Raises BackupError or OSError."""
+    deadline_s, pause_s = time.monotonic() + LOCK_WAIT_S, 1
+    while True:
+        with suppress(BackupError):  # the credentials may not allow it
+            _run("unlock", timeout_s=_UNLOCK_TIMEOUT_S)  # removes only stale locks
+        try:
+            # From a pipe, restic would save a part of the file if this process is killed.
+            with backup.open("rb") as file:
+                _run(
+                    *("backup", "--stdin", "--stdin-filename", FILE_NAME),
+                    *("--host", cluster_id, "--tag", f"{TAG},keys={keys}"),
+                    # An upload that has waited must not hide newer data.
+                    *("--time", f"{made_at.astimezone(UTC):%Y-%m-%d %H:%M:%S.%f}"),
+                    stdin=file,
+                )
+        except BackupError as error:
+            if _LOCKED not in str(error) or time.monotonic() > deadline_s:
+                raise
+        else:
+            return
+        tell(f"The repository is locked. The next attempt is in {pause_s} s.")
+        time.sleep(pause_s)
+        pause_s = min(2 * pause_s, _PAUSE_S_MAXIMUM)
+
+
+def is_latest(backup: Path) -> bool:
+    """Whether the guide's command fetches exactly this file. Raises BackupError or OSError."""
+    read_end, write_end = os.pipe()  # there may be no room for a second copy
+    with os.fdopen(read_end, "rb") as pipe, ThreadPoolExecutor(1) as thread:
+        with os.fdopen(write_end, "wb") as output:
+            fetched = thread.submit(file_digest, pipe, "sha256")
+            _run("dump", "--no-lock", *_OURS, "latest", f"/{FILE_NAME}", stdout=output)
+        with backup.open("rb") as file:
+            return file_digest(file, "sha256").digest() == fetched.result().digest()
 
 
 def delete_old(cluster_id: str, keep: int) -> None:
     """Keep this cluster's latest backups, and one for each of as many days. Raises BackupError."""
     _run(
-        *("forget", "--prune", "--host", cluster_id, "--tag", TAG, "--group-by", "host"),
+        *("forget", *_OURS, "--host", cluster_id, "--group-by", "host"),
         *("--keep-last", str(keep), "--keep-daily", str(keep)),
     )
+    # `forget --prune` can delete the data of a snapshot that it has failed to remove.
+    _run("prune")
 
 
 def _run(
     *words: str,
     stdin: BinaryIO | int = subprocess.DEVNULL,
+    stdout: BinaryIO | int = subprocess.PIPE,
     timeout_s: float = TRANSFER_TIMEOUT_S,
     advice: str = "",
 ) -> bytes:
@@ -83,17 +147,29 @@ def _run(
     if authority := os.environ.get("RESTIC_CACERT"):
         command += ["--cacert", authority]  # Debian 12's restic does not read the variable
     try:
-        return subprocess.run(  # noqa: S603  # no shell
-            command, stdin=stdin, capture_output=True, timeout=timeout_s, check=True
-        ).stdout
+        done = subprocess.run(  # noqa: S603  # no shell
+            command,
+            stdin=stdin,
+            stdout=stdout,
+            stderr=subprocess.PIPE,
+            # RESTIC_HOST would hide our snapshots. --time takes no time zone.
+            env=os.environ | {"RESTIC_HOST": "", "TZ": "UTC"},
+            timeout=timeout_s,
+            check=True,
+        )
     except OSError as error:
         raise BackupError(f"restic can't be started ({error.strerror}). Install it.") from None
     except subprocess.TimeoutExpired as error:
         what, errors = f"did not finish within {timeout_s:g} s", error.stderr
     except subprocess.CalledProcessError as error:
         what, errors = f"failed with status {error.returncode}", error.stderr
-    lines = (errors or b"").decode(errors="replace").splitlines()[-_ERROR_LINES:]
-    message = "\n".join([f"`restic {words[0]}` {what}.", *map(_plain_text, lines), advice])
+    else:
+        if not _INCOMPLETE.search(done.stderr):
+            return done.stdout
+        what, errors = "has skipped files", done.stderr
+    text = "\n".join(map(_plain_text, (errors or b"").decode(errors="replace").splitlines()))
+    lines = _STACK_FRAME.sub("", text).splitlines()[-_ERROR_LINES:]
+    message = "\n".join([f"`restic {words[0]}` {what}.", *lines, advice])
     raise BackupError(_without_password(message).strip())
 
 

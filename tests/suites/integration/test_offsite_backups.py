@@ -18,7 +18,7 @@ from socket import SOCK_STREAM
 
 import pytest
 
-from raftudp.administration.restic import latest_cluster
+from raftudp.administration.restic import backups
 from raftudp.errors import BackupError
 from tests.suites.integration.replicas import free_ports, wait_until
 from tests.suites.integration.s3_store import STALL_BYTES, S3Store, guide, needs_restic, s3_store
@@ -164,5 +164,5 @@ def test_an_error_hides_the_password_in_an_address(
     monkeypatch.setenv("RESTIC_PASSWORD", "secret")
     monkeypatch.setenv("RESTIC_REPOSITORY", f"rest:http://me:{password}@127.0.0.1:no-port/")
     with pytest.raises(BackupError, match=r"//me:\*\*\*@") as error:
-        latest_cluster(60)
+        backups(60)
     assert "hunter2" not in str(error.value)
