@@ -180,6 +180,8 @@ etcd:
   # Memory for large answers, such as 200MiB. Further ones wait, and a larger one is refused. Default:
   # half of the memory limit that is left after 160 MiB. With the limit `auto`, a full store fits.
   answerMemory: ""
+  # The most operations in a branch of a transaction, like etcd's --max-txn-ops. 0 means 128.
+  maxTxnOps: 0
   # For its pods.
   extraEnv: []
   extraVolumes: []

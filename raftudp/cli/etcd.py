@@ -17,6 +17,7 @@ from raftudp.errors import ConfigurationError
 from raftudp.etcd.etcd_settings import PORT, parse_etcd_settings
 from raftudp.etcd.etcd_variables import dropped_restrictions
 from raftudp.etcd.loading import etcd_api
+from raftudp.limits import ETCD_OPERATIONS_MAXIMUM, TRANSACTION_KEYS_MAXIMUM
 from raftudp.network.addresses import parse_host_port
 from raftudp_shell.entry import WrongSettings
 
@@ -73,6 +74,14 @@ from raftudp_shell.entry import WrongSettings
     help="The memory for large answers, such as 400MiB. Further ones wait, and a larger one is"
     " refused.  [default: half of the memory that is left after 160 MiB, up to 2 GiB]",
 )
+@option(
+    "--max-txn-ops",
+    type=click.IntRange(1),
+    default=ETCD_OPERATIONS_MAXIMUM,
+    metavar="N",
+    help="The most comparisons of a transaction, and the most operations in each branch, as in"
+    f" etcd. Together they can't exceed {TRANSACTION_KEYS_MAXIMUM - 1:,}.",
+)
 def etcd(
     *,
     anonymous_token: str | None,
@@ -82,6 +91,7 @@ def etcd(
     client_cert_allowed_hostname: str,
     advertise_urls: str,
     answer_bytes_maximum: str | None,
+    max_txn_ops: int,
     **options: Any,
 ) -> None:
     """Serve etcd's v3 API as gRPC and JSON, until SIGTERM or Ctrl-C stops it.
@@ -106,7 +116,9 @@ def etcd(
     variables = {f"RAFTUDP_{name.upper()}": value for name, value in given.items()}
     try:
         own = parse_etcd_settings(anonymous_token, advertise_urls, answer_bytes_maximum)
-        own = replace(own, listen=parse_host_port(options["listen"]))
+        own = replace(
+            own, listen=parse_host_port(options["listen"]), operations_maximum=max_txn_ops
+        )
         settings = gateway_settings(options)
         with loading():
             api = etcd_api(replace(own, client_cert_auth=client_cert_auth))

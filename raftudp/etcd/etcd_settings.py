@@ -10,7 +10,7 @@ from raftudp.common.machine_memory import RESERVED_BYTES, memory_maximum
 from raftudp.common.sizes import parse_size, size_text
 from raftudp.common.user_text import split_list
 from raftudp.errors import ConfigurationError
-from raftudp.limits import ETCD_ANSWER_BYTES_MAXIMUM, MIB
+from raftudp.limits import ETCD_ANSWER_BYTES_MAXIMUM, ETCD_OPERATIONS_MAXIMUM, MIB
 from raftudp.network.addresses import HostPort
 from raftudp.serving.access.tokens import ADMINISTRATOR, NAME, name_in
 
@@ -42,6 +42,8 @@ class EtcdSettings:
     """Where the gateway listens, if it is to announce that to the others."""
     client_cert_auth: bool = False
     """Whether each call needs a client certificate."""
+    operations_maximum: int = ETCD_OPERATIONS_MAXIMUM
+    """In one list of a transaction."""
 
     def default_name(self, *, has_users_file: bool) -> str | None:
         """Whose rights a caller gets that has no others. None if each caller needs its own."""

@@ -8,6 +8,7 @@
 {{- $settings := dict -}}
 {{- with $etcd.anonymousToken }}{{ $_ := set $settings "RAFTUDP_ANONYMOUS_TOKEN" . }}{{ end -}}
 {{- with $etcd.answerMemory }}{{ $_ := set $settings "RAFTUDP_ANSWER_BYTES_MAXIMUM" . }}{{ end -}}
+{{- with $etcd.maxTxnOps }}{{ $_ := set $settings "RAFTUDP_MAX_TXN_OPS" (int64 . | toString) }}{{ end -}}
 {{- range $value := list "clientCertificates" "clientCertAuth" -}}
 {{- if and (get $etcd $value) (not $etcd.tlsSecret) -}}
 {{- fail (printf "etcd.%s needs TLS. Add --set etcd.tlsSecret=NAME, a Secret that also has the field ca.crt." $value) -}}

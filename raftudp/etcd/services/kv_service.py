@@ -39,7 +39,6 @@ from raftudp.etcd.services.range_service import (
 )
 from raftudp.etcd.services.small_answers import small_response
 from raftudp.limits import (
-    ETCD_OPERATIONS_MAXIMUM,
     ETCD_UNCOUNTED_BYTES,
     TRANSACTION_KEYS_MAXIMUM,
 )
@@ -138,7 +137,7 @@ def work_of(request: Proto) -> int:
 
 def transact(caller: EtcdCaller, request: Proto) -> Plan | Later:
     """KV.Txn."""
-    count = _count_parts(request, ETCD_OPERATIONS_MAXIMUM)
+    count = _count_parts(request, caller.shared.settings.operations_maximum)
     if count > SMALL_TRANSACTION_PARTS:
         return Later(_transact_large, caller, request, PART_WORK * count)
     earlier: _Earlier = {}
@@ -272,6 +271,8 @@ def _count_parts(request: Proto, room: int) -> int:
     room, count = room - max(lengths), sum(lengths)
     if room < 0:
         raise EtcdError(*failures.TOO_MANY_OPERATIONS)
+    if count > TRANSACTION_KEYS_MAXIMUM:
+        raise EtcdError(*failures.TOO_LARGE)
     for each in success[:] + failure[:]:
         if each.HasField("request_txn"):
             count += _count_parts(each.request_txn, room)

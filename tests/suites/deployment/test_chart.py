@@ -379,6 +379,11 @@ def test_settings_that_would_upload_nothing_are_refused(values: str, advice: str
     assert advice in run("helm", "template", str(CHART), "--set", values).stderr
 
 
+def test_etcd_gets_the_limit_of_transactions() -> None:
+    setting = {"name": "RAFTUDP_MAX_TXN_OPS", "value": "1024"}
+    assert str(setting) in str(templated("etcd.enabled=true,etcd.maxTxnOps=1024"))
+
+
 def test_etcd_is_two_pods_and_a_service() -> None:
     """They get the administrator's token also without the gateway. Callers need a token."""
     found = templated("etcd.enabled=true,gateway.enabled=false")
