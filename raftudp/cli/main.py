@@ -14,6 +14,7 @@ from raftudp.common.program import SETTINGS, run
 from raftudp.common.start import loading, start_collecting
 from raftudp.version import VERSION_MESSAGE, __version__
 from raftudp_shell.command_table import command_tree
+from raftudp_shell.other_tools import about_other_tool
 
 COMMANDS: Final = {
     "access": "raftudp.cli.access:access",
@@ -69,8 +70,10 @@ class Commands(click.Group):
         if args[0] not in COMMANDS and not args[0].startswith("-") and not ctx.resilient_parsing:
             root = command_tree(with_start=False)
             near = get_close_matches(args[0], [*COMMANDS, *root.children], n=1)
-            if meant := root.suggestions.get(args[0], near[0] if near else None):
-                ctx.fail(f"{args[0]!r} is unknown. Did you mean {meant!r}?")
+            if other := about_other_tool(args, root.children):
+                ctx.fail(other)
+            if near:
+                ctx.fail(f"{args[0]!r} is unknown. Did you mean {near[0]!r}?")
         return super().resolve_command(ctx, args)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:  # noqa: ARG002  # likewise

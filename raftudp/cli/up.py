@@ -28,6 +28,7 @@ from raftudp.gateway.dashboard.live_page import live_page
 from raftudp.gateway.gateway_settings import PORT as GATEWAY_PORT
 from raftudp.gateway.local_gateway import LocalGateway
 from raftudp.limits import VOTERS_MAXIMUM
+from raftudp.local.controls import Controls
 from raftudp.local.kept_directory import BASE_PORT, REPLICAS, KeptDirectory
 from raftudp.local.local_cluster import LocalCluster
 from raftudp.local.process_failure import ProcessFailure
@@ -46,6 +47,10 @@ from raftudp_shell.signals import Ended, ending_by_signals, undisturbed
 from raftudp_shell.texts import visible
 
 WATCH_INTERVAL_S = 0.2
+_IN_MEMORY = (
+    "The keys are only in memory, and are lost when this ends. To keep them, use:\n"
+    "raftudp up --data-directory data"
+)
 
 
 @click.command(
@@ -116,7 +121,8 @@ def up(
     data is in memory only, unless you give --data-directory.
 
     Commands are typed at a prompt, given with -c, or read from a pipe. The shell has all commands
-    of `raftudp-shell`, and also `start`, `forget`, `recover` and `init`.
+    of `raftudp-shell`, and also `start`, `kill`, `pause`, `resume`, `cut`, `heal`, `forget`,
+    `recover` and `init`.
     """
     if no_shell and commands:
         raise click.UsageError("--no-shell and -c can't be used together; leave out one of them")
@@ -252,8 +258,11 @@ def _up(
                 _create(cluster, client, output)
             else:
                 _bring_back(cluster, client, before, output)
+        controls = Controls(cluster)
         if not commands:
-            gateway, note = _start_gateway(cluster, gateway_port, until_end)
+            if not cluster.processes.has_disks:
+                output.note(_IN_MEMORY)
+            gateway, note = _start_gateway(cluster, controls, gateway_port, until_end)
             is_recorded = _record(cluster, gateway, until_end, output)
             output.note(note)
             output.note(_second_terminal(cluster, is_recorded=is_recorded))
@@ -269,6 +278,7 @@ def _up(
             as_json=as_json,
             encoding=encoding,
             processes=ProcessManager(cluster, client),
+            controls=controls,
             places=Places(str(cluster.marker_file), str(cluster.key_file)),
         )
 
@@ -360,14 +370,14 @@ def _tell_set_aside(cluster: LocalCluster, output: Output) -> None:
 
 
 def _start_gateway(
-    cluster: LocalCluster, port: int, until_end: ExitStack
+    cluster: LocalCluster, controls: Controls, port: int, until_end: ExitStack
 ) -> tuple[LocalGateway | None, str]:
     """Start the HTTP gateway in the background, and return it with a note for the user. The cluster
     is useful without it too.
     """
     try:
         gateway = until_end.enter_context(
-            LocalGateway(cluster, port=port, more_routes=live_page(cluster))
+            LocalGateway(cluster, port=port, more_routes=live_page(controls))
         )
     except (ConfigurationError, OSError) as error:
         return None, f"The HTTP gateway does not run: {error}"

@@ -304,6 +304,20 @@ MEMBERS_WITHOUT_PODS = Case(
 )
 
 START = Case("", "", "", "To start {servers:it|them}", _start)
+PAUSED = Case(
+    "",
+    "{servers} {servers:is|are} paused.",
+    purpose="To let {servers:it|them} continue",
+    command=lambda it: CommandLine(" ".join(("resume", *it.servers))),
+)
+CUT_OFF = Case(
+    "",
+    "{servers} {servers:is|are} cut off from the other servers.",
+    purpose="To connect {servers:it|them} again",
+    command=lambda it: CommandLine(" ".join(("heal", *it.servers))),
+)
+WORKS_WITH_FAULT = Case("member-apart", "The cluster works, but {fault}")
+ALL_PAUSED = Case("no-answer", "No server answers.", is_urgent=True)
 START_EMPTY = Case(
     "",
     "",
@@ -755,6 +769,12 @@ HINT_APPLYING = "is a member, and applies what was committed while it was away"
 HINT_REMOVED = "was removed, and can't join again before 'member add {name}'"
 HINT_TWICE = "runs twice, at {member} and at {other}: stop one of them"
 HINT_STOPPED = "{how}; 'start {name}' starts it again"
+HINT_PAUSED = "is paused; 'resume {name}' lets it continue"
+HINT_CUT_OFF = "is cut off from the other servers; 'heal {name}' connects it again"
+HINT_SILENT_POD = (
+    "did not answer. Kubernetes starts a stopped server again, which takes a few seconds. If this"
+    " lasts, 'why' shows what to check"
+)
 HINT_GONE = "is stopped. Its data was in memory, and is lost"
 HINT_NO_POD = "has no pod, because the StatefulSet was scaled down"
 HINT_NO_MEMBER = "is not a member of the cluster: it has left, or has not joined yet"

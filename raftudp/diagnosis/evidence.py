@@ -34,6 +34,8 @@ class LocalProcesses(NamedTuple):
     """Those that would fail again with the same settings."""
     set_aside: Sequence[str] = ()
     """Folders with data that no replica uses any more."""
+    paused: Sequence[str] = ()
+    cut_off: Sequence[str] = ()
 
 
 class OwnState(NamedTuple):

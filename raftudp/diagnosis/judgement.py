@@ -193,12 +193,27 @@ def _cluster(evidence: Evidence) -> Finding:
         return found
     if names := here.misconfigured:
         return advice.WRONG_SETTINGS.found(servers=names, failure=here.failures[names[0]])
+    if here.paused or here.cut_off:
+        case = advice.PAUSED if here.paused else advice.CUT_OFF
+        found = _with_fault(found, case.found(evidence.site, here.paused or here.cut_off))
     for name, failure in here.failures.items():
         found = found.then(advice.PROCESS_FAILED.found(servers=[name], failure=failure))
     if found.is_loss and here.set_aside:
         folders = advice.SET_ASIDE.found(folders=", ".join(here.set_aside))
         return found._replace(footnote=f"{found.footnote}\n{folders}".strip())
     return found
+
+
+def _with_fault(found: Finding, fault: Finding) -> Finding:
+    """Replace guesses by a fault that the user has caused. To end it loses nothing, so that comes
+    before all other advice.
+    """
+    if found.cause in {advice.WORKS.cause, "member-apart"}:
+        found = advice.WORKS_WITH_FAULT.found(servers=fault.servers, fault=fault.problem)
+        return found._replace(remedy=fault.remedy)
+    if found.cause == advice.WRONG_KEY.cause:
+        found = advice.ALL_PAUSED.found(servers=found.servers)
+    return found._replace(step="", footnote="", advises_recovery=False).then(fault)
 
 
 # -- a server with data answers -------------------------------------------------------------------

@@ -50,6 +50,8 @@ def _line(evidence: Evidence, report: ServerReport) -> str:
     address, name = report.server, evidence.names[report.server]
     if evidence.processes and name in evidence.processes.failures:
         return evidence.processes.failures[name]
+    if evidence.processes and name in evidence.processes.paused:
+        return "is paused"
     if report.cause == advice.UNRESOLVED.cause:
         return f"its name can't be resolved: {address}"
     if name in evidence.without_pod:

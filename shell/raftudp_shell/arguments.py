@@ -11,6 +11,7 @@ from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from raftudp.common.sentences import listed
+from raftudp_shell.other_tools import about_other_tool
 from raftudp_shell.texts import bytes_of, text_of, unescaped
 from raftudp_shell.words import Word, Words, quoted, split
 
@@ -32,6 +33,8 @@ class WrongUsage(Exception):
         self.values = values
         self.as_json = False
         """Whether the line has `--json`."""
+        self.surplus = 0
+        """How many words too many follow a value."""
 
 
 class ArgumentKind(Enum):
@@ -168,8 +171,6 @@ class Node:
         """Words that are commands elsewhere, and the end of a sentence that says where."""
         self.synonyms: dict[str, str] = {}
         """Words that are accepted in place of a child's name. They can't be abbreviated."""
-        self.suggestions: dict[str, str] = {}
-        """Commands of other programs, and the similar one here. It is named, but not run."""
 
     def commands(self) -> list[ShellCommand]:
         """All commands below this node, in the order of the table."""
@@ -353,8 +354,10 @@ def parse(root: Node, line: str | Words) -> CommandCall | HelpWanted | None:
     try:
         parsed = _parsed(root, words, common, texts)
     except WrongUsage as error:
-        error.as_json = as_json
-        raise
+        other = None if words.problem else about_other_tool(texts, root.children)
+        wrong = error if other is None else WrongUsage(other, error.words, error.values)
+        wrong.as_json = as_json
+        raise wrong from None
     return parsed and parsed._replace(as_json=as_json)
 
 
@@ -399,7 +402,10 @@ def _call(root: Node, texts: Sequence[str], *, has_options: bool = False) -> Com
         raise WrongUsage(f"'{' '.join(path)}' is incomplete. Next word: {following}", path)
     wrong = _wrong_arguments(command, position, has_options=has_options or bool(position.options))
     if wrong is not None:
-        raise WrongUsage(wrong, command.full_words, position.values)
+        error = WrongUsage(wrong, command.full_words, position.values)
+        if takes_value(command) and position.pending is None and "file" not in position.options:
+            error.surplus = max(0, len(position.values) - len(command.arguments))
+        raise error
     values = position.values
     if values and command.arguments[0].kind in (ArgumentKind.KEY, ArgumentKind.LOCK):
         values = (text_of(bytes_of(values[0])), *values[1:])  # keys are UTF-8 in every locale
@@ -512,6 +518,8 @@ def _no_such_word(root: Node, node: Node, text: str, found: Sequence[str]) -> st
         return f"'{text}'{after} is ambiguous: {listed(found, 'or')}"
     if text.lower() in node.elsewhere:
         return f"'{text}' {node.elsewhere[text.lower()]}"
+    if other := about_other_tool([*node.path, text], root.children):
+        return other
     meant = _meant(root, node, text.lower())
     if meant:
         return f"'{text}' is unknown{after}. Did you mean {listed(meant, 'or')}?"
@@ -522,8 +530,6 @@ def _no_such_word(root: Node, node: Node, text: str, found: Sequence[str]) -> st
 
 def _meant(root: Node, node: Node, text: str) -> list[str]:
     """Commands that a misspelt or incomplete one may mean."""
-    if text in node.suggestions:
-        return [f"'{' '.join((*node.path, node.suggestions[text]))}'"]
     if not node.path:
         meant = [command.words for command in root.commands() if command.words[-1] == text]
         if meant:

@@ -37,7 +37,7 @@ _PREFIX = Argument("PREFIX", ArgumentKind.KEY, "only keys that begin with this",
 
 def _value(name: str, help_text: str) -> Argument:
     return Argument(
-        name, ArgumentKind.VALUE, f"{help_text}, at most 1.5 MiB; in quotes if it has spaces"
+        name, ArgumentKind.VALUE, f"{help_text}, at most 1.5 MiB; in single quotes if it has spaces"
     )
 
 
@@ -89,6 +89,7 @@ _FORGET = ShellCommand(
     starts_or_stops=True,
     options=(_YES,),
     changes_state=True,
+    is_in_overview=False,
 )
 _RECOVER = ShellCommand(
     ("recover",),
@@ -116,7 +117,33 @@ _INIT = ShellCommand(
     changes_state=True,
     is_in_overview=False,
 )
-_LOCAL: Final = (_START, _FORGET, _RECOVER, _INIT)
+
+
+def _fault(word: str, help_text: str, *options: CommandOption, ends: bool = False) -> ShellCommand:
+    """A command that causes a failure, or `ends` one."""
+    return ShellCommand(
+        (word,),
+        (_NAME._replace(repeated=True, optional=ends),),
+        help_text,
+        f"faults:{word}",
+        options,
+        changes_state=True,
+        starts_or_stops=True,
+        has_low_priority=True,
+        is_in_overview=False,
+    )
+
+
+FAULTS: Final = (
+    _fault("kill", "end servers at once, as in a crash; 'start' starts them", _YES),
+    _fault("pause", "suspend the processes of servers"),
+    _fault("resume", "let paused servers continue; without NAME, all", ends=True),
+    _fault("cut", "cut each server off from the others, but not from clients"),
+    _fault("heal", "connect servers again; without NAME, all", ends=True),
+    _FORGET,
+)
+"""`help` names these in a line of their own."""
+_LOCAL: Final = (_START, *FAULTS, _RECOVER, _INIT)
 """Only in the shell of `raftudp up`."""
 _READ = ShellCommand(
     ("submit", "read"),
@@ -414,25 +441,6 @@ _ALIASES: Final = {
 """Names that users of other databases and shells expect. `help` shows the first one."""
 _SYNONYMS: Final = {"read": "get", "write": "put", "delete": "del", "list": "ls"}
 """The words after `submit` work alone too, and the short names work after `submit`."""
-_SUGGESTIONS: Final = {
-    **dict.fromkeys(("rm", "remove", "unset", "erase", "drop"), "del"),
-    **dict.fromkeys(("keys", "scan", "dir", "ll", "find", "range"), "ls"),
-    **dict.fromkeys(("cat", "show", "print", "exists"), "get"),
-    **dict.fromkeys(("insert", "update", "create", "touch"), "put"),
-    **dict.fromkeys(("kill", "shutdown", "halt"), "stop"),
-    **dict.fromkeys(("ps", "info", "health", "ping"), "status"),
-    **dict.fromkeys(("dump", "save"), "export"),
-    **dict.fromkeys(("txn", "multi"), "submit transaction"),
-    "cas": "submit compare",
-    "ttl": "get KEY --ttl",
-    "expire": "put KEY VALUE --ttl TIME",
-    "leases": "lease list",
-    "load": "import",
-    "release": "unlock",
-    "undo": "revert",
-    "man": "help",
-}
-"""Commands of Unix, Redis, etcd and Consul."""
 
 _FOR_TERMINAL: Final = (
     "is not a command of this shell: keep the shell open, and run the line in another terminal."
@@ -459,10 +467,9 @@ def command_tree(*, with_start: bool) -> Node:
     )
     more = (command._replace(has_low_priority=True, is_in_overview=False) for command in _MORE)
     root = tree_of((_STATUS, _WHY, *(_LOCAL if with_start else ()), *rest, *more, *aliases))
-    root.synonyms, root.suggestions = _SYNONYMS, _SUGGESTIONS
+    root.synonyms = _SYNONYMS
     submit = root.children["submit"]
     submit.synonyms = {name: _ALIASES[name].words[1] for name in ("get", "put", "set", "ls")}
-    submit.suggestions = {"rm": "delete", "keys": "list"}
     root.children["lease"].synonyms = {"ls": "list", "timetolive": "show"}
     root.elsewhere = dict.fromkeys(("raftudp", "raftudp-shell", "kubectl"), _FOR_TERMINAL)
     root.elsewhere["clear"] = "works only at a terminal"
@@ -475,7 +482,8 @@ def command_tree(*, with_start: bool) -> Node:
         del root.elsewhere["init"]
     else:
         place = "works only in the shell that 'raftudp up' opens"
-        root.elsewhere |= {command.words[0]: place for command in (_START, _FORGET, _RECOVER)}
+        root.elsewhere |= {command.words[0]: place for command in FAULTS}
+        root.elsewhere["kill"] = f"is unknown. Did you mean 'stop'? 'kill' {place}"
         root.elsewhere["start"] = (
             f"{place}. Elsewhere, start a server in the same way as before, for example with"
             " 'raftudp serve'; 'why' shows which one"

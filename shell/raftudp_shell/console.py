@@ -21,6 +21,11 @@ from raftudp_shell.signals import Ended
 
 _END_OF_INPUT = "EOF"
 """The line that means Ctrl-D for a `cmd.Cmd`."""
+_BEFORE_LOSS = (
+    "That deletes all keys, because they are only in memory. To save them first:\n"
+    "export --file keys.jsonl"
+)
+_AFTER_LOSS = "The keys were only in memory. Next time, --data-directory DIR keeps them."
 
 
 class Console(cmd.Cmd):
@@ -38,7 +43,10 @@ class Console(cmd.Cmd):
         )
         self._keyboard = Keyboard(self._terminal.descriptor)
         self._history = SharedHistory(output.note)
-        suggestions = Suggestions(context.command_tree, context.lookups)
+        self._loses_keys = context.processes is not None and not context.processes.has_disks
+        suggestions = Suggestions(
+            context.command_tree, context.lookups, loses_keys=self._loses_keys
+        )
         self._editor = LineEditor(self._terminal, self._keyboard, self._history, suggestions)
         self._is_leaving = False
         """Whether the last key was Ctrl-C on an empty line."""
@@ -52,6 +60,8 @@ class Console(cmd.Cmd):
                 servers = ", ".join(self._context.lookups.names())
                 where = f" on {servers}" if servers else ""
                 self.cmdloop(f"raftudp shell{where}. 'help' or '?' lists the commands.")
+                if self._loses_keys:
+                    self._output.note(_AFTER_LOSS)
         finally:
             signal.signal(signal.SIGINT, before)
         return self._runner.status
@@ -69,7 +79,8 @@ class Console(cmd.Cmd):
                     return
                 self._is_leaving = cancelled.was_empty
                 if self._is_leaving:
-                    self._output.note("Ctrl-C again, Ctrl-D or 'exit' leaves the shell")
+                    loss = f".\n{_BEFORE_LOSS}" if self._loses_keys else ""
+                    self._output.note(f"Ctrl-C again, Ctrl-D or 'exit' leaves the shell{loss}")
             except KeyboardInterrupt:
                 self._keyboard.discard()
                 self._output.new_line()

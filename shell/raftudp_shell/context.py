@@ -20,6 +20,7 @@ from raftudp_shell.words import split
 
 if TYPE_CHECKING:
     from raftudp.client.udp_client import Client
+    from raftudp.local.controls import Controls
     from raftudp.local.process_manager import ProcessManager
     from raftudp_shell.screen import Screen
 
@@ -61,6 +62,8 @@ class CommandContext(NamedTuple):
     """`raftudp` and its options for the cluster, if the command was typed after them."""
     words: tuple[str, ...] = ()
     """The name of the running command as the user chose it: `get` or `submit read`."""
+    controls: Controls | None = None
+    """Only under `raftudp up`. The live page uses the same object."""
 
     def in_terminal(self) -> str:
         """`raftudp` and its options, as they reach this cluster from another terminal."""

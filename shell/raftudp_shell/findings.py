@@ -34,6 +34,9 @@ def evidence_of(
     here = process_evidence(
         stopped, processes.failure, processes.set_aside(), has_disks=processes.has_disks
     )
+    if context.controls is not None:
+        faults = context.controls.faults()
+        here = here._replace(paused=faults.paused, cut_off=faults.cut_off)
     places = context.places._replace(prompt=Prompt.SHELL_OF_UP)
     return gather(context.client, reports, places, here, votes=votes)
 

@@ -23,6 +23,7 @@ from raftudp_shell.command_results import CommandResult, ExitStatus
 from raftudp_shell.command_table import command_tree
 from raftudp_shell.output import Output
 from raftudp_shell.program_arguments import CONNECTION_OPTIONS, ProgramArguments, separate
+from raftudp_shell.quoting import advice_for_spaces
 from raftudp_shell.shell_session import connect, run_connected
 from raftudp_shell.signals import Ended
 from raftudp_shell.words import words_of
@@ -116,7 +117,8 @@ def _answer_without_cluster(words: Sequence[str], name: str) -> ExitStatus | Non
 
         output.show(about(locate(root, call.values).node, output.width()))
     except WrongUsage as error:
-        output.error(f"{error}{unusual_characters(' '.join(words))}")
+        advice = advice_for_spaces(root, error, None)
+        output.error(f"{error}{advice}{unusual_characters(' '.join(words))}")
         return ExitStatus.WRONG_USAGE
     if name != _SHELL:
         text = "\nFor --servers, --key-file, --timeout and --json, see `raftudp shell --help`."

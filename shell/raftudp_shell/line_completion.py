@@ -87,10 +87,9 @@ def _typed(text: str, raw: str) -> str:
     """Quote `text` in the same way as `raw`, and add a space."""
     if isinstance(text, key_transaction.Unfinished):
         return in_double_quotes(text)[:-1]
-    if text.endswith("/") and quoted(text) == text:
-        return text  # a directory, in which a file is still to be named
+    end = "" if text.endswith("/") else " "  # in a folder, a name is still to be added
     if raw.startswith('"'):
-        return f"{in_double_quotes(text)} "
+        return in_double_quotes(text) + end
     if raw.startswith("'") and "'" not in text:
-        return f"'{text}' "
-    return f"{quoted(text)} "
+        return f"'{text}'{end}"
+    return quoted(text) + end

@@ -24,6 +24,7 @@ from raftudp_shell.command_results import CommandResult, ExitStatus, FailedComma
 from raftudp_shell.context import CommandContext
 from raftudp_shell.operators import about_operator
 from raftudp_shell.output import Output
+from raftudp_shell.quoting import advice_for_spaces, check_quotes
 from raftudp_shell.replaced_cluster import replacement
 from raftudp_shell.signals import Ended
 from raftudp_shell.value_files import ENCODING_ADVICE
@@ -50,7 +51,7 @@ class Runner:
     def run(self, line: InputLine, *, place: str = "") -> bool:
         """Run a line and print its result. Returns False if the shell ends."""
         self.was_interrupted = False
-        parsed = self._parsed(line)
+        parsed = self._parsed(line, place)
         if parsed is None:
             return True
         with self._output.as_json(parsed.as_json):
@@ -108,7 +109,7 @@ class Runner:
         self._epoch = epoch if epoch is not None else self._epoch
 
     def run_all(self, lines: Iterable[InputLine], place: str) -> None:
-        """Run lines from a file, pipe or option until `exit`. Skip empty lines and `#` lines.
+        """Run lines from a file, pipe or option until `exit`.
         `place`: the word for a line, which errors name with its number. Empty: they name none.
 
         Ctrl-C ends it too. Between two commands this is a normal end of input, unless more commands
@@ -117,9 +118,6 @@ class Runner:
         number = 0
         try:
             for number, line in enumerate(lines, start=1):
-                text = line.text if isinstance(line, Undecodable) else line
-                if isinstance(text, str) and is_remark(text):
-                    continue
                 if (
                     not self.run(line, place=f"{place} {number}" if place else "")
                     or self.was_interrupted
@@ -131,25 +129,36 @@ class Runner:
                 self._output.note(f"interrupted: nothing was run{first}")
                 self.status = max(self.status, ExitStatus.FAILED)
 
-    def _parsed(self, line: InputLine) -> CommandCall | HelpWanted | FailedCommand | None:
-        """What the line means, or why it can't be run."""
+    def _parsed(
+        self, line: InputLine, place: str
+    ) -> CommandCall | HelpWanted | FailedCommand | None:
+        """What the line means, or why it can't be run. None for an empty line and a `#` line."""
+        typed = line.text if isinstance(line, Undecodable) else line
+        if isinstance(typed, str) and is_remark(typed):
+            return None
+        root = self._context.command_tree
         if isinstance(line, Undecodable):
             message = f"the line was not run: {line.cause}; {ENCODING_ADVICE}"
             return FailedCommand(message, ExitStatus.WRONG_USAGE)
         try:
-            return parse(self._context.command_tree, line)
+            parsed = parse(root, line)
+            if isinstance(parsed, CommandCall) and isinstance(line, str):
+                if warning := check_quotes(parsed, line):
+                    self._output.note(f"{place}: {warning}" if place else warning)
         except WrongUsage as error:
             text = line if isinstance(line, str) else " ".join(word.text for word in line.words)
-            message = f"{error}{unusual_characters(text)}"
+            advice = advice_for_spaces(root, error, line if isinstance(line, str) else None)
+            message = f"{error}{unusual_characters(text) or advice}"
             if isinstance(line, str):  # the user's own shell has split all other lines
                 program = self._context.in_terminal()
-                message = about_operator(self._context.command_tree, line, program) or message
+                message = about_operator(root, line, program) or message
             failed = FailedCommand(message, ExitStatus.WRONG_USAGE, error.words, error.values)
             return failed._replace(as_json=error.as_json)
         except (KeyboardInterrupt, Ended) as interruption:
             self._note_interruption(interruption)
             message = "interrupted before it was run: nothing was changed"
             return FailedCommand(message, ExitStatus.FAILED)
+        return parsed
 
     def _helped(self, wanted: HelpWanted) -> CommandResult | FailedCommand:
         try:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from raftudp.client.inspection.json_fields import lease_text
+from raftudp.limits import KEY_BYTES_MAXIMUM, SYSTEM_PREFIX
 from raftudp_shell.servers import Servers
 from raftudp_shell.texts import bytes_of, text_of
 
@@ -16,7 +18,7 @@ if TYPE_CHECKING:
 
 TIMEOUT_S = 1.0
 KEYS_MAXIMUM = 50
-"""The greatest number of keys to choose from."""
+"""The greatest number of keys and folders to choose from."""
 
 
 class Lookups:
@@ -33,21 +35,34 @@ class Lookups:
         return self._in_time(self._servers.known)
 
     def keys(self, letters: str) -> list[str]:
-        """Some keys that begin with `letters` and can be typed.
+        """The keys that begin with `letters` and can be typed, each only up to its next `/`.
 
         If there are more, the list also has `letters` with an ellipsis. Otherwise the shell would
         complete the part that only these few keys have in common.
         """
+        return self._in_time(lambda: self._segments(letters))
 
+    def _segments(self, letters: str) -> list[str]:
+        """Each request skips the rest of a folder, so the size of a folder costs nothing."""
         from raftudp_shell.reserved_keys import is_hidden
 
-        def ask() -> Iterable[str]:
-            items = self._client.list(bytes_of(letters), limit=KEYS_MAXIMUM, stale=True)
-            keys = [item.key for item in items if not is_hidden(item.key, bytes_of(letters))]
-            texts = [text for key in keys if (text := text_of(key)).isprintable()]
-            return [*texts, f"{letters}…"] if len(items) == KEYS_MAXIMUM else texts
-
-        return self._in_time(ask)
+        prefix, after = bytes_of(letters), None
+        found: dict[str, None] = {}
+        end_s = time.monotonic() + self._timeout_s / 2  # some choices in time are better than none
+        while True:
+            keys = self._client.list_names(prefix, after=after, limit=KEYS_MAXIMUM, stale=True)
+            for key in keys:
+                name, slash, _ = key[len(prefix) :].partition(b"/")
+                segment = prefix + name + slash
+                if is_hidden(key, prefix):
+                    segment = SYSTEM_PREFIX
+                elif (text := text_of(segment)).isprintable():
+                    found[text] = None
+                after = max(key, (segment + b"\xff")[:KEY_BYTES_MAXIMUM]) if slash else key
+            if len(keys) < KEYS_MAXIMUM and len(found) <= KEYS_MAXIMUM:
+                return [*found]
+            if len(found) > KEYS_MAXIMUM or time.monotonic() > end_s:
+                return [*[*found][:KEYS_MAXIMUM], f"{letters}…"]
 
     def leases(self) -> list[str]:
         """The IDs of the leases."""

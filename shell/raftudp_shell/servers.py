@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Collection, Iterable, Mapping
 from typing import TYPE_CHECKING
 
@@ -17,6 +18,7 @@ from raftudp_shell.arguments import candidates
 
 if TYPE_CHECKING:
     from raftudp.client.udp_client import Client
+    from raftudp.local.controls import Controls
     from raftudp.local.process_manager import ProcessManager
 
 _STOPPED, _OUTSIDE = "stopped", "no-member"
@@ -45,6 +47,14 @@ def named_error(report: ServerReport) -> str:
     return f"{report.error}" if is_named else f"{report.name}: {report.error}"
 
 
+def is_kubernetes(address: str) -> bool:
+    """Whether this runs in a pod, or the address is the DNS name of a service."""
+    from raftudp.kubernetes.api import HOST_VARIABLE
+
+    host = address.rpartition(":")[0]
+    return HOST_VARIABLE in os.environ or ".svc" in host or host.endswith(".cluster.local")
+
+
 def _members(reports: Iterable[ServerReport]) -> set[str]:
     """The members by the latest leader. Empty if no leader answers."""
     answers = [report.answer for report in reports if report.answer is not None]
@@ -65,8 +75,12 @@ class Servers:
         client: Client,
         named: Mapping[str, str],
         processes: ProcessManager | None = None,
+        controls: Controls | None = None,
     ) -> None:
-        """`named` has the given addresses by name. `processes` knows which processes have ended."""
+        """`named` has the given addresses by name. `processes` knows which processes have ended,
+        and `controls` which are paused.
+        """
+        self._controls = controls
         self._client = client
         self._processes = processes
         self._addresses = dict(named)
@@ -100,16 +114,27 @@ class Servers:
             from raftudp.diagnosis.advice import HINT_NO_MEMBER
 
             return failure_report(report.server, name, f"{name} {HINT_NO_MEMBER}", _OUTSIDE)
+        if report.cause == "no-answer" and self._processes is None and is_kubernetes(report.server):
+            from raftudp.diagnosis.advice import HINT_SILENT_POD
+
+            text = f"{report.server} {HINT_SILENT_POD}"
+            return failure_report(report.server, name, text, report.cause)
         return report._replace(name=name)
 
+    def _is_paused(self, name: str) -> bool:
+        return self._controls is not None and name in self._controls.faults().paused
+
     def _is_stopped(self, name: str) -> bool:
-        """Whether this shell can start the server's process, and the process has ended."""
-        return self._processes is not None and not self._processes.is_running(name)
+        """Whether this shell started the server's process, and it has ended or is paused."""
+        has_ended = self._processes is not None and not self._processes.is_running(name)
+        return has_ended or self._is_paused(name)
 
     def _why_stopped(self, name: str) -> str:
-        """Why the server's process has ended, and what to do."""
-        from raftudp.diagnosis.advice import HINT_STOPPED
+        """Why the server's process does not run, and what to do."""
+        from raftudp.diagnosis.advice import HINT_PAUSED, HINT_STOPPED
 
+        if self._is_paused(name):
+            return f"{name} {HINT_PAUSED.format(name=name)}"
         assert self._processes is not None, "only a process manager knows that a process has ended"
         failure = self._processes.failure(name)
         how = "is stopped" if failure is None else failure.text
@@ -168,7 +193,8 @@ class Servers:
         address = self.address(name)
         outcome = self._client.ask_status([address], timeout=STATUS_TIMEOUT_S)[address]
         if isinstance(outcome, ClientError):
-            raise NotDone(f"{name}: {outcome}")
+            report = self._told(failure_report(address, name, outcome), name, ())
+            raise NotDone(f"{name}: {report.error}")
         return outcome.answer
 
     def address(self, name: str) -> str:

@@ -32,6 +32,7 @@ from raftudp_shell.value_files import ENCODING_ADVICE, input_once
 from raftudp_shell.words import Words
 
 if TYPE_CHECKING:
+    from raftudp.local.controls import Controls
     from raftudp.local.process_manager import ProcessManager
     from raftudp_shell.screen import Screen
 
@@ -78,17 +79,18 @@ def run_shell(
     encoding: str | None = None,
     program: Sequence[str] = (),
     processes: ProcessManager | None = None,
+    controls: Controls | None = None,
     places: Places = NOWHERE,
     timeout_s: float = TIMEOUT_S,
 ) -> ExitStatus:
     """Run the commands, or those from standard input. Returns the exit status.
 
     `named`: the addresses of servers whose names are known. `encoding`: the encoding of standard
-    input, if it is not UTF-8, or UTF-16 with a byte-order mark. `processes`: adds the commands
-    `start`, `forget` and `recover`. `places` and `program`: for recommended commands.
+    input, if it is not UTF-8, or UTF-16 with a byte-order mark. `processes` and `controls`: add the
+    commands of `raftudp up`. `places` and `program`: for recommended commands.
     """
     start_collecting()
-    servers = Servers(client, named, processes)
+    servers = Servers(client, named, processes, controls)
     lookups = Lookups(client, servers)
     if processes is not None:
         places = places._replace(prompt=Prompt.SHELL_OF_UP, programs=programs_directory())
@@ -116,6 +118,7 @@ def run_shell(
         output.is_terminal,
         timeout_s,
         program,
+        controls=controls,
     )
     if is_typed:
         from raftudp_shell.console import Console

@@ -25,6 +25,11 @@ _REST: Final = {
 _ESCAPED = r'\\(["\\])'
 _ESCAPED_SPACE = r"\\([ \t])"
 _ESCAPED_SPACE_OR_QUOTE = r"\\([ \t'\"])"
+_BETWEEN_QUOTES = r"""(?:[^'"\\]|\\[^' ])*"""
+_INNER_QUOTES = (
+    rf"""(?s)"{_IN_QUOTES}"(?:{_BETWEEN_QUOTES}"{_IN_QUOTES}")+"""
+    rf"""|'[^']*'(?:{_BETWEEN_QUOTES}'[^']*')+"""
+)
 _NEEDS_QUOTES = re.compile(r"""\?$|\\?['"]|.*[ \t\r\n]|.*\\$|$""", re.DOTALL)
 
 
@@ -87,10 +92,20 @@ def open_quote(line: str, quote: str = "") -> str:
     return ""
 
 
+def has_inner_quotes(word: Word) -> bool:
+    """Whether a word in quotes has more quotes of the same kind, which are removed. The usual ways
+    to write an apostrophe, such as that of `shlex.quote`, do not count.
+    """
+    return word.raw[0] in QUOTES and re.fullmatch(_INNER_QUOTES, word.raw) is not None
+
+
 def quoted(text: str) -> str:
     """The text as one word of a line, in quotes if necessary."""
-    if not _NEEDS_QUOTES.match(text):
-        return text
+    return in_quotes(text) if _NEEDS_QUOTES.match(text) else text
+
+
+def in_quotes(text: str) -> str:
+    """The text as one word in quotes."""
     return f"'{text}'" if "'" not in text else in_double_quotes(text)
 
 

@@ -212,6 +212,12 @@ class FakeCluster:
         keys = sorted(key for key in self.values if key.startswith(prefix))
         return [Item(key, *self.values[key]) for key in keys][:limit]
 
+    def list_names(
+        self, prefix: bytes, *, after: bytes | None, limit: int, **_: object
+    ) -> Sequence[bytes]:
+        """The keys without their values."""
+        return [item.key for item in self.list(prefix) if item.key > (after or b"")][:limit]
+
     def read_page(
         self, prefix: bytes, after: bytes | None = None, *, server: str | None = None, **_: object
     ) -> Listing:

@@ -260,3 +260,24 @@ def test_any_line_is_a_command_help_or_wrong_usage(line: str) -> None:
     """No line raises another error."""
     with suppress(WrongUsage):
         parse(LOCAL_SHELL, line)
+
+
+@pytest.mark.parametrize(
+    ("line", "meant"),
+    [
+        ("dump ss-1", "'store ss-1' or 'export'"),
+        ("get app/ --prefix", "'ls app/'"),
+        ("get --prefix", "'ls PREFIX'"),
+        ("etcdctl get --prefix --keys-only app/", "'ls app/ --keys'"),
+        ("endpoint health", "'why --check'"),
+        ("member list", "'members'"),
+        ("snapshot save a.db", "'raftudp backup FILE'"),
+        ("SET a 1 EX 10", "'put KEY VALUE --ttl TIME'"),
+        ("consul kv put a 1", "'put a 1'"),
+        ("kv delete -recurse app/", "'del --prefix app/'"),
+    ],
+)
+def test_a_command_of_another_tool_leads_to_ours(line: str, meant: str) -> None:
+    with pytest.raises(WrongUsage) as caught:
+        parse(SHELL, line)
+    assert str(caught.value).endswith(f"Did you mean {meant}?")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
@@ -106,3 +107,17 @@ def test_files_and_values_of_options_are_offered(
     for name in ("date", "data/a b"):
         Path(name).touch()
     assert sorted(offered(line)) == expected
+
+
+def test_keys_are_completed_one_segment_at_a_time() -> None:
+    """A folder costs at most one request, however many keys it has."""
+    keys = [b"%s/%d" % (at, n) for at in (b"app/users", b"raftudp/system") for n in range(500)]
+    keys += [b"app/users", b"app/users/\xff\xff", b"app/users0", b"app/zones/a", b"z z/a"]
+    cluster = FakeCluster(values=dict.fromkeys(keys, (b"", 1)))
+    with mock.patch.object(cluster, "list_names", wraps=cluster.list_names) as requests:
+        found = offered("get app/", cluster)
+    assert found == ["app/users ", "app/users/", "app/users0 ", "app/zones/"]
+    assert requests.call_count == 2
+    assert offered("get ", cluster) == ["app/", "'z z/'"]
+    assert offered("get 'z z/'", cluster) == ["'z z/a' "]
+    assert offered('submit transaction "write app/z', cluster) == ['"write app/zones/']

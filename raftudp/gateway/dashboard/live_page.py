@@ -9,15 +9,15 @@ if TYPE_CHECKING:
 
     from raftudp.gateway.loading import MoreRoutes
     from raftudp.gateway.shared_state import HttpState
-    from raftudp.local.local_cluster import LocalCluster
+    from raftudp.local.controls import Controls
 
 
-def live_page(cluster: LocalCluster | None = None) -> MoreRoutes:
-    """The `more_routes` of a gateway. With a `cluster`, the page has buttons for its replicas."""
+def live_page(controls: Controls | None = None) -> MoreRoutes:
+    """The `more_routes` of a gateway. With `controls`, the page has buttons for the replicas."""
 
     def load(shared: HttpState) -> list[Route]:
         from raftudp.gateway.dashboard.routes import page_routes  # noqa: PLC0415  # it needs the extra
 
-        return page_routes(shared, cluster)
+        return page_routes(shared, controls)
 
     return load

@@ -13,13 +13,12 @@ from starlette.routing import Route
 from raftudp.diagnosis.environment import places_of
 from raftudp.errors import ConfigurationError, RaftudpError
 from raftudp.gateway.caller import Caller
-from raftudp.gateway.dashboard.controls import Controls
 from raftudp.gateway.dashboard.monitor import Monitor
 from raftudp.gateway.request_input import Query, json_body, require_known
 from raftudp.gateway.routing import WithoutToken, route
 from raftudp.gateway.shared_state import HttpState
 from raftudp.limits import KIB, TTL_MS_MINIMUM
-from raftudp.local.local_cluster import LocalCluster
+from raftudp.local.controls import Controls
 from raftudp.replica.expiry.ttl_expiry import MARGIN_DIVISOR
 from raftudp.serving.access.rights import Right
 from raftudp.serving.responses import DONE, UNKNOWN, HttpError, json_response
@@ -34,9 +33,8 @@ POLICY: Final = (
 )
 
 
-def page_routes(shared: HttpState, cluster: LocalCluster | None) -> list[Route]:
+def page_routes(shared: HttpState, controls: Controls | None) -> list[Route]:
     """Start to record, and return the routes."""
-    controls = None if cluster is None else Controls(cluster)
     places = places_of(shared.gateway.settings.marker, shared.gateway.settings.key_file)
     monitor = Monitor(shared.gateway.client, places, controls)
     shared.gateway.keep_running(monitor.run)

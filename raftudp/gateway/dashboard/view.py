@@ -11,8 +11,8 @@ from raftudp.diagnosis.commands import INIT
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.judgement import judge
-from raftudp.gateway.dashboard.controls import Faults
 from raftudp.gateway.dashboard.recorder import role_of
+from raftudp.local.controls import Faults
 
 _ROLES: Final = {"blank": "empty", "learner": "catching up"}
 _WITHOUT_MAJORITY: Final = {"members-down", "members-catching-up", "quorum-lost"}
@@ -61,27 +61,20 @@ def _why(finding: Finding) -> JsonObject:
 
 def _button(finding: Finding, faults: Faults) -> JsonObject:
     """Replaces the command by a button, if one helps. Faults that lose nothing are undone first."""
-    problem, step = finding.problem, ""
     if faults.paused:
         action, names = "resume", Names(faults.paused)
-        step = f"{names} {names:is|are} paused."
     elif faults.cut_off:
         action, names = "heal", Names(faults.cut_off)
-        step = f"{names} {names:is|are} cut off from the other servers."
     elif finding.survivor is not None and finding.command == f"recover {finding.survivor}":
-        action, names, step = "recover", Names([finding.survivor]), finding.step
+        action, names = "recover", Names([finding.survivor])
     elif faults.stopped and finding.command is not None:
-        action, names, step = "start", Names(faults.stopped), finding.step
+        action, names = "start", Names(faults.stopped)
     elif finding.command == INIT:
-        action, names, step = "init", Names(()), finding.step
+        action, names = "init", Names(())
     else:
         return {}
-    if action in {"resume", "heal"} and finding.cause in {WORKS.cause, "member-apart"}:
-        problem, step = f"The cluster works, but {step}", ""  # the diagnosis can only guess this
-    elif action == "resume" and finding.cause == "wrong-key":
-        problem = "No server answers."
     button = {"action": action, "servers": names}
-    return {"problem": problem, "step": step.strip(), "command": None, "button": button}
+    return {"step": finding.step.strip(), "command": None, "button": button}
 
 
 def _server(evidence: Evidence, name: str) -> JsonObject:

@@ -18,6 +18,7 @@ from raftudp_shell.arguments import (
     locate,
 )
 from raftudp_shell.command_results import CommandResult, TextPart
+from raftudp_shell.command_table import FAULTS
 from raftudp_shell.context import CommandContext
 from raftudp_shell.rendering import labelled
 from raftudp_shell.texts import visible
@@ -54,8 +55,11 @@ def _overview(root: Node, width: int) -> CommandResult:
     rows = [_overview_row(command) for command in commands if command.is_in_overview]
     objects = [{"usage": command.usage, "help": command.description} for command in commands]
     others = [one for one in commands if not one.is_in_overview and one.has_low_priority]
-    more = dict.fromkeys(one.words[0] for one in others)
-    return _result(width, rows, (f"More: {', '.join(more)}.", *_HINTS))._replace(objects=objects)
+    more = dict.fromkeys(one.words[0] for one in others if one not in FAULTS)
+    notes = [f"More: {', '.join(more)}.", *_HINTS]
+    if faults := [one.words[0] for one in commands if one in FAULTS]:
+        notes.insert(0, f"To try failures: {', '.join(faults)}.")
+    return _result(width, rows, notes)._replace(objects=objects)
 
 
 def _overview_row(command: ShellCommand) -> tuple[str, str]:

@@ -107,5 +107,11 @@ def complete(text: str, keys: Callable[[str], Iterable[str]]) -> list[str]:
     word, letters = words[0].text, "" if len(words) == 1 else words[1].text
     if word not in WORDS or len(words) > 2 or (len(words) == 2 and text.endswith(" ")):
         return []
-    found = [f"{word} {quoted(key)}" for key in keys(letters) if key.startswith(letters)]
-    return [Unfinished(f"{each} ") for each in found] if WORDS[word] > 1 else found
+    return [_with_key(word, key) for key in keys(letters) if key.startswith(letters)]
+
+
+def _with_key(word: str, key: str) -> str:
+    part = f"{word} {quoted(key)}"
+    if key.endswith("/"):
+        return Unfinished(part)
+    return Unfinished(f"{part} ") if WORDS[word] > 1 else part

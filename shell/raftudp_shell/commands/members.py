@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Container, Sequence
 from dataclasses import dataclass
 
@@ -23,12 +22,11 @@ from raftudp.diagnosis.commands import (
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.judgement import SAFE_MEMBERS, tolerated_failures
 from raftudp.errors import NotDone
-from raftudp.kubernetes.api import HOST_VARIABLE
 from raftudp.wire.client_messages import StatusAnswer
 from raftudp_shell.command_results import CommandResult, FailedCommand, failed_action, server_action
 from raftudp_shell.context import CommandContext
 from raftudp_shell.rendering import OVERVIEW_WIDTH_MINIMUM, new_table
-from raftudp_shell.servers import require_answers
+from raftudp_shell.servers import is_kubernetes, require_answers
 from raftudp_shell.texts import visible
 
 VACANT = "not running"
@@ -186,12 +184,6 @@ def _starting(context: CommandContext, best: StatusAnswer, name: str) -> Command
     if name in known:
         members[name] = known[name]
     return serve_command(list(members.items()), name, context.places)
-
-
-def is_kubernetes(address: str) -> bool:
-    """Whether this runs in a pod, or the address is the DNS name of a service."""
-    host = address.rpartition(":")[0]
-    return HOST_VARIABLE in os.environ or ".svc" in host or host.endswith(".cluster.local")
 
 
 def _text(members: Sequence[MemberEntry], width: int) -> Table:

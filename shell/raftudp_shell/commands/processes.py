@@ -13,10 +13,9 @@ from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.plans import Wipe
 from raftudp.errors import NotDone, OutcomeUnknown
 from raftudp_shell.command_results import CommandResult, failed_action, server_action
-from raftudp_shell.commands.members import is_kubernetes
 from raftudp_shell.context import CommandContext
 from raftudp_shell.findings import evidence_of, urgent_advice
-from raftudp_shell.servers import NO_REQUEST_ID
+from raftudp_shell.servers import NO_REQUEST_ID, is_kubernetes
 
 END_TIMEOUT_S = 10.0
 """How long `stop` waits until a process on this machine has ended."""
@@ -34,12 +33,12 @@ def stop(context: CommandContext, *letters: str, yes: str = "") -> CommandResult
         if context.servers.require_answer(name).durability == _MEMORY
         and not _is_restarted_by_kubernetes(context, name)  # a pod waits until others have its data
     ]
-    _confirm_stop(context, names, in_memory, is_given=bool(yes))
+    confirm_stop(context, names, in_memory, is_given=bool(yes))
     *others, last = names
     for name in others:
         context.show(server_action("stop", name, _stop(context, name)))
     text = _stop(context, last)
-    after = "" if context.processes is None else _after_stop(context, names)
+    after = "" if context.processes is None else after_stop(context, names)
     return server_action("stop", last, text + after)
 
 
@@ -47,11 +46,11 @@ def _is_restarted_by_kubernetes(context: CommandContext, name: str) -> bool:
     return context.processes is None and is_kubernetes(context.servers.address(name))
 
 
-def _confirm_stop(
+def confirm_stop(
     context: CommandContext, names: Sequence[str], in_memory: Sequence[str], *, is_given: bool
 ) -> None:
     """Ask first if data would be lost, or if only these servers have it."""
-    command = f"stop {' '.join(names)}"
+    command = " ".join((*context.words, *names))
     if in_memory:
         risk = judge(evidence_of(context), Wipe(in_memory))
         if risk is not None:
@@ -90,7 +89,7 @@ def _only_member(context: CommandContext) -> str | None:
     return members[0] if len(members) == 1 and len(reports) > 1 else None
 
 
-def _after_stop(context: CommandContext, names: Sequence[str]) -> str:
+def after_stop(context: CommandContext, names: Sequence[str]) -> str:
     """What the stop means for the cluster, and what to do."""
     if advice := urgent_advice(context):
         return f".\n{advice}"

@@ -53,7 +53,7 @@ def run(context: CommandContext, letters: str | None = None, *, live: str = "") 
     first = wanted[0]
     text: list[TextPart]
     if name is None:
-        text = [_overview(Evidence(reports), found, context.width())]
+        text = [_overview(Evidence(reports, processes=evidence.processes), found, context.width())]
         leaders = (each.server for each in reports if each.answer and each.answer.role == "leader")
         use = data_use(diagnoses.get(next(leaders, "")))  # the leader's limit counts
         # Scripts may expect nothing after the servers if nothing is wrong.
@@ -125,6 +125,8 @@ def _overview(evidence: Evidence, found: Finding, width: int) -> RenderableType:
             *(() if is_narrow else (duration_text(answer.uptime_s),)),
         )
         hint = hint_of(answer, found, has_leader=leader is not None)
+        if evidence.processes and answer.name in evidence.processes.cut_off:
+            hint = advice.HINT_CUT_OFF.format(name=name)
         if member := evidence.running_twice.get(answer.name):
             hint = advice.HINT_TWICE.format(member=member, other=report.server)
         if hint is not None:

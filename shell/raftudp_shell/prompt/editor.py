@@ -23,6 +23,7 @@ from prompt_toolkit.filters import (
     emacs_mode,
     has_completions,
     shift_selection_mode,
+    vi_mode,
     vi_navigation_mode,
 )
 from prompt_toolkit.history import DummyHistory, History
@@ -194,6 +195,7 @@ class LineEditor:
         keys.add("c-d", filter=is_line_empty & is_at_end)(self._end_input)
         keys.add("c-l")(lambda _: self._display.clear())
         keys.add("c-v", filter=emacs_mode)(get_by_name("quoted-insert"))
+        keys.add("c-y", filter=vi_mode)(get_by_name("yank"))
         keys.add("c-z")(lambda _: self._send(signal.SIGTSTP))
         keys.add("c-\\")(lambda _: self._send(signal.SIGQUIT))
         for key in "wW":

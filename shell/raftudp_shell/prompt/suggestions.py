@@ -26,7 +26,9 @@ _HINTED_CHARACTERS_MAXIMUM: Final = 10_000
 class Suggestions:
     """Hints and completions for the prompt. Each method takes the line up to the cursor."""
 
-    def __init__(self, root: Node, lookups: Lookups) -> None:
+    def __init__(self, root: Node, lookups: Lookups, *, loses_keys: bool = False) -> None:
+        """`loses_keys`: the data of the cluster ends with this shell."""
+        self._loses_keys = loses_keys
         self._root = root
         self._lookups = lookups
 
@@ -44,6 +46,8 @@ class Suggestions:
         if node.children:
             following = "|".join(node.children)
             parts = [f"[{following}]" if node.command else following]
+        elif self._loses_keys and node.commands()[0].full_words == ("exit",):
+            parts = ["(deletes all keys, because they are only in memory)"]
         else:
             parts = [position.pending.value or ""] if position.pending else []
             if not (position.pending and position.pending.replaces):

@@ -13,12 +13,13 @@ from playwright.sync_api import Locator, Page, expect
 from raftudp import LocalCluster
 from raftudp.gateway.dashboard.live_page import live_page
 from raftudp.gateway.local_gateway import LocalGateway
+from raftudp.local.controls import Controls
 
 RAFTUDP = (sys.executable, "-m", "raftudp")
 
 
 def gateway_with_buttons(cluster: LocalCluster) -> LocalGateway:
-    return LocalGateway(cluster, port=0, more_routes=live_page(cluster))
+    return LocalGateway(cluster, port=0, more_routes=live_page(Controls(cluster)))
 
 
 @contextmanager

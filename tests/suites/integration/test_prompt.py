@@ -307,6 +307,25 @@ def test_the_keys_of_vi(shell: Open, tmp_path: Path) -> None:
     window = shell({"INPUTRC": str(tmp_path / ".inputrc")})
     for keys in ("del fruit/pear\x1b0cwget\r", "\x1bk\r", f"{CTRL_R}pear\r"):
         assert "fruit/pear = 2" in window.run(keys)
+    for cut in (CTRL_U, "\x17"):
+        assert "fruit/pear = 2" in window.run(f"fruit/pear{cut}get \x19\r")
+
+
+@pytest.mark.parametrize("paste", [marked, unmarked])
+def test_a_pasted_script_may_have_remarks(shell: Open, paste: Paste) -> None:
+    window = shell()
+    script = "#!/usr/bin/env raftudp-shell\n  # what's this?\n\n\tget fruit/pear\nexit\n"
+    assert window.end(paste(script)) == 0
+    assert b"fruit/pear = 2" in window.output
+
+
+def test_a_silent_pod_need_not_be_started(shell: Open) -> None:
+    """`stop` has just said that Kubernetes does this."""
+    with socket.socket(type=socket.SOCK_DGRAM) as silent:
+        silent.bind(("127.0.0.1", 0))
+        servers = f"ss-0=127.0.0.1:{silent.getsockname()[1]}"
+        window = shell({"RAFTUDP_SERVERS": servers, "KUBERNETES_SERVICE_HOST": "127.0.0.1"})
+        assert "Kubernetes starts" in window.run("status ss-0\r")
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])

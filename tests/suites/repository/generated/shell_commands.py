@@ -17,7 +17,7 @@ SECTIONS = {
         *("status", "why", "servers", "members", "member"),
         *("leader", "stop", "store", "log", "compare"),
     ),
-    "raftudp up": ("start", "forget", "recover", "init"),
+    "raftudp up": ("start", "kill", "pause", "resume", "cut", "heal", "forget", "recover", "init"),
     "others": ("call", "ask", "help", "exit"),
 }
 """The first words of the commands in each table."""

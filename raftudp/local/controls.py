@@ -1,4 +1,4 @@
-"""What the buttons of the page do to the replicas of `raftudp up`."""
+"""Causes and ends failures in `raftudp up`, for the buttons of the live page and for the shell."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from raftudp.local.process_manager import ProcessManager
 
 
 class Faults(NamedTuple):
-    """The replicas that a button can bring back."""
+    """The replicas that an action can bring back."""
 
     stopped: Sequence[str]
     paused: Sequence[str]
@@ -49,7 +49,7 @@ class Controls:
         }
 
     def faults(self) -> Faults:
-        """The current faults, also those that the shell caused."""
+        """The current faults."""
         names, running = self._cluster.names, self._processes.running()
         stopped = [name for name in names if not self._processes.is_running(name)]
         paused = [name for name in names if name not in (*stopped, *running)]
@@ -58,14 +58,14 @@ class Controls:
     def completed(self, evidence: Evidence) -> Evidence:
         """Add what only the parent of the processes knows."""
         names = {address: name for name, address in self._cluster.addresses.items()}
-        own = self._processes
+        own, faults = self._processes, self.faults()
         return replace(
             evidence,
             reports=[r._replace(name=r.name or names.get(r.server)) for r in evidence.reports],
             places=evidence.places._replace(prompt=Prompt.SHELL_OF_UP),
             processes=process_evidence(
-                self.faults().stopped, own.failure, own.set_aside(), has_disks=own.has_disks
-            ),
+                faults.stopped, own.failure, own.set_aside(), has_disks=own.has_disks
+            )._replace(paused=faults.paused, cut_off=faults.cut_off),
         )
 
     def check(self, action: str, names: Sequence[str]) -> None:

@@ -1,0 +1,40 @@
+"""Mistakes with quotes are reported with the line that works."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftudp_shell.command_results import ExitStatus
+from tests.shell.fakes import Captured, FakeCluster, run
+
+
+@pytest.mark.parametrize(
+    ("line", "is_run", "meant"),
+    [
+        ('put j "{"a": 1}"', False, '{"a": 1}'),
+        ('put j "["a","b"]" --ttl 5', False, '["a","b"]'),
+        ('put j "{"a": "b c"}"', False, '{"a": "b c"}'),
+        ('put --ttl 5 j {"a":  "b"} --escapes', False, '{"a":  "b"}'),
+        ("put j j j", False, "j j"),
+        ("""submit transaction 'write j "{"a": 1}"'""", False, '{"a": 1}'),
+        ('submit transaction "write j {"a":1}"', True, '{"a":1}'),
+        ('put j "say "hi""', True, 'say "hi"'),
+        ("put j '{'a': 1}'", True, "{'a': 1}"),
+    ],
+)
+def test_the_advised_line_stores_what_was_meant(
+    capsys: Captured, line: str, is_run: bool, meant: str
+) -> None:
+    cluster = FakeCluster()
+    assert run(cluster, line) is (ExitStatus.DONE if is_run else ExitStatus.WRONG_USAGE)
+    assert bool(cluster.values) is is_run
+    assert run(cluster, capsys.readouterr().err.splitlines()[-1]) is ExitStatus.DONE
+    assert cluster.values[b"j"][0].decode() == meant
+    assert "quotes" not in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("word", [r"'it'\''s'", """'it'"'"'s'""", """"it'"s""", """'it'"'s\""""])
+def test_the_usual_ways_to_join_parts_get_no_warning(capsys: Captured, word: str) -> None:
+    cluster = FakeCluster()
+    run(cluster, f"put j {word}")
+    assert cluster.values[b"j"][0] == b"it's" and not capsys.readouterr().err
