@@ -32,7 +32,16 @@ FILES = {
 """By folder. The other files test internal parts or replicas, or mostly wait for timeouts."""
 FAKE_REPLICAS = "tests/client/world.py"
 """Today's file is used. The old one may speak a protocol that clients no longer support."""
-MOVED: dict[str, dict[str, str]] = {}
+MOVED: dict[str, dict[str, str]] = {
+    "0.8.0": {
+        # The shell's fake client lacks the method that completion now uses.
+        "    def leases(self) -> Sequence[int]:": (
+            "    def list_names(self, prefix, *, after, limit, stale):\n"
+            "        return [i.key for i in self.list(prefix) if i.key > (after or b'')][:limit]\n"
+            "    def leases(self) -> Sequence[int]:"
+        ),
+    },
+}
 """By release: replacements in the old tests, for internal names that were moved or deleted."""
 EXCEPTIONS: dict[str, dict[str, str]] = {}
 """By release: the tests that are not run (`client/test_x.py::test_y`), each with its reason."""
