@@ -1,24 +1,54 @@
-"""Detects whether this process was forked, for objects that only one process may use."""
+"""Detects whether this process was forked, for objects that only one process may use.
+
+`os.register_at_fork` is not enough: servers such as uWSGI fork in C, and don't tell Python. The
+process ID is not enough either: a child can have the ID of an ancestor that has ended, or that is
+in another PID namespace. So each process also marks a page of memory that Linux clears in a child.
+"""
 
 from __future__ import annotations
 
+import mmap
 import os
+import sys
+from contextlib import suppress
+from typing import Final
 
-_count = 0
+MADV_WIPEONFORK: Final = 18
+"""From Linux 4.14 on. The module `mmap` has no name for it."""
+
+
+def _new_mark() -> tuple[int, mmap.mmap]:
+    page = mmap.mmap(-1, mmap.PAGESIZE, access=mmap.ACCESS_COPY)
+    if sys.platform == "linux":
+        with suppress(OSError):  # then the process ID alone decides
+            page.madvise(MADV_WIPEONFORK)
+    page[0] = 1
+    return os.getpid(), page
+
+
+_MARKS: Final = {0: _new_mark()}
+"""Of this process and its ancestors, by their `fork_count`."""
+_INHERITED: Final[list[object]] = []
 
 
 def fork_count() -> int:
-    """How often this process and its parents were forked since this module was first imported.
+    """A number that is higher in a forked process than in all its ancestors.
 
     An object stores this number when it is created. If the number has changed, the object belongs
-    to another process. This is much cheaper than asking the kernel for the process ID.
+    to another process.
     """
-    return _count
+    count = len(_MARKS) - 1
+    process_id, page = _MARKS[count]
+    if page[0] and process_id == os.getpid():
+        return count
+    # Several threads may notice the fork at the same time. They all get the same number.
+    _MARKS.setdefault(count + 1, _new_mark())
+    return count + 1
 
 
-def _after_fork() -> None:
-    global _count  # noqa: PLW0603  # there is one number for the whole process
-    _count += 1
+def keep_inherited(owner: object) -> None:
+    """Keep an object of the parent process from closing its files in this one.
 
-
-os.register_at_fork(after_in_child=_after_fork)
+    A daemon closes all files after its fork, so their numbers may belong to other files by now.
+    """
+    _INHERITED.append(owner)

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import os
 import zlib
+from functools import partial
 from itertools import pairwise
 
 import pytest
@@ -51,10 +53,16 @@ def with_checksum(content: bytes) -> bytes:
     return content + zlib.crc32(content).to_bytes(4)
 
 
-def test_a_forked_process_cannot_use_its_parents_keys():
-    """It would use the same key and nonces as its parent, so it fails."""
+@pytest.mark.parametrize("has_same_id", [False, True])
+@pytest.mark.parametrize("fork", [os.fork, ctypes.PyDLL(None).fork], ids=["Python", "C"])
+def test_a_forked_process_cannot_use_its_parents_keys(fork, has_same_id, monkeypatch):
+    """It would use the same key and nonces as its parent, so it fails. In a new PID namespace, it
+    can have its parent's ID.
+    """
+    if has_same_id:
+        monkeypatch.setattr(os, "getpid", partial(int, os.getpid()))
     encryptor = DatagramEncryptor(KEYS, PROCESS)
-    child = os.fork()
+    child = fork()
     if not child:
         try:
             encrypt(encryptor)
