@@ -6,7 +6,7 @@ Users derive classes from both. So each new private name of a client begins with
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
@@ -14,11 +14,10 @@ from raftudp.client import calls
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.not_copied import NotCopied
 from raftudp.client.requests import ClientOperation, TimedQuestions
-from raftudp.client.results import Deleted, ServerReport, Swapped, Value
+from raftudp.client.results import Deleted, Swapped, Value
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
 from raftudp.store.keys.items import Item
-from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer
 
 if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from pathlib import Path
@@ -39,9 +38,6 @@ class ClientBase(NotCopied):
     get: Overridable[Item | None]
     delete: Overridable[Deleted]
     compare_and_set: Overridable[Swapped]
-    status: Overridable[list[ServerReport]]
-    ask_diagnosis: Overridable[Mapping[str, DiagnosisAnswer]]
-    ask_history: Overridable[Mapping[str, HistoryAnswer]]
 
     def __init__(
         self,

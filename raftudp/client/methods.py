@@ -376,6 +376,31 @@ async def status(client: ClientBase, *, timeout: float | None) -> list[ServerRep
     return client._directory.report(outcomes)
 
 
+async def _reports(client: ClientBase, timeout: float | None) -> list[ServerReport]:
+    """The result of `status`, which a subclass may override."""
+    from raftudp.client.overrides import call_override
+
+    def fits(result: object) -> bool:
+        return isinstance(result, list | tuple) and {*map(type, result)} == {ServerReport}
+
+    return await call_override(client, status, fits, timeout=timeout)
+
+
+async def _answers(
+    client: ClientBase,
+    question: Callable[..., Awaitable[Mapping[str, T]]],
+    kind: type[T],
+    servers: list[str],
+) -> Mapping[str, T]:
+    """The result of `ask_diagnosis` or `ask_history`, which a subclass may override."""
+    from raftudp.client.overrides import call_override
+
+    def fits(result: object) -> bool:
+        return isinstance(result, Mapping) and {*map(type, result.values())} <= {kind}
+
+    return await call_override(client, question, fits, servers)
+
+
 async def wait_for_answer(
     client: ClientBase, timeout_s: float, server: str | None = None
 ) -> list[ServerReport]:
@@ -386,7 +411,7 @@ async def wait_for_answer(
     deadline_s = monotonic_s() + timeout_s
     attempt_s = first_s = min(STATUS_TIMEOUT_S, timeout_s / 4)
     while True:
-        reports = await _awaited(client.status(timeout=attempt_s))
+        reports = await _reports(client, attempt_s)
         left_s = deadline_s - monotonic_s()
         if _has_answer(reports, server) or left_s <= first_s:
             return reports
@@ -412,11 +437,11 @@ async def explain(client: ClientBase, *, timeout: float | None) -> Explanation:
     deadline = monotonic_s() + explanation.ELECTION_S
     while True:
         has_waited = monotonic_s() >= deadline
-        reports = await _awaited(client.status(timeout=timeout))
+        reports = await _reports(client, timeout)
         answering = [report.server for report in reports if report.answer is not None]
         told = (
-            await _awaited(client.ask_diagnosis(answering)),
-            await _awaited(client.ask_history(answering)),
+            await _answers(client, ask_diagnosis, DiagnosisAnswer, answering),
+            await _answers(client, ask_history, HistoryAnswer, answering),
         )
         asked = Evidence(
             reports, client._places, *told, used_cluster=client.cluster_id, has_waited=has_waited
@@ -433,14 +458,16 @@ async def explain(client: ClientBase, *, timeout: float | None) -> Explanation:
 
 async def feature_level(client: ClientBase, *, timeout: float | None) -> FeatureLevel:
     """Ask all servers for their levels."""
-    return await _levels(client, await _awaited(client.status(timeout=timeout)))
+    return await _levels(client, await _reports(client, timeout))
 
 
 async def _levels(client: ClientBase, reports: list[ServerReport]) -> FeatureLevel:
     from raftudp.client.inspection.levels import feature_level_of
 
     answering = [report.server for report in reports if report.answer is not None]
-    return feature_level_of(reports, await _awaited(client.ask_diagnosis(answering)))
+    return feature_level_of(
+        reports, await _answers(client, ask_diagnosis, DiagnosisAnswer, answering)
+    )
 
 
 async def raise_feature_level(client: ClientBase, *, timeout: float | None) -> Administered:
@@ -478,7 +505,9 @@ async def compare(client: ClientBase, *, timeout: float | None) -> Comparison:
     from raftudp.client.inspection.comparison import PAUSE_S, ComparisonProgress
 
     timeout_us = int(calls.call_timeout(timeout, client._timeout_s) * 1_000_000)
-    progress = ComparisonProgress(await _awaited(client.status()), monotonic_us(), timeout_us)
+    progress = ComparisonProgress(
+        await _reports(client, STATUS_TIMEOUT_S), monotonic_us(), timeout_us
+    )
     while True:
         outcomes = await client._ask_servers(progress.questions())
         if comparison := progress.receive(outcomes, monotonic_us()):

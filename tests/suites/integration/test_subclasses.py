@@ -88,6 +88,25 @@ def test_reports_use_overridden_methods(own: Any, done: Done, call: str, overrid
     method.assert_called()
 
 
+@pytest.mark.parametrize("name", ["status", "ask_diagnosis", "ask_history"])
+@pytest.mark.parametrize(
+    "meaning",
+    [
+        lambda _self: pytest.fail("it takes no arguments, so it is no override"),
+        lambda _self, *_, **__: {"healthy": True},
+        lambda self, *_, **__: self.explain(),
+        "running",
+    ],
+    ids=["no parameters", "another result", "calls explain", "no method"],
+)
+def test_a_subclass_gives_a_name_another_meaning(
+    own: Any, done: Done, name: str, meaning: object
+) -> None:
+    setattr(type(own), name, meaning)
+    assert done(own.store("ss-0")) and done(own.compare()).equal and done(own.explain()).text
+    assert done(own.feature_level()).newest and done(own.raise_feature_level())
+
+
 def test_create_all_uses_an_overridden_change_all(cluster: RealCluster) -> None:
     """Only `Client` has them."""
     with cluster.client() as client, patch.object(client, "change_all", return_value=[]):

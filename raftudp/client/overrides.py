@@ -1,0 +1,51 @@
+"""Calls a subclass's `status`, `ask_diagnosis` or `ask_history`, if it really is an override.
+
+Some subclasses filter or cache the answers of servers, and expect `explain` to use their methods.
+Others have a `status` with a meaning of its own. Earlier releases allowed each of the two.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Awaitable, Callable, Mapping
+from contextvars import ContextVar
+from typing import Final, TypeVar, cast
+
+T = TypeVar("T")
+_RUNNING: Final[ContextVar[tuple[tuple[int, str], ...]]] = ContextVar("overrides", default=())
+"""The overrides that run now. A subclass's own `status` may call `explain`."""
+
+
+async def call_override(
+    client: object,
+    default: Callable[..., Awaitable[T]],
+    fits: Callable[[object], bool],
+    *arguments: object,
+    **options: object,
+) -> T:
+    """Call the client's method with the name of `default`. If that does not take these arguments,
+    or its result does not fit, call `default` instead.
+    """
+    name, running = default.__name__, _RUNNING.get()
+    if (id(client), name) not in running:
+        _RUNNING.set((*running, (id(client), name)))
+        try:
+            if _takes(method := getattr(client, name), arguments, options):
+                result = method(*arguments, **options)
+                if inspect.isawaitable(result):
+                    result = await result
+                if fits(result):
+                    return cast("T", result)
+        finally:
+            _RUNNING.set(running)
+    return await default(client, *arguments, **options)
+
+
+def _takes(
+    method: Callable[..., object], arguments: tuple[object, ...], options: Mapping[str, object]
+) -> bool:
+    try:
+        inspect.signature(method).bind(*arguments, **options)
+    except TypeError:  # also if it is no function
+        return False
+    return True
