@@ -28,9 +28,11 @@ from raftudp.client.keys.keyspace import ResultReceiver
 from raftudp.client.keys.leases import AsyncLease, existing_lease, new_lease
 from raftudp.client.keys.watches import new_watch
 from raftudp.client.locks.async_leader import run_as_leader_async
+from raftudp.client.locks.blocks import AsyncKeptBlock
 from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock
 from raftudp.client.locks.jobs import Job
 from raftudp.client.locks.lock_progress import Holder
+from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.locks.presence import PresenceJob
 from raftudp.client.locks.task_keeper import TaskKeeper
 from raftudp.client.requests import ClientOperation, Release, TimedQuestions
@@ -60,6 +62,7 @@ from raftudp.errors import ClientError
 from raftudp.limits import INTEGER_MAXIMUM, LONG_CALLS_AT_A_TIME
 from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer
+from raftudp.wire.forks import keep_inherited
 
 TIMER_S_MINIMUM: Final = 0.001
 """Some event loops round to milliseconds. Shorter timers would end at once."""
@@ -69,21 +72,31 @@ CLOSE_S: Final = 3.0
 """How long a client that is closed waits for answers that show whether its locks are released."""
 POLL_S: Final = 0.002
 """How often it is checked whether they are."""
+OTHER_LOOP: Final = (
+    "this AsyncClient is used by another event loop, which is still open. Create a client for each"
+    " loop, or share a `Client` between threads"
+)
 T = TypeVar("T")
 
 
 class AsyncClient(ClientBase):
-    """Like `Client`, for one event loop. Create, use and close it while this loop runs.
+    """Like `Client`, for asyncio.
 
         async with AsyncClient(["127.0.0.1:6000"], key_file="key") as client:
             await client.put("a", "1")
 
     Requests of one event-loop iteration are sent together. A call that is cancelled ends as if its
     time were over: a write may have been executed, and is not repeated.
+
+    It can be created at module level. It takes its event loop at the first call, and another one
+    after that loop was closed or the process was forked.
     """
 
+    _loop: asyncio.AbstractEventLoop
+
     def _start(self) -> Link:
-        self._loop = asyncio.get_running_loop()
+        self._raftudp_has_loop = False
+        self._raftudp_keeper: TaskKeeper | None = None
         self._link = self._open_link(self._wake)
         self._outcomes: dict[int, asyncio.Future[Value | ClientError]] = {}
         self._raftudp_receivers: dict[int, ResultReceiver] = {}
@@ -94,8 +107,40 @@ class AsyncClient(ClientBase):
         self._is_closed = False
         self._why_closed = calls.CLOSED
         self._is_link_closed = False
-        self._loop.add_reader(self._link.socket.fileno(), self._turn)
         return self._link
+
+    def _raftudp_attach(self) -> None:
+        """Prepare an open client for calls from this process, and from the running event loop."""
+        if self._is_closed:
+            return
+        if self._link.is_forked:
+            link = self._open_link(self._wake, inherited=self._link)
+            self._end_after_fork()
+            self._link, self._raftudp_receivers = link, {}
+        try:
+            loop = asyncio.get_running_loop()
+        except RuntimeError:  # for example in `begin_anew`, which needs none
+            return
+        if self._raftudp_has_loop:
+            if loop is self._loop:
+                return
+            if not self._loop.is_closed():
+                raise ClientError(OTHER_LOOP)
+            for handle in (*self._outcomes, *self._raftudp_receivers):
+                self._link.session.cancel(handle)
+            self._raftudp_leave_loop()
+        self._loop, self._raftudp_has_loop = loop, True
+        loop.add_reader(self._link.socket.fileno(), self._turn)
+        self._next_turn = loop.call_soon(self._turn)
+
+    def _raftudp_leave_loop(self) -> None:
+        """Forget the calls, timers and blocks of the event loop. Their locks and leases expire."""
+        handles = [*self._outcomes, *self._raftudp_receivers]
+        self._raftudp_receivers = dict.fromkeys(handles, lambda _outcome: None)
+        self._outcomes, self._own_locks = {}, OwnLocks()
+        self._next_turn = self._timer = self._raftudp_keeper = None
+        self._raftudp_has_loop = False
+        vars(self).pop("_raftudp_keys", None)  # its slots may be taken
 
     async def __aenter__(self) -> Self:
         return self
@@ -109,10 +154,9 @@ class AsyncClient(ClientBase):
         """
         if self._is_closed:
             return
+        if self._link.is_forked or not self._raftudp_has_loop or self._loop.is_closed():
+            self._raftudp_attach()
         self._is_closed = True
-        if self._link.is_forked:
-            self._end_after_fork()
-            return
         self._own_locks.close()
         self._link.session.abandon(calls.CLOSED, releases_locks=True)
         self._complete(self._link.session.take_completions())
@@ -147,14 +191,16 @@ class AsyncClient(ClientBase):
         self._raftudp_receivers = dict.fromkeys(self._raftudp_receivers, lambda _outcome: None)
 
     def _end_after_fork(self) -> None:
-        """Close this copy in a forked process, and keep the parent's open.
+        """In a forked process, leave the link and its calls to the parent.
 
         The copies share a socket, and perhaps the event loop's selector. If this copy read or
         unregistered something, the parent would lose it. So the socket stays open until this
         process ends.
         """
-        self._is_closed = self._is_link_closed = True
-        self._end_calls(calls.FORKED)
+        if self._raftudp_has_loop and not self._loop.is_closed():
+            keep_inherited(self._loop)
+            self._end_calls(calls.FORKED)
+        self._raftudp_leave_loop()
         self._link.socket.detach()
 
     def _begin_anew(self) -> None:
@@ -163,11 +209,13 @@ class AsyncClient(ClientBase):
         link.session.terms.is_followed = self._link.session.terms.is_followed
         self._abandon(calls.BEGUN_ANEW)
         self._link = link
-        self._loop.add_reader(link.socket.fileno(), self._turn)
+        if self._raftudp_has_loop and not self._loop.is_closed():
+            self._loop.add_reader(link.socket.fileno(), self._turn)
 
     def _abandon(self, why: str) -> None:
         """End the session's calls, and close its socket."""
-        self._loop.remove_reader(self._link.socket.fileno())
+        if self._raftudp_has_loop:
+            self._loop.remove_reader(self._link.socket.fileno())
         self._link.close()
         self._link.session.abandon(why)
         self._complete(self._link.session.take_completions())
@@ -374,7 +422,7 @@ class AsyncClient(ClientBase):
     ) -> AbstractAsyncContextManager[None]:
         """Keep a key during an `async with` block. See `Client.present`."""
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        return self._keeper.block(lambda: (PresenceJob(key, value, ttl, timeout_s), None))
+        return self._raftudp_block(lambda: (PresenceJob(key, value, ttl, timeout_s), None))
 
     async def run_as_leader(
         self,
@@ -400,7 +448,7 @@ class AsyncClient(ClientBase):
         """A lock that only one client can hold at a time, for `async with`. See `Client.lock`."""
         timeout_s, waits = calls.lock_timeout(timeout, self._timeout_s, wait=wait)
         return AsyncLock(
-            self._keeper,
+            lambda: self._keeper,
             self._cluster,
             name,
             timeout_s,
@@ -424,26 +472,35 @@ class AsyncClient(ClientBase):
     ) -> AbstractAsyncContextManager[AsyncLease]:
         """A lease that is kept alive during an `async with` block. See `Client.lease`."""
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        new_job = partial(new_lease, AsyncLease, ttl, lease_id, timeout_s, self._own_locks)
-        return self._keeper.block(new_job)
+        return self._raftudp_block(
+            lambda: new_lease(AsyncLease, ttl, lease_id, timeout_s, self._own_locks)
+        )
 
     def keep_lease_alive(
         self, lease: LeaseOrId, *, timeout: float | None = None
     ) -> AbstractAsyncContextManager[AsyncLease]:
         """Renew an existing lease during an `async with` block. See `Client.keep_lease_alive`."""
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        new_job = partial(existing_lease, AsyncLease, lease, timeout_s, self._own_locks)
-        return self._keeper.block(new_job)
-
-    @cached_property
-    def _keeper(self) -> TaskKeeper:
-        return TaskKeeper(
-            self._loop,
-            self._begin_for,
-            self._own_locks,
-            require_open=self._require_open,
-            settle=self._raftudp_settle,
+        return self._raftudp_block(
+            lambda: existing_lease(AsyncLease, lease, timeout_s, self._own_locks)
         )
+
+    def _raftudp_block(
+        self, new_job: Callable[[], tuple[Job, T]]
+    ) -> AbstractAsyncContextManager[T]:
+        return AsyncKeptBlock(lambda: self._keeper, new_job)
+
+    @property
+    def _keeper(self) -> TaskKeeper:
+        self._raftudp_attach()
+        if self._raftudp_keeper is None:
+            self._raftudp_keeper = TaskKeeper(
+                self._begin_for,
+                self._own_locks,
+                require_open=self._require_open,
+                settle=self._raftudp_settle,
+            )
+        return self._raftudp_keeper
 
     async def grant_lease(
         self, ttl: int, *, lease_id: int = 0, timeout: float | None = None
@@ -567,6 +624,7 @@ class AsyncClient(ClientBase):
         return await asyncio.to_thread(function)
 
     async def _ask_servers(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
+        self._require_open()
         self._link.require_cluster_key()
         asked = {
             str(question.server): self._outcomes[self._begin(question, timeout_s)]
@@ -658,15 +716,15 @@ class AsyncClient(ClientBase):
         return handle
 
     def _require_open(self) -> None:
-        if self._link.is_forked:
-            raise ClientError(calls.FORKED)
+        self._raftudp_attach()
         if self._is_closed:
             raise ClientError(self._why_closed)
 
     def _wake(self) -> None:
         """Run the session soon. Another thread calls this when it has resolved a name."""
-        with suppress(RuntimeError):  # the loop has ended meanwhile
-            self._loop.call_soon_threadsafe(self._turn)
+        if self._raftudp_has_loop:
+            with suppress(RuntimeError):  # the loop has ended meanwhile
+                self._loop.call_soon_threadsafe(self._turn)
 
     def _turn(self, receives: bool = True) -> None:
         """Run the session once, and set the timer for the next run. A turn for new operations need

@@ -2,54 +2,99 @@
 
 from __future__ import annotations
 
+import sys
+import threading
+import warnings
+import weakref
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import TYPE_CHECKING
 
 from raftudp.client.client_base import ClientBase
 from raftudp.client.connection.session_thread import ResultQueue, SessionThread
+from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.requests import ClientOperation, TimedQuestions
 from raftudp.client.results import Listing, Reported, Value
 from raftudp.errors import ClientError
+from raftudp.wire.forks import fork_count
+
+if TYPE_CHECKING:
+    from raftudp.client.connection.link import Link
 
 
 class BlockingBase(ClientBase):
     """The part of `Client` on which `steps`, `many_keys` and `low_level_methods` build."""
 
-    _thread: SessionThread
     ask_status: Callable[..., Mapping[str, Reported | ClientError]]
     read_page: Callable[..., Listing]
 
+    def _start(self) -> Link:
+        self._raftudp_starting: dict[int, threading.RLock] = {}
+        """By `fork_count`. A lock of the parent process may be locked for ever."""
+        self._raftudp_run_session(self._open_link)
+        return self._raftudp_thread.link
+
+    def _raftudp_run_session(self, open_link: Callable[[Callable[[], None]], Link]) -> None:
+        thread = SessionThread(open_link, self._own_locks)
+        self._finalizer = weakref.finalize(self, _warn_if_not_closed, thread)
+        self._finalizer.atexit = False
+        self._raftudp_thread = thread
+        """It may belong to the parent process."""
+
+    @property
+    def _thread(self) -> SessionThread:
+        """The thread of this process. After a fork, it starts with a new socket and session."""
+        if self._raftudp_thread.fork_count != fork_count():
+            with self._raftudp_starting.setdefault(fork_count(), threading.RLock()):
+                old = self._raftudp_thread
+                if old.fork_count != fork_count() and not (old.is_closed or sys.is_finalizing()):
+                    old.leave_to_parent()
+                    self._own_locks = OwnLocks()
+                    self._raftudp_run_session(partial(self._open_link, inherited=old.link))
+        return self._raftudp_thread
+
     async def _ask_servers(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:
-        self._thread.link.require_cluster_key()
+        thread = self._thread
+        thread.link.require_cluster_key()
         asked = [(one, timeout_s, self._begin(one, timeout_s)) for one, timeout_s in questions]
-        return {str(each[0].server): self._thread.wait(*each) for each in asked}
+        return {str(each[0].server): thread.wait(*each) for each in asked}
 
     async def _result_of(self, operation: ClientOperation, timeout_s: float) -> Value | ClientError:
-        outcome: ResultQueue = self._thread.new_queue()
+        thread = self._thread
+        outcome: ResultQueue = thread.new_queue()
         try:
-            self._thread.submit(operation, timeout_s, outcome)
-            return self._thread.wait(operation, timeout_s, outcome)
+            thread.submit(operation, timeout_s, outcome)
+            return thread.wait(operation, timeout_s, outcome)
         except ClientError:
             raise  # the operation was not accepted
         except BaseException:  # Ctrl-C, or what another signal's handler raises
-            self._thread.interrupt(outcome)
+            thread.interrupt(outcome)
             raise
 
     async def _results_of(
         self, operations: Sequence[ClientOperation], timeout_s: float
     ) -> list[Value | ClientError]:
         """Run operations at the same time."""
+        thread = self._thread
         outcomes: list[ResultQueue] = []
         try:
             outcomes.extend(self._begin(operation, timeout_s) for operation in operations)
             waiting = zip(operations, outcomes, strict=True)
-            return [self._thread.wait(one, timeout_s, outcome) for one, outcome in waiting]
+            return [thread.wait(one, timeout_s, outcome) for one, outcome in waiting]
         except BaseException:
             for outcome in outcomes:
-                self._thread.interrupt(outcome)
+                thread.interrupt(outcome)
             raise
 
     def _begin(self, operation: ClientOperation, timeout_s: float) -> ResultQueue:
         """Start a call without waiting for its result."""
-        outcome: ResultQueue = self._thread.new_queue()
-        self._thread.submit(operation, timeout_s, outcome)
+        thread = self._thread
+        outcome: ResultQueue = thread.new_queue()
+        thread.submit(operation, timeout_s, outcome)
         return outcome
+
+
+def _warn_if_not_closed(thread: SessionThread) -> None:
+    thread.end()
+    if not thread.link.is_forked:  # in a forked process, the parent closes it
+        warnings.warn("a raftudp Client was never closed", ResourceWarning, stacklevel=2)

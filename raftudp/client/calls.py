@@ -60,8 +60,8 @@ RAISE_TO_FLOOR: Final = Administer(None, RaiseLevel(FLOOR))
 CLOSED: Final = "the client is closed"
 BEGUN_ANEW: Final = "the client was reset by begin_anew()"
 FORKED: Final = (
-    "the client was created before this process was forked, and only the parent process can use it:"
-    " create another client in this process"
+    "this process was forked, and this call or iterator belongs to the parent process, which may"
+    " still complete it. New calls of the client work here"
 )
 SHUTTING_DOWN: Final = (
     "not done: Python is shutting down, and the client's thread has ended already; make the last"
@@ -172,6 +172,10 @@ def lease_seconds(ttl: object, typed: str | None = None) -> int:
 
 def lease_id(lease: object) -> int:
     """The ID of a lease that is given as a number, or as an object. Raises InvalidRequest."""
+    if getattr(lease, "_is_forked", False) is True:
+        raise InvalidRequest(
+            f"{lease!r} belongs to the parent process: call `client.lease` in this forked one"
+        )
     number = getattr(lease, "id", lease)
     if type(number) is int and -INTEGER_MAXIMUM - 1 <= number <= INTEGER_MAXIMUM:
         return number

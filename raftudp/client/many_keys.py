@@ -64,9 +64,11 @@ def change_all(
     under_way_bytes, backlog = 0, Backlog(*CHANGES_BYTES_AT_A_TIME)
     has_transactions: bool | None = None
     """None before the first deletion."""
+    thread = client._thread
 
     def begin(change: ConditionalChange, operation: ClientOperation) -> None:
         nonlocal under_way_bytes
+        thread.require_process()
         under_way.append((change, operation, client._begin(operation, timeout)))
         under_way_bytes += change.size_bytes
 
@@ -74,7 +76,8 @@ def change_all(
         nonlocal under_way_bytes
         change, operation, outcome = under_way.popleft()
         under_way_bytes -= change.size_bytes
-        value = client._thread.wait(operation, timeout, outcome)
+        thread.require_process()
+        value = thread.wait(operation, timeout, outcome)
         backlog.note_finished(change.size_bytes, monotonic_s())
         if isinstance(value, ClientError):
             raise value

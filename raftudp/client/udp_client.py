@@ -4,11 +4,8 @@ from __future__ import annotations
 
 import builtins
 import time
-import warnings
-import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
-from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 from raftudp.client import calls, methods
@@ -22,7 +19,6 @@ from raftudp.client.calls import (
     LeaseOrId,
     NoCondition,
 )
-from raftudp.client.connection.session_thread import SessionThread
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.low_level_methods import LowLevelMethods
 from raftudp.client.results import (
@@ -48,11 +44,11 @@ from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer
 
 if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
-    from raftudp.client.connection.link import Link
     from raftudp.client.inspection.comparison import Comparison
     from raftudp.client.keys import Keyspace, LeaseInfo
     from raftudp.client.keys.leases import Lease
     from raftudp.client.locks.held_lock import Held, Lock
+    from raftudp.client.locks.jobs import Job
     from raftudp.client.locks.lock_progress import Holder
     from raftudp.client.locks.thread_keeper import ThreadKeeper
     from raftudp.client.watches.mirror import Mirror
@@ -74,15 +70,13 @@ class Client(LowLevelMethods):
     `OutcomeUnknown` if it may have been executed; `NoAnswer` if a read was not answered in time.
 
     A call's `timeout` is in seconds. None means the client's timeout. A call that is interrupted
-    (Ctrl-C) ends as if its time were over: a write may have been executed, and is not repeated. A
-    forked process needs a client of its own.
+    (Ctrl-C) ends as if its time were over: a write may have been executed, and is not repeated.
+
+    The client also works in a forked process, where it opens a new connection. Locks, leases and
+    watches stay with the parent.
     """
 
-    def _start(self) -> Link:
-        self._thread = SessionThread(self._open_link, self._own_locks)
-        self._finalizer = weakref.finalize(self, _warn_if_not_closed, self._thread)
-        self._finalizer.atexit = False
-        return self._thread.link
+    _raftudp_keeper: ThreadKeeper | None = None
 
     def __enter__(self) -> Self:
         return self
@@ -97,8 +91,8 @@ class Client(LowLevelMethods):
         renewed any more, and released when the blocks end. The leases of `lease` are revoked.
         """
         self._finalizer.detach()
-        self._thread.end()
-        self._thread.join()
+        self._raftudp_thread.end()
+        self._raftudp_thread.join()
 
     def _begin_anew(self) -> None:
         self._thread.renew(self._open_link(self._thread.wake))
@@ -384,7 +378,7 @@ class Client(LowLevelMethods):
         from raftudp.client.locks.presence import PresenceJob
 
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        return self._keeper.block(self, lambda: (PresenceJob(key, value, ttl, timeout_s), None))
+        return self._raftudp_block(lambda: (PresenceJob(key, value, ttl, timeout_s), None))
 
     def run_as_leader(
         self,
@@ -432,7 +426,7 @@ class Client(LowLevelMethods):
 
         timeout_s, waits = calls.lock_timeout(timeout, self._timeout_s, wait=wait)
         return Lock(
-            self._keeper,
+            lambda: self._keeper,
             self._cluster,
             name,
             timeout_s,
@@ -443,7 +437,7 @@ class Client(LowLevelMethods):
         )
 
     def _cluster(self) -> Cluster | None:
-        return self._thread.link.cluster
+        return self._raftudp_thread.link.cluster
 
     def holder(self, name: str, *, timeout: float | None = None) -> Holder | None:
         """Who holds the lock `name`; None if nobody does."""
@@ -500,8 +494,9 @@ class Client(LowLevelMethods):
         from raftudp.client.keys.leases import Lease, new_lease
 
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        new_job = partial(new_lease, Lease, ttl, lease_id, timeout_s, self._own_locks)
-        return self._keeper.block(self, new_job)
+        return self._raftudp_block(
+            lambda: new_lease(Lease, ttl, lease_id, timeout_s, self._own_locks)
+        )
 
     def keep_lease_alive(
         self, lease: LeaseOrId, *, timeout: float | None = None
@@ -512,14 +507,21 @@ class Client(LowLevelMethods):
         from raftudp.client.keys.leases import Lease, existing_lease
 
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        new_job = partial(existing_lease, Lease, lease, timeout_s, self._own_locks)
-        return self._keeper.block(self, new_job)
+        return self._raftudp_block(lambda: existing_lease(Lease, lease, timeout_s, self._own_locks))
 
-    @cached_property
+    def _raftudp_block(self, new_job: Callable[[], tuple[Job, T]]) -> AbstractContextManager[T]:
+        from raftudp.client.locks.blocks import KeptBlock
+
+        return KeptBlock(lambda: self._keeper, new_job)
+
+    @property
     def _keeper(self) -> ThreadKeeper:
         from raftudp.client.locks.thread_keeper import ThreadKeeper
 
-        return ThreadKeeper(self._thread, self._own_locks)
+        thread, keeper = self._thread, self._raftudp_keeper
+        if keeper is None or keeper.own_locks is not self._own_locks:  # a fork replaces them
+            keeper = self._raftudp_keeper = ThreadKeeper(thread, self._own_locks)
+        return keeper
 
     def grant_lease(
         self, ttl: int, *, lease_id: int = 0, timeout: float | None = None
@@ -659,9 +661,3 @@ class Client(LowLevelMethods):
 
     async def _raftudp_run_slow(self, function: Callable[[], T]) -> T:
         return function()
-
-
-def _warn_if_not_closed(thread: SessionThread) -> None:
-    thread.end()
-    if not thread.link.is_forked:  # in a forked process, the parent closes it
-        warnings.warn("a raftudp Client was never closed", ResourceWarning, stacklevel=2)

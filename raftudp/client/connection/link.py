@@ -108,15 +108,22 @@ class Link:
         places: Places,
         wake: Callable[[], None],
         on_recovery: Callable[[int], None],
+        *,
+        inherited: Link | None = None,
     ) -> None:
         """Raises ConfigurationError. `places` has the key file, and is used in the commands that
         errors recommend. `wake` is called from another thread when `turn` must be called.
         `on_recovery` is called within `turn`.
+
+        `inherited` is the link of the parent process. Its shared keys are used, because a worker
+        often runs as a user who can't read the key file.
         """
         reuse_large_blocks()
-        self._keys = ClientKeys(key, places.key_file, monotonic_us())
+        self._keys: ClientKeys = (
+            inherited._keys if inherited else ClientKeys(key, places.key_file, monotonic_us())
+        )
         self._fork_count = fork_count()
-        self.servers = parse_servers(servers)
+        self.servers: list[str] = inherited.servers if inherited else parse_servers(servers)
         process = os.urandom(IDENTIFIER_BYTES)
         self._identity = ServerId(CLIENT_NAME, process)
         self._encryptor = DatagramEncryptor(self._keys.ring, process)

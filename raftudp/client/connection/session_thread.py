@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import _thread
 import atexit
-import os
 import queue
 import selectors
 import socket
@@ -28,6 +27,7 @@ from raftudp.client.requests import ClientOperation, Release, changes_nothing, c
 from raftudp.client.results import Value
 from raftudp.common.clock import monotonic_us
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
+from raftudp.wire.forks import fork_count, keep_inherited
 
 if TYPE_CHECKING:
     from raftudp.client.connection.link import Link
@@ -118,9 +118,8 @@ class SessionThread:
             """Calls whose callers were interrupted."""
             self._outcomes: dict[int, _Outcome] = {}
             self._own_locks = own_locks
-            self._is_closed = False
-            self.is_in_child = False
-            """As `link.is_forked`, without a call in each turn."""
+            self.is_closed = False
+            self.fork_count: Final = fork_count()
             self._why_closed = calls.CLOSED
             self._turns = 0
             self._accepts_releases = True
@@ -180,6 +179,7 @@ class SessionThread:
             return self._take_while_running(outcome, timeout_s)
         except Empty:
             self.interrupt(outcome)
+        self.require_process()
         if changes_nothing(operation):
             return NoAnswer(f"no answer: {STANDS_STILL}", "slow")
         return OutcomeUnknown(f"outcome unknown: {STANDS_STILL}", "")
@@ -234,12 +234,18 @@ class SessionThread:
 
     def end(self) -> None:
         """Tell the thread to end. Calls under way raise ClientError."""
-        self._is_closed = True
+        self.is_closed = True
         if self.link.is_forked:
-            self._close_files()  # the thread that does it is in the parent process
+            self.leave_to_parent()
         else:
             self._own_locks.close()
             self.wake()
+
+    def leave_to_parent(self) -> None:
+        """Called in a forked process: never use or close the files that the parent has too."""
+        keep_inherited(self._selector)
+        for shared in (self._waker, self._wakened, self.link.socket):
+            shared.detach()
 
     def join(self) -> None:
         """Wait until the thread has ended, or only waits for blocks that hold a lock. While Python
@@ -275,7 +281,7 @@ class SessionThread:
 
     def _require_open(self, operation: ClientOperation | None) -> None:
         """Raise ClientError if the client is closed. Locks can still be released."""
-        if self._is_closed and not (isinstance(operation, Release) and self._accepts_releases):
+        if self.is_closed and not (isinstance(operation, Release) and self._accepts_releases):
             raise ClientError(self._why_closed)
 
     def require_thread(self, operation: ClientOperation | None = None) -> None:
@@ -285,16 +291,20 @@ class SessionThread:
         down, daemon threads are frozen.
         """
         self._require_open(operation)
-        if self.link.is_forked:
-            raise ClientError(calls.FORKED)
+        self.require_process()
         if sys.is_finalizing():
             raise ClientError(calls.SHUTTING_DOWN)
+
+    def require_process(self) -> None:
+        """Raise ClientError in a forked process."""
+        if self.fork_count != fork_count():
+            raise ClientError(calls.FORKED)
 
     # -- the thread -------------------------------------------------------------------------------
 
     def _run(self) -> None:
         try:
-            while not self._is_closed:
+            while not self.is_closed:
                 self._turn(self.link.wait_s())
             self._release_locks()
         except BaseException as error:
@@ -305,10 +315,8 @@ class SessionThread:
 
     def _turn(self, wait_s: float | None) -> None:
         ready = [key.fileobj for key, _ in self._selector.select(wait_s)]
-        if self.is_in_child:
-            # With gevent, this thread survives a fork. It must not take the parent's datagrams.
-            # It can't end either: `threading` has forgotten it, and would print an error.
-            threading.Event().wait()
+        if self.fork_count != fork_count():
+            self._stop_in_child()
         self._turns += 1
         if self._wakened in ready:
             self._wakened.recv(WAKE_BYTES)
@@ -319,6 +327,14 @@ class SessionThread:
             completions = self.link.send_submitted() if only_sends else self.link.turn()
         for handle, value in completions:
             self._outcomes.pop(handle).put(value)
+
+    def _stop_in_child(self) -> None:
+        """With gevent, this thread and its callers survive a fork. It must not take the parent's
+        datagrams. It can't end either: `threading` may have forgotten it, and would print an error.
+        """
+        for outcome in (*self._outcomes.values(), *(one.outcome for one in self._submissions)):
+            outcome.put(ClientError(calls.FORKED))
+        threading.Event().wait()
 
     def _release_locks(self) -> None:
         """Called when the client is closed: end all calls, and run the session until no lock needs
@@ -369,7 +385,7 @@ class SessionThread:
     def _end(self) -> None:
         """End all waiting calls and close all files."""
         with self._lock:
-            self._is_closed = True
+            self.is_closed = True
             self._accepts_releases = False
             waiting = [submission.outcome for submission in self._submissions]
             renewals = list(self._renewals)
@@ -405,15 +421,6 @@ class SessionThread:
 
 
 _RUNNING: Final[WeakSet[SessionThread]] = WeakSet()
-
-
-def _stop_in_child() -> None:
-    for thread in _RUNNING:
-        thread.is_in_child = True
-
-
-if hasattr(os, "register_at_fork"):  # not on Windows
-    os.register_at_fork(after_in_child=_stop_in_child)
 
 
 @atexit.register

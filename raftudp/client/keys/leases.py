@@ -71,10 +71,14 @@ class _Kept(NotCopied):
         return f"<{type(self).__name__} {self.id:016x} ttl={self.ttl}>"
 
     @property
+    def _is_forked(self) -> bool:
+        return self._fork_count != fork_count()
+
+    @property
     def left_s(self) -> float:
         """For how many seconds the lease lives at least, unless it is revoked. 0 if it is lost."""
         left_us = self._until_us - boot_us()
-        if self._fork_count != fork_count():
+        if self._is_forked:
             self._why_lost = _FORKED
         elif left_us <= 0:
             self._why_lost = self._why_lost or _LATE  # a late answer must not bring it back

@@ -8,7 +8,6 @@ from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
-from raftudp.client.locks.exit_guard import guard_exit, guarded
 from raftudp.client.locks.jobs import (
     GIVEN_UP_S,
     RELEASE_TIMEOUT_S,
@@ -76,6 +75,8 @@ class _Validity(NotCopied):
         """For `expect` of a transaction: it is then executed only if this client still holds the
         lock.
         """
+        if self.is_forked:
+            self.check()
         return {self.progress.key: self.progress.value}
 
     @property
@@ -163,11 +164,12 @@ class AsyncHeld(_Validity):
         self.lost.set()
 
 
-class _LockJob(Job, Generic[HeldT]):
+class _LockJob(Job, Generic[KeeperT, HeldT]):
     """Gets, renews and releases the lock of one block."""
 
-    def __init__(self, wanted: LockWanted, kind: type[HeldT]) -> None:
+    def __init__(self, keeper: KeeperT, wanted: LockWanted, kind: type[HeldT]) -> None:
         super().__init__(wanted.timeout_s)
+        self.keeper: Final = keeper
         self.held: HeldT | None = None
         self._kind: type[HeldT] = kind
         self._wanted = wanted
@@ -239,7 +241,7 @@ class _LockJob(Job, Generic[HeldT]):
             yield AskCluster(request, self.end_s, is_cancellable=False)
 
 
-class _HandoverJob(_LockJob[AsyncHeld]):
+class _HandoverJob(_LockJob["TaskKeeper", AsyncHeld]):
     """Gets a lock for someone else. It is released only if the caller gives up."""
 
     is_handed_over = False
@@ -256,12 +258,23 @@ class _HandoverJob(_LockJob[AsyncHeld]):
             yield from super().end()
 
 
+def _this_thread() -> object:
+    """Identifies the caller. After a fork, the same thread is another caller."""
+    return fork_count(), threading.current_thread()
+
+
+def _this_task() -> object:
+    import asyncio
+
+    return fork_count(), asyncio.current_task()
+
+
 class _LockObject(NotCopied, Generic[KeeperT, HeldT]):
     """The blocks that use one lock object. Each thread or task can have one."""
 
     def __init__(
         self,
-        keeper: KeeperT,
+        keeper: Callable[[], KeeperT],
         cluster: Callable[[], Cluster | None],
         name: str,
         timeout_s: float,
@@ -273,9 +286,10 @@ class _LockObject(NotCopied, Generic[KeeperT, HeldT]):
     ) -> None:
         # `cluster` is a method of the client, so the lock and its jobs keep the client alive.
         start = partial(new_lock, name, ttl, owner, hold)
-        self._wanted = LockWanted(name, start, cluster, timeout_s, keeper.own_locks, waits)
+        self._wanted = partial(LockWanted, name, start, cluster, timeout_s, waits=waits)
         self._keeper = keeper
-        self._jobs: dict[object, _LockJob[HeldT]] = {}
+        """Returns the keeper of this process. The object may have been created in its parent."""
+        self._jobs: dict[object, _LockJob[KeeperT, HeldT]] = {}
         """By the thread or task that entered the block."""
         self._inside: dict[int, object] = {}
         """The one whose block runs, by `fork_count`: a forked process has no other threads."""
@@ -283,41 +297,45 @@ class _LockObject(NotCopied, Generic[KeeperT, HeldT]):
     @property
     def is_client_closed(self) -> bool:
         """Whether the client was closed, so that the lock can't be taken any more."""
-        return self._wanted.own_locks.is_closed
+        return self._keeper().own_locks.is_closed
 
-    def _add(self, who: object, job: _LockJob[HeldT]) -> None:
+    def _new_job(self, kind: type[HeldT]) -> _LockJob[KeeperT, HeldT]:
+        keeper = self._keeper()
+        return _LockJob(keeper, self._wanted(keeper.own_locks), kind)
+
+    def _add(self, who: object, job: _LockJob[KeeperT, HeldT]) -> None:
         """Called when a thread or task enters a block."""
         if self._jobs.setdefault(who, job) is not job:
             raise ClientError(IN_USE)
 
-    def _begin(self, who: object, job: _LockJob[HeldT]) -> HeldT:
+    def _begin(self, who: object, job: _LockJob[KeeperT, HeldT]) -> HeldT:
         """Called when a block has got the lock. Only one may run, even if that has lost the lock.
         Otherwise `_find` could not know which one is meant.
         """
-        if self._inside.setdefault(fork_count(), who) is not who:
+        if self._inside.setdefault(fork_count(), who) != who:
             raise LockHeld(STILL_INSIDE)
         assert job.held is not None, "the job has begun"
         return job.held
 
-    def _find(self, who: object) -> tuple[object, _LockJob[HeldT]]:
+    def _find(self, who: object) -> tuple[object, _LockJob[KeeperT, HeldT]]:
         """Who entered the block that this thread or task leaves, and its job. It may have been
         another one, for example with an ExitStack.
         """
         if who not in self._jobs:
-            # With gevent, a fork replaces the object of the thread that entered in the parent.
+            # The block may have been entered in the parent process.
             who = self._inside.get(max(self._inside.copy(), default=0))
             if who not in self._jobs:
                 raise ClientError(NOT_ENTERED)
         return who, self._jobs[who]
 
-    def _remove(self, who: object, job: _LockJob[HeldT]) -> None:
+    def _remove(self, who: object, job: _LockJob[KeeperT, HeldT]) -> None:
         """Called when the block has ended, or was not entered. This can be repeated."""
         if self._jobs.get(who) is job:
-            if self._inside.get(fork_count()) is who:
+            if self._inside.get(fork_count()) == who:
                 self._inside.pop(fork_count(), None)
             del self._jobs[who]
 
-    def _end(self, who: object, job: _LockJob[HeldT], error: BaseException | None) -> None:
+    def _end(self, who: object, job: _LockJob[KeeperT, HeldT], error: BaseException | None) -> None:
         """Called when the block has ended with this error. Raises LockLost."""
         self._remove(who, job)
         if error is None and job.held is not None and not job.is_forked:
@@ -333,35 +351,33 @@ class Lock(_LockObject[ThreadKeeper, Held]):
     """
 
     def __enter__(self) -> Held:
-        who, job = threading.current_thread(), _LockJob(self._wanted, Held)
+        who, job = _this_thread(), self._new_job(Held)
         try:
             self._add(who, job)
-            job.guard = guard_exit(self, partial(self._give_up, who, job))
-            self._keeper.enter(job)
+            job.keeper.enter(job)
             return self._begin(who, job)
         except BaseException:
             self._give_up(who, job)
             raise
 
-    @guarded
     def __exit__(self, _: object, error: BaseException | None, *__: object) -> None:
         # Ctrl-C can interrupt any step. The steps are then repeated, or the lock would stay taken.
         found = None
         try:
-            who, job = found = self._find(threading.current_thread())
+            who, job = found = self._find(_this_thread())
             try:
                 self._end(who, job, error)
             finally:
-                self._keeper.leave(job, job.end_s)
+                job.keeper.leave(job, job.end_s)
         except ClientError:
             raise
         except BaseException:
-            self._give_up(*(found or self._find(threading.current_thread())))
+            self._give_up(*(found or self._find(_this_thread())))
             raise
 
-    def _give_up(self, who: object, job: _LockJob[Held]) -> None:
+    def _give_up(self, who: object, job: _LockJob[ThreadKeeper, Held]) -> None:
         self._remove(who, job)
-        self._keeper.leave(job, 0)
+        job.keeper.leave(job, 0)
 
 
 class AsyncLock(_LockObject["TaskKeeper", AsyncHeld]):
@@ -371,32 +387,33 @@ class AsyncLock(_LockObject["TaskKeeper", AsyncHeld]):
     """Whether `take` has taken the lock, or may have. That is possible after an error too."""
 
     async def __aenter__(self) -> AsyncHeld:
-        who, job = self._keeper.caller(), _LockJob(self._wanted, AsyncHeld)
+        who, job = _this_task(), self._new_job(AsyncHeld)
         try:
             self._add(who, job)
-            await self._keeper.enter(job)
+            await job.keeper.enter(job)
             return self._begin(who, job)
         except BaseException:
             self._remove(who, job)
             if not job.has_left:
-                await self._keeper.leave(job, GIVEN_UP_S)
+                await job.keeper.leave(job, GIVEN_UP_S)
             raise
 
     async def __aexit__(self, _: object, error: BaseException | None, *__: object) -> None:
-        who, job = self._find(self._keeper.caller())
+        who, job = self._find(_this_task())
         try:
             self._end(who, job, error)
         finally:
-            await self._keeper.leave(job, job.end_s)
+            await job.keeper.leave(job, job.end_s)
 
     async def take(self) -> AsyncHeld:
         """Get the lock for someone else, who renews and releases it. For the HTTP gateway."""
-        job = _HandoverJob(self._wanted, AsyncHeld)
+        keeper = self._keeper()
+        job = _HandoverJob(keeper, self._wanted(keeper.own_locks), AsyncHeld)
         try:
-            await self._keeper.enter(job)
+            await job.keeper.enter(job)
         finally:
             self.may_be_taken = job.attempt.may_have_lock
         job.is_handed_over = True
-        await self._keeper.leave(job, 0)
+        await job.keeper.leave(job, 0)
         assert job.held is not None, "the job has begun"
         return job.held

@@ -61,8 +61,6 @@ class Job(ABC):
         self.has_begun = False
         """Whether `begin` has ended without an error."""
         self.has_ended = False
-        self.guard: object = None
-        """From `guard_exit`, until the caller has left."""
         self.error: Exception | None = None
         """Why the block can't begin."""
         self.on_begin: Callable[[], None] = lambda: None

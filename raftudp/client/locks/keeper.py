@@ -13,6 +13,7 @@ from functools import partial
 from math import inf
 from typing import Final, TypeAlias
 
+from raftudp.client.calls import FORKED
 from raftudp.client.locks.jobs import AskCluster, Job, JobStep, JobSteps, Pause, Renew
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.requests import ClientOperation, Question
@@ -21,6 +22,7 @@ from raftudp.common.clock import boot_us
 from raftudp.errors import ClientError
 from raftudp.store.keys.leases import lease_name
 from raftudp.wire.client_messages import RENEWALS_MAXIMUM, RenewalAnswer, renewal_of
+from raftudp.wire.forks import fork_count
 
 CHECK_S: Final = 1.0
 """The keeper looks at the clock so often, because timers stand still in a suspended machine."""
@@ -61,6 +63,7 @@ class Keeper(ABC):
     def __init__(self, submit: Submit, own_locks: OwnLocks) -> None:
         self.own_locks: Final = own_locks
         self._submit = submit
+        self._fork_count = fork_count()
         self._posted: deque[Callable[[], None]] = deque()
         self._jobs: dict[Job, JobSteps] = {}
         self._current: dict[Job, JobStep] = {}
@@ -167,6 +170,9 @@ class Keeper(ABC):
         return self._with_slack if pause.slack_us else self._exact
 
     def _ask(self, operation: ClientOperation, timeout_s: float, receive: JobReceiver) -> Cancel:
+        if self._fork_count != fork_count():  # a task or a greenlet can survive a fork
+            receive(ClientError(FORKED))
+            return lambda: None
         try:
             return self._submit(operation, timeout_s, receive)
         except ClientError as error:  # the request is not valid, or the client is closed

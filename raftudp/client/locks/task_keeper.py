@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
-from typing import Literal, TypeVar
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Literal
 
 from raftudp.client.locks.jobs import GIVEN_UP_S, Job
 from raftudp.client.locks.keeper import Keeper, Submit
 from raftudp.client.locks.own_locks import OwnLocks
-
-T = TypeVar("T")
 
 
 class TaskKeeper(Keeper):
@@ -21,7 +19,6 @@ class TaskKeeper(Keeper):
 
     def __init__(
         self,
-        loop: asyncio.AbstractEventLoop,
         submit: Submit,
         own_locks: OwnLocks,
         *,
@@ -32,32 +29,14 @@ class TaskKeeper(Keeper):
         super().__init__(submit, own_locks)
         self._require_open = require_open
         self._settle = settle
-        self._loop = loop
         self._task: asyncio.Task[None] | None = None
         self._woken = asyncio.Event()
         self._timer: asyncio.TimerHandle | None = None
 
-    def caller(self) -> object:
-        """The task that runs now."""
-        return asyncio.current_task()
-
-    def block(self, new_job: Callable[[], tuple[Job, T]]) -> AbstractAsyncContextManager[T]:
-        """As `ThreadKeeper.block`."""
-        new_job()  # wrong arguments are refused now
-        return self._keep(new_job)
-
-    @asynccontextmanager
-    async def _keep(self, new_job: Callable[[], tuple[Job, T]]) -> AsyncIterator[T]:
-        job, value = new_job()
-        await self.enter(job)
-        try:
-            yield value
-        finally:
-            await self.leave(job, job.end_s)
-
     async def enter(self, job: Job) -> None:
         """Start a job, and wait until its block can begin."""
         self._require_open()
+        self._loop = asyncio.get_running_loop()
         begun = asyncio.Event()
         job.on_begin = begun.set
         self._start(job)

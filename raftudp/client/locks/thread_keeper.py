@@ -4,21 +4,18 @@ from __future__ import annotations
 
 import queue
 import threading
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ContextDecorator, contextmanager, suppress
+from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from math import inf
 from queue import Empty, SimpleQueue
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
-from raftudp.client.locks.exit_guard import guard_exit, guarded
-from raftudp.client.locks.jobs import GIVEN_UP_S, Job
+from raftudp.client.locks.jobs import Job
 from raftudp.client.locks.keeper import Keeper, Submit
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.common.clock import monotonic_s
 from raftudp.errors import ClientError, OutcomeUnknown
-
-T = TypeVar("T")
 
 
 class _SessionThread(Protocol):
@@ -49,29 +46,6 @@ class ThreadKeeper(Keeper):
         self._running = threading.Lock()
         self._thread_id: int | None = None
 
-    def block(
-        self, client: object, new_job: Callable[[], tuple[Job, T]]
-    ) -> AbstractContextManager[T]:
-        """A context manager that runs a job, and keeps the client alive. `new_job` also returns
-        what the block gets. As a decorator, it has a new job for each call.
-        """
-        return _Block(self, client, new_job)
-
-    @contextmanager
-    def keep(self, job: Job, value: T) -> Iterator[T]:
-        """Run a job during a block, which gets `value`."""
-        has_begun = False
-        try:
-            self.enter(job)
-            has_begun = True
-            yield value
-        finally:
-            try:
-                self.leave(job, job.end_s if has_begun else GIVEN_UP_S)
-            except BaseException:  # Ctrl-C: the job must end all the same
-                self._leave(job)
-                raise
-
     def enter(self, job: Job) -> None:
         """Start a job, and wait until its block can begin. Call `leave` also after an error."""
         self._thread.require_thread()
@@ -95,7 +69,6 @@ class ThreadKeeper(Keeper):
         ended: SimpleQueue[None] = self._thread.new_queue()
         job.on_end = partial(ended.put, None)
         still_runs = self._leave(job)
-        job.guard = None
         # The garbage collector can end a block in the keeper, which must not wait for itself.
         if still_runs and threading.get_ident() != self._thread_id:
             with suppress(Empty):
@@ -120,33 +93,6 @@ class ThreadKeeper(Keeper):
     def _log_in_thread(self, write: Callable[[], None]) -> None:
         with suppress(RuntimeError):  # no thread can start; the renewals matter more
             self._thread.start_thread(write, ())
-
-
-class _Block(ContextDecorator, Generic[T]):
-    """See `ThreadKeeper.block`."""
-
-    def __init__(
-        self, keeper: ThreadKeeper, client: object, new_job: Callable[[], tuple[Job, T]]
-    ) -> None:
-        self._keeper, self._client, self._new_job = keeper, client, new_job
-        self._job, value = new_job()
-        self._kept = keeper.keep(self._job, value)
-        self._was_entered = False
-
-    def _recreate_cm(self) -> _Block[T]:
-        """`ContextDecorator` calls this for each call of its function."""
-        return _Block(self._keeper, self._client, self._new_job)
-
-    def __enter__(self) -> T:
-        if self._was_entered:
-            raise ClientError("this object was used before: call the client again for each block")
-        self._was_entered = True
-        self._job.guard = guard_exit(self, partial(self._keeper.leave, self._job, GIVEN_UP_S))
-        return self._kept.__enter__()
-
-    @guarded
-    def __exit__(self, *_: object) -> None:
-        self._kept.__exit__(None, None, None)
 
 
 class LostEvent(threading.Event):

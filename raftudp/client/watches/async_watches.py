@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 from collections.abc import Awaitable, Callable, Generator
-from typing import Any, Self
+from typing import Any, Final, Self
 
 from raftudp.client import calls
 from raftudp.client.keys.watches import WatchProgress, WatchStep
@@ -13,6 +13,19 @@ from raftudp.client.results import Change, Value
 from raftudp.client.watches.mirror import MirrorState, OnChange
 from raftudp.client.watches.watch_iterator import WatchState
 from raftudp.errors import ClientError
+
+RESTARTING: Final = (
+    "this mirror was started before the process was forked, or in another event loop, and has no"
+    " current contents yet. Call `await mirror` here before you read it"
+)
+
+
+def _is_in_loop() -> bool:
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return False
+    return True
 
 
 class AsyncWatch(WatchState):
@@ -71,12 +84,45 @@ class AsyncMirror(MirrorState[AsyncWatch]):
     def __init__(
         self, start_watch: Callable[[], AsyncWatch], on_change: OnChange | None, *, wait: bool
     ) -> None:
-        super().__init__(start_watch, on_change)
-        self._waits = wait
+        super().__init__(start_watch, on_change, wait=wait)
         self._task: asyncio.Task[None] | None = None
 
-    async def __aenter__(self) -> Self:
+    @property
+    def _is_abandoned(self) -> bool:
+        """Whether its task belongs to the parent process, or to an earlier event loop."""
         if self._task is None:
+            return False
+        return self._is_forked or (self._task.get_loop().is_closed() and _is_in_loop())
+
+    def _require_current(self) -> None:
+        if self._is_abandoned:
+            if not _is_in_loop():
+                raise ClientError(RESTARTING)
+            self._restart()
+        if self._is_restarting and self._source is None:  # a read can't wait
+            raise ClientError(RESTARTING)
+
+    def _restart(self) -> None:
+        self._is_restarting, self._failure = True, None
+        self._reset()
+        self._task = asyncio.create_task(self._follow())
+        self._task.add_done_callback(lambda _: self._has_tried.set())
+
+    def _reset(self) -> None:
+        self._has_tried: asyncio.Event = asyncio.Event()
+        super()._reset()
+
+    async def __aenter__(self) -> Self:
+        if self._is_abandoned:
+            self._restart()
+        if self._task is not None:
+            if self._is_restarting and self._waits:
+                await self._has_tried.wait()
+                self._require_contents()
+            self._is_restarting = False
+        else:
+            if self._is_forked:
+                self._reset()
             if self._is_closed.is_set():  # it is used again
                 self._watch = self._start_watch()
                 self._is_closed.clear()
@@ -93,8 +139,10 @@ class AsyncMirror(MirrorState[AsyncWatch]):
 
     async def close(self) -> None:
         """Stop the updates. The contents can still be read."""
-        task, self._task = self._task, None
-        if task is not None and not self._is_forked:
+        is_abandoned, task, self._task = self._is_abandoned, self._task, None
+        if is_abandoned:
+            self._close_copy()
+        elif task is not None:
             self._is_closed.set()
             watch = self._watch
             task.cancel()

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import copy
 import inspect
 import logging
 import math
 import threading
 from abc import abstractmethod
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
-from typing import Final, Generic, Self, TypeAlias, TypeVar, overload
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, Generic, Self, TypeAlias, TypeVar, overload
 
 from raftudp.client import calls
 from raftudp.client.coroutines import run_blocking
@@ -18,8 +20,13 @@ from raftudp.common.clock import monotonic_us
 from raftudp.errors import ChangesLost, ClientError, InvalidRequest, NoAnswer, NotDone
 from raftudp.wire.forks import fork_count
 
+if TYPE_CHECKING:  # a blocking program does not load it
+    import asyncio
+
 RETRY_S: Final = 1.0
 """How long to wait after a failure before the replicas are asked again."""
+RESTART_S: Final = 1.0
+"""How long the first read in a forked process waits for `on_change`, or with `wait=False`."""
 
 T = TypeVar("T")
 W = TypeVar("W", bound=WatchState)
@@ -31,45 +38,64 @@ _LOG: Final = logging.getLogger(__name__)
 class MirrorState(NotCopied, Mapping[bytes, bytes], Generic[W]):
     """The logic of both kinds of mirrors. A driver runs `_follow` in a thread or a task."""
 
-    def __init__(self, start_watch: Callable[[], W], on_change: OnChange | None) -> None:
+    _has_tried: threading.Event | asyncio.Event
+    """Set when `_follow` has read the contents, or has failed to."""
+
+    def __init__(
+        self, start_watch: Callable[[], W], on_change: OnChange | None, *, wait: bool
+    ) -> None:
         if not (on_change is None or callable(on_change)):
             raise InvalidRequest(f"on_change is a function, not {on_change!r}")
         self._on_change = on_change
         self._start_watch = start_watch
-        self._watch = start_watch()
+        self._waits = wait
+        self._is_restarting = False
+        """Whether the contents were dropped after a fork, and a read must not show that."""
+        self._failure: ClientError | None = None
+        """Why the latest attempt to read has failed."""
+        self._reset()
+
+    def _reset(self) -> None:
+        """Begin without contents. The locks of a parent process may be locked for ever."""
+        self._watch = self._start_watch()
         self._is_closed = threading.Event()
         self._lock = threading.Lock()
-        self._fork_count = fork_count()
         self._items: dict[bytes, bytes] = {}
         self._source: WatchState | None = None
         """The watch from which the contents are."""
         self._current_us = -math.inf
         """When a replica last told that the contents are complete."""
+        self._fork_count = fork_count()
 
     @property
     def age(self) -> float:
         """For how many seconds no replica has confirmed the contents; infinite before the first
         answer. A replica may be behind the leader itself, normally by less than a second.
         """
-        self._require_process()
+        with suppress(ClientError):  # then there are no contents
+            self._require_current()
         return (monotonic_us() - self._current_us) / 1_000_000
 
     @property
     def _is_forked(self) -> bool:
-        """Whether this is a copy in a forked process. It has no thread, so it would stay as it is,
-        and its lock may be locked for ever.
-        """
+        """Whether this is a copy in a forked process, which nothing updates yet."""
         return self._fork_count != fork_count()
 
-    def _require_process(self) -> None:
-        if self._is_forked:
-            raise ClientError(calls.FORKED)
+    def _close_copy(self) -> None:
+        """Close the mirror in a forked process. The parent's watch goes on."""
+        self._is_closed, self._lock = threading.Event(), threading.Lock()
+        self._is_closed.set()
+        self._fork_count = fork_count()
+
+    @abstractmethod
+    def _require_current(self) -> None:
+        """Called before each read. After a fork, start again. Raises ClientError."""
 
     # ---- reading
 
     def copy(self) -> dict[bytes, bytes]:
         """All keys and values at one moment."""
-        self._require_process()
+        self._require_current()
         with self._lock:
             return dict(self._items)
 
@@ -81,19 +107,19 @@ class MirrorState(NotCopied, Mapping[bytes, bytes], Generic[W]):
 
     def get(self, key: str | bytes, default: object = None) -> object:
         """The value of `key`, or `default` if it is absent."""
-        self._require_process()
+        self._require_current()
         return self._items.get(calls.in_bytes(key), default)
 
     def __getitem__(self, key: str | bytes) -> bytes:
-        self._require_process()
+        self._require_current()
         return self._items[calls.in_bytes(key)]
 
     def __contains__(self, key: object) -> bool:
-        self._require_process()
+        self._require_current()
         return isinstance(key, str | bytes) and calls.in_bytes(key) in self._items
 
     def __len__(self) -> int:
-        self._require_process()
+        self._require_current()
         return len(self._items)
 
     def __iter__(self) -> Iterator[bytes]:
@@ -127,15 +153,35 @@ class MirrorState(NotCopied, Mapping[bytes, bytes], Generic[W]):
 
     async def _follow(self) -> None:
         """Read changes until this mirror or the client is closed."""
-        while not self._is_closed.is_set():
+        process = self._fork_count  # a task or a greenlet can survive a fork
+        while process == fork_count() and not self._is_closed.is_set():
             try:
                 await self._read()
             except ChangesLost:
                 self._watch = self._start_watch()
             except (NoAnswer, NotDone) as error:
+                self._end_attempt(error)
                 await self._pause(_pause_after(error))
-            except ClientError:
-                return  # the client is closed
+            except ClientError as error:  # the client is closed, or this is a forked process
+                if process == fork_count():
+                    self._end_attempt(error)
+                return
+            else:
+                if self._source is not None:
+                    self._end_attempt(None)
+
+    def _end_attempt(self, failure: ClientError | None) -> None:
+        """Called after each attempt to read changes, or all contents."""
+        self._failure = failure
+        if failure is None:
+            self._is_restarting = False
+        self._has_tried.set()
+
+    def _require_contents(self) -> None:
+        failure = self._failure
+        if self._source is None:
+            # One error that many readers raise would collect all their tracebacks.
+            raise copy.copy(failure) or ClientError("the mirror was closed before it had contents")
 
     async def _read(self) -> None:
         await self._watch._read()
@@ -181,7 +227,7 @@ class Mirror(MirrorState[Watch]):
 
     Keys may be given as text. `copy`, `items` and other calls that return everything show all
     changes of a transaction or none. If no replica answers, the last contents stay, and `age`
-    grows.
+    grows. In a forked process, the first read starts the mirror again, and waits for its contents.
     """
 
     def __init__(
@@ -194,15 +240,46 @@ class Mirror(MirrorState[Watch]):
         """With `wait`, read the contents. Raises ClientError if that fails."""
         if inspect.iscoroutinefunction(on_change):
             raise InvalidRequest("an `async def` function needs `AsyncClient.mirror`")
-        super().__init__(start_watch, on_change)
+        super().__init__(start_watch, on_change, wait=wait)
+        self._restarts: dict[int, threading.Lock] = {}
+        """By `fork_count`."""
         if wait:
             run_blocking(self._read_contents)
-        threading.Thread(target=self._run, name="raftudp mirror", daemon=True).start()
+        self._start_thread()
+
+    def _reset(self) -> None:
+        self._has_tried: threading.Event = threading.Event()
+        super()._reset()
+
+    def _start_thread(self) -> None:
+        self._thread = threading.Thread(target=self._run, name="raftudp mirror", daemon=True)
+        self._thread.start()
+
+    def _require_current(self) -> None:
+        if self._fork_count != fork_count():
+            with self._restarts.setdefault(fork_count(), threading.Lock()):
+                if self._is_forked and self._is_closed.is_set():
+                    self._close_copy()
+                elif self._is_forked:
+                    self._is_restarting, self._failure = True, None
+                    self._reset()
+                    self._start_thread()
+        # `on_change` runs in the mirror's thread, and may read the mirror.
+        if self._is_restarting and threading.current_thread() is not self._thread:
+            self._wait_for_restart()
+
+    def _wait_for_restart(self) -> None:
+        while not (self._is_closed.is_set() or self._has_tried.wait(RESTART_S)):
+            if self._source is not None or not self._waits:
+                break
+        if self._waits:
+            self._require_contents()
+        self._is_restarting = False
 
     def close(self) -> None:
         """Stop the updates. The contents can still be read."""
         if self._is_forked:
-            return  # the parent process may still use it
+            self._close_copy()
         self._is_closed.set()
         self._watch.close()
 
@@ -213,7 +290,10 @@ class Mirror(MirrorState[Watch]):
         self.close()
 
     def _run(self) -> None:
+        process = fork_count()
         run_blocking(self._follow)
+        if process != fork_count():  # gevent: see `SessionThread._stop_in_child`
+            threading.Event().wait()
 
     async def _notify(self, on_change: OnChange) -> None:
         on_change(self.copy())

@@ -12,6 +12,7 @@ from raftudp.client.keys.watches import WatchProgress, WatchStep
 from raftudp.client.not_copied import NotCopied
 from raftudp.client.results import Change, Value
 from raftudp.errors import ClientError
+from raftudp.wire.forks import fork_count
 
 
 class WatchState(NotCopied, ABC):
@@ -21,13 +22,21 @@ class WatchState(NotCopied, ABC):
         self._progress = progress
         self._timeout_s = timeout_s
         self._key = progress.key
+        self._fork_count = fork_count()
+
+    def _require_process(self) -> None:
+        """Otherwise parent and child would both handle the same changes."""
+        if self._fork_count != fork_count():
+            raise ClientError(calls.FORKED)
 
     @abstractmethod
     async def _ask(self, operation: WatchStep) -> Value | ClientError:
         """Submit a request and wait for its result. `close` ends the wait with an error."""
 
     async def _read(self) -> None:
+        self._require_process()
         value = await self._ask(self._progress.next_request(self._timeout_s))
+        self._require_process()  # a task or a greenlet can survive a fork
         if not isinstance(value, ClientError):
             self._progress.receive(value)
         elif not self._key.is_closed:
@@ -37,6 +46,7 @@ class WatchState(NotCopied, ABC):
         """The next change, or None if more must be read. Raises `end` after `close`."""
         if self._key.is_closed:
             raise end
+        self._require_process()
         return self._progress.next_change()
 
     @property
@@ -67,6 +77,7 @@ class WatchState(NotCopied, ABC):
 
     def take_all(self) -> list[Change]:
         """All changes that were read, without waiting for more. None of them is incomplete."""
+        self._require_process()
         return list(iter(self._progress.next_change, None))
 
 
@@ -102,7 +113,7 @@ class Watch(WatchState):
         """End the iteration, also one that waits in another thread."""
         self._key.is_closed = True
         outcome = self._outcome
-        if outcome is not None:
+        if outcome is not None and self._fork_count == fork_count():
             outcome.put(ClientError(calls.CLOSED))
             self._thread.interrupt(outcome)
 

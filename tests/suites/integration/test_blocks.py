@@ -6,8 +6,8 @@ import asyncio
 import gc
 import sys
 import threading
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import contextmanager, suppress
 from itertools import count
 from typing import Any
 
@@ -17,7 +17,7 @@ from raftudp import AsyncClient, Client, ClientError, InvalidRequest, LockHeld
 from tests.suites.integration import test_lease_calls
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
 from tests.suites.integration.test_lease_calls import LONG_S
-from tests.suites.real_time.client.test_keeper import interrupt_at
+from tests.suites.real_time.client.test_keeper import FIRST_STEP_OF_EXIT, interrupt_at
 
 cluster = test_lease_calls.cluster
 client = test_lease_calls.client
@@ -126,7 +126,7 @@ def test_a_dropped_client_ends_after_a_refused_lock(
 @pytest.mark.parametrize("name", BLOCKS)
 def test_ctrl_c_at_any_step_of_the_end(client: Client, name: str, without_collector: None) -> None:
     """Also while the traceback is kept, as at Python's prompt."""
-    for step in count():
+    for step in count(FIRST_STEP_OF_EXIT):
         try:
             with BLOCKS[name](client):
                 interrupt_at(step)
@@ -137,19 +137,74 @@ def test_ctrl_c_at_any_step_of_the_end(client: Client, name: str, without_collec
     assert step > 5
 
 
-def test_a_lock_without_a_with_statement_stays(client: Client) -> None:
-    """Only the end of a `with` statement may replace the call of `__exit__`."""
+@pytest.mark.parametrize("name", BLOCKS)
+def test_only_exit_ends_a_block(client: Client, name: str) -> None:
+    """A dropped reference to `__exit__` does not."""
+    blocks = BLOCKS[name](client), client.lock("other", ttl=LONG_S)
+    for block in blocks:
+        leave = getattr(block, "__exit__", None)
+        block.__enter__()
+    leave(None, None, None)
+    assert is_kept(client)
+    blocks[0].__exit__(None, None, None)
 
-    def enter() -> object:
-        leave = lock.__exit__
-        lock.__enter__()
-        return leave
 
-    lock = client.lock("n", ttl=LONG_S)
-    for begin in (enter, lambda: ExitStack().enter_context(lock)):
-        begin()
-        assert hasattr(lock, "__exit__") and client.holder("n")
-        lock.__exit__(None, None, None)
+def test_a_dropped_block_goes_on(cluster: RealCluster) -> None:
+    with cluster.client(timeout=TIMEOUT_S) as own:
+        lease = own.lease(LONG_S).__enter__()
+        gc.collect()
+        assert own.leases() == [lease.id]
+
+
+@pytest.mark.parametrize("name", ["present", "lease"])
+def test_a_decorator_covers_a_generator(client: Client, name: str) -> None:
+    @BLOCKS[name](client)
+    def work() -> Iterator[bool]:
+        yield is_kept(client)
+        yield is_kept(client)
+
+    assert [*work()] == [True, True] and not is_kept(client)
+
+
+@pytest.mark.parametrize("kind", [Client, AsyncClient])
+def test_a_decorator_covers_an_async_def(cluster: RealCluster, client: Client, kind: type) -> None:
+    own, seen = kind(cluster.servers, key_file=cluster.key_file, timeout=TIMEOUT_S), []
+
+    @own.present("k", "", ttl=LONG_S)
+    async def work() -> bool:
+        return is_kept(client)
+
+    @own.present("k", "", ttl=LONG_S)
+    async def generate() -> AsyncIterator[object]:
+        try:
+            yield (yield is_kept(client))
+        except KeyError:
+            yield "caught"
+        finally:
+            seen.append(is_kept(client))
+
+    async def main() -> None:
+        assert await work() and [one async for one in generate()] == [True, None]
+        steps = generate()
+        assert await anext(steps) and await steps.asend(7) == 7
+        assert await steps.athrow(KeyError()) == "caught"
+        await steps.aclose()
+        assert seen == [True, True] and not is_kept(client)
+        if closing := own.close():
+            await closing
+
+    asyncio.run(main())
+
+
+def test_a_decorator_refuses_what_it_cannot_cover(client: Client) -> None:
+    def generate() -> Iterator[None]:
+        yield
+
+    present = client.present("k", "", ttl=LONG_S)
+    for function in (lambda: asyncio.sleep(0), lambda: iter(generate()), contextmanager(generate)):
+        with pytest.raises(InvalidRequest, match="whole run"):
+            present(function)()
+    assert [*present(lambda: (one for one in "ab"))()] == ["a", "b"]
 
 
 def test_a_collected_generator_has_its_lock_to_the_end(

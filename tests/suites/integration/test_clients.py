@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import math
-import os
 import re
 import shlex
 import signal
@@ -281,25 +280,6 @@ def test_a_call_that_is_interrupted_while_it_is_handed_over_leaves_the_client_us
     monkeypatch.setattr(client._thread, "wake", interrupt)
     with pytest.raises(KeyboardInterrupt):
         client.get("a")
-    assert client.get("a") is not None
-
-
-def test_a_process_that_was_forked_is_told_to_make_its_own_client(client: Client) -> None:
-    """A forked process has no client thread, so a call would wait for ever.
-
-    It must get an error instead. Closing the copy does not affect the client of the parent process.
-    """
-    client.put("a", "1")
-    child = os.fork()
-    if not child:
-        signal.alarm(10)  # limits the run time of the child process
-        try:
-            client.get("a")
-        except ClientError as error:
-            client.close()
-            os._exit(0 if "forked" in str(error) else 2)
-        os._exit(1)
-    assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
     assert client.get("a") is not None
 
 

@@ -156,12 +156,14 @@ def test_a_short_timeout_leaves_no_lock(servers: ScriptedServers) -> None:
 def is_interrupted(lock: Lock, step: int) -> bool:
     """Use the lock with Ctrl-C at this step. Returns False if there are fewer steps.
 
-    Python handles a signal when a function begins, and when a built-in one returns.
+    Python handles a signal when a function begins, and when a built-in one returns. The beginning
+    of `__exit__` is left out, because no code of a context manager has run there.
     """
     steps = count()
 
     def interrupt(frame: FrameType, event: str, _: object) -> None:
-        if event in {"call", "c_return"} and next(steps) == step:
+        begins = event == "call" and frame.f_code is not Lock.__exit__.__code__
+        if (begins or event == "c_return") and next(steps) == step:
             signal.raise_signal(signal.SIGINT)
 
     gc.disable()  # Python ignores exceptions in finalizers

@@ -103,16 +103,12 @@ def test_a_call_that_a_fork_copied_ends_in_the_child(new_loop: NewLoop) -> None:
         runner.run(client.close())
 
 
-def test_a_forked_process_can_not_use_its_parents_client(new_loop: NewLoop) -> None:
-    """Both would send the same request numbers, keys and nonces. The parent's client still works,
-    also after the child has closed its copy.
-    """
+def test_a_forked_process_can_use_its_parents_client_and_loop(new_loop: NewLoop) -> None:
+    """The parent's client still works, also after the child has closed its copy."""
 
     async def write_in_child(client: AsyncClient) -> None:
-        with pytest.raises(ClientError, match="forked"):
-            await client.put("a", "child")
-        with pytest.raises(ClientError, match="forked"):
-            client.begin_anew()
+        await client.put("a", "child")
+        client.begin_anew()
         await client.close()
 
     with ScriptedServers() as servers, asyncio.Runner(loop_factory=new_loop) as runner:

@@ -135,6 +135,10 @@ def test_a_block_can_end_in_the_keeper(
         wait_until(lambda: client.holder("n") is None)
 
 
+FIRST_STEP_OF_EXIT = 2
+"""Earlier steps come before the first line of `__exit__`, where no code can handle Ctrl-C."""
+
+
 def interrupt_at(step: int) -> None:
     """Raise KeyboardInterrupt at one of the next places where Python handles signals."""
     steps = itertools.count()
@@ -170,13 +174,13 @@ def lead(client: Client, work: Callable[[], None]) -> None:
 
 
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
-@pytest.mark.parametrize("run", [be_present, lead])
+@pytest.mark.parametrize(("run", "first"), [(be_present, FIRST_STEP_OF_EXIT), (lead, 0)])
 def test_ctrl_c_at_the_end_leaves_nothing(
-    servers: ScriptedServers, run: Callable[[Client, Callable[[], None]], None]
+    servers: ScriptedServers, run: Callable[[Client, Callable[[], None]], None], first: int
 ) -> None:
     """Otherwise it would be renewed for as long as the client lives."""
     with Client(servers.addresses, key=KEY, timeout=60) as client:
-        for step in range(20):
+        for step in range(first, 20):
             with suppress(KeyboardInterrupt):
                 run(client, partial(interrupt_at, step))
                 sys.setprofile(None)

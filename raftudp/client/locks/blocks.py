@@ -1,0 +1,161 @@
+"""What `present`, `lease` and `keep_lease_alive` return: context managers that are decorators too.
+
+They are not made with `contextlib`. Its managers end their block when they are dropped, and before
+Python 3.15 its decorators end the block before a generator or coroutine runs.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator
+from contextlib import (
+    AbstractAsyncContextManager,
+    AsyncContextDecorator,
+    ContextDecorator,
+    asynccontextmanager,
+)
+from functools import wraps
+from typing import TYPE_CHECKING, Any, Final, Generic, Self, TypeAlias, TypeVar
+
+from raftudp.client.locks.jobs import GIVEN_UP_S, Job
+from raftudp.client.locks.keeper import Keeper
+from raftudp.client.locks.thread_keeper import ThreadKeeper
+from raftudp.errors import ClientError, InvalidRequest
+
+if TYPE_CHECKING:  # a blocking program does not load it
+    from raftudp.client.locks.task_keeper import TaskKeeper  # noqa: F401  # in a quoted type
+
+T = TypeVar("T")
+KeeperT = TypeVar("KeeperT", bound=Keeper)
+Decorated: TypeAlias = Callable[..., Any]
+
+_NOT_COVERED: Final = (
+    "this decorator can't cover the whole run of {!r}. Put it directly above the `def`, or use a"
+    " `with` block in the function. An `AsyncClient` needs an `async def`"
+)
+
+
+class _OneUse(Generic[KeeperT, T]):
+    """Runs one job. The job belongs to the process that enters the block."""
+
+    def __init__(self, keeper: Callable[[], KeeperT], new_job: Callable[[], tuple[Job, T]]) -> None:
+        """`keeper` returns the keeper of this process, and keeps the client alive. `new_job` also
+        returns what the block gets.
+        """
+        new_job()  # wrong arguments are refused now
+        self._keeper, self._new_job = keeper, new_job
+        self._entered: tuple[KeeperT, Job] | None = None
+
+    def _another(self) -> Self:
+        return type(self)(self._keeper, self._new_job)
+
+    def _begin(self) -> tuple[KeeperT, Job, T]:
+        if self._entered is not None:
+            raise ClientError("this object was used before: call the client again for each block")
+        keeper = self._keeper()
+        job, value = self._new_job()
+        self._entered = keeper, job
+        return keeper, job, value
+
+
+class KeptBlock(_OneUse[ThreadKeeper, T]):
+    """For `with`. As a decorator, it has a new block for each call."""
+
+    def __enter__(self) -> T:
+        keeper, job, value = self._begin()
+        try:
+            keeper.enter(job)
+        except BaseException:
+            keeper.leave(job, GIVEN_UP_S)
+            raise
+        return value
+
+    def __exit__(self, *_: object) -> None:
+        if self._entered is not None:
+            keeper, job = self._entered
+            try:
+                keeper.leave(job, job.end_s)
+            except BaseException:  # Ctrl-C: the job must end all the same
+                keeper.leave(job, 0)
+                raise
+
+    def __call__(self, function: Decorated) -> Decorated:
+        if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
+            return _cover_async(function, self._another_async)
+
+        def generate(*arguments: object, **options: object) -> Generator[object, object, object]:
+            with self._another():
+                return (yield from function(*arguments, **options))
+
+        def call(*arguments: object, **options: object) -> object:
+            with self._another():
+                result = function(*arguments, **options)
+            if _runs_later(result):  # for example below another decorator
+                if inspect.iscoroutine(result):
+                    result.close()
+                raise InvalidRequest(_NOT_COVERED.format(function))
+            return result
+
+        return wraps(function)(generate if inspect.isgeneratorfunction(function) else call)
+
+    @asynccontextmanager
+    async def _another_async(self) -> AsyncIterator[None]:
+        with self._another():
+            yield
+
+
+class AsyncKeptBlock(_OneUse["TaskKeeper", T]):
+    """As `KeptBlock`, for `async with`."""
+
+    async def __aenter__(self) -> T:
+        keeper, job, value = self._begin()
+        await keeper.enter(job)
+        return value
+
+    async def __aexit__(self, *_: object) -> None:
+        if self._entered is not None:
+            keeper, job = self._entered
+            await keeper.leave(job, job.end_s)
+
+    def __call__(self, function: Decorated) -> Decorated:
+        if inspect.isgeneratorfunction(function):
+            raise InvalidRequest(_NOT_COVERED.format(function))
+        return _cover_async(function, self._another)
+
+
+def _runs_later(result: object) -> bool:
+    """Whether a call has only prepared the body of a function, and not run it."""
+    if inspect.isgenerator(result):
+        return result.__name__ != "<genexpr>"
+    kinds = (AsyncGenerator, ContextDecorator, AsyncContextDecorator)
+    return inspect.iscoroutine(result) or isinstance(result, kinds)
+
+
+def _cover_async(
+    function: Decorated, new_block: Callable[[], AbstractAsyncContextManager[object]]
+) -> Decorated:
+    async def call(*arguments: object, **options: object) -> object:
+        async with new_block():
+            if not inspect.isawaitable(result := function(*arguments, **options)):
+                raise InvalidRequest(_NOT_COVERED.format(function))
+            return await result
+
+    async def generate(*arguments: object, **options: object) -> AsyncGenerator[object, object]:
+        # This is `yield from`, which asynchronous generators lack.
+        async with new_block():
+            generator = function(*arguments, **options)
+            step = generator.asend(None)
+            while True:
+                try:
+                    value = await step
+                except StopAsyncIteration:
+                    return
+                try:
+                    step = generator.asend((yield value))
+                except GeneratorExit:
+                    await generator.aclose()
+                    raise
+                except BaseException as error:
+                    step = generator.athrow(error)
+
+    return wraps(function)(generate if inspect.isasyncgenfunction(function) else call)

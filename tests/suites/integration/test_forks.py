@@ -1,0 +1,157 @@
+"""A client works in a forked process, however it was forked. What the parent holds stays there."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.suites.integration import test_lease_calls
+from tests.suites.integration.replicas import RealCluster, clean_environment
+
+cluster = test_lease_calls.cluster
+FORKS = {
+    "os.fork": ("os.fork", "1"),
+    "in C": ("ctypes.PyDLL(None).fork", "1"),
+    "in C, no native module": ("ctypes.PyDLL(None).fork", "0"),
+}
+HEAD = """
+import asyncio, ctypes, os, signal, sys, threading, time, traceback
+from raftudp import *
+
+# After a fork in C, Python itself hangs if another thread had just asked for its global lock.
+sys.setswitchinterval(60)
+
+def in_child(function):
+    time.sleep(0.1)
+    if not (child := FORK()):
+        signal.alarm(60)
+        try:
+            function()
+        except BaseException:
+            traceback.print_exc()
+        os._exit(0)
+    assert os.waitpid(child, 0)[1] == 0
+
+def refuses(words, function, *arguments, **options):
+    try:
+        function(*arguments, **options)
+    except ClientError as error:
+        assert words in str(error), error
+    else:
+        raise AssertionError(function)
+"""
+PROGRAMS = {
+    "calls": """
+client, closed = Client(timeout=60), Client()
+closed.close()
+sessions = {client.put("a", "").request_id[:8]}
+os.remove(os.environ["RAFTUDP_KEY_FILE"])  # as for a worker that has dropped its rights
+
+def child():
+    os.closerange(3, 100)  # as a daemon does
+    own = set()
+    put = lambda: own.add(client.put("a", "child").request_id[:8])
+    threads = [threading.Thread(target=put) for _ in range(8)]
+    for step in (threading.Thread.start, threading.Thread.join):
+        [*map(step, threads)]
+    assert len(own) == 1 and own != sessions
+    in_child(lambda: client.put("b", "grandchild"))
+    refuses("closed", closed.get, "a")
+    client.close()
+
+in_child(child)
+in_child(client.close)
+client.put("c", "parent")
+assert [item.value for item in client.list()] == [b"child", b"grandchild", b"parent"]
+""",
+    "what the parent holds": """
+client = Client(timeout=60)
+client.transact(put={"w1": "", "w2": ""})
+next(watch := client.watch("w"))
+lock, unused = client.lock("n", ttl=600, wait=False), client.lease(600)
+blocks = lock, client.lease(600), client.present("p", "", ttl=600)
+
+def child():
+    for use in (held.check, lambda: held.condition, lease.check, watch.__next__, watch.take_all):
+        refuses("parent process", use)
+    for use in (client.renew_lease, client.revoke_lease, client.keep_lease_alive):
+        refuses("parent process", use, lease)
+    refuses("parent process", client.put, "a", "", lease=lease)
+    refuses("another client holds", lock.__enter__)
+    with unused as own:
+        own.check()
+    for block in (*blocks, watch, client):
+        block.__exit__(None, None, None)
+
+with blocks[0] as held, blocks[1] as lease, blocks[2]:
+    in_child(child)
+    assert client.holder("n").token == held.token and client.get("p")
+    assert client.leases() == [lease.id] and next(watch).key == b"w2"
+""",
+    "mirrors": """
+client, seen = Client(timeout=60), []
+client.put("a", "old")
+mirror, ended = client.mirror("a", on_change=seen.append), client.mirror("a")
+ended.close()
+
+def child():
+    client.put("a", "new")
+    assert mirror["a"] == b"new" and ended["a"] == b"old"
+    client.put("a", "newer")
+    while seen[-1] != {b"a": b"newer"}:
+        time.sleep(0.01)
+    mirror.close()
+
+def without_answers():
+    client.close()
+    for _ in range(2):
+        refuses("closed", mirror.get, "a")
+    assert mirror.age == float("inf")
+
+in_child(child)
+in_child(without_answers)
+while mirror["a"] != b"newer":
+    time.sleep(0.01)
+""",
+    "asyncio": """
+client = AsyncClient(timeout=60)
+lock, mirror = client.lock("n", ttl=600), client.mirror("a")
+
+@client.present("p", "", ttl=600)
+async def work(value):
+    async with lock:
+        await client.put("a", value)
+    if value != b"first":
+        refuses("await mirror", mirror.get, "a")
+    assert (await mirror)["a"] == value
+
+in_child(lambda: asyncio.run(work(b"first")))
+with asyncio.Runner() as runner:
+    runner.run(work(b"first"))
+    in_child(lambda: asyncio.run(work(b"child")))
+    assert runner.run(client.get("a")).value == b"child"
+    refuses("another event loop", asyncio.run, client.get("a"))
+asyncio.run(work(b"second loop"))
+asyncio.run(client.close())
+""",
+}
+
+
+@pytest.mark.parametrize("fork", FORKS)
+@pytest.mark.parametrize("name", PROGRAMS)
+def test_a_program_that_forks(cluster: RealCluster, name: str, fork: str, tmp_path: Path) -> None:
+    with cluster.client() as client:
+        client.delete_prefix("")
+    function, native = FORKS[fork]
+    environment = clean_environment() | {
+        "RAFTUDP_SERVERS": cluster.servers,
+        "RAFTUDP_KEY_FILE": shutil.copy(cluster.key_file, str(tmp_path)),
+        "RAFTUDP_NATIVE": native,
+    }
+    command = [sys.executable, "-Wignore", "-c", HEAD.replace("FORK", function) + PROGRAMS[name]]
+    ended = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert (ended.returncode, ended.stderr) == (0, ""), ended.stderr

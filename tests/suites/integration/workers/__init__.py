@@ -1,0 +1,1 @@
+"""One application under real servers that fork their workers."""
