@@ -379,7 +379,7 @@ class Server:
         if isinstance(message, (AppendEntries, EntryPiece)):
             self._on_append_entries(addressed, message, now_us)
         elif isinstance(message, AppendEntriesResponse):
-            if self._check_term(message.term, now_us) and (leadership := state.leadership):
+            if self._check_term(sender, message.term, now_us) and (leadership := state.leadership):
                 lost_data = replication.handle_response(state, leadership, sender, message, now_us)
                 if lost_data:
                     self._send(sender, Evicted(state.current_term))
@@ -388,12 +388,12 @@ class Server:
         elif isinstance(message, InstallSnapshot):
             self._on_install_snapshot(addressed, message, now_us)
         elif isinstance(message, PiecesReceived):
-            if self._check_term(message.term, now_us) and (leadership := state.leadership):
+            if self._check_term(sender, message.term, now_us) and (leadership := state.leadership):
                 progress = snapshotting.handle_response(state, sender, message, now_us)
                 if progress is not None:
                     replication.note_heard(state, leadership, progress, message.round, now_us)
         elif isinstance(message, EntryPiecesReceived):
-            if self._check_term(message.term, now_us) and (leadership := state.leadership):
+            if self._check_term(sender, message.term, now_us) and (leadership := state.leadership):
                 replication.handle_pieces_received(state, leadership, sender, message, now_us)
         else:
             self._on_rare_message(addressed, message, now_us)
@@ -454,7 +454,7 @@ class Server:
             case RequestVoteResponse():
                 self._on_vote_response(sender, message, now_us)
             case TimeoutNow():
-                self._on_timeout_now(message, now_us)
+                self._on_timeout_now(sender, message, now_us)
             case LeftBehind():
                 self._on_left_behind(sender, message, now_us)
             case FirstMembership():
@@ -507,12 +507,12 @@ class Server:
             case _:
                 assert_never(message)
 
-    def _check_term(self, term: Term, now_us: int) -> bool:
+    def _check_term(self, sender: ServerId, term: Term, now_us: int) -> bool:
         """Adopt a higher term. Returns whether a message of `term` may still be processed."""
         state = self._state
         if term > state.current_term:
             self._refuse_pending_requests()
-            transitions.update_term(state, term, now_us)
+            transitions.update_term(state, sender, term, now_us)
         return term == state.current_term
 
     def _join(self, addressed: AddressedMessage, now_us: int) -> None:
@@ -528,7 +528,7 @@ class Server:
         state, leader = self._state, addressed.sender
         if state.cluster is None:
             self._join(addressed, now_us)
-        if not self._check_term(message.term, now_us):
+        if not self._check_term(leader, message.term, now_us):
             self._send(leader, replication.reject(state, message))
             return
         # A higher term has ended its leadership above, and its own term has no other leader.
@@ -557,7 +557,7 @@ class Server:
         if message.level > supported and state.levels.left_behind_in != state.cluster:
             state.levels.left_behind_in = state.cluster
             state.note(Action.OUTDATED, state.identity)
-        if not self._check_term(message.term, now_us):
+        if not self._check_term(leader, message.term, now_us):
             self._send(leader, rejection(state.current_term, 0, 0, (0, 0), 0))
         elif state.role is not Role.LEADER:
             transitions.recognise_leader(state, leader, now_us)
@@ -579,7 +579,7 @@ class Server:
         state, leader = self._state, addressed.sender
         if state.cluster is None:
             self._join(addressed, now_us)
-        if not self._check_term(message.term, now_us):
+        if not self._check_term(leader, message.term, now_us):
             self._send(leader, replication.reject_snapshot(state, message))
             return
         if state.role is Role.LEADER:
@@ -690,7 +690,7 @@ class Server:
         rollback_detection.observe(state, voter, message)
         # A higher term is adopted. A lower one counts too, because a pre-vote does not change the
         # voter's term. The ballot tells whether the answer is current.
-        self._check_term(message.term, now_us)
+        self._check_term(voter, message.term, now_us)
         if election.count_pre_vote(state, voter, message):
             self._start_election(now_us)
 
@@ -707,7 +707,7 @@ class Server:
         """Step 5: grant or refuse the vote. The runtime saves it before the answer leaves."""
         state = self._state
         rollback_detection.observe(state, candidate, message)
-        self._check_term(message.term, now_us)  # adopts a higher term
+        self._check_term(candidate, message.term, now_us)  # adopts a higher term
         if self._withholds_vote(candidate, now_us):
             return
         granted = election.may_grant(state, candidate, message)
@@ -728,18 +728,18 @@ class Server:
         """
         state = self._state
         rollback_detection.observe(state, voter, message)
-        if not self._check_term(message.term, now_us):
+        if not self._check_term(voter, message.term, now_us):
             return
         if election.is_late_vote(state, voter, message):
             transitions.resume_election(state, now_us)
         if election.count_vote(state, voter, message):
             transitions.become_leader(state, now_us)
 
-    def _on_timeout_now(self, message: TimeoutNow, now_us: int) -> None:
+    def _on_timeout_now(self, leader: ServerId, message: TimeoutNow, now_us: int) -> None:
         """Begin at step 4, because the leader hands over (dissertation, section 3.10)."""
         # No pre-vote comes first: the others still hear the leader, and would refuse it.
         if (
-            self._check_term(message.term, now_us)
+            self._check_term(leader, message.term, now_us)
             and self._state.role is Role.FOLLOWER
             and self._may_campaign(now_us)
         ):

@@ -136,14 +136,14 @@ def refresh_role(state: State) -> None:
         state.role = Role.FOLLOWER if state.is_member else Role.LEARNER
 
 
-def update_term(state: State, term: Term, now_us: int) -> None:
-    """Adopt a higher term and follow ("Rules for Servers", all servers)."""
+def update_term(state: State, sender: ServerId, term: Term, now_us: int) -> None:
+    """Adopt the higher term of `sender` and follow ("Rules for Servers", all servers)."""
     assert state.role is not Role.EMPTY and term > state.current_term
     become_follower(state, now_us)
     state.current_term, state.voted_for = term, None
     state.leader = None
     _renew_stop_request(state, now_us)
-    state.note(Action.UPDATE_TERM)
+    state.note(Action.UPDATE_TERM, sender)
 
 
 def become_follower(state: State, now_us: int) -> None:

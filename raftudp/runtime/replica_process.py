@@ -149,7 +149,7 @@ def _serve(configuration: Configuration, log_worker: FileWorker) -> Loop:
     )
     _handle_signals(loop, health, telemetry, log_worker)
     _run(loop, data, udp_socket)
-    message = "This replica has stopped."
+    message = f"This replica has stopped. It applied the log up to index {replica.last_applied}."
     telemetry.log_event(logging.INFO, "stopped", message=message, last_applied=replica.last_applied)
     return loop
 
@@ -440,7 +440,7 @@ def _log_recovered(telemetry: Telemetry, recovery: Recovery, duration_us: int) -
         telemetry.log_event(
             logging.INFO,
             "recovered",
-            message="This replica has read its data from disk.",
+            message=f"This replica has read its data from disk in {duration_us // 1_000} ms.",
             incarnation_whole=instance.identity.instance_id.hex(),
             term=instance.state.hard_state.current_term,
             snapshot_index=instance.state.base.index,
@@ -499,10 +499,11 @@ def _log_started(
 ) -> None:
     """Log the version and the settings of the replica, as the first line of its process."""
     storage = MemoryStorage if configuration.data_directory is None else DiskStorage
+    place = _absolute(configuration.data_directory) or "memory"
     telemetry.log_event(
         logging.INFO,
         "started",
-        message="The process of this replica has started.",
+        message=f"This replica has started: version {__version__}, with its data in {place}.",
         version=__version__,
         native_module=native.describe(),
         python=platform.python_version(),

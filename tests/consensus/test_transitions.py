@@ -84,8 +84,8 @@ ILLEGAL = [
     ("adopt_epoch", (SAME_EPOCH_NUMBER, OWN_MEMBER), (follower, leader)),
     ("adopt_epoch", (OTHER_CLUSTER, OWN_MEMBER), (follower, leader)),
     ("adopt_epoch", (NEXT_EPOCH, MEMBER_HAS_ANOTHER_INSTANCE), (follower, leader)),
-    ("update_term", (2,), (follower, candidate, leader)),  # their current term
-    ("update_term", (9,), (empty,)),
+    ("update_term", (identity("b"), 2), (follower, candidate, leader)),  # their current term
+    ("update_term", (identity("b"), 9), (empty,)),
     ("become_follower", (), (empty,)),
     ("recognise_leader", (identity("b"),), (empty, leader)),
     ("give_up_leader", (), (empty, follower, pre_candidate, candidate, leader)),
@@ -151,7 +151,7 @@ def test_a_vote_is_cleared_by_a_higher_term_alone() -> None:
     transitions.recognise_leader(state, identity("b"), 5)
     transitions.become_pre_candidate(state, 5)
     assert state.voted_for == voted_for
-    transitions.update_term(state, 3, 5)
+    transitions.update_term(state, identity("b"), 3, 5)
     assert state.voted_for is None
 
 

@@ -60,7 +60,7 @@ def test_a_transition_is_logged(telemetry: Telemetry) -> None:
             "log_level": "info",
             "server": "ss-0",
             "incarnation": "cdcdcdcd",
-            "message": "ss-1 is the leader now.",
+            "message": "This replica follows ss-1, the leader of term 3.",
             "term": 3,
             "index": 9,
             "other": "ss-1",
@@ -285,3 +285,25 @@ def test_a_member_that_does_not_answer_is_logged_once(telemetry: Telemetry) -> N
         ("member_silent", "ss-1"),
         ("member_answers", "ss-1"),
     ]
+
+
+def test_the_sentences_of_a_failover_have_names_and_numbers(telemetry: Telemetry) -> None:
+    """The lost leader is named only in its own term."""
+    third = ServerId("ss-2", bytes(16))
+    with capture_logs() as lines:
+        telemetry.handle_trace(TraceEvent(Action.FOLLOW, 3, 9, OTHER), 0)
+        telemetry.handle_trace(TraceEvent(Action.PRE_CAMPAIGN, 3, 9), 0)
+        telemetry.handle_trace(TraceEvent(Action.UPDATE_TERM, 4, 9, third), 0)
+        telemetry.handle_trace(TraceEvent(Action.PRE_CAMPAIGN, 4, 9), 0)
+    assert [line["message"] for line in lines[1:]] == [
+        "No message from the leader ss-1. This replica asks who would vote for it in term 4.",
+        "ss-2 has the higher term 4. This replica adopts it.",
+        "No message from a leader. This replica asks who would vote for it in term 5.",
+    ]
+
+
+@pytest.mark.parametrize(("index", "end"), [(9, " up to index 9."), (0, ".")])
+def test_an_unknown_index_is_left_out(index: int, end: str) -> None:
+    """The live page gets events without their indexes."""
+    message = message_of(TraceEvent(Action.CAUGHT_UP, 3, index, OTHER))
+    assert message == f"ss-1 has all the data{end}"

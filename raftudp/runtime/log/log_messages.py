@@ -10,13 +10,13 @@ from raftudp.wire import replica_states
 
 EVENTS: Final[Mapping[Action, str]] = {
     Action.BIND: "This replica belongs to a cluster now.",
-    Action.RESUME: "This replica continues with the data on its disk.",
+    Action.RESUME: "This replica continues in term {term}, with its log{up_to}.",
     Action.DISCOVERY_ANSWERED: (
         "{other} answered: there is a cluster, which this replica will join."
     ),
     Action.DUPLICATE_IDENTITY: "Two replicas run under the name {other}. Stop one of them.",
     Action.NEWCOMER: "{other} is running and has no data. This leader sends it the data.",
-    Action.CAUGHT_UP: "{other} has all the data.",
+    Action.CAUGHT_UP: "{other} has all the data{up_to}.",
     Action.VACATE: "{other} restarted without its data. It cannot vote until it has caught up.",
     Action.FILL: "{other} has the data again, and can vote.",
     Action.ADD: "{other} has the data, and is a new member.",
@@ -34,27 +34,30 @@ EVENTS: Final[Mapping[Action, str]] = {
     Action.QUORUM_LOST: "Quorum lost: a majority of the members lost their data."
     " Reads and writes are refused.",
     Action.QUORUM_NOT_LOST: "The quorum is no longer lost.",
-    Action.SNAPSHOT_INSTALLED: "This replica loaded a snapshot that {other} sent.",
-    Action.PRE_CAMPAIGN: "No message from a leader. This replica asks the other members whether"
-    " they would vote for it.",
-    Action.TIMEOUT: "This replica starts an election.",
-    Action.BECOME_LEADER: "This replica is the leader now, by the votes of a majority.",
-    Action.STEP_DOWN: "This replica is no longer the leader.",
-    Action.FOLLOW: "{other} is the leader now.",
-    Action.UPDATE_TERM: "Another server has a higher term. This replica adopts it.",
-    Action.GRANT_VOTE: "This replica votes for {other}.",
-    Action.REFUSE_VOTE: "This replica refuses to vote for {other}: {detail}.",
-    Action.TRUNCATE: "This replica drops log entries that were never committed.",
-    Action.QUORUM_UNHEARD: "No majority of the members answers this leader, so it steps down."
-    " Reads and writes wait for a new leader.",
-    Action.MEMBERSHIP: "A majority of the members has stored the membership.",
+    Action.SNAPSHOT_INSTALLED: "This replica loaded a snapshot from {other}, with the data{up_to}.",
+    Action.PRE_CAMPAIGN: "No message from {leader}. This replica asks who would vote for it in"
+    " term {next_term}.",
+    Action.TIMEOUT: "This replica starts the election for term {term}.",
+    Action.BECOME_LEADER: "This replica won the election, and is the leader of term {term}.",
+    Action.STEP_DOWN: "This replica is no longer the leader of term {term}.",
+    Action.FOLLOW: "This replica follows {other}, the leader of term {term}.",
+    Action.UPDATE_TERM: "{other} has the higher term {term}. This replica adopts it.",
+    Action.GRANT_VOTE: "This replica votes for {other} in term {term}.",
+    Action.REFUSE_VOTE: "This replica, in term {term}, refuses to vote for {other}: {detail}.",
+    Action.TRUNCATE: "This replica drops its log entries after index {index}. They were never"
+    " committed.",
+    Action.QUORUM_UNHEARD: "No majority of the members answers this leader of term {term}, so it"
+    " steps down. Reads and writes wait for a new leader.",
+    Action.MEMBERSHIP: "The list of members at index {index} is committed.",
     Action.OPEN: "The cluster is open to clients.",
     Action.SKIP: "All replicas skip the command at index {detail}, because the state machine had"
     " not enough memory for it. The cluster continues.",
-    Action.TRANSFER: "This leader hands leadership to {other}.",
+    Action.TRANSFER: "This leader of term {term} hands leadership to {other}.",
     Action.TRANSFER_ENDED: "{other} did not take over leadership in time.",
 }
-"""`{other}` is the server that the event is about, and `{detail}` the event's own detail."""
+"""`{other}` is the server that the event is about, and `{detail}` the event's own detail.
+`{up_to}` names the index if it is known: the live page gets events without it.
+"""
 FINAL_EVENTS: Final = frozenset({"wrong_setting", "machine_refused", "storage_failed"})
 """The events that end a process. The field `why` has the error."""
 STATES: Final[Mapping[str, str]] = {
@@ -83,10 +86,17 @@ _EXECUTED: Final = {"done", "absent", "different"}
 """Outcomes of requests that were executed. They are only logged if they were slow."""
 
 
-def message_of(event: TraceEvent) -> str:
-    """What happened, in one or two sentences."""
-    other = "A server" if event.other is None else event.other.name
-    return EVENTS[event.action].format(other=other, detail=event.detail or "no reason given")
+def message_of(event: TraceEvent, leader: str = "") -> str:
+    """What happened, in one or two sentences. `leader` led the event's term, if that is known."""
+    return EVENTS[event.action].format(
+        other="A server" if event.other is None else event.other.name,
+        detail=event.detail or "no reason given",
+        leader=f"the leader {leader}" if leader else "a leader",
+        term=event.term,
+        next_term=event.term + 1,
+        index=event.index,
+        up_to=f" up to index {event.index}" if event.index else "",
+    )
 
 
 def request_message(kind: str, outcome: str, duration_ms: float) -> str:

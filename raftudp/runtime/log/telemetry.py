@@ -249,6 +249,8 @@ class Telemetry:
         self._logged_commit = (0, 0)
         """The commit index that was logged last, and when."""
         self._latest_action: Action | None = None
+        self._followed = (0, "")
+        """The term and the name of the leader that this instance followed last."""
         self.refused_files: dict[str, bool] = {}
         """Whether each file that is read again can't be used now, by the label of the metric."""
         self.leader_changes = 0
@@ -260,6 +262,7 @@ class Telemetry:
 
     def handle_instance(self, identity: ServerId, now_us: int) -> None:  # noqa: ARG002  # the protocol's argument
         """Called when the replica starts an instance."""
+        self._followed = (0, "")
         whole = identity.instance_id.hex()
         self._log = self._log.bind(incarnation=whole[:8])
         message = f"This replica runs as instance {whole[:8]}."
@@ -269,8 +272,10 @@ class Telemetry:
         """Called when the core reports an event."""
         if event.action in (Action.FOLLOW, Action.BECOME_LEADER):
             self.leader_changes += 1
+            self._followed = (event.term, event.other.name if event.other else "")
+        term, leader = self._followed
         facts: dict[str, object] = {
-            "message": message_of(event),
+            "message": message_of(event, leader if term == event.term else ""),
             "term": event.term,
             "index": event.index,
         }

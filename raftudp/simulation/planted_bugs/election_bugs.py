@@ -190,12 +190,12 @@ def _later_log(log: Log, last_index: int, last_term: int) -> bool:
 @bug("deposed-leader-appends-under-new-term", ["one leader", "leader append"])
 @also(*UNGUARDED)
 @replaces(transitions, "update_term")
-def _lead_on(state: State, term: int, now_us: int) -> None:
+def _lead_on(state: State, sender: ServerId, term: int, now_us: int) -> None:
     """A leader that sees a higher term adopts it and stays leader."""
     if state.role is Role.LEADER:
         state.current_term, state.voted_for = term, None
     else:
-        _update_term(state, term, now_us)
+        _update_term(state, sender, term, now_us)
 
 
 @bug("transfer-takes-leadership", ["election"], settings=SHORT._replace(faults=("transfers",)))

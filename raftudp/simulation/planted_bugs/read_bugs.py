@@ -107,13 +107,13 @@ def _grant_under_lease(state: State, leadership: Leadership) -> list[ReadGrant]:
 @bug("higher-term-unheeded", ["read index", "stale read"], settings=LEADERSHIP._replace(rate=400))
 @also(*_reject_by_round.changes)
 @replaces(Server, "_check_term")
-def _check_term_unless_leader(self: Server, term: int, now_us: int) -> bool:
+def _check_term_unless_leader(self: Server, sender: ServerId, term: int, now_us: int) -> bool:
     """A leader accepts answers of a higher term, and these have a round number. The rate is high,
     because the read must still be waiting when the next leader commits.
     """
     if self._state.role is Role.LEADER and term > self._state.current_term:
         return True
-    return _check_term(self, term, now_us)
+    return _check_term(self, sender, term, now_us)
 
 
 @bug("stale-answer", ["stale read"])
