@@ -39,6 +39,8 @@ LINE_CHARACTERS_MAXIMUM = 16 * MIB
 """
 LOG_BYTES_MAXIMUM = 1_024 * MIB
 """A log that `raftudp timeline` reads, decompressed: about four million lines."""
+MERGED_LINES_MAXIMUM = 250_000
+"""Lines that `raftudp logs` holds back to sort them. They must fit into the pod for the shell."""
 PAGE_EVENTS_MAXIMUM = 1_000
 """Events that a gateway keeps for its live page, without commits."""
 PAGE_COMMITS_MAXIMUM = 100

@@ -28,6 +28,7 @@ COMMANDS: Final = {
     "inspect": "raftudp.cli.inspect:inspect_command",
     "keygen": "raftudp.cli.keygen:keygen",
     "lock": "raftudp.cli.lock:lock_command",
+    "logs": "raftudp.cli.logs:logs",
     "offsite-backup": "raftudp.cli.offsite_backup:offsite_backup",
     "recover": "raftudp.cli.recover:recover",
     "restore": "raftudp.cli.restore:restore_command",

@@ -128,7 +128,8 @@ def _option(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
 @_option(
     "--log-format",
     "|".join(LOG_FORMATS),
-    "Format of the log on standard output; auto is console on a terminal, and json elsewhere.",
+    "Format of the log on standard output. text has sentences, and console also all fields;"
+    " auto is console on a terminal, and json elsewhere.",
 )
 @_option("--log-level", "|".join(LOG_LEVELS), "Least important level that is logged.")
 @click.pass_context

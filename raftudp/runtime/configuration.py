@@ -59,7 +59,7 @@ DEFAULTS: Final[Mapping[str, str]] = {
 defined only here.
 """
 ON_STOP: Final = ("return", "leave", "auto")
-LOG_FORMATS: Final = ("auto", "json", "console")
+LOG_FORMATS: Final = ("auto", "json", "text", "console")
 LOG_LEVELS: Final = ("debug", "info", "warning", "error")
 HEARTBEATS_PER_ELECTION_TIMEOUT: Final = 3
 """The shortest election timeout must be at least this many heartbeats, so that one or two lost

@@ -11,7 +11,7 @@ import gzip
 import io
 import json
 import zlib
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
 from typing import Any, BinaryIO, Final, NamedTuple
 
@@ -19,11 +19,13 @@ from raftudp.common.sizes import size_text
 from raftudp.common.user_text import Chunks, Undecodable, read_lines
 from raftudp.errors import TextError
 from raftudp.limits import LOG_BYTES_MAXIMUM
+from raftudp.runtime.log.text_lines import WARNINGS
 from raftudp.timeline.events import NOTHING, Event
 
 UNUSED: Final = {"audit", "client_request", "path_measured", "segmentation_offload_refused"}
 """Events that say nothing about the cluster."""
-WARNINGS: Final = {"warning", "error", "critical"}
+DAMAGE: Final = (EOFError, zlib.error, gzip.BadGzipFile)
+"""The errors of a compressed file that is damaged."""
 _GZIP: Final = b"\x1f\x8b"
 _OBJECTS_MAXIMUM: Final = 8
 """In a line, this many opening braces are tried: text before the object may have some too."""
@@ -63,40 +65,41 @@ class _Limited:
         return data
 
 
+def log_lines(file: BinaryIO, *, is_limited: bool = True) -> Iterator[str]:
+    """Yield each line that is not empty, when it arrives. Raises TextError, OSError and DAMAGE."""
+    buffered = io.BufferedReader(file)  # type: ignore[type-var]  # a buffered stream is allowed
+    try:
+        is_compressed = buffered.peek(len(_GZIP)).startswith(_GZIP)
+        stream = gzip.GzipFile(fileobj=buffered) if is_compressed else buffered
+        for line in read_lines(_Limited(stream) if is_limited else stream):
+            text = line.text if isinstance(line, Undecodable) else line
+            if text.strip():
+                yield text
+    finally:
+        buffered.detach()  # the caller closes the file
+
+
 def read_log(file: BinaryIO) -> LogEvents:
     """Read all events of a log. Raises TextError if it can't be read, and OSError."""
-    stream = io.BufferedReader(file)  # type: ignore[type-var]  # a buffered stream is allowed
-    try:
-        if stream.peek(len(_GZIP)).startswith(_GZIP):
-            return _read(gzip.GzipFile(fileobj=stream))
-        return _read(stream)
-    finally:
-        stream.detach()  # the caller closes the file
-
-
-def _read(stream: Chunks) -> LogEvents:
     events: list[Event] = []
     lines = left_out = 0
     damage = ""
     try:
-        for line in read_lines(_Limited(stream)):
-            text = line.text if isinstance(line, Undecodable) else line
-            if not text.strip():
-                continue
+        for text in log_lines(file):
             lines += 1
-            facts = _replica_line(text, 0)
+            facts = fields_of(text)
             event = None if facts is None else _event(facts)
             if event is None:
                 left_out += 1
             elif event.name not in UNUSED:
                 events.append(event)
-    except (EOFError, zlib.error, gzip.BadGzipFile) as error:
+    except DAMAGE as error:
         damage = str(error)
     return LogEvents(events, lines, left_out, damage)
 
 
-def _replica_line(text: str, depth: int) -> Mapping[str, Any] | None:
-    """The fields of a replica's log line in a text; None if there is none."""
+def fields_of(text: str, depth: int = 0, *, needs_server: bool = True) -> Mapping[str, Any] | None:
+    """The fields of a log line in a text; None if there is none. Only replicas name a server."""
     start = text.find("{")
     for _ in range(_OBJECTS_MAXIMUM):
         if start < 0:
@@ -105,36 +108,44 @@ def _replica_line(text: str, depth: int) -> Mapping[str, Any] | None:
             found = _DECODER.raw_decode(text, start)[0]
         except (ValueError, RecursionError):
             found = {}
-        if (facts := _replica_fields(found, depth)) is not None:
+        if (facts := _log_fields(found, depth, needs_server)) is not None:
             return facts
         start = text.find("{", start + 1)
     return None
 
 
-def _replica_fields(found: Mapping[str, Any], depth: int) -> Mapping[str, Any] | None:
-    """An object if it is a replica's log line, or the log line in one of its fields."""
-    if all(isinstance(found.get(name), str) for name in ("event", "server", "timestamp")):
+def _log_fields(
+    found: Mapping[str, Any], depth: int, needs_server: bool
+) -> Mapping[str, Any] | None:
+    """An object if it is a log line, or the log line in one of its fields."""
+    names = ("event", "timestamp", "server") if needs_server else ("event", "timestamp")
+    if all(isinstance(found.get(name), str) for name in names):
         return found
     if depth < _DEPTH_MAXIMUM:
         for value in found.values():
             facts = None
             if isinstance(value, str):
-                facts = _replica_line(value, depth + 1)
+                facts = fields_of(value, depth + 1, needs_server=needs_server)
             elif isinstance(value, dict):
-                facts = _replica_fields(value, depth + 1)
+                facts = _log_fields(value, depth + 1, needs_server)
             if facts is not None:
                 return facts
     return None
 
 
-def _event(facts: Mapping[str, Any]) -> Event | None:
-    """The event of a log line; None if its time is not valid."""
+def time_of(facts: Mapping[str, Any]) -> datetime | None:
+    """The time of a log line in UTC; None if it is not valid."""
     try:
         at = datetime.fromisoformat(facts["timestamp"])
-    except ValueError:
+        return at.astimezone(UTC) if at.tzinfo else at.replace(tzinfo=UTC)
+    except (ValueError, OverflowError):
         return None
-    if at.tzinfo is None:
-        at = at.replace(tzinfo=UTC)
+
+
+def _event(facts: Mapping[str, Any]) -> Event | None:
+    """The event of a log line; None if its time is not valid."""
+    if (at := time_of(facts)) is None:
+        return None
     return Event(
         round(at.timestamp() * 1_000_000),
         facts["server"],

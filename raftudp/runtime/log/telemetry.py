@@ -27,6 +27,7 @@ from raftudp.runtime.log.data_warnings import DataWarnings, Fullness
 from raftudp.runtime.log.log_messages import STATES, message_of, refusals_message, request_message
 from raftudp.runtime.log.plain_structlog import structlog
 from raftudp.runtime.log.silent_members import SILENT_US, SilentMembers
+from raftudp.runtime.log.text_lines import text_line
 
 LINES_PER_SECOND: Final = 20
 """The limit for each event that others can cause. The next line of the event has the number of
@@ -134,9 +135,7 @@ class LogOutput:
 
 
 def configure_logging(log_format: str, log_level: str, worker: FileWorker | None = None) -> None:
-    """Configure structlog. The output is JSON, except with `console`, or with `auto` on a
-    terminal.
-    """
+    """Configure structlog. The output is JSON, unless `is_console`."""
     structlog.configure(**_logging_settings(log_format, log_level, None, worker))
 
 
@@ -157,7 +156,7 @@ def standard_output() -> int:
 
 def is_console(log_format: str, descriptor: int) -> bool:
     """Whether the lines are for a person, and not JSON."""
-    return log_format == "console" or (log_format == "auto" and os.isatty(descriptor))
+    return log_format in ("text", "console") or (log_format == "auto" and os.isatty(descriptor))
 
 
 def _logging_settings(
@@ -166,7 +165,9 @@ def _logging_settings(
     if descriptor is None:
         descriptor = standard_output()
     processors: list[Any] = [_time_and_event_first, structlog.processors.JSONRenderer()]
-    if is_console(log_format, descriptor):
+    if log_format == "text":
+        processors = [lambda _logger, _method, fields: text_line(fields)]
+    elif is_console(log_format, descriptor):
         colors = os.isatty(descriptor)
         renderer = structlog.dev.ConsoleRenderer(0, colors=colors, sort_keys=False)  # no padding
         processors = [_message_first, renderer]

@@ -1,0 +1,64 @@
+"""Shows a log line as text for a person: for `--log-format text`, and for `raftudp logs`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any, Final
+
+GATEWAY: Final = "gateway"
+"""Stands in for the name of a server: the lines of gateways have none."""
+WARNINGS: Final = ("warning", "error", "critical")
+TEXT_LINE: Final = re.compile(r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3})  (\S+)  (.*)")
+"""The time, the server and the sentence of a line that `text_line` has made."""
+INDENT: Final = "    "
+_NO_DETAILS: Final = frozenset(
+    {"timestamp", "event", "level", "server", "incarnation", "message"}
+    | {"term", "index", "other", "other_incarnation", "detail", "state"}
+)
+"""Fields that the sentence or a column has already, or that only programs need."""
+_PARAGRAPHS: Final = {
+    "why": "Why",
+    "what": "What",
+    "means": "This means",
+    "exception": "Exception",
+    "what_to_do": "What to do",
+}
+
+
+def sentence_lines(fields: Mapping[str, Any]) -> list[str]:
+    """The message, and then indented lines with the advice. Warnings and audit lines also have
+    their reasons and other fields.
+    """
+    message, level = str(fields.get("message") or fields["event"]), fields.get("level")
+    is_warning = level in WARNINGS
+    is_detailed = is_warning or fields["event"] == "audit" or "message" not in fields
+    text = f"{str(level).upper()}: {message}" if is_warning else message
+    shown = {
+        name: value
+        for name, value in fields.items()
+        if value != "" and name not in _NO_DETAILS and (is_detailed or name == "what_to_do")
+    }
+    text += "".join(
+        f" {name}={value!r}" for name, value in shown.items() if name not in _PARAGRAPHS
+    )
+    for name, title in _PARAGRAPHS.items():
+        if name in shown and str(shown[name]) not in message:
+            text += f"\n{title}: {shown[name]}".rstrip()
+    first, *others = map(printable, text.split("\n"))
+    return [first, *(INDENT + other for other in others)]
+
+
+def text_line(fields: Mapping[str, Any]) -> str:
+    """The time in UTC, the server and the sentence."""
+    at = fields["timestamp"].removesuffix("Z").replace("T", " ")
+    seconds, _, fraction = at.partition(".")
+    server = fields.get("server", GATEWAY) or "replica"
+    return f"{seconds}.{fraction[:3]:0<3}  {server}  " + "\n".join(sentence_lines(fields))
+
+
+def printable(text: str) -> str:
+    """Escape control characters, so that a log can't send commands to a terminal."""
+    if text.isprintable():
+        return text
+    return "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text.expandtabs())
