@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
+from raftudp.common.extras import how_to_install
 from raftudp.errors import ConfigurationError
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.serving.settings import require_extra
@@ -19,8 +20,7 @@ def etcd_api(settings: EtcdSettings) -> Api:
         from raftudp.etcd.etcd_connection import EtcdConnections  # noqa: PLC0415  # see above
     except ModuleNotFoundError as error:
         raise ConfigurationError(
-            f"the packages for etcd's API are missing ({error.name}). To install them, run this in"
-            " the folder of raftudp's source:\npip install '.[etcd]'"
+            f"the packages for etcd's API are missing ({error.name}). {how_to_install('etcd')}"
         ) from None
     require_extra()
     return partial(EtcdConnections, settings)

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.client.connection.key_file import key_ring
+from raftudp.common.extras import how_to_install
 from raftudp.common.user_text import split_list
 from raftudp.errors import ConfigurationError
 from raftudp.network.addresses import HostPort
@@ -108,8 +109,7 @@ def require_extra() -> None:
     """Raise ConfigurationError unless the packages of the extra `http` are installed."""
     if missing := [package for package in _PACKAGES if not find_spec(package)]:
         raise ConfigurationError(
-            f"packages are missing ({', '.join(missing)}). To install them, run this in the folder"
-            " of raftudp's source:\npip install '.[http]'"
+            f"packages are missing ({', '.join(missing)}). {how_to_install('http')}"
         )
 
 

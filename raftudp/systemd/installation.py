@@ -40,7 +40,7 @@ def require_suitable_machine(programs: Path) -> None:
         if is_hidden or is_closed or not re.fullmatch(r"[\w./+-]+", str(path)):
             raise ConfigurationError(
                 f"a service can't run a program in {path}. Install raftudp with the system's"
-                " Python, where all users can read it:\n"
+                " Python, where all users can read it. In a clone of its repository, run:\n"
                 "umask 022 && python3 -m venv /opt/raftudp"
                 " && /opt/raftudp/bin/pip install '.[etcd]'"
             )

@@ -1,0 +1,44 @@
+"""Says how to add an extra to this installation. raftudp is not on PyPI, so its name won't do."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import sys
+from pathlib import Path
+
+
+def how_to_install(extra: str) -> str:
+    """A sentence about the extra's packages, and then the command on a line of its own."""
+    from importlib.metadata import distributions  # noqa: PLC0415  # slow, and only errors need it
+
+    installed = next(iter(distributions(name="raftudp")), None)
+    source = _source(installed.read_text("direct_url.json")) if installed else ""
+    if Path(sys.prefix, "pipx_metadata.json").exists():
+        command = ["pipx", "install", "--force"]
+    elif Path(sys.prefix, "uv-receipt.toml").exists():
+        command = ["uv", "tool", "install"]
+    else:
+        by_uv = installed is not None and (installed.read_text("INSTALLER") or "").strip() == "uv"
+        command = ["uv", "pip", "install"] if by_uv else ["pip", "install"]
+        if source.startswith("file:") and not source.endswith((".whl", ".tar.gz")):
+            source = ""  # a clone, which may have moved
+    where = "" if source else " this in the folder of raftudp's source"
+    command.append(f"raftudp[{extra}] @ {source}" if source else f".[{extra}]")
+    return f"To install them, run{where}:\n{shlex.join(command)}"
+
+
+def _source(record: str | None) -> str:
+    """The URL that the installer has recorded (PEP 610), or nothing."""
+    try:
+        match json.loads(record or ""):
+            case {"url": url, "vcs_info": {"vcs": system, "requested_revision": revision}}:
+                return f"{system}+{url}@{revision}"
+            case {"url": url, "vcs_info": {"vcs": system}}:
+                return f"{system}+{url}"
+            case {"url": str(url)}:
+                return url
+            case _:
+                return ""
+    except ValueError:
+        return ""
