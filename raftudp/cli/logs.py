@@ -41,7 +41,12 @@ class _EndOfLog(NamedTuple):
     ),
 )
 @click.argument("files", nargs=-1, type=click.Path(allow_dash=True), metavar="[FILE]...")
-@click.option("--all", "with_routine", is_flag=True, help="Also show routine and debug lines.")
+@click.option(
+    "--all",
+    "with_routine",
+    is_flag=True,
+    help="Also show routine lines, debug lines and all advice.",
+)
 def logs(*, files: tuple[str, ...], with_routine: bool) -> None:
     """Print the logs of replicas and gateways as one text, in order of time.
 

@@ -14,9 +14,10 @@ from raftudp.runtime.log.text_lines import GATEWAY, TEXT_LINE, printable, senten
 from raftudp.timeline.log_files import fields_of, time_of
 
 ROUTINE: Final = frozenset(
-    {"incarnation", "membership", "path_measured", "segmentation_offload_refused"}
+    {"incarnation", "membership", "membership_in_force"}
+    | {"path_measured", "segmentation_offload_refused"}
 )
-"""Events that add nothing to the story. `membership_in_force` names the members."""
+"""Events that add nothing to the story. The leader tells each change of the members."""
 PAST_WAIT_S: Final = 2.0
 """`kubectl logs` fetches the past of one pod after the other, with pauses."""
 NEW_WAIT_S: Final = 0.5
@@ -49,6 +50,8 @@ def parsed(lines: Iterable[str], *, with_routine: bool) -> Iterator[MergedLine]:
             yield MergedLine(latest.get(pod, NO_TIME), printable(pod), [printable(text)], False)
             continue
         latest[pod] = at
+        if not with_routine and fields.get("level") == "info":
+            fields.pop("what_to_do", None)  # it is about a normal state, which is usually over
         if with_routine or not (fields["event"] in ROUTINE or fields.get("level") == "debug"):
             server = str(fields.get("server", pod or GATEWAY) or pod)
             yield MergedLine(at, printable(server), sentence_lines(fields))

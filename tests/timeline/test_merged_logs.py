@@ -51,8 +51,12 @@ def test_replicas_gateways_text_and_tracebacks_become_one_text() -> None:
 
 
 def test_routine_is_shown_on_request() -> None:
-    lines = line(1, event="membership"), line(2, level="debug")
-    assert (len(shown(*lines)), len(shown(*lines, with_routine=True))) == (0, 3)
+    lines = (
+        line(1, event="membership"),
+        line(2, level="debug"),
+        line(3, level="info", what_to_do="a"),
+    )
+    assert (len(shown(*lines)), len(shown(*lines, with_routine=True))) == (2, 5)
 
 
 @pytest.mark.parametrize("name", ["timestamp", "event", "level", "server", "message", "why"])

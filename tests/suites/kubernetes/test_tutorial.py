@@ -39,7 +39,7 @@ def test_the_key_survives_a_deleted_pod(cluster: Cluster) -> None:
     )
     cluster.follow_until("is open to clients.", block("tutorials/kubernetes.md", "open to clients"))
     assert "colour = red" in cluster.follow(block("tutorials/kubernetes.md", "delete pod"))
-    cluster.follow_until("This replica is ready.", block("tutorials/kubernetes.md", "rollout"))
+    cluster.follow_until("ss-1 has the data again", block("tutorials/kubernetes.md", "rollout"))
     shell = block("guides/use/shell.md", "kubectl exec").commands.strip()
     cluster.follow_until("colour = red", f"{shell} <<< 'get colour'")
 
@@ -49,7 +49,7 @@ def test_status_and_logs_show_all_replicas(cluster: Cluster) -> None:
     told = cluster.follow(block("guides/kubernetes/monitor.md", "kubectl logs"))
     cluster.follow(block("guides/use/timeline.md", "kubectl logs"))
     for name in THREE:
-        assert f" {name} This replica is ready." in told and f"[pod/{name}/" in told
+        assert re.search(f" {name} +This replica is ready", told) and f"[pod/{name}/" in told
         assert name in (cluster.home / "timeline.html").read_text()
 
 
