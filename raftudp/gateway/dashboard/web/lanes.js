@@ -116,9 +116,9 @@ class Lanes {
     const lastOf = (log) => (log ? log.first + log.entries.length - 1 : 0);
     const last = Math.max(count, ...servers.map(({ log }) => lastOf(log)));
     const indexes = Array.from({ length: count }, (_, place) => last - count + 1 + place);
-    $("indexes").replaceChildren(...(last < 1000
-      ? indexes.map((index) => html("span", {}, String(index)))
-      : [html("p", {}, `up to index ${last.toLocaleString("en")}`)]));
+    // A long number needs the room of its neighbours, so only some columns have one.
+    const step = Math.ceil(last.toLocaleString("en").length / 3);
+    $("indexes").replaceChildren(...indexes.map((index) => html("span", {}, (last - index) % step ? "" : index.toLocaleString("en"))));
     for (const { name, log } of servers) {
       const isInView = log?.entries.length && lastOf(log) >= indexes[0];
       const text = !log ? "log unknown" : lastOf(log) > 0 ? `ends at index ${lastOf(log).toLocaleString("en")}` : "no entries";
