@@ -215,6 +215,10 @@ BACKUP_TIMEOUT_US = 30_000_000
 
 # The latest entries and events, which a replica tells clients.
 LOG_ENTRIES_MAXIMUM = 64
+SUMMARY_CHARACTERS = 60
+"""Of what a log entry does."""
+SUMMARY_DECODED_BYTES = 256
+"""A larger command is not decoded for its summary: that would delay other requests."""
 EVENTS_MAXIMUM = 32
 EVENT_DETAIL_CHARACTERS = 100
 EVENT_DETAIL_BYTES_MAXIMUM = 4 * EVENT_DETAIL_CHARACTERS

@@ -205,6 +205,11 @@ def operation_type(data: bytes) -> type[Operation] | None:
     return _OPERATION_TYPES.get(_unpack_command(data)[4])
 
 
+def operation_key(data: bytes) -> bytes:
+    """The key in the head of a command that has an `operation_type`. It may be empty."""
+    return data[_COMMAND_HEAD_BYTES : _COMMAND_HEAD_BYTES + _unpack_command(data)[5]]
+
+
 def decode_command(data: bytes) -> Command:
     """Decode a command and check the limits of its key and values, or raise `DecodeError`."""
     if len(data) < _COMMAND_HEAD_BYTES:

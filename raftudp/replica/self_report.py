@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, assert_never
 
 from raftudp.consensus.outputs import ServerStatus
 from raftudp.consensus.server import Server
 from raftudp.consensus.vocabulary import Index, Role
+from raftudp.replica.entry_summaries import summarised
 from raftudp.replica.event_history import EventHistory
 from raftudp.replica.guards.application_rights import visible_status
 from raftudp.replica.guards.availability import leader_hint
@@ -148,11 +149,17 @@ class SelfReport:
 
     def _tell_history(self, request: HistoryRequest, now_us: int) -> HistoryAnswer:
         first, entries = self._server.latest_entries(request.last_index, request.entries_maximum)
+        told: Sequence[LogEntry | wire.SummarisedEntry]
+        if request.with_summaries:
+            _, before = self._server.latest_entries(first - 1, 1)  # it may be a part of a command
+            told = summarised(before + entries)[len(before) :]
+        else:
+            told = [LogEntry(entry.term, entry.kind.name.lower()) for entry in entries]
         return HistoryAnswer(
             request.request,
             self._server.status(now_us).commit_index,
             first,
-            tuple(LogEntry(entry.term, entry.kind.name.lower()) for entry in entries),
+            tuple(told),
             self._events.latest(now_us),
         )
 

@@ -52,6 +52,7 @@ from raftudp.limits import (
     QUERY_RESULT_BYTES_MAXIMUM,
     RESTORE_KEPT_PREFIXES_MAXIMUM,
     STATUS_TEXT_BYTES_MAXIMUM,
+    SUMMARY_CHARACTERS,
     TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM,
     WATCH_WAIT_MS_MAXIMUM,
 )
@@ -142,6 +143,17 @@ def _get_result(value: object) -> wire.GetResult | wire.LongGetResult:
 
 def _word(value: object) -> str:
     return text(value, STATUS_TEXT_BYTES_MAXIMUM)
+
+
+_plain_entry = record(wire.LogEntry, kind=_word)
+_summarised_entry = record(
+    wire.SummarisedEntry, kind=_word, summary=lambda value: text(value, 4 * SUMMARY_CHARACTERS)
+)
+
+
+def _log_entry(value: object) -> wire.LogEntry | wire.SummarisedEntry:
+    has_summary = type(value) is tuple and len(value) > len(wire.LogEntry._fields)
+    return _summarised_entry(value) if has_summary else _plain_entry(value)
 
 
 _CALL_STATUSES = tuple(sorted(CallStatus))
@@ -241,7 +253,11 @@ REQUESTS: dict[int, DecoderRow[wire.Request]] = {
     33: row(wire.DigestRequest),
     34: row(wire.Ask, stale=boolean, query=bytes_up_to(CALL_BYTES_MAXIMUM)),
     105: row(wire.RestoreRequest),
-    35: row(wire.HistoryRequest, entries_maximum=in_range(0, LOG_ENTRIES_MAXIMUM)),
+    35: row(
+        wire.HistoryRequest,
+        entries_maximum=in_range(0, LOG_ENTRIES_MAXIMUM),
+        with_summaries=boolean,
+    ),
     36: row(wire.LifetimeRequest, key=key),
     75: row(
         wire.RangePages,
@@ -329,7 +345,7 @@ ANSWERS: dict[int, DecoderRow[wire.Answer]] = {
     55: row(wire.AskAnswer, status=_call_status, data=bytes_up_to(QUERY_RESULT_BYTES_MAXIMUM)),
     56: row(
         wire.HistoryAnswer,
-        entries=array_of(record(wire.LogEntry, kind=_word), LOG_ENTRIES_MAXIMUM),
+        entries=array_of(_log_entry, LOG_ENTRIES_MAXIMUM),
         events=array_of(_past_event, EVENTS_MAXIMUM),
     ),
     57: row(wire.LifetimeAnswer, left_us=or_none(integer), no_ttl_before=key),

@@ -715,6 +715,8 @@ class HistoryRequest(NamedTuple):
     """The entries end here, or at the end of the log if it is shorter."""
     entries_maximum: int
     """At most `LOG_ENTRIES_MAXIMUM`."""
+    with_summaries: bool = False
+    """Asks for `SummarisedEntry` in place of `LogEntry`. Older replicas ignore it."""
 
 
 class LogEntry(NamedTuple):
@@ -723,6 +725,15 @@ class LogEntry(NamedTuple):
     term: int
     kind: str
     """`EntryKind` in lower case. Later versions may have more kinds."""
+
+
+class SummarisedEntry(NamedTuple):
+    """A `LogEntry` with one more field. That class keeps its length, because programs unpack it."""
+
+    term: int
+    kind: str
+    summary: str
+    """What the entry does, for people: `put colour`. It may be empty."""
 
 
 class PastEvent(NamedTuple):
@@ -744,7 +755,7 @@ class HistoryAnswer(NamedTuple):
     commit_index: int
     first_index: int
     """The index of the first of `entries`."""
-    entries: tuple[LogEntry, ...]
+    entries: tuple[LogEntry | SummarisedEntry, ...]
     """Older entries may be missing, because they were replaced by a snapshot."""
     events: tuple[PastEvent, ...]
     """At most `EVENTS_MAXIMUM`, the oldest one first."""

@@ -87,6 +87,7 @@ def test_forbidden_commands_do_not_reach_the_log(
         w.MemberBackup(1, bytes(16), 0),
         w.DigestRequest(1, 1),
         w.HistoryRequest(1, 9, 9),
+        w.HistoryRequest(1, 9, 9, with_summaries=True),
         w.RestoreRequest(1),
         w.DiagnosisRequest(1),
     ],

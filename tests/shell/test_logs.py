@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.wire.client_messages import LogEntry
+from raftudp.wire.client_messages import LogEntry, SummarisedEntry
 from raftudp_shell.command_results import ExitStatus
 from tests.shell.fakes import Captured, FakeCluster, printed_json, run
 
@@ -79,3 +79,16 @@ def test_other_servers_that_tell_nothing(capsys: Captured) -> None:
     assert "INDEX  KIND     ss-0\n    4  command     2\n" in told
     assert "ss-1: 127.0.0.1:6001 did not answer" in told
     assert "ss-2: does not tell its log: its version is too old" in told
+
+
+def test_what_entries_do(capsys: Captured) -> None:
+    """ss-0 is too old for summaries. That of another server counts only for the same entry."""
+    put = SummarisedEntry(1, "command", "put [b]")
+    fake = FakeCluster(logs={"ss-0": (1, (FIRST, SECOND)), "ss-1": (1, (put, put))})
+    run(fake, "log ss-0")
+    assert [line.rstrip() for line in capsys.readouterr().out.splitlines()[:3]] == [
+        "INDEX  KIND     ss-0  ss-1  DOES",
+        "    1  command     1     1  put [b]",
+        "    2  command     2    1!",
+    ]
+    assert printed_json(capsys, fake, "log ss-1")[0]["entries"][0]["summary"] == "put [b]"

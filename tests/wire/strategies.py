@@ -366,7 +366,9 @@ requests = st.one_of(
     st.builds(w.DiagnosisRequest, integers),
     st.builds(w.RestoreRequest, integers),
     st.builds(w.DigestRequest, integers, integers),
-    st.builds(w.HistoryRequest, integers, integers, st.integers(0, LOG_ENTRIES_MAXIMUM)),
+    st.builds(
+        w.HistoryRequest, integers, integers, st.integers(0, LOG_ENTRIES_MAXIMUM), st.booleans()
+    ),
     st.builds(w.Ask, integers, st.booleans(), values),
     st.builds(w.LifetimeRequest, integers, keys),
     st.builds(
@@ -505,7 +507,11 @@ answers = st.one_of(
         integers,
         integers,
         integers,
-        st.lists(st.builds(w.LogEntry, integers, words), max_size=64).map(tuple),
+        st.lists(
+            st.builds(w.LogEntry, integers, words)
+            | st.builds(w.SummarisedEntry, integers, words, words),
+            max_size=64,
+        ).map(tuple),
         st.lists(
             st.builds(
                 w.PastEvent,

@@ -208,4 +208,6 @@ def intake_work(request: Request | Run) -> int:
         return parts_work(request)
     if type(request) is RenewLeases:
         return COMMAND_WORK + len(request.names) // LEASE_ID_BYTES
+    if type(request) is HistoryRequest and request.with_summaries:
+        return (4 + 2 * request.entries_maximum) * COMMAND_WORK
     return 4 * COMMAND_WORK if isinstance(request, Status | HistoryRequest) else COMMAND_WORK // 2

@@ -12,7 +12,7 @@ from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import ServerReport
 from raftudp.errors import NotDone
 from raftudp.limits import LOG_ENTRIES_MAXIMUM
-from raftudp.wire.client_messages import HistoryAnswer, LogEntry
+from raftudp.wire.client_messages import HistoryAnswer, LogEntry, SummarisedEntry
 from raftudp_shell.arguments import WrongUsage
 from raftudp_shell.command_results import CommandResult, FailedCommand
 from raftudp_shell.context import CommandContext
@@ -67,19 +67,25 @@ def _text(
     table.add_column("KIND", no_wrap=True)
     for name in names:
         table.add_column(visible(name), justify="right", no_wrap=True)
+    if any(isinstance(one, SummarisedEntry) for log in known for one in log.entries):
+        table.add_column("DOES", overflow="fold")
     marks: set[str] = set()
     last = max(log.first_index + len(log.entries) - 1 for log in known)
     for index in range(max(1, first_index), last + 1):
         cells = [_entry_at(log, index) for log in known]
-        kind = next((cell.kind for cell in cells if isinstance(cell, LogEntry)), "")
+        entries = [cell for cell in cells if not isinstance(cell, str)]
+        # Entries with the same index and term are equal, but an older server tells no summary.
+        same = [entry for entry in entries if entry.term == entries[0].term]
+        kind = same[0].kind if same else ""
+        summaries = [visible(one.summary) for one in same if isinstance(one, SummarisedEntry)]
         terms = [cell if isinstance(cell, str) else str(cell.term) for cell in cells]
-        if isinstance(cells[0], LogEntry):
+        if not isinstance(cells[0], str):
             terms[1:] = [
-                f"{term}{OTHER_ENTRY}" if isinstance(cell, LogEntry) and cell != cells[0] else term
+                f"{term}{OTHER_ENTRY}" if cell in entries and cell not in same else term
                 for cell, term in zip(cells[1:], terms[1:], strict=True)
             ]
         marks.update(mark for mark in LOG_MARKS for term in terms if mark in term)
-        table.add_row(str(index), visible(kind), *terms)
+        table.add_row(str(index), visible(kind), *terms, *map(Text, summaries[:1]))
     owner = visible(names[0])
     notes = [Text(f"{owner} knows that entries up to index {known[0].commit_index} are committed.")]
     notes += [
@@ -89,7 +95,7 @@ def _text(
     return Group(table, Text(""), *notes)
 
 
-def _entry_at(log: HistoryAnswer, index: int) -> LogEntry | str:
+def _entry_at(log: HistoryAnswer, index: int) -> LogEntry | SummarisedEntry | str:
     """The entry, or a mark if it is not there."""
     place = index - log.first_index
     if place < 0:
@@ -102,7 +108,7 @@ def _fields(report: ServerReport, log: HistoryAnswer | None) -> JsonObject:
         error = report.error or NOT_TOLD
         return {"name": report.name, "commit_index": None, "entries": None, "error": error}
     entries = [
-        {"index": index, "term": entry.term, "kind": entry.kind}
+        {"index": index, **entry._asdict()}
         for index, entry in enumerate(log.entries, log.first_index)
     ]
     return {"name": report.name, "commit_index": log.commit_index, "entries": entries}

@@ -1,0 +1,96 @@
+"""Says in a few words what log entries do, such as `put colour`.
+
+A summary has no value, no ID of a lease or session, and no key of the system: people paste it into
+reports.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Final
+
+from raftudp.consensus.vocabulary import Entry, EntryKind, Membership, Skip
+from raftudp.encoding.records import decode_command, operation_key, operation_type
+from raftudp.errors import DecodeError
+from raftudp.limits import SUMMARY_CHARACTERS, SUMMARY_DECODED_BYTES
+from raftudp.store.commands import Put, Transaction, changed_keys
+from raftudp.store.keys.commands import DeletePrefix, DeleteRange, PlainPut, PutKey, Step, Txn
+from raftudp.store.keys.visibility import APPLICATION_KEYS
+from raftudp.wire.client_messages import SummarisedEntry
+
+_VERBS: Final[dict[type, str]] = {Put: "put", PlainPut: "put", Txn: "transaction"}
+"""Other operations are named after their class."""
+
+
+def summarised(entries: Sequence[Entry]) -> list[SummarisedEntry]:
+    """These entries, which follow each other in the log."""
+    found, is_rest = [], False
+    for entry in entries:
+        # The last part of a large command begins in the middle of a value.
+        text = "" if is_rest and entry.kind is EntryKind.COMMAND else _summary(entry)
+        if len(text) > SUMMARY_CHARACTERS:
+            text = f"{text[: SUMMARY_CHARACTERS - 3]}..."
+        found.append(SummarisedEntry(entry.term, entry.kind.name.lower(), text))
+        is_rest = entry.kind is EntryKind.COMMAND_PART
+    return found
+
+
+def _summary(entry: Entry) -> str:
+    match entry.kind, entry.data:
+        case EntryKind.COMMAND, bytes(data):
+            return _of_command(data)
+        case EntryKind.NOOP, _:
+            return f"begin term {entry.term}"
+        case EntryKind.OPEN, _:
+            return "accept clients"
+        case EntryKind.LEVEL, int(level):
+            return f"use feature level {level}"
+        case _, Membership() as membership:
+            return f"voters: {', '.join(one.name for one in membership.identities())}"
+        case _, Skip(skipped):
+            return f"skip index {skipped}"
+        case _:
+            return ""
+
+
+def _of_command(data: bytes) -> str:
+    if (kind := operation_type(data)) is None:
+        return ""
+    verb = _VERBS.get(kind) or re.sub(r"\B(?=[A-Z])", " ", kind.__name__).lower()
+    if key := operation_key(data):
+        return f"{verb} {_shown(key)}"
+    if len(data) > SUMMARY_DECODED_BYTES:
+        return f"{verb} ({len(data):,} bytes)"
+    try:
+        operation = decode_command(data).operation
+    except DecodeError:
+        return ""
+    match operation:
+        case DeletePrefix(prefix):
+            return f"{verb} {_shown(prefix)}"
+        case Transaction():
+            changes = changed_keys(operation)
+            steps = [f"{'delete' if deletes else 'put'} {_shown(one)}" for one, deletes in changes]
+        case Txn():
+            steps = [*filter(None, map(_of_step, operation.success))]
+        case _:
+            steps = []
+    return f"{verb}: {', '.join(steps)}" if steps else verb
+
+
+def _of_step(step: Step | Txn) -> str:
+    match step:
+        case PutKey(key):
+            return f"put {_shown(key)}"
+        case DeleteRange(key, end):
+            return f"delete {'from ' if end else ''}{_shown(key)}"
+        case _:
+            return ""
+
+
+def _shown(key: bytes) -> str:
+    if not APPLICATION_KEYS.shows(key):
+        return "(a key of the system)"
+    text = key[: 4 * SUMMARY_CHARACTERS].decode(errors="backslashreplace")
+    return text if text and text.isprintable() else repr(text)

@@ -1,0 +1,60 @@
+"""What log entries do, in a few words."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftudp.consensus.vocabulary import Entry, EntryKind
+from raftudp.encoding.records import encode_command
+from raftudp.limits import INTEGER_MAXIMUM, SUMMARY_CHARACTERS, SYSTEM_PREFIX
+from raftudp.replica.entry_summaries import summarised
+from raftudp.store import commands as c
+from raftudp.store.keys import commands as k
+from raftudp.wire.client_messages import HistoryAnswer, HistoryRequest
+from tests.replica.in_memory_cluster import InMemoryCluster
+
+TOKEN = SYSTEM_PREFIX + b"token/secret"
+
+
+def entry(operation: c.Operation) -> Entry:
+    return Entry(2, EntryKind.COMMAND, encode_command(c.Command(bytes(16), 1, 1, 1, operation)))
+
+
+@pytest.mark.parametrize(
+    ("operation", "summary"),
+    [
+        (c.Put(b"colour", bytes(9_000)), "put colour"),
+        (c.Put(b"k" * 4_096, b""), "put ".ljust(SUMMARY_CHARACTERS - 3, "k") + "..."),
+        (c.Delete(b"\x1b"), r"delete '\x1b'"),
+        (c.Delete(b"\xff"), r"delete \xff"),
+        (c.CompareAndSet(TOKEN, None, b"secret"), "compare and set (a key of the system)"),
+        (
+            c.Transaction((), ((b"a", b"secret"),), (TOKEN,)),
+            "transaction: put a, delete (a key of the system)",
+        ),
+        (k.Txn((), (k.DeleteRange(b"a", b"b"),)), "transaction: delete from a"),
+        (k.DeletePrefix(b"app/"), "delete prefix app/"),
+        (k.RevokeLease(77), "revoke lease"),
+        (c.Call(bytes(957)), "call (1,000 bytes)"),
+    ],
+)
+def test_a_command(operation: c.Operation, summary: str) -> None:
+    assert summarised([entry(operation)]) == [(2, "command", summary)]
+
+
+def test_the_rest_of_a_value_is_not_taken_for_a_command() -> None:
+    parts = [Entry(2, EntryKind.COMMAND_PART, b"x"), entry(c.Delete(b"secret"))]
+    assert [one.summary for one in summarised(parts)] == ["", ""]
+
+
+def test_only_a_client_that_asks_gets_summaries(cluster: InMemoryCluster) -> None:
+    """The live page does not ask, because its users may not read every key."""
+    client = cluster.connect()
+    for asks, count, entries in (
+        (True, 2, [("open", "accept clients"), ("command", "open session")]),
+        (True, 0, []),
+        (False, 1, [("command",)]),
+    ):
+        request = HistoryRequest(client.request(), INTEGER_MAXIMUM, count, asks)
+        answer = client.ask(cluster.leader(), request, HistoryAnswer)
+        assert [one[1:] for one in answer.entries] == entries
