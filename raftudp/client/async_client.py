@@ -558,11 +558,17 @@ class AsyncClient(ClientBase):
         *,
         last_index: int = INTEGER_MAXIMUM,
         entries_maximum: int = 0,
+        with_summaries: bool = False,
         timeout: float = DIAGNOSIS_TIMEOUT_S,
     ) -> Mapping[str, HistoryAnswer]:
         """The latest events and log entries of these servers. See `Client.ask_history`."""
         return await methods.ask_history(
-            self, servers, last_index=last_index, entries_maximum=entries_maximum, timeout=timeout
+            self,
+            servers,
+            last_index=last_index,
+            entries_maximum=entries_maximum,
+            with_summaries=with_summaries,
+            timeout=timeout,
         )
 
     async def compare(self, *, timeout: float | None = None) -> Comparison:

@@ -493,10 +493,12 @@ async def ask_history(
     *,
     last_index: int = INTEGER_MAXIMUM,
     entries_maximum: int = 0,
+    with_summaries: bool = False,
     timeout: float = DIAGNOSIS_TIMEOUT_S,
 ) -> Mapping[str, HistoryAnswer]:
     """Ask these servers for their events and entries."""
-    questions = _to_each(servers, HistoryRequest(0, last_index, entries_maximum), timeout)
+    request = HistoryRequest(0, last_index, entries_maximum, bool(with_summaries))
+    questions = _to_each(servers, request, timeout)
     return calls.answers(await client._ask_servers(questions), HistoryAnswer)
 
 

@@ -594,10 +594,12 @@ class Client(LowLevelMethods):
         *,
         last_index: int = INTEGER_MAXIMUM,
         entries_maximum: int = 0,
+        with_summaries: bool = False,
         timeout: float = DIAGNOSIS_TIMEOUT_S,
     ) -> Mapping[str, HistoryAnswer]:
         """The latest events of these servers, by `HOST:PORT`, and their log entries up to
-        `last_index`. Servers that don't answer are left out.
+        `last_index`. Servers that don't answer are left out. `with_summaries` gives each entry a
+        `summary` such as `put colour`, unless the server is too old.
         """
         return run_blocking(
             methods.ask_history,
@@ -605,6 +607,7 @@ class Client(LowLevelMethods):
             servers,
             last_index=last_index,
             entries_maximum=entries_maximum,
+            with_summaries=with_summaries,
             timeout=timeout,
         )
 

@@ -317,9 +317,7 @@ class FakeCluster:
             told[ADDRESSES[name]] = DiagnosisAnswer(1, (), "", (Figure("machine_differs_at", 9),))
         return {server: told[server] for server in servers if server in told}
 
-    def ask_history(
-        self, servers: Iterable[str], *, last_index: int = 0, entries_maximum: int = 0
-    ) -> dict[str, HistoryAnswer]:
+    def ask_history(self, servers: Iterable[str], **_options: object) -> dict[str, HistoryAnswer]:
         """The logs of the servers that are new enough."""
         logs = {server: self.logs.get(NAMES[server]) for server in servers}
         return {at: HistoryAnswer(1, self.revision, *log, ()) for at, log in logs.items() if log}

@@ -197,6 +197,8 @@ def _is_large(request: Request | Run, *, is_overdrawn: bool) -> bool:
         return is_overdrawn
     if type(request) is Read:
         return len(request.gets) > SMALL_GETS
+    if type(request) is HistoryRequest:
+        return request.with_summaries
     return type(request) in (Backup, MemberBackup)
 
 

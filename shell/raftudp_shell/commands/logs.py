@@ -44,7 +44,9 @@ def run(context: CommandContext, letters: str, *, count: str = str(ENTRIES_SHOWN
     # Other logs may go on, as in figure 7. If they are far ahead, the log of this server counts.
     last_index = min(max(ends), status.last_log_index + wanted // 2)
     servers = [report.server for report in reports if report.answer is not None]
-    answers = context.client.ask_history(servers, last_index=last_index, entries_maximum=wanted)
+    answers = context.client.ask_history(
+        servers, last_index=last_index, entries_maximum=wanted, with_summaries=True
+    )
     if reports[0].server not in answers:
         raise NotDone(f"{name} {NOT_TOLD}")
     logs = [(r.name or r.server, answers[r.server]) for r in reports if r.server in answers]
