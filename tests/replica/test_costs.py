@@ -167,7 +167,7 @@ def test_small_questions(start: Start) -> None:
     assert {len(one.followers) for one in each(cluster, w.Status(0))} == {6}
     history = w.HistoryRequest(0, limits.INTEGER_MAXIMUM, limits.LOG_ENTRIES_MAXIMUM)
     assert {len(one.entries) for one in each(cluster, history)} == {limits.LOG_ENTRIES_MAXIMUM}
-    summaries = each(cluster, history._replace(with_summaries=True))
+    summaries = each(cluster, history._replace(with_summaries=True), most=40)
     assert {one.entries[-1].summary for one in summaries} == {"put with ttl a"}
     assert {one.restore_id for one in each(cluster, w.RestoreRequest(0))} == {0}
     assert len({one.challenge for one in each(cluster, w.ChallengeRequest(0))}) == CROWD

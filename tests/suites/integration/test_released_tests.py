@@ -33,9 +33,9 @@ FILES = {
 FAKE_REPLICAS = "tests/client/world.py"
 """Today's file is used. The old one may speak a protocol that clients no longer support."""
 MOVED: dict[str, dict[str, str]] = {
-    # The fake client of the shell's tests must accept the new option of `ask_history`.
-    "0.8.0": {"*, last_index: int = 0, entries_maximum: int = 0": "**_options: object"},
     "0.8.0": {
+        # The shell's fake client must accept the new option of `ask_history`.
+        "*, last_index: int = 0, entries_maximum: int = 0": "**_options: object",
         # The shell's fake client lacks the method that completion now uses.
         "    def leases(self) -> Sequence[int]:": (
             "    def list_names(self, prefix, *, after, limit, stale):\n"

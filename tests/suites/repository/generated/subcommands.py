@@ -24,7 +24,7 @@ SECTIONS = {
     "Run replicas and gateways": ("keygen", "serve", "setup", "http", "etcd", "access"),
     "Administer a cluster": (
         *("init", "recover", "backup", "offsite-backup"),
-        *("restore", "inspect", "skip"),
+        *("restore", "inspect", "skip", "logs"),
     ),
     "Test and measure": ("benchmark", "simulate", "timeline"),
     "Helpers on Kubernetes": ("sync-secrets", "disruption-budget"),
