@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from typing import Final
 
 from raftudp_shell.arguments import ArgumentKind, CommandCall, Node, WrongUsage, locate
@@ -69,6 +68,8 @@ def _with_quotes_kept(line: str, *, has_parts: bool) -> tuple[str, list[str]]:
 
 
 def _is_json(text: str) -> bool:
+    import json
+
     try:
         return isinstance(json.loads(text), dict | list)
     except (ValueError, RecursionError):
