@@ -45,7 +45,20 @@ MOVED: dict[str, dict[str, str]] = {
     },
 }
 """By release: replacements in the old tests, for internal names that were moved or deleted."""
-EXCEPTIONS: dict[str, dict[str, str]] = {}
+_FORKS = "it expects an error after a fork, and the client works there now"
+_CTRL_C = "it needs a release without a call of `__exit__`, which could also end a lock early"
+EXCEPTIONS = {
+    "0.8.0": {
+        "suites/integration/test_clients.py::"
+        "test_a_process_that_was_forked_is_told_to_make_its_own_client": _FORKS,
+        "suites/real_time/client/test_event_loops.py::"
+        "test_a_forked_process_can_not_use_its_parents_client": _FORKS,
+        "suites/integration/test_blocks.py::test_ctrl_c_at_any_step_of_the_end": _CTRL_C,
+        "suites/real_time/client/test_abandoned_locks.py::test_ctrl_c_leaves_no_lock": _CTRL_C,
+        "suites/real_time/client/test_abandoned_locks.py::"
+        "test_a_lock_object_can_be_used_after_ctrl_c": _CTRL_C,
+    },
+}
 """By release: the tests that are not run (`client/test_x.py::test_y`), each with its reason."""
 RETRIES = 2
 """For all tests together. Nobody can repair a released test that fails by chance."""
