@@ -64,6 +64,10 @@ class Switched:
         is_own = key.startswith(RESERVED if keeps_reserved else NO_DATA)
         return is_held or is_own or self._is_left_alone(key)
 
+    def ends_watch(self, prefix: bytes) -> bool:
+        """Whether it may change a key with this prefix."""
+        return not self._is_left_alone(prefix) or RESERVED.startswith(prefix)
+
     def _is_left_alone(self, key: bytes) -> bool:
         return key.startswith(self.begin.keeping.prefixes) and not key.startswith(RESERVED)
 
@@ -84,7 +88,7 @@ class Switched:
         if saved.key in self.revoked or self._is_left_alone(saved.key):
             return False
         if not saved.lease or self.rule is LeaseRule.BACKUP:
-            return True
+            return not saved.lease or saved.lease in self.contents.leases
         _, slash, last = saved.key.decode("latin-1").rpartition("/")
         is_in_queue = slash and last in (f"{saved.lease:x}", str(saved.lease))
         return saved.lease in self.returning_leases and not is_in_queue

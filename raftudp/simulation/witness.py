@@ -471,7 +471,7 @@ def check_changes(
     """Raise Violation unless these are the changes of a prefix between two revisions."""
     prefix, after, up_to = wanted
     first, last = model.index_at(after), model.index_at(up_to)
-    if any(first < switched.index <= last for switched in model.restores.switches):
+    if any(first < one.index <= last and one.ends_watch(prefix) for one in model.restores.switches):
         raise Violation("watch", f"{watcher} has passed a restore between {after} and {up_to}")
     following = model.changes_between(prefix, first, last)
     # Changes that were made at once have no order.

@@ -67,6 +67,7 @@ from raftudp.store.restores.commands import (
     SwitchRestore,
 )
 from raftudp.store.restores.dropped import DroppedData
+from raftudp.store.restores.kept_changes import KeptChanges
 from raftudp.store.restores.kept_keys import has_data
 from raftudp.store.restores.pending import PendingRestore
 from raftudp.store.restores.switch import Switch, beyond_lost_switch, work_of_switch
@@ -125,6 +126,8 @@ class ReplicatedState:
         """The user's own state machine."""
         self.restore: PendingRestore | None = None
         """The restore that has begun, until its switch."""
+        self.kept_changes: KeptChanges | None = None
+        """Of the latest switch, if this process has applied it, and it has kept prefixes."""
         self.switched_at = 0
         """The log index of the latest switch that this object has applied; 0 if there is none."""
         self.dropped: Final = DroppedData()
@@ -617,6 +620,8 @@ class ReplicatedState:
         store = yield from Switch(self.store, restore, switch, index).build()
         if machine is not None:
             self.own_machine.continue_with(machine)
+        prefixes = () if restore.is_closed else begin.keeping.prefixes
+        self.kept_changes = KeptChanges(self.store, prefixes, index) if prefixes else None
         self.dropped.parts.append(self.store)
         self.store = self.keyspace.store = store
         self.restore, self.switched_at = None, index

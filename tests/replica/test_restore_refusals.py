@@ -8,7 +8,7 @@ from structlog.testing import capture_logs
 from raftudp.diagnosis.commands import NO_SITE
 from raftudp.diagnosis.restore_report import RestoreReport, restore_report
 from raftudp.encoding.keyspace import encode_operation
-from raftudp.feature_level import RESTORES
+from raftudp.feature_level import KEPT_LEASES, RESTORES
 from raftudp.limits import LOCK_PREFIX, TOKEN_RECORD_PREFIX
 from raftudp.replica.received import UnversionedOrigin
 from raftudp.replica.snapshots.compaction import Compaction
@@ -24,6 +24,7 @@ from raftudp.store.keys.visibility import RESTORE_LOCK
 from raftudp.store.restores.commands import (
     BeginRestore,
     CancelRestore,
+    Keeping,
     RestoreBlock,
     Source,
     SwitchRestore,
@@ -188,6 +189,30 @@ def test_no_watch_and_no_list_continues_across_the_switch(
             for for_etcd in (False, True):
                 page = watcher.ask(node, pages(*keys, last, for_etcd=for_etcd), w.RangePage)
                 assert page.failure is k.Failure.COMPACTED
+
+
+@pytest.mark.parametrize("source", Source)
+def test_a_watch_inside_kept_prefixes_continues(
+    cluster: InMemoryCluster, client: InMemoryClient, leader: Node, source: Source
+) -> None:
+    """It also gets a deletion from just before the switch. A wider watch ends."""
+    client.command(leader, w.RaiseLevel(KEPT_LEASES))
+    first = Place(client.result(Put(b"k/gone", b"")).revision)
+    begin = beginning(source=source)._replace(keeping=Keeping(prefixes=(b"k/", b"k/a", b"r")))
+    client.execute(begin, BLOCK, Delete(b"k/gone"), SWITCH, Put(b"k/next", b""))
+    watcher = InMemoryClient(cluster)
+
+    def events(key: bytes, end: bytes, place: Place) -> w.EventsAnswer:
+        return watcher.ask(leader, w.Watch(1, key, end, place, True, True, True, 0), w.EventsAnswer)
+
+    before = events(b"k/b", b"k0", first)
+    after = events(b"k/b", b"k0", before.place)
+    assert [one.key for one in before.events + after.events] == [b"k/gone", b"k/next"]
+    assert events(b"k/", b"k1", first).failure is k.Failure.COMPACTED
+    for prefix, loss in ((b"k/", Loss.NONE), (b"k", Loss.RESTORED), (b"r", Loss.RESTORED)):
+        assert watcher.ask(leader, w.watch_of(2, prefix, first, 0), w.WatchPage).loss is loss
+    client.execute(beginning(source=source), BLOCK, SWITCH, begin, BLOCK, SWITCH)
+    assert events(b"k/", b"k0", after.place).failure is k.Failure.COMPACTED
 
 
 def test_each_step_is_logged_once(client: InMemoryClient, leader: Node) -> None:

@@ -15,6 +15,7 @@ from raftudp.store.keys.event_reads import read_events, read_revisions
 from raftudp.store.keys.intervals import Interval
 from raftudp.store.keys.revisions import Revisions
 from raftudp.store.keys.visibility import USER_KEYS, view_of
+from raftudp.store.restores.kept_changes import KeptChanges
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.store.work import Stepwise, work_of
 from raftudp.wire.client_messages import (
@@ -36,6 +37,8 @@ class Search(NamedTuple):
     form: type[ChangesAnswer]
     revisions: Revisions
     wants_whole_revisions: bool
+    kept: KeptChanges | None = None
+    """Set if it searches the changes before the switch of a restore."""
 
 
 class WatchResult(NamedTuple):
@@ -71,9 +74,29 @@ def search_of(request: Watch, origin: Origin, revisions: Revisions, searched: in
     return Search(tuple(intervals), place, False, WatchPage, revisions, is_whole)
 
 
+def search_before_switch(
+    machine: ReplicatedState, request: Watch, origin: Origin, searched: int
+) -> Search | None:
+    """The search that leads a watch across the latest restore. None if the watch is past it, or
+    can't continue.
+    """
+    kept, now, after = machine.kept_changes, machine.store.revisions, request.place.after
+    if kept is None or now.continued(after) > now.before_advance:
+        return None
+    switch, then = kept.index + now.offset, kept.store.revisions
+    if now.before_advance + 1 != switch or after < then.before_advance:
+        return None  # a recovery or another restore is in between
+    if request.for_etcd and request.is_new and not searched:
+        if after + 1 < then.compacted or now.compacted > switch:
+            return None
+    search = search_of(request, origin, then, searched)
+    is_known = kept.store.history.begins_after <= search.place.after < kept.index
+    return search._replace(kept=kept) if is_known and kept.covers(search.intervals) else None
+
+
 def failure_of(machine: ReplicatedState, request: Watch, search: Search) -> WatchResult | None:
     """The answer to a watch of etcd's API that can't start at its place."""
-    if not request.for_etcd:
+    if not request.for_etcd or search.kept:
         return None
     place, revisions = request.place, machine.store.revisions
     is_new = request.is_new and search.place.after == index_after(request, revisions)
@@ -90,11 +113,12 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Stepwise[Wat
     """The next changes. `asked` is the place in the request. Only an answer without news depends
     on it.
     """
-    store, (intervals, place, with_previous, form, revisions, is_whole) = machine.store, search
+    intervals, place, with_previous, form, revisions, is_whole, kept = search
+    store, offset = kept.store if kept else machine.store, machine.store.revisions.offset
     changed_at, current = store.changed_at, machine.revision
     revision_of: Callable[[int], int] = revisions.of_index
     if form is EventsAnswer:
-        current, revision_of = store.revision, revisions.offset.__add__
+        current, revision_of = machine.store.revision, revisions.offset.__add__
     if place.after < (known := revisions.first_known):
         return WatchResult(_lacking(form, Loss.DROPPED, revision_of(known)))
     try:
@@ -109,17 +133,21 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Stepwise[Wat
                 bytes_maximum=WATCH_ANSWER_BYTES,
             )
     except ChangesMissing as missing:
+        if kept:
+            return WatchResult(_lacking(form, Loss.RESTORED, kept.index + offset))
         begins_after = max(store.history.begins_after, missing.index)
         return WatchResult(
             _lacking(form, _loss_of(machine, place, missing), revision_of(begins_after))
         )
     if has_more := reached.after < changed_at:
         end = reached._replace(after=revision_of(reached.after))
+    elif kept:
+        end = Place(kept.index + offset)
     else:
         end = Place(current) if events or current > asked.after else asked
     if revisions.offset:
         events = [StoredEvent(revision_of(event[0]), *event[1:]) for event in events]
-    quiet_until = None if events else changed_at
+    quiet_until = None if events or kept else changed_at
     if form is EventsAnswer:
         return WatchResult(
             EventsAnswer(0, Failure.NONE, current, end, tuple(events)), quiet_until, has_more

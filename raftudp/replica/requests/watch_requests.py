@@ -28,6 +28,7 @@ from raftudp.replica.requests.watch_answers import (
     failure_of,
     find,
     index_after,
+    search_before_switch,
     search_of,
 )
 from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
@@ -263,10 +264,14 @@ class Watches:
     def _search(self, watch: _Watch) -> Stepwise[WatchResult]:
         """The changes that a watch does not have yet. There may be none."""
         machine, request = self._state_machine, watch.request
-        search = search_of(request, watch.origin, machine.store.revisions, watch.after)
+        switched_at = machine.switched_at
+        search = search_before_switch(machine, request, watch.origin, watch.after)
+        search = search or search_of(request, watch.origin, machine.store.revisions, watch.after)
         found = failure_of(machine, request, search) or self._shared.get(search)
         if found is None:
             found = yield from find(machine, search, request.place)
+            if machine.switched_at != switched_at:  # the replaced history is being freed
+                return (yield from self._search(watch))
             if found.quiet_until is None:
                 if len(self._shared) >= SHARED_RESULTS_MAXIMUM:
                     self._shared.clear()

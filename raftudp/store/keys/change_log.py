@@ -205,6 +205,16 @@ class ChangeLog:
         block.previous, block.previous_bytes = None, 0
         return work
 
+    def share_end_of(self, other: ChangeLog, bytes_maximum: int) -> None:
+        """Make the latest blocks of another log readable here. Neither log may grow afterwards."""
+        self._open, self.keys, self.begins_after = other._open, other.keys, other.begins_after
+        for block in reversed(other.blocks):
+            bytes_maximum -= block.size_bytes + block.previous_bytes
+            if bytes_maximum < 0:
+                self.begins_after = block.last_revision
+                break
+            self.blocks.insert(0, block)
+
     def free_some(self) -> int:
         """Free a part of a log that is no longer needed. Returns the work; 0 if nothing is left."""
         return 1 + 2 * len(self.blocks.pop().keys) // PASSED_PER_KEY if self.blocks else 0

@@ -1,0 +1,39 @@
+"""What watches inside kept prefixes need to continue across a switch."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterable, Sequence
+from operator import itemgetter
+from typing import Final
+
+from raftudp.limits import MIB
+from raftudp.store.keys.intervals import Interval
+from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.store.keys.visibility import USER_KEYS
+
+KEPT_CHANGES_BYTES: Final = 4 * MIB
+"""Watches catch up while a restore refuses writes, so they need only the last changes."""
+
+
+class KeptChanges:
+    """The last changes before the switch at `index`. They are not part of the replicated state."""
+
+    def __init__(self, replaced: KeyValueStore, prefixes: Iterable[bytes], index: int) -> None:
+        self.index: Final = index
+        store = self.store = KeyValueStore()
+        """It has no keys, only the revisions and the end of the history of the replaced store."""
+        store.history.changes.share_end_of(replaced.history.changes, KEPT_CHANGES_BYTES)
+        store.revisions, store.changed_at = replaced.revisions, replaced.changed_at
+        self._intervals: list[Interval] = []
+        for start, end in sorted(one for prefix in prefixes for one in USER_KEYS.of_prefix(prefix)):
+            if not self._intervals or end > self._intervals[-1][1]:
+                self._intervals.append((start, end))
+
+    def covers(self, intervals: Sequence[Interval]) -> bool:
+        """Whether the switch has left all keys of these intervals alone."""
+        for start, end in intervals:
+            at = bisect_right(self._intervals, start, key=itemgetter(0))
+            if not at or end > self._intervals[at - 1][1]:
+                return False
+        return True
