@@ -94,7 +94,7 @@ class BackupFacts(NamedTuple):
     """Facts about a backup."""
 
     made_at: str
-    """UTC, in the format of ISO 8601."""
+    """UTC, in the format of ISO 8601. For a data directory, the time of its last write."""
     made_by: str
     """The version of raftudp."""
     cluster: Cluster
@@ -211,10 +211,12 @@ def shown_key(key: bytes) -> str:
 class BackupWriter:
     """Writes one backup to its destination; raises OSError if that can't be written."""
 
-    def __init__(self, destination: Destination, from_member: str = "") -> None:
+    def __init__(
+        self, destination: Destination, from_member: str = "", made_at: datetime | None = None
+    ) -> None:
         self._from_member = from_member
         self._destination = destination
-        self._made_at = datetime.now(UTC).isoformat(timespec="seconds")
+        self._made_at = (made_at or datetime.now(UTC)).isoformat(timespec="seconds")
         self._begin()
 
     def restart(self) -> None:

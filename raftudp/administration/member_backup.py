@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -60,6 +61,8 @@ class _Copy(NamedTuple):
     member: str
     state: ReplicatedState
     head: SnapshotHead
+    written_at: datetime | None = None
+    """The last write to the log of a data directory."""
 
 
 def back_up_member(
@@ -183,18 +186,22 @@ def _read_once(directory: Path, machine: MachineChoice) -> _Copy:
         advice = f"Try {', '.join(map(str, others))}" if others else "Give a data directory."
         raise _not_made(f"{directory} has no data of a replica. {advice}")
     replay = machine.replay(found.log.entries)
-    return _Copy(found.log.identity.name, replay.state, replay_directory(files, found, replay))
+    written_s = max((directory / one.name).stat().st_mtime for one in found.segments)
+    head = replay_directory(files, found, replay)
+    return _Copy(
+        found.log.identity.name, replay.state, head, datetime.fromtimestamp(written_s, UTC)
+    )
 
 
 def _save(copy: _Copy, destination: Destination) -> BackupFacts:
-    member, state, head = copy
+    member, state, head, written_at = copy
     if head.opened is None:
         raise _not_made(f"{member} has not received any data. Use another member.")
     if state.restore is not None and state.restore.is_closed:
         raise _not_made(
             f"{member} has only an unfinished restore. Keep the backup that was being restored."
         )
-    writer, source = BackupWriter(destination, member), backup_source(state, head)
+    writer, source = BackupWriter(destination, member, written_at), backup_source(state, head)
     while not source.is_read:
         writer.write(source.read())
     return writer.finish()

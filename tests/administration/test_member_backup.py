@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 
 import pytest
@@ -70,6 +71,13 @@ def test_only_an_incomplete_last_write_is_left_out(directory: Path) -> None:
     segment.write_bytes(segment.read_bytes().replace(b"middle", b"muddle"))
     with pytest.raises(BackupError, match="is damaged"):
         saved_keys(directory)
+
+
+def test_the_backup_is_as_old_as_the_last_write(directory: Path) -> None:
+    for segment in directory.glob("log-*"):
+        os.utime(segment, (0, 86_400))
+    facts = back_up_directory(directory, InMemory("backup"), MachineChoice())
+    assert facts.made_at == "1970-01-02T00:00:00+00:00"
 
 
 def test_a_renamed_folder_that_was_set_aside(directory: Path) -> None:
