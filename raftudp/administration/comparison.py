@@ -7,12 +7,14 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain, filterfalse
 from typing import Final, NamedTuple
 
-from raftudp.administration.backup_file import BackupFacts, CheckedBackup, shown_key
+from raftudp.administration.backup_file import BackupFacts, CheckedBackup
 from raftudp.administration.change_counts import ChangeCount
+from raftudp.administration.restore_blocks import without_ended_leases
+from raftudp.administration.unused_prefixes import UnusedPrefixes
 from raftudp.limits import ACCESS_PREFIX, KEY_MEMORY_BYTES, RESERVED_PREFIX
 from raftudp.store.keys.intervals import prefix_end
 from raftudp.store.keys.leases import lease_name
@@ -27,6 +29,8 @@ from raftudp.store.restores.kept_keys import (
     returns_with_lease,
 )
 from raftudp.store.slices import LeasesSlice
+
+_LIVE: Final = Keeping(LeaseRule.LIVE)
 
 
 def source_of(facts: BackupFacts, cluster_id: bytes) -> Source:
@@ -48,10 +52,6 @@ class _Section(NamedTuple):
         keys, records, leased = self
         at = bisect_right(keys, last)
         return _Section(keys[:at], records[:at], leased), _Section(keys[at:], records[at:], leased)
-
-    def has_prefix(self, prefix: bytes) -> bool:
-        at = bisect_left(self.keys, prefix)
-        return at < len(self.keys) and self.keys[at].startswith(prefix)
 
     def data_and_access(self, source: Source) -> tuple[dict[bytes, bytes], dict[bytes, bytes]]:
         """The records that a restore replaces, and the values that say which access has ended."""
@@ -76,7 +76,12 @@ class BackupComparison:
         *,
         keys_only: bool = False,
         keeping: Keeping = NOTHING_KEPT,
+        elapsed_ms: int = 0,
+        programs: Mapping[bytes, str] = {},
     ) -> None:
+        """`elapsed_ms` has passed for the backup's leases. `programs` has the prefixes that are
+        kept for known programs, with their names.
+        """
         self._present, self._backup, self._keeping = present, backup, keeping
         now, facts = present.facts, backup.facts
         self._source = source_of(facts, now.cluster.cluster_id)
@@ -89,14 +94,22 @@ class BackupComparison:
         self._held = ChangeCount("keep", "held by a living lease")
         self._by_prefix = ChangeCount("keep", "because of --keep")
         self._left_out = ChangeCount("leave out", "of the backup")
+        self._programs = programs
+        self._of_programs = {
+            (name, verb): ChangeCount(verb, f"of {name}")
+            for name in programs.values()
+            for verb in ("keep", "leave out")
+        }
+        self._expired = ChangeCount("leave out", "whose lease has ended")
         self._with_lease = ChangeCount("bring back", "with a lease")
         self._with_ttl = ChangeCount("bring back", "with a time to live")
         self._taken = ChangeCount("take", "from a living lease")
         self._hidden = ChangeCount("not restore", "with a lease now, and none in the backup")
-        self._unused_prefixes = [*keeping.prefixes]
-        self.memory_bytes = (
-            facts.memory_bytes + KEY_MEMORY_BYTES * now.leases * keeping.has_living_leases
-        )
+        self._unused = UnusedPrefixes(one for one in keeping.prefixes if one not in programs)
+        self.restored_keys = 0
+        """How many keys the cluster gets from the backup, changed or not."""
+        staying_leases = now.leases * keeping.has_living_leases
+        self.memory_bytes = facts.memory_bytes + KEY_MEMORY_BYTES * (staying_leases - facts.leases)
         """What the data counts for the data limit after the restore."""
         self.keeps_difference = False
         """Whether the keys will differ from those of the backup."""
@@ -110,14 +123,16 @@ class BackupComparison:
         # The leases of a file follow its keys, so they need a pass of their own.
         may_share_leases = now.leases and facts.leases
         self._living = _LeaseNames(_Pass(present).lease_names() if may_share_leases else iter(()))
+        may_run_out = elapsed_ms and facts.leases
+        self._lasting = _LeaseNames(_Pass(backup).lease_names(elapsed_ms)) if may_run_out else None
         theirs = _Pass(backup)
         for old, new in _aligned(_Pass(present).sections(), theirs.sections()):
             self._compare(old, new)
-        for name in theirs.lease_names():
-            if keeping.leases is not LeaseRule.NONE and name not in self._living:
-                self._is_outdated = True
-            elif keeping.has_living_leases:
-                self.memory_bytes -= KEY_MEMORY_BYTES
+        for name in () if keeping.leases is LeaseRule.NONE else theirs.lease_names(elapsed_ms):
+            is_alive = name in self._living
+            self._is_outdated |= not is_alive
+            if not (is_alive and keeping.has_living_leases):
+                self.memory_bytes += KEY_MEMORY_BYTES
 
     @property
     def lines(self) -> list[str]:
@@ -127,12 +142,16 @@ class BackupComparison:
             lines.append(f"- replace the state of the state machine {self._backup.facts.machine}")
         return lines
 
-    def lines_on_holders(self, age: str) -> list[str]:
+    def lines_on_holders(self, age: str, why_leases_end: str) -> list[str]:
         """The rest of the preview: what stays, and what comes back for a limited time. `age` is
         that of the backup, or empty if it is not known.
         """
         returning = [kind for kind in (self._with_lease, self._with_ttl) if kind.keys]
-        lines = [f"- {kind}" for kind in (self._held, self._by_prefix, self._left_out) if kind.keys]
+        kinds = self._held, self._by_prefix, *self._of_programs.values(), self._left_out
+        lines = [f"- {kind}" for kind in kinds if kind.keys]
+        if self._expired.keys:
+            lines.append(f"- {self._expired}")
+            lines.append(f"{why_leases_end} To bring them back, use --leases live.")
         lines += [f"- {kind}" for kind in returning]
         if returning:
             lines.append(
@@ -148,11 +167,7 @@ class BackupComparison:
             lines.append(
                 "Such a key ends with its lease. To get its saved value, delete it, then restore."
             )
-        lines += [
-            f"Warning: --keep {shown_key(prefix)} matches no key of the cluster or the backup."
-            for prefix in self._unused_prefixes
-        ]
-        return lines
+        return lines + self._unused.warnings()
 
     @property
     def loses_data(self) -> bool:
@@ -179,9 +194,9 @@ class BackupComparison:
         held = dict(leased_keys(old.keys, old.records) if self._present.facts.leases else ())
         leased = dict(leased_keys(new.keys, new.records) if self._backup.facts.leases else ())
         self._remove_kept(present, wanted, held, leased)
-        self._unused_prefixes = [
-            one for one in self._unused_prefixes if not (old.has_prefix(one) or new.has_prefix(one))
-        ]
+        self._unused.see(old.keys)
+        self._unused.see(new.keys)
+        self.restored_keys += len(wanted)
         other_expiry = old.leased ^ new.leased
         needs_new_revisions = self._source is Source.OTHER_CLUSTER
         added, changed = [*filterfalse(present.__contains__, wanted)], []
@@ -221,20 +236,28 @@ class BackupComparison:
         ended = {
             key
             for key, lease in leased.items()
-            if not returns_with_lease(
-                key, lease, keeping, is_alive=lease_name(lease) in self._living
-            )
+            if (self._lasting and lease_name(lease) not in self._lasting)
+            or not self._returns(key, lease, keeping)
         }
         for key in sorted(kept | ended):
             stays, saved = present.pop(key, None) if key in kept else None, wanted.pop(key, None)
             self.memory_bytes += _memory_of(key, stays) - _memory_of(key, saved)
             self.keeps_difference = self.keeps_difference or _content(stays) != _content(saved)
-            if stays is None:
-                self._left_out.add(key)
+            if program := self._program_of(key):
+                self._of_programs[program, "leave out" if stays is None else "keep"].add(key)
+            elif stays is None:
+                is_expired = key not in kept and self._returns(key, leased[key], _LIVE)
+                (self._expired if is_expired else self._left_out).add(key)
             else:
                 (self._held if key in held else self._by_prefix).add(key)
                 if saved is not None and key not in leased and not has_kept_prefix(key, keeping):
                     self._hidden.add(key)
+
+    def _returns(self, key: bytes, lease: int, keeping: Keeping) -> bool:
+        return returns_with_lease(key, lease, keeping, is_alive=lease_name(lease) in self._living)
+
+    def _program_of(self, key: bytes) -> str:
+        return next((name for prefix, name in self._programs.items() if key.startswith(prefix)), "")
 
     def _compare_numbers(self, old: KeyValue, new: KeyValue) -> None:
         if self._source is Source.ETCD:
@@ -286,8 +309,8 @@ class _Pass:
                     next_leased = next(self._all_leased, None)
                 yield _Section(*taken, frozenset(leased))
 
-    def lease_names(self) -> Iterator[bytes]:
-        for taken in self._slices:
+    def lease_names(self, elapsed_ms: int = 0) -> Iterator[bytes]:
+        for taken in without_ended_leases(self._slices, elapsed_ms):
             if isinstance(taken, LeasesSlice):
                 yield from taken.names
 

@@ -4,34 +4,44 @@ in `restore_steps`. After a failure it says in which state the cluster is.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, suppress
 from datetime import UTC, datetime
+from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.administration.administrative_command import AdministrativeCommand, CommandSettings
+from raftudp.administration.administrative_command import (
+    AdministrativeCommand,
+    CommandSettings,
+    Confirm,
+)
 from raftudp.administration.backup_file import BackupFacts, CheckedBackup
 from raftudp.administration.backup_formats import open_backup
 from raftudp.administration.backup_places import BackupSource
-from raftudp.administration.cluster_creation import CreatedCluster, create_cluster
+from raftudp.administration.cluster_creation import (
+    CreatedCluster,
+    create_cluster,
+    replace_lost_cluster,
+)
+from raftudp.administration.known_programs import PROGRAMS
 from raftudp.administration.replacement import PresentData, Replacement
 from raftudp.administration.restore_lock import LOCK, RestoreLock, Superseded, dismiss_command
+from raftudp.administration.restore_plan import RestoreOptions, RestorePlanner
 from raftudp.administration.restore_steps import (
     KEYS_ONLY,
     AskToReplace,
     FetchPresent,
-    RestoreOptions,
     RestoreStage,
     RestoreStep,
     RestoreSteps,
     SavePresent,
     SendBlocks,
+    ShowPreview,
 )
 from raftudp.client.inspection.data_use import data_use
 from raftudp.client.restore_requests import RestoreRequests
 from raftudp.client.steps import AdminSteps
 from raftudp.client.udp_client import Client
-from raftudp.common.durations import duration_text
 from raftudp.common.sentences import Names
 from raftudp.common.sizes import size_text
 from raftudp.consensus.vocabulary import Cluster
@@ -47,12 +57,11 @@ from raftudp.errors import (
     RestoreInProgress,
     StoreFull,
 )
-from raftudp.feature_level import KEPT_LEASES, RESTORES
+from raftudp.feature_level import FLOOR
 from raftudp.limits import SYSTEM_RESERVE_BYTES
 from raftudp.marker.content import Marker
 from raftudp.store.commands import Outcome
 from raftudp.store.restores.commands import (
-    NOTHING_KEPT,
     PLACEHOLDER,
     BeginRestore,
     CancelRestore,
@@ -60,10 +69,18 @@ from raftudp.store.restores.commands import (
     RestoreBlock,
 )
 from raftudp.store.restores.pending import memory_of
+from raftudp.wire.client_messages import RestoreAnswer
 
 BEGIN_TIMEOUT_S: Final = 10.0
 """How long to wait for silent members, without which a user's state machine can't be started."""
+CLOCK_ERROR_MS: Final = 5_000
+"""If a backup is from further in the future, a clock is wrong, and its age is not known."""
 _ID_BYTES: Final = 7
+_DEFAULT_LEASES: Final = 2 << 8 * _ID_BYTES
+_INCLUDED: Final = {one.option: _DEFAULT_LEASES << at for at, one in enumerate(PROGRAMS, 1)}
+"""Bits of a restore's ID, above its random part. They tell --resume the options for which
+`BeginRestore` has no field.
+"""
 _FINISH: Final = "To finish the restore, run the same command again."
 _NOT_PENDING: Final = "There is no interrupted restore. To begin a new one, leave out --resume."
 _STATES: Final = {
@@ -97,6 +114,16 @@ class Restored(NamedTuple):
     facts: BackupFacts
     is_changed: bool
     """False if the cluster already had this data."""
+    keys: int
+    """How many were restored."""
+
+
+class AfterLoss(NamedTuple):
+    """The cluster whose data all replicas have lost. See `replace_lost_cluster`."""
+
+    cluster_id: bytes
+    gone: Sequence[str]
+    confirm: Confirm
 
 
 def restore(
@@ -108,6 +135,7 @@ def restore(
     *,
     replacement: Replacement,
     options: RestoreOptions = RestoreOptions(),  # noqa: B008  # immutable
+    loss: AfterLoss | None = None,
     create: Create = create_cluster,
 ) -> Restored:
     """Restore the file into the cluster of the `expected` servers, which `create` finds or creates.
@@ -127,9 +155,16 @@ def restore(
             settings.show_work("asking the servers", None)
             if options.resumes:
                 options = _with_pending_options(options, client, settings.timeout_s)
-            can_keep = _require_able_servers(backup, options, expected, client, settings.progress)
+            _require_able_servers(backup, expected, client, settings.progress)
+            planner = RestorePlanner(backup, options, partial(_age_ms, backup.facts))
+            replace_lost = _replacing(loss, marker, planner) if loss else None
             closed = settings._replace(opener=RestoreRequests(client))
-            created = create(expected, marker, AdminSteps(client), closed)
+            created = (replace_lost or create)(expected, marker, AdminSteps(client), closed)
+            if loss and created.cluster.cluster_id == loss.cluster_id:
+                raise BackupError(
+                    f"No key was restored: the cluster {loss.cluster_id.hex()} still has its data."
+                    " To replace that data, leave out --after-total-loss."
+                )
             if not created.is_new:
                 _ClusterCheck(expected, marker, AdminSteps(client), settings).require(
                     created.cluster
@@ -137,17 +172,35 @@ def restore(
         except KeyboardInterrupt:
             raise BackupError(f"Interrupted. No key was changed. {advice.RUN_AGAIN}") from None
         site = commands.Site(expected, places_of(str(marker), settings.key_file))
-        is_changed = _Run(
-            backup,
+        return _Run(
+            planner,
             created,
             site,
             client,
             settings,
             replacement=replacement,
-            options=options,
-            can_keep=can_keep,
+            is_previewed=replace_lost is not None,
         ).run()
-        return Restored(created, backup.facts, is_changed)
+
+
+def _replacing(loss: AfterLoss, marker: Marker, planner: RestorePlanner) -> Create | None:
+    """The function that replaces the lost cluster, after a question with the preview. None if the
+    marker file does not name that cluster, as on new machines or in a second run.
+    """
+    content = marker.read()
+    if content is None or content.cluster.cluster_id != loss.cluster_id:
+        return None
+
+    def confirm(cluster_id: bytes, lines: Sequence[str]) -> None:
+        loss.confirm(cluster_id, [*lines, *planner.plan(b"", None).preview])
+
+    return partial(
+        replace_lost_cluster,
+        lost=loss.cluster_id,
+        gone=loss.gone,
+        confirm=confirm,
+        stays_empty=False,
+    )
 
 
 def cancel_restore(client: Client, timeout_s: float) -> bool:
@@ -181,38 +234,48 @@ def _with_pending_options(own: RestoreOptions, client: Client, timeout_s: float)
         raise BackupError(
             f"Nothing was changed: the leader or the restore has changed. {advice.RUN_AGAIN}"
         )
+    had = _options_of(earlier)
     return own._replace(
-        keys_only=own.keys_only or earlier.keys_only,
-        leases=LeaseRule(earlier.leases) if own.leases is None else own.leases,
-        kept_prefixes=own.kept_prefixes or earlier.prefixes,
+        keys_only=own.keys_only or had.keys_only,
+        leases=had.leases if own.leases is None else own.leases,
+        kept_prefixes=own.kept_prefixes or had.kept_prefixes,
+        included=own.included or had.included,
+    )
+
+
+def _new_id(options: RestoreOptions, settings: CommandSettings) -> int:
+    bits = sum(bit for name, bit in _INCLUDED.items() if name in options.included)
+    bits += _DEFAULT_LEASES if options.leases is None else 0
+    return bits + 1 + int.from_bytes(settings.random_bytes(_ID_BYTES))
+
+
+def _options_of(pending: RestoreAnswer) -> RestoreOptions:
+    """The options of a pending restore. Its prefixes include those of known programs."""
+    return RestoreOptions(
+        pending.keys_only,
+        None if pending.restore_id & _DEFAULT_LEASES else LeaseRule(pending.leases),
+        pending.prefixes,
+        included=tuple(name for name, bit in _INCLUDED.items() if pending.restore_id & bit),
     )
 
 
 def _require_able_servers(
-    backup: CheckedBackup,
-    options: RestoreOptions,
-    servers: NamedAddresses,
-    client: Client,
-    warn: Callable[[str], None],
-) -> bool:
-    """Raises BackupError if a server is too old, or has too little room. Each may become leader.
-    Returns whether they can keep leases and prefixes.
-    """
+    backup: CheckedBackup, servers: NamedAddresses, client: Client, warn: Callable[[str], None]
+) -> None:
+    """Raises BackupError if a server is too old, or has too little room. Each may become leader."""
     told, facts = client.ask_diagnosis([address for _, address in servers]), backup.facts
     answers = {name: told[address] for name, address in servers if address in told}
     level = max((log_level(answer) or 0 for answer in answers.values()), default=0)
-    needed = RESTORES if options.keeping() == NOTHING_KEPT else KEPT_LEASES
-    old = Names(outdated(answers, max(level, needed)))
-    if old and level >= needed:
+    old = Names(outdated(answers, max(level, FLOOR)))
+    if old and level >= FLOOR:
         warn(
             f"Upgrade or stop {old}: an earlier version of raftudp gets no data from this cluster,"
             " and answers stale reads with the data from before."
         )
     elif old:
-        instead = ", or use `raftudp restore` of their version" if needed == RESTORES else ""
         raise BackupError(
             f"No key was restored: {old} {old:runs|run} an earlier version of raftudp. Upgrade all"
-            f" replicas first{instead}."
+            " replicas first, or use `raftudp restore` of their version."
         )
     # The keys of the system may be above the limit of a full store. etcd has none.
     needed_bytes = facts.memory_bytes - (0 if facts.etcd else SYSTEM_RESERVE_BYTES)
@@ -227,15 +290,15 @@ def _require_able_servers(
                 " Give the replicas more memory: see"
                 " raftudp/docs/reference/limits.md#how-much-data-fits."
             )
-    return level >= KEPT_LEASES or not outdated(answers, KEPT_LEASES)
 
 
-def _age_of(facts: BackupFacts) -> str:
-    """The age of the backup as text; empty if it is not known."""
+def _age_ms(facts: BackupFacts) -> int | None:
+    """The time since the backup was made; None if it is not known."""
     with suppress(TypeError, ValueError):
-        age_s = (datetime.now(UTC) - datetime.fromisoformat(facts.made_at)).total_seconds()
-        return duration_text(max(0, int(age_s)))
-    return ""
+        age = datetime.now(UTC) - datetime.fromisoformat(facts.made_at)
+        if (age_ms := int(1_000 * age.total_seconds())) >= -CLOCK_ERROR_MS:
+            return max(0, age_ms)
+    return None
 
 
 class _ClusterCheck(AdministrativeCommand):
@@ -273,33 +336,27 @@ class _Run:
 
     def __init__(
         self,
-        backup: CheckedBackup,
+        planner: RestorePlanner,
         created: CreatedCluster,
         site: commands.Site,
         client: Client,
         settings: CommandSettings,
         *,
         replacement: Replacement,
-        options: RestoreOptions,
-        can_keep: bool,
+        is_previewed: bool,
     ) -> None:
-        self._backup = backup
+        """`is_previewed`: the preview was shown before the cluster was created."""
+        backup = self._backup = planner.backup
+        self._is_previewed = is_previewed
         self._created = created
         self._site = site
         self._client = client
         self._settings = settings
         self._replacement = replacement
-        self._options = options
+        self._options = planner.options
+        self._interrupted = RestoreOptions()
         cluster_id = created.cluster.cluster_id
-        restore_id = 1 + int.from_bytes(settings.random_bytes(_ID_BYTES))
-        self._steps = RestoreSteps(
-            backup,
-            cluster_id,
-            restore_id,
-            options=options,
-            age=_age_of(backup.facts),
-            can_keep=can_keep,
-        )
+        self._steps = RestoreSteps(planner, cluster_id, _new_id(planner.options, settings))
         self._lock = RestoreLock(client, settings)
         watched = settings._replace(show_work=self._show_work)
         self._present = PresentData(
@@ -310,26 +367,20 @@ class _Run:
         if created.is_new:
             self._steps.stage = RestoreStage.CLOSED
 
-    def run(self) -> bool:
-        """Do all steps, and return whether they changed the data. Raises BackupError, or the error
-        of a refused confirmation.
-        """
+    def run(self) -> Restored:
+        """Do all steps. Raises BackupError, or the error of a refused confirmation."""
         try:
             with closing(self._lock):
                 self._lock.take()
                 if self._created.is_new:  # some servers may have started after the first check
                     _require_able_servers(
-                        self._backup,
-                        self._options,
-                        self._site.servers,
-                        self._client,
-                        self._settings.progress,
+                        self._backup, self._site.servers, self._client, self._settings.progress
                     )
                 else:
                     self._look_for_interrupted()
                 if not self._do_steps():
                     self._report_no_change()
-                    return False
+                    return Restored(self._created, self._backup.facts, is_changed=False, keys=0)
         except KeyboardInterrupt:
             if self._steps.stage is not RestoreStage.RESTORED:
                 raise self._failure("Interrupted.") from None
@@ -339,19 +390,20 @@ class _Run:
             raise self._failure(str(error)) from None
         except ClientError as error:
             raise self._failure(f"The restore of {self._backup} failed: {error}") from None
-        return True
+        keys = self._steps.plan.changes.restored_keys
+        return Restored(self._created, self._backup.facts, is_changed=True, keys=keys)
 
     def _show_work(self, work: str, share: float | None) -> None:
         self._lock.note_progress()
         self._settings.show_work(work, share)
 
     def _report_no_change(self) -> None:
-        changes, say = self._steps.changes, self._settings.progress
-        if changes is None or not changes.keeps_difference:
+        plan, say = self._steps.plan, self._settings.progress
+        if plan.changes.keeps_difference:
+            say(f"The cluster already has the data of {self._backup}, because the restore must:")
+        else:
             say(f"the cluster already has exactly the data of {self._backup}")
-            return
-        say(f"The cluster already has the data of {self._backup}, because the restore must:")
-        for line in changes.lines_on_holders(""):
+        for line in plan.notes:
             say(line)
 
     def _look_for_interrupted(self) -> None:
@@ -361,18 +413,17 @@ class _Run:
                 "An earlier restore was interrupted. The cluster refuses writes until a restore is"
                 " finished, or cancelled with --cancel."
             )
-            self._warn_of_other_options()
+            if pending := self._requests.pending(timeout=self._settings.timeout_s):
+                self._interrupted = _options_of(pending)
         elif self._options.resumes:
             raise BackupError(_NOT_PENDING)
 
     def _warn_of_other_options(self) -> None:
-        own, earlier = self._options, self._requests.pending(timeout=self._settings.timeout_s)
-        if earlier is None:
-            return
+        own, earlier = self._options, self._interrupted
         left_out = [
             f"--keep {one.decode(errors='replace')!r}"
-            for one in earlier.prefixes
-            if one not in own.kept_prefixes
+            for one in earlier.kept_prefixes
+            if not one.startswith(self._steps.plan.keeping.prefixes)
         ]
         if earlier.leases == LeaseRule.NONE and own.leases is None:
             left_out.append("--leases none")
@@ -397,7 +448,8 @@ class _Run:
     def _do_steps(self) -> bool:
         steps = self._steps.run(is_new=self._created.is_new, is_pending=self._is_resumed)
         try:
-            step = next(steps)
+            with self._lock.computing():
+                step = next(steps)
             while True:
                 try:
                     result = self._do(step)
@@ -416,7 +468,12 @@ class _Run:
                 present = self._present.fetch()
                 self._settings.show_work("comparing", None)
                 return present
+            case ShowPreview(lines):
+                self._warn_of_other_options()
+                for line in () if self._is_previewed else lines:
+                    self._settings.progress(line)
             case AskToReplace(present, lines):
+                self._warn_of_other_options()
                 self._present.check_place(present, is_resumed=self._is_resumed)
                 lines = [*lines, f"The present data is saved first: {save_to}"]
                 self._replacement.confirm(self._created.cluster.cluster_id, lines)

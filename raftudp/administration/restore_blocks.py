@@ -5,11 +5,29 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-from raftudp.limits import MIB, RESTORE_BLOCK_RECORDS_MAXIMUM, RESTORE_BLOCK_SLICES_MAXIMUM
+from raftudp.limits import (
+    MIB,
+    RESTORE_BLOCK_RECORDS_MAXIMUM,
+    RESTORE_BLOCK_SLICES_MAXIMUM,
+    REVISION_BYTES,
+)
 from raftudp.store.restores.commands import BeginRestore, DataSlice, RestoreBlock
 from raftudp.store.slices import LeasesSlice, MachineSlice, Slice
 
 BLOCK_BYTES: Final = 1 * MIB
+
+
+def without_ended_leases(slices: Iterable[Slice], elapsed_ms: int) -> Iterator[Slice]:
+    """Leave out the leases whose time to live is over. The switch then leaves out their keys."""
+    for taken in slices:
+        if not (elapsed_ms and isinstance(taken, LeasesSlice)):
+            yield taken
+        elif left := {
+            name: record
+            for name, record in zip(taken.names, taken.records, strict=True)
+            if int.from_bytes(record[REVISION_BYTES:]) > elapsed_ms
+        }:
+            yield LeasesSlice([*left], [*left.values()])
 
 
 def blocks_of(

@@ -10,38 +10,21 @@ from enum import Enum, auto
 from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from raftudp.administration.backup_file import CheckedBackup
-from raftudp.administration.comparison import BackupComparison, has_keys, source_of
-from raftudp.administration.restore_blocks import BLOCK_BYTES, blocks_of
+from raftudp.administration.comparison import has_keys, source_of
+from raftudp.administration.restore_blocks import BLOCK_BYTES, blocks_of, without_ended_leases
+from raftudp.administration.restore_plan import RestorePlan, RestorePlanner
 from raftudp.errors import BackupError, ClientError, InvalidRequest, NotDone, StoreFull
 from raftudp.limits import RESTORE_NAME_BYTES_MAXIMUM
 from raftudp.store.commands import Outcome
 from raftudp.store.restores.commands import (
     BeginRestore,
     CancelRestore,
-    Keeping,
-    LeaseRule,
     RestoreBlock,
     Source,
     SwitchRestore,
 )
 
 KEYS_ONLY: Final = "To restore only the keys, add this to the same command:\n--keys-only"
-
-
-class RestoreOptions(NamedTuple):
-    """What the administrator has chosen."""
-
-    keys_only: bool = False
-    """Leave the user's own state machine as it is."""
-    leases: LeaseRule | None = None
-    """None: LIVE in a cluster in use, but BACKUP in an empty one and for a snapshot of etcd."""
-    kept_prefixes: tuple[bytes, ...] = ()
-    resumes: bool = False
-    """Only finish an interrupted restore, with its options unless others were chosen."""
-
-    def keeping(self, default: LeaseRule = LeaseRule.BACKUP) -> Keeping:
-        """What stays, with this rule unless one was chosen."""
-        return Keeping(default if self.leases is None else self.leases, self.kept_prefixes)
 
 
 class FetchPresent(NamedTuple):
@@ -52,6 +35,12 @@ class AskToReplace(NamedTuple):
     """Show the preview. Raise an error unless the administrator confirms it."""
 
     present: CheckedBackup
+    lines: Sequence[str]
+
+
+class ShowPreview(NamedTuple):
+    """Show the preview of a restore that needs no confirmation."""
+
     lines: Sequence[str]
 
 
@@ -67,7 +56,9 @@ class SendBlocks(NamedTuple):
 
 StepCommand: TypeAlias = BeginRestore | SwitchRestore | CancelRestore
 """Execute it. The result is its `Outcome`."""
-RestoreStep: TypeAlias = StepCommand | FetchPresent | AskToReplace | SavePresent | SendBlocks
+RestoreStep: TypeAlias = (
+    StepCommand | FetchPresent | AskToReplace | ShowPreview | SavePresent | SendBlocks
+)
 T = TypeVar("T")
 Procedure: TypeAlias = Generator[RestoreStep, Any, T]
 """The caller sends the result of each step, or throws its `ClientError`."""
@@ -94,28 +85,20 @@ class RestoreStage(Enum):
 class RestoreSteps:
     """The steps of one restore. The caller holds the lock of restores."""
 
+    plan: RestorePlan
+    """The latest one. It exists from the first preview or `BeginRestore` on."""
+
     def __init__(
         self,
-        backup: CheckedBackup,
+        planner: RestorePlanner,
         cluster_id: bytes,
         restore_id: int,
         *,
-        options: RestoreOptions,
-        age: str = "",
-        can_keep: bool = True,
         block_bytes: int = BLOCK_BYTES,
     ) -> None:
-        """`age` is that of the backup, for the preview. `can_keep`: whether the replicas support
-        the feature level `KEPT_LEASES`.
-        """
-        facts, keys_only = backup.facts, options.keys_only
-        self._backup = backup
-        self._options = options
-        self._age = age
-        is_live = options.leases is None and facts.etcd is None
-        self._needs_no_leases = is_live and not can_keep
-        """Without leases both rules give the same, so older replicas can do it."""
-        keeping = options.keeping(LeaseRule.LIVE if is_live and can_keep else LeaseRule.BACKUP)
+        self._planner, self._cluster_id = planner, cluster_id
+        backup = self._backup = planner.backup
+        facts, keys_only = backup.facts, planner.options.keys_only
         self._block_bytes = block_bytes
         self._blocks_count = 0
         name = str(backup).encode(errors="replace")[-RESTORE_NAME_BYTES_MAXIMUM:]
@@ -130,11 +113,8 @@ class RestoreSteps:
             machine_version=0 if keys_only else facts.machine_version,
             revision=facts.revision,
             epoch=facts.cluster.epoch,
-            keeping=keeping,
         )
         self.stage = RestoreStage.UNCHANGED
-        self.changes: BackupComparison | None = None
-        """The latest comparison with a cluster in use."""
 
     def run(self, *, is_new: bool = False, is_pending: bool = False) -> Procedure[bool]:
         """Yield all steps. Returns False if there was nothing to change. Raises ClientError.
@@ -147,6 +127,7 @@ class RestoreSteps:
             present = yield FetchPresent()
             if not (yield from self._begin_if_empty(present)):
                 return (yield from self._replace(present))
+        yield ShowPreview(self.plan.preview)
         yield from self._load()
         return True
 
@@ -169,43 +150,39 @@ class RestoreSteps:
                 f"{self._backup} would replace data that the interrupted restore of another file"
                 " keeps, such as tokens. Finish or cancel that restore first."
             )
-        changes = self._compare(present)
+        changes = self._make_plan(present).changes
         if self.stage is RestoreStage.UNCHANGED and changes.is_restored():
             return False
-        if not changes.needs_confirmation:
+        while not self.plan.changes.needs_confirmation:
+            begun = self.plan.keeping
             yield from self._begin(expects_empty=False)
-            present, changes = yield from self._cancel_if_failed(self._compare_again())
-            if changes.needs_confirmation:  # writes must go on while the administrator thinks
-                yield from self._cancel()
-        if changes.needs_confirmation:
-            holders = changes.lines_on_holders(self._age)
-            yield AskToReplace(present, [self._heading(), *changes.lines, *holders])
+            present = yield from self._cancel_if_failed(self._compare_again())
+            if self.plan.changes.needs_confirmation:
+                yield from self._cancel()  # writes must go on while the administrator thinks
+            elif self.plan.keeping == begun:
+                yield ShowPreview(self.plan.preview)
+                break
+        if self.plan.changes.needs_confirmation:
+            yield AskToReplace(present, self.plan.preview)
+            if self.plan.elapsed_ms and self._backup.facts.leases:
+                self._make_plan(present)  # the answer may have taken longer than a lease lives
             yield from self._begin(expects_empty=False)
-            if self._needs_no_leases:
-                yield from self._cancel_if_failed(self._compare_again())
             yield from self._cancel_if_failed(self._save())
         yield from self._cancel_if_failed(self._load())
         return True
 
-    def _compare(self, present: CheckedBackup) -> BackupComparison:
-        keys_only, keeping = self._options.keys_only, self._command.keeping
-        self.changes = BackupComparison(present, self._backup, keys_only=keys_only, keeping=keeping)
-        has_leases = present.facts.leases or self._backup.facts.leases
-        is_needless = self.stage is RestoreStage.UNCHANGED and self.changes.is_restored()
-        if self._needs_no_leases and has_leases and not is_needless:
-            raise BackupError(
-                "A replica runs an earlier version of raftudp, which can't keep living leases. So a"
-                " lock could get a second holder. Upgrade all replicas first. Or stop the programs"
-                " that use leases, and add this to the same command:\n--leases backup"
-            )
-        return self.changes
+    def _make_plan(self, present: CheckedBackup | None) -> RestorePlan:
+        self.plan = self._planner.plan(self._cluster_id, present)
+        return self.plan
 
-    def _compare_again(self) -> Procedure[tuple[CheckedBackup, BackupComparison]]:
-        """Compare the backup with the cluster once more."""
+    def _compare_again(self) -> Procedure[CheckedBackup]:
+        """Compare the backup with the cluster once more. Returns the present data."""
         # Clients may have written between the first comparison and Begin.
-        if (present := (yield FetchPresent())) is None:
+        present: CheckedBackup | None = yield FetchPresent()
+        if present is None:
             raise self.taken_over()
-        return present, self._compare(present)
+        self._make_plan(present)
+        return present
 
     def _save(self) -> Procedure[None]:
         """Save the present data."""
@@ -214,14 +191,15 @@ class RestoreSteps:
 
     def _begin(self, *, expects_empty: bool) -> Procedure[bool]:
         """Begin the restore. Returns False if the cluster should be empty, and is not."""
+        plan = self._make_plan(None) if expects_empty else self.plan
         before = self.stage
         if before not in (RestoreStage.READ_ONLY, RestoreStage.CLOSED):
             self.stage = RestoreStage.BEGINNING
-        command = self._command
-        if expects_empty:
-            command = command._replace(expects_empty=True, keeping=self._options.keeping())
-        elif self.changes is not None and self.changes.memory_bytes > command.memory_bytes:
-            command = command._replace(memory_bytes=self.changes.memory_bytes)
+        command = self._command._replace(
+            expects_empty=expects_empty,
+            keeping=plan.keeping,
+            memory_bytes=max(self._command.memory_bytes, plan.changes.memory_bytes),
+        )
         try:
             outcome = yield command
         except (NotDone, BackupError):
@@ -249,7 +227,8 @@ class RestoreSteps:
         self._require_done(outcome)
 
     def _blocks(self) -> Iterator[RestoreBlock]:
-        for block in blocks_of(self._command, self._backup.slices(), self._block_bytes):
+        slices = without_ended_leases(self._backup.slices(), self.plan.elapsed_ms)
+        for block in blocks_of(self._command, slices, self._block_bytes):
             self._blocks_count += 1
             yield block
 
@@ -294,14 +273,3 @@ class RestoreSteps:
             f"The state machine {name}, version {version}, was not restored: {why}. Restore it into"
             f" replicas with the same version. {KEYS_ONLY}"
         )
-
-    def _heading(self) -> str:
-        facts = self._backup.facts
-        origin = {
-            Source.ETCD: f"etcd's revision {facts.revision}",
-            Source.SAME_CLUSTER: f"made {facts.made_at}",
-            Source.OTHER_CLUSTER: (
-                f"made {facts.made_at} from the cluster {facts.cluster.cluster_id.hex()}"
-            ),
-        }[self._command.source]
-        return f"Restoring {self._backup} ({origin}) will change this cluster:"

@@ -221,7 +221,7 @@ def _show_facts(facts: BackupFacts, *, as_json: bool) -> None:
     click.echo(f"data         up to index {facts.index}, term {facts.term}")
     click.echo(f"revision     {facts.revision}")
     if facts.leases:
-        click.echo(f"leases       {facts.leases:,}; a restore starts their time again")
+        click.echo(f"leases       {facts.leases:,}; a restore leaves out those that have ended")
     if expiring := facts.leased_keys - dropped:
         click.echo(f"time to live {counted(expiring)}; a restore starts their time again")
     if dropped:

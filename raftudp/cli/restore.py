@@ -8,7 +8,6 @@ import signal
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
-from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -16,13 +15,10 @@ import click
 
 from raftudp.administration.administrative_command import TIMEOUT_S, CommandSettings, Confirm
 from raftudp.administration.backup_places import STANDARD_STREAM, StandardOutput, source_at
-from raftudp.administration.cluster_creation import (
-    create_cluster,
-    replace_lost_cluster,
-)
+from raftudp.administration.known_programs import PROGRAMS
 from raftudp.administration.replacement import Replacement, new_name
-from raftudp.administration.restore import Create, cancel_restore, restore
-from raftudp.administration.restore_steps import RestoreOptions
+from raftudp.administration.restore import AfterLoss, Restored, cancel_restore, restore
+from raftudp.administration.restore_plan import RestoreOptions
 from raftudp.cli.administration import (
     PROGRESS_TIMEOUT_HELP,
     client_of,
@@ -46,14 +42,13 @@ from raftudp.limits import (
     RESTORE_KEPT_BYTES_MAXIMUM,
     RESTORE_KEPT_PREFIXES_MAXIMUM,
 )
-from raftudp.marker.content import Marker
 from raftudp.marker.locations import marker_at
 from raftudp.network.addresses import parse_named_servers
 from raftudp.store.restores.commands import LeaseRule
 from raftudp_shell.entry import WrongSettings
 from raftudp_shell.output import Output
 
-_FIELDS: Final = ("file", "cluster_id", "epoch", "is_new", "keys")
+_FIELDS: Final = ("file", "cluster_id", "epoch", "is_new", "keys", "restored_keys")
 
 
 @click.command(
@@ -87,14 +82,21 @@ _FIELDS: Final = ("file", "cluster_id", "epoch", "is_new", "keys")
     type=click.Choice(["live", "none", "backup"]),
     help="live: living leases stay with their present keys, and the backup's other leases come"
     " back. none: the same, but no lease comes back. backup: the backup's leases replace the living"
-    " ones, so a lock can get a second holder.  [default: live; backup for an empty cluster and for"
-    " a snapshot of etcd]",
+    " ones, so a lock can get a second holder.  [default: living leases stay, and those that"
+    " have ended or run out since the backup don't come back]",
 )
 @click.option(
     "--keep",
     multiple=True,
     metavar="PREFIX",
     help="Leave the keys with this prefix as they are now. It can be repeated.",
+)
+@click.option(
+    "--include",
+    multiple=True,
+    type=click.Choice([one.option for one in PROGRAMS]),
+    help="Also restore the keys in which this program records its leader. By default they stay as"
+    " they are, because old ones can lose data. It can be repeated.",
 )
 @click.option(
     "--after-total-loss",
@@ -108,8 +110,8 @@ _FIELDS: Final = ("file", "cluster_id", "epoch", "is_new", "keys")
 @click.option(
     "--resume",
     is_flag=True,
-    help="Finish an interrupted restore, with its --leases, --keep and --keys-only unless you give"
-    " others. If there is none, change nothing and fail.",
+    help="Finish an interrupted restore, with its --leases, --keep, --include and --keys-only"
+    " unless you give others. If there is none, change nothing and fail.",
 )
 @click.option(
     "--cancel",
@@ -130,6 +132,7 @@ def restore_command(
     keys_only: bool,
     leases: str | None,
     keep: tuple[str, ...],
+    include: tuple[str, ...],
     lost: str | None,
     gone: tuple[str, ...],
     resume: bool,
@@ -140,17 +143,18 @@ def restore_command(
 
     FILE can also be a snapshot of etcd 3.4 or later, or the file member/snap/db of a stopped etcd.
 
-    If the cluster does not exist yet, this creates it, like `raftudp init`. If the cluster has
-    other data, this shows what will change, asks for the cluster ID, and saves the present data
-    first. FILE is checked before anything is changed. Clients never see a part of it. If this
-    command is interrupted, run it again.
+    If the cluster does not exist yet, this creates it, like `raftudp init`. It shows what will
+    change. If the cluster has other data, it asks for the cluster ID, and saves the present data
+    first. Locks, and the leaders of Patroni and Kubernetes, stay as they are. FILE is checked
+    before anything is changed. Clients never see a part of it. If this command is interrupted, run
+    it again.
     """
     _check_combination(file, lost, gone, resume=resume, cancel=cancel)
     if file is None:
         _cancel(servers, marker, key_file, timeout, as_json=as_json)
         return
     rule = None if leases is None else LeaseRule[leases.upper()]
-    options = RestoreOptions(keys_only, rule, _kept_prefixes(keep), resume)
+    options = RestoreOptions(keys_only, rule, _kept_prefixes(keep), resume, include)
     output = Output(as_json=as_json)
     save_current = save_current or new_name(Path("stdin") if str(file) == STANDARD_STREAM else file)
     save_to = destination(save_current, "nothing was changed")
@@ -163,8 +167,12 @@ def restore_command(
         backup = source_at(file, lambda: sys.stdin.buffer, timeout)
         expected, place = parse_named_servers(servers), marker_at(marker)
         key = optional_text(key_file)
+        loss = None
+        if lost is not None:
+            confirm = display.hidden_for(confirming(yes, output))
+            loss = AfterLoss(parse_cluster_id("--after-total-loss", lost), gone, confirm)
         with client_of(expected, key_file, marker) as client:
-            created, facts, is_changed = restore(
+            done = restore(
                 backup,
                 expected,
                 place,
@@ -172,19 +180,25 @@ def restore_command(
                 CommandSettings(timeout, display.note, key, show_work=display.show),
                 replacement=Replacement(display.hidden_for(_asking(yes, output)), save_to),
                 options=options,
-                create=_creation(place, lost, gone, display.hidden_for(confirming(yes, output))),
+                loss=loss,
             )
-    for notice in created.notices:
+    for notice in done.created.notices:
         output.note(notice)
-    cluster_id, epoch, _ = created.cluster
-    if as_json:
-        told = (str(file), cluster_id.hex(), epoch, created.is_new, facts.keys)
-        click.echo(json.dumps(dict(zip(_FIELDS, told, strict=True))), err=is_stdout)
-    elif not is_changed:
-        click.echo(f"Nothing was changed in the cluster {cluster_id.hex()}", err=is_stdout)
-    else:
-        text = f"Restored {facts.size_text} into the cluster {cluster_id.hex()} from {backup}"
-        click.echo(text, err=is_stdout)
+    click.echo(_as_json(done, file) if as_json else _last_line(done, str(backup)), err=is_stdout)
+
+
+def _as_json(done: Restored, file: Path) -> str:
+    cluster_id, epoch, _ = done.created.cluster
+    told = (str(file), cluster_id.hex(), epoch, done.created.is_new, done.facts.keys, done.keys)
+    return json.dumps(dict(zip(_FIELDS, told, strict=True)))
+
+
+def _last_line(done: Restored, name: str) -> str:
+    cluster_id, keys = done.created.cluster.cluster_id.hex(), done.keys
+    if not done.is_changed:
+        return f"Nothing was changed in the cluster {cluster_id}"
+    size = done.facts.size_text if keys == done.facts.keys else f"{keys} key{'s' * (keys != 1)}"
+    return f"Restored {size} into the cluster {cluster_id} from {name}"
 
 
 def _check_combination(
@@ -253,18 +267,6 @@ def _signals_as_interrupts() -> Iterator[None]:
     finally:
         for number, handler in earlier.items():
             signal.signal(number, handler)
-
-
-def _creation(marker: Marker, lost: str | None, gone: Sequence[str], confirm: Confirm) -> Create:
-    """The function that finds or creates the cluster."""
-    # A second run with --after-total-loss finds the cluster that the first one has created.
-    if lost is not None:
-        cluster_id, content = parse_cluster_id("--after-total-loss", lost), marker.read()
-        if content is None or content.cluster.cluster_id == cluster_id:
-            return partial(
-                replace_lost_cluster, lost=cluster_id, gone=gone, confirm=confirm, stays_empty=False
-            )
-    return create_cluster
 
 
 def _asking(yes: str | None, output: Output) -> Confirm:

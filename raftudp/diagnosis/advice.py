@@ -55,7 +55,9 @@ RESTORE_INTERRUPTED = Case(
 RESTORE_OVER_DATA_INTERRUPTED = RESTORE_INTERRUPTED._replace(
     command=lambda it: commands.resume_restore(it, saves=True)
 )
-RESTORE_WITHOUT_OPTIONS = Case("", "If it had --leases, --keep or --keys-only, add them again.")
+RESTORE_WITHOUT_OPTIONS = Case(
+    "", "If it had --leases, --keep, --include or --keys-only, add them again."
+)
 CANCEL_RESTORE = Case("", "", "", "To give it up, and {result}", commands.cancel_restore)
 STORE_FULL = Case(
     "store-full",
@@ -467,8 +469,8 @@ TOTAL_LOSS = Case(
     "Total loss: all servers are empty, but a cluster existed.",
     "{check}" + _ALSO_LATER + " If no server has data, the data of {cluster} is lost."
     " If Patroni used it, follow"
-    " raftudp/docs/guides/etcd/patroni.md#restore-after-a-total-loss instead:"
-    " its old keys can promote a standby that lacks rows.",
+    " raftudp/docs/guides/etcd/patroni.md#restore-after-a-total-loss:"
+    " its last primary must start first, or rows can be lost.",
     "To create a new cluster from a backup",
     commands.restore_after_loss,
     is_urgent=True,

@@ -36,6 +36,7 @@ from raftudp.store.keys.records import KeyValue, key_value_of
 from raftudp.store.keys.revisions import ETCD_LEAD
 from raftudp.store.keys.slices import RecordsSlice
 from raftudp.store.keys.times_to_live import ttl_from
+from raftudp.store.restores.commands import LeaseRule
 from tests.administration.etcd_files import (
     PAGE_BYTES,
     Pairs,
@@ -237,7 +238,7 @@ def test_a_restore_keeps_tokens_and_corrects_revisions(tmp_path: Path) -> None:
     """A key that `import` has copied gets its numbers. A second run changes nothing."""
     held = [Item(b"orphan", b"", 6), Item(b"z", b"new", 9)]
     target, told = Target([*held, Item(TOKEN_RECORD_PREFIX + b"a", b"", 1)]), list[str]()
-    run_restore(prepare(tmp_path), target, tell=told.append)
+    run_restore(prepare(tmp_path), target, tell=told.append, leases=LeaseRule.LIVE)
     assert [target.held[item.key] for item in KEYS] == KEYS and len(target.held) == 4
     assert target.state.revision >= 7 + ETCD_LEAD
     target.steps.clear()

@@ -14,7 +14,6 @@ from raftudp.errors import BackupError, StoreFull
 from raftudp.feature_level import RESTORES
 from raftudp.marker.file_marker import FileMarker
 from raftudp.store.commands import Delete, Operation, Put, PutWithTtl
-from raftudp.store.keys.commands import GrantLease
 from raftudp.store.restores.commands import BeginRestore, Keeping, LeaseRule
 from tests.administration.test_backup import CLUSTER, Source, backed_up
 from tests.administration.test_restore import CREATED, Asked, Target, run_restore
@@ -40,8 +39,9 @@ def save(target: Target, file: Path) -> OwnBackup:
 
 
 @pytest.fixture
-def place(tmp_path: Path) -> Path:
-    """It has the backup `SAVED` of another cluster, and a marker file."""
+def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """It has the backup `SAVED` of another cluster, which stays young, and a marker file."""
+    monkeypatch.setattr("raftudp.administration.restore._age_ms", lambda _: 0)
     other = cluster_with(SAVED)
     other.cluster = CLUSTER
     save(other, tmp_path / "backup")
@@ -78,7 +78,7 @@ def test_the_preview_warns_if_a_holder_loses_its_key(place: Path) -> None:
     ("present", "rule", "leased"),
     [([], None, [b"event", b"lock/a"]), ([], LeaseRule.NONE, []), (lease(10), None, [])],
 )
-def test_an_empty_cluster_gets_all_leases_by_default(
+def test_an_empty_cluster_gets_young_leases_by_default(
     place: Path, present: list[Operation], rule: LeaseRule | None, leased: list[bytes]
 ) -> None:
     """One with a lease is in use: its holder has released the lock."""
@@ -86,24 +86,11 @@ def test_an_empty_cluster_gets_all_leases_by_default(
     assert [key for key, item in target.held.items() if item.lease] == leased
 
 
-def test_older_replicas_restore_only_what_needs_no_keeping(place: Path) -> None:
-    """A lease counts also if it is granted during the question."""
-    save(cluster_with(SAVED[:1]), place / "plain")
+def test_replicas_that_cannot_keep_leases_are_refused(place: Path) -> None:
     target = cluster_with(PRESENT[:1])
     target.figures["level_supported"] = RESTORES
-    with pytest.raises(BackupError, match=r"Upgrade all replicas first\.$"):
-        run_restore(place, target, Asked(), file="plain", keep=(b"a",))
-    with pytest.raises(BackupError, match=r"(?s)Nothing was changed.*\n--leases backup"):
+    with pytest.raises(BackupError, match="Upgrade all replicas first"):
         run_restore(place, target, Asked())
-    run_restore(place, target, Asked(), place / "first", file="plain")
-    assert target.held[b"data"].value == b"then"
-    target.apply(PRESENT[0])
-    with pytest.raises(BackupError, match=r"(?s)accepts writes.*\n--leases backup"):
-        run_restore(
-            place, target, Asked(meanwhile=lambda: target.apply(GrantLease(1, 5_000))), file="plain"
-        )
-    run_restore(place, target, Asked(), leases=LeaseRule.BACKUP)
-    assert b"lock/a" in target.held
 
 
 def test_kept_keys_count_for_the_data_limit(place: Path) -> None:
@@ -152,5 +139,5 @@ def test_the_preview_warns_of_a_prefix_without_keys(place: Path) -> None:
     """A mistyped prefix protects nothing."""
     run_restore(place, cluster_with(PRESENT), confirm := Asked(), keep=(b"/sync", b"lock", b"tim"))
     assert [line for line in confirm.lines if line.startswith("Warning")] == [
-        "Warning: --keep /sync matches no key of the cluster or the backup."
+        "Warning: --keep /sync matches no key of the cluster or the backup. Did you mean sync?"
     ]

@@ -16,7 +16,7 @@ from raftudp.administration.cluster_creation import CreatedCluster
 from raftudp.administration.replacement import Replacement
 from raftudp.administration.restore import Restored, restore
 from raftudp.administration.restore_blocks import blocks_of
-from raftudp.administration.restore_steps import RestoreOptions
+from raftudp.administration.restore_plan import RestoreOptions
 from raftudp.client.results import Administered, Fetched, Reported, RestoreResult
 from raftudp.compat.levels import ONE_REVISION
 from raftudp.consensus.vocabulary import Cluster, Member, Membership, SnapshotHead
@@ -32,7 +32,7 @@ from raftudp.errors import (
     OutcomeUnknown,
     RestoreInProgress,
 )
-from raftudp.feature_level import LEVEL_SUPPORTED, RESTORES
+from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
 from raftudp.limits import (
     ACCESS_PREFIX,
     CODE_PREFIX,
@@ -234,6 +234,8 @@ def run_restore(
     keys_only: bool = False,
     leases: commands.LeaseRule | None = None,
     keep: tuple[bytes, ...] = (),
+    resumes: bool = False,
+    include: tuple[str, ...] = (),
     **others: object,
 ) -> Restored:
     """By default, the administrator refuses to replace data."""
@@ -250,7 +252,7 @@ def run_restore(
             place / file,
             *cluster,
             replacement=replacement,
-            options=RestoreOptions(keys_only, leases, keep),
+            options=RestoreOptions(keys_only, leases, keep, resumes, include),
             **others,
         )
 
@@ -543,7 +545,7 @@ def test_members_that_are_too_old_get_nothing(place: Path) -> None:
 def test_an_old_member_does_not_stop_a_cluster_that_has_the_level(place: Path) -> None:
     """It has returned after the first restore began. Its own `restore` could not finish that."""
     target, told = Target(), []
-    target.figures |= {"level": RESTORES, "level_supported": ONE_REVISION}
+    target.figures |= {"level": FLOOR, "level_supported": ONE_REVISION}
     run_restore(place, target, tell=told.append)
     assert len(target.held) == len(ITEMS) and "Upgrade or stop ss-0" in told[0]
 

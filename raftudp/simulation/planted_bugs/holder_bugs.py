@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from raftudp.administration.restore_steps import RestoreOptions
+from raftudp.administration import restore_steps
+from raftudp.administration.restore_plan import RestorePlanner
 from raftudp.replica.expiry.switch_lookahead import SwitchLookahead
 from raftudp.replica.expiry.unapplied import UnappliedCommands
 from raftudp.replica.requests.read_requests import Reads
@@ -29,18 +30,24 @@ _execute = SwitchLookahead._execute
 _keep = Switch._keep
 _keep_leases = Switch._keep_leases
 _keep_prefix = Switch._keep_prefix
-_keeping = RestoreOptions.keeping
 _new_lookahead = SwitchLookahead.__init__
 _new_switch = Switch.__init__
 
 # ---- leases
 
 
-@bug("restore-replaces-leases-by-default", ["restore options"], script=EACH_KIND)
-@replaces(RestoreOptions, "keeping")
-def _as_for_empty_cluster(self: RestoreOptions, *_: object) -> Keeping:
+@bug("restore-replaces-leases-by-default", ["restore options"], script=schedules.leases_by_default)
+@replaces(RestorePlanner, "_leases")
+def _as_for_empty_cluster(*_: object, **__: object) -> tuple[LeaseRule, int]:
     """A cluster in use gets `--leases backup`."""
-    return _keeping(self, LeaseRule.BACKUP)
+    return LeaseRule.BACKUP, 0
+
+
+@bug("old-lease-comes-back", ["whole file"], script=schedules.lease_runs_out_in_the_file)
+@replaces(restore_steps, "without_ended_leases")
+def _with_all_leases(slices: object, _elapsed_ms: int) -> object:
+    """No time passes for the leases in a backup."""
+    return slices
 
 
 @bug("restore-ends-living-leases", ["holder"], script=schedules.long_switch)

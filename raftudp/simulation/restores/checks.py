@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from raftudp.administration.restore_steps import RestoreStage
 from raftudp.consensus.vocabulary import Cluster
+from raftudp.limits import TTL_MS_MINIMUM
 from raftudp.simulation.checks.history import KnownEffect, OperationKind, Recorded
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.restore_model import Switched
@@ -14,7 +15,7 @@ from raftudp.simulation.restores.commands import RestoreCommand, SentCommand, Si
 from raftudp.simulation.restores.files import ETCD_NAME, SimulatedBackup
 from raftudp.simulation.witness import Model
 from raftudp.store.commands import Outcome
-from raftudp.store.restores.commands import LeaseRule, SwitchRestore
+from raftudp.store.restores.commands import LeaseRule, Source, SwitchRestore
 
 
 def check_commands(commands: Sequence[SimulatedCommand], models: Mapping[Cluster, Model]) -> None:
@@ -74,6 +75,8 @@ def _check_whole_file(command: RestoreCommand, switched: Switched) -> None:
     wanted, facts = command.file.contents, command.file.facts
     if command.options.keys_only:
         wanted = replace(wanted, machine=None)
+    if command.options.age_ms >= TTL_MS_MINIMUM:  # that of the lease in an invented file
+        wanted = replace(wanted, leases=[])
     numbers = switched.begin.revision, switched.command.latest_token
     if switched.contents != wanted or numbers != (facts.revision, facts.latest_token):
         raise Violation("whole file", f"{command.name} has restored {switched}, and not {wanted}")
@@ -85,8 +88,12 @@ def _check_options(command: RestoreCommand, switched: Switched) -> None:
     """
     options, rule = command.options, command.options.leases
     if rule is None:
-        is_in_use = not switched.was_closed and command.file.facts.etcd is None
-        rule = LeaseRule.LIVE if is_in_use else LeaseRule.BACKUP
+        in_use, if_empty = {
+            Source.SAME_CLUSTER: (LeaseRule.NONE, LeaseRule.NONE),
+            Source.OTHER_CLUSTER: (LeaseRule.LIVE, LeaseRule.BACKUP),
+            Source.ETCD: (LeaseRule.NONE, LeaseRule.BACKUP),
+        }[switched.begin.source]
+        rule = if_empty if switched.was_closed else in_use
     has_leases = switched.living or switched.contents.leases
     keeping = switched.begin.keeping
     if keeping.prefixes != options.kept_prefixes or (has_leases and keeping.leases is not rule):

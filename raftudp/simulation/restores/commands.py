@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from raftudp.administration import restore_steps
 from raftudp.administration.backup_file import BackupWriter, OwnBackup
 from raftudp.administration.backup_places import InMemory
+from raftudp.administration.restore_plan import RestoreOptions, RestorePlanner
 from raftudp.client.locks.lock_progress import LockProgress
 from raftudp.client.requests import Administer, ClientOperation, Question
 from raftudp.client.results import Fetched, RestoreResult, Value
@@ -175,7 +176,8 @@ class CommandOptions(NamedTuple):
     keys_only: bool = False
     leases: LeaseRule | None = None
     kept_prefixes: tuple[bytes, ...] = ()
-    """These are as in `RestoreSteps`."""
+    age_ms: int = 0
+    """These are as in `RestoreSteps` and its planner."""
     window: int = 1
     """The number of blocks that are on their way at once."""
     omits_block: bool = False
@@ -261,14 +263,10 @@ class RestoreCommand(SimulatedCommand):
     async def _do_steps(self) -> None:
         assert self.cluster is not None, "it has given the lock"
         options, cluster_id = self.options, self.cluster.cluster_id
+        chosen = RestoreOptions(options.keys_only, options.leases, options.kept_prefixes)
+        planner = RestorePlanner(self.file, chosen, lambda: options.age_ms)
         self._restore = restore_steps.RestoreSteps(
-            self.file,
-            cluster_id,
-            self.restore_id,
-            options=restore_steps.RestoreOptions(
-                options.keys_only, options.leases, options.kept_prefixes
-            ),
-            block_bytes=BLOCK_BYTES,
+            planner, cluster_id, self.restore_id, block_bytes=BLOCK_BYTES
         )
         steps = self._restore.run(is_new=options.is_new, is_pending=options.is_pending)
         with suppress(StopIteration):
@@ -288,6 +286,8 @@ class RestoreCommand(SimulatedCommand):
                     return await self._fetch()
             case restore_steps.AskToReplace():
                 await self._sleep(self._random.randrange(THINKING_US))
+            case restore_steps.ShowPreview():
+                pass
             case restore_steps.SavePresent():
                 self.saved = await self._fetch()
             case restore_steps.SendBlocks(blocks):

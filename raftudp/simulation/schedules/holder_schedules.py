@@ -88,7 +88,9 @@ def _leased(lease: int, *keys: bytes) -> Txn:
     return Txn((), tuple(PutKey(key, b"%d" % lease, lease) for key in keys))
 
 
-def leases_of_each_kind(seed: int, **options: Any) -> None:
+def leases_of_each_kind(
+    seed: int, leases: LeaseRule | None = LeaseRule.LIVE, **options: Any
+) -> None:
     """Keys change their leases in each way after the backup. `options` are those of the restore."""
     with HolderWorld(seed) as world:
         world.execute(
@@ -107,10 +109,26 @@ def leases_of_each_kind(seed: int, **options: Any) -> None:
             _leased(NEW, b"leader", b"attached", b"timed", b"lock/%x" % NEW, b"r/leased"),
             PutWithTtl(b"r/timed", b"", HOUR_MS, None, None),
         )
-        command = world.restores.restore(world.restores.file_from(Source.SAME_CLUSTER), **options)
+        command = world.restores.restore(
+            world.restores.file_from(Source.SAME_CLUSTER), leases=leases, **options
+        )
         world.wait_for_commands()
         if not command.has_succeeded:
             raise Stuck(f"the restore has ended as {command.stage.name}")
+        world.finish()
+
+
+def leases_by_default(seed: int) -> None:
+    """Like `leases_of_each_kind`, without `--leases`."""
+    leases_of_each_kind(seed, leases=None)
+
+
+def lease_runs_out_in_the_file(seed: int) -> None:
+    """The backup of another cluster is older than the time to live of its lease."""
+    with HolderWorld(seed) as world:
+        file = world.restores.file_from(Source.OTHER_CLUSTER)
+        world.restores.restore(file, keys_only=True, age_ms=HOUR_MS)
+        world.wait_for_commands()
         world.finish()
 
 

@@ -62,7 +62,7 @@ def test_a_restore_keeps_leases_and_numbers(tmp_path: Path) -> None:
         call(old, lambda space: space.put(PutKey(b"b")))
         call(old, lambda space: space.revoke(7))
         restore = ("restore", str(file), "--yes", cluster_id, "--marker", str(old.marker_file))
-        assert on(old, *restore).returncode == 0
+        assert on(old, *restore, "--leases=live").returncode == 0
         assert numbers(old) == saved
         call(old, check_leases)
         last = call(old, lambda space: space.put(PutKey(b"lost"))).revision

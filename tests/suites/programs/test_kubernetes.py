@@ -155,7 +155,7 @@ def test_a_running_api_server_serves_exactly_a_restored_backup(
     eventually(kubernetes.is_ready)
 
 
-def test_the_restore_of_the_manual_keeps_leaders_and_brings_events_back(
+def test_the_restore_of_the_manual_keeps_leaders(
     kubernetes: Kubernetes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """After the backup, a Lease object is taken over, and an Event expires."""
@@ -174,6 +174,8 @@ def test_the_restore_of_the_manual_keeps_leaders_and_brings_events_back(
     taken = kubernetes("PATCH", f"{leases}/leader", {"spec": {"holderIdentity": "b"}})
     eventually(lambda: not events())
     raftudp(*RESTORE_OLDER.split()[1:], "--yes", cluster_id)
+    assert not events()
+    raftudp(*RESTORE_OLDER.split()[1:], "--leases", "live", "--yes", cluster_id)
     assert [one["metadata"]["uid"] for one in events()] == [event["metadata"]["uid"]]
     assert kubernetes("GET", f"{leases}/leader") == taken
     eventually(kubernetes.is_ready)

@@ -74,6 +74,23 @@ def test_a_lock_that_is_released_during_a_restore_is_free_afterwards(
         assert not client.list("free/")
 
 
+def test_watches_of_a_kept_key_get_the_next_change(
+    cluster: LocalCluster, port: int, tmp_path: Path
+) -> None:
+    administrator, seen = Administrator(cluster, tmp_path / "backup"), tmp_path / "seen"
+    client = administrator.client
+    administrator.back_up()
+    revision = client.put("kept/leader", "first").revision
+    command = etcdctl_command(port, "watch", "kept/leader", f"--rev={revision}")
+    with running(command, seen), client.watch("kept/") as watch:
+        assert next(watch).value == b"first"
+        until(lambda: "first" in seen.read_text())
+        administrator.restore(keep=(b"kept/",))
+        client.put("kept/leader", "second")
+        assert next(watch).value == b"second"
+        until(lambda: "second" in seen.read_text())
+
+
 def test_every_holder_can_renew_during_a_switch(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

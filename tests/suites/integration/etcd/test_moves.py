@@ -110,7 +110,8 @@ def test_a_snapshot_continues_in_raftudp(tmp_path: Path) -> None:
             client.put(TOKEN_RECORD_PREFIX + b"kept", b"")
             refused = raftudp(new, "restore", str(db))
             assert "change 1 key: many/0" in refused.stderr and "delete" not in refused.stderr
-            assert "may lack the latest writes" in restore(new, db, *refused.stderr.split()[-2:])
+            told = restore(new, db, "--leases=backup", *refused.stderr.split()[-2:])
+            assert "may lack the latest writes" in told
             assert state_of(moved, revision=revision) == wanted
             assert client.get(TOKEN_RECORD_PREFIX + b"kept") is not None
 

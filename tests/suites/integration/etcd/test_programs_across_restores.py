@@ -13,6 +13,7 @@ from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.backup import back_up
 from raftudp.administration.replacement import Replacement, new_name
 from raftudp.administration.restore import restore
+from raftudp.administration.restore_plan import RestoreOptions
 from raftudp.marker.file_marker import FileMarker
 from raftudp.serving.access import management
 from raftudp.serving.access.tokens import hash_of
@@ -31,7 +32,9 @@ class Administrator:
         back_up(self.client, self._file, CommandSettings(TIMEOUT_S))
         self.client.put("a", "later")
 
-    def restore(self, before_switch: Callable[[], object] = tuple) -> None:
+    def restore(
+        self, before_switch: Callable[[], object] = tuple, keep: tuple[bytes, ...] = ()
+    ) -> None:
         def show_work(work: str, _share: float | None) -> None:
             if work.startswith("switching"):
                 before_switch()
@@ -43,6 +46,7 @@ class Administrator:
             self.client,
             CommandSettings(TIMEOUT_S, show_work=show_work),
             replacement=Replacement(lambda *_: None, new_name(self._file)),
+            options=RestoreOptions(kept_prefixes=keep),
         )
         assert self.client.get("a").value == b"saved"
 

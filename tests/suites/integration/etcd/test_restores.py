@@ -78,7 +78,7 @@ def test_each_format_is_restored_by_one_rule(tmp_path: Path, number: int) -> Non
     """Into an empty cluster. A second run changes nothing, and a third one finds a part."""
     file = FORMATS / str(number)
     with RealCluster(tmp_path, 1) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
-        restore(cluster, file)
+        restore(cluster, file, "--leases=live")
         check_restored(client, file)
         plain = client.get("plain")
         again = raftudp(cluster, "restore", str(file))
@@ -89,13 +89,13 @@ def test_each_format_is_restored_by_one_rule(tmp_path: Path, number: int) -> Non
             assert held.token > backup_file.verify(file).latest_token
         client.delete("large")
         assert client.renew("expiring", client.get("expiring").revision, 60)
-        restore(cluster, file)
+        restore(cluster, file, "--leases=live")
         check_restored(client, file)
 
 
 def test_running_processes_keep_their_keys_when_data_is_replaced(tmp_path: Path) -> None:
     """A lock stays with its holder. A `present` key is kept if the backup has it, or else comes
-    back. Keys that have expired since the backup are restored, and expire again.
+    back. With --leases live, all keys that have expired since are restored, and expire again.
     """
     file = tmp_path / "backup"
     with RealCluster(tmp_path, 1) as cluster, cluster.client(timeout=TIMEOUT_S) as client:
@@ -107,7 +107,7 @@ def test_running_processes_keep_their_keys_when_data_is_replaced(tmp_path: Path)
             client.revoke_lease(lease)
             client.delete("expiring")
             with client.lock("job", ttl=HOUR_S) as held, client.present("late", "1", ttl=3):
-                told = restore(cluster, file, "--yes", cluster_id)
+                told = restore(cluster, file, "--leases=live", "--yes", cluster_id)
                 assert "add 2 keys: expiring, leased" in told and "delete 1 key: late" in told
                 until(lambda: client.get("late"))
                 assert client.holder("job").token == held.token

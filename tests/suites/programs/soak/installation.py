@@ -94,7 +94,7 @@ class Installation:
                 capture_output=True,
                 text=True,
                 cwd=self.directory,
-                env={**self.environment(), "RAFTUDP_SERVERS": self._member_addresses()},
+                env={**self.environment(), "RAFTUDP_SERVERS": self.member_addresses()},
                 timeout=PROGRESS_S,
                 check=False,
             )
@@ -106,11 +106,11 @@ class Installation:
             self.report.show(f"{words[0]} failed: {done.stderr.strip()[-500:]}")
         raise AssertionError(f"raftudp {' '.join(words)}: {done.stdout}{done.stderr}")
 
-    def _member_addresses(self) -> str:
+    def member_addresses(self) -> str:
         return ",".join(f"{name}={self.replicas.addresses[name]}" for name in self.members)
 
     def start(self, name: str) -> None:
-        self.replicas.start(name, self._member_addresses())
+        self.replicas.start(name, self.member_addresses())
 
     def wipe(self, name: str) -> None:
         """Kill a replica, and delete its data."""

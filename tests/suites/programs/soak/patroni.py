@@ -229,7 +229,3 @@ class Patroni(Program):
     def around_restore(self) -> Iterator[None]:
         with self.lagging(self._primary_in_backup):
             yield
-
-    def restore_options(self) -> list[str]:
-        _restore, _file, *options = arguments(block(GUIDE, "monday --keep"))
-        return options

@@ -48,10 +48,6 @@ class Program(ABC):
         """The block has a fault of all replicas, or a long pause of a gateway."""
         return nullcontext()
 
-    def restore_options(self) -> list[str]:
-        """What the manual tells the users of this program to add to `restore`."""
-        return []
-
     @contextmanager
     def repeating(
         self, steps: Sequence[Callable[[], None]], interrupt: Callable[[], None]

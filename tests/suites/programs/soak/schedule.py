@@ -151,13 +151,10 @@ class Schedule:
     def _restore(self, file: str) -> None:
         client = self._installation.client
         client.put("state", "changed", timeout=PROGRESS_S)
-        options = [word for program in self._programs for word in program.restore_options()]
-        if self._release == "0.7.0":  # it does not have these options
-            options = []
-        self._report.event("restore", " ".join([file, *options]))
+        self._report.event("restore", file)
         number = self._backups.index(file)
         with _all_of(program.around_any_restore(number) for program in self._programs):
-            self._command_with_fault("restore", file, *options, "--yes", client.cluster_id.hex())
+            self._command_with_fault("restore", file, "--yes", client.cluster_id.hex())
         if client.get("state", timeout=PROGRESS_S).value.decode() != file:
             self._report.violation(f"the restore did not bring back the data of {file}")
 

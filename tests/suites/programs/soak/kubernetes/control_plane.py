@@ -235,6 +235,3 @@ class ControlPlane(Program):
                 self.report.violation(f"{len(wrong)} objects are not the backup's: {example}")
             for writer in self._writers:
                 writer.acknowledged = {name: found[name] for name in writer.names if name in found}
-
-    def restore_options(self) -> list[str]:
-        return ["--keep", "/registry/leases/"]

@@ -1,0 +1,58 @@
+"""Finds the values of --keep that match no key, and the prefixes that were probably meant."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterable, Sequence
+from difflib import get_close_matches
+from typing import Final
+
+from raftudp.administration.backup_file import shown_key
+from raftudp.store.keys.intervals import prefix_end
+
+CANDIDATES_MAXIMUM: Final = 2_000
+"""For each prefix. Keys without a slash could otherwise give a million."""
+_CANDIDATES_PER_SECTION: Final = 100
+_SIMILARITY_MINIMUM: Final = 0.75
+
+
+class UnusedPrefixes:
+    """The prefixes that no key has had so far."""
+
+    def __init__(self, prefixes: Iterable[bytes]) -> None:
+        self._candidates: dict[bytes, set[bytes]] = {one: set() for one in prefixes}
+
+    def see(self, keys: Sequence[bytes]) -> None:
+        """Look at some sorted keys."""
+        for prefix, candidates in [*self._candidates.items()]:
+            at = bisect_left(keys, prefix)
+            if at < len(keys) and keys[at].startswith(prefix):
+                del self._candidates[prefix]
+                continue
+            # The usual mistakes, a late letter or the first slash, are found among any number.
+            for variant in (prefix, b"/" + prefix, prefix.lstrip(b"/")):
+                at = bisect_left(keys, variant)
+                candidates.update(_cut_like(prefix, key) for key in keys[max(0, at - 1) : at + 1])
+            at = 0
+            for _ in range(min(_CANDIDATES_PER_SECTION, CANDIDATES_MAXIMUM - len(candidates))):
+                if at < len(keys):
+                    candidates.add(candidate := _cut_like(prefix, keys[at]))
+                    at = bisect_left(keys, prefix_end(candidate))
+
+    def warnings(self) -> list[str]:
+        """One line for each prefix."""
+        lines = []
+        for prefix, candidates in self._candidates.items():
+            shown, others = shown_key(prefix), [*map(shown_key, candidates)]
+            similar = get_close_matches(shown, others, 1, _SIMILARITY_MINIMUM)
+            hint = f" Did you mean {similar[0]}?" if similar else ""
+            lines.append(
+                f"Warning: --keep {shown} matches no key of the cluster or the backup.{hint}"
+            )
+        return lines
+
+
+def _cut_like(prefix: bytes, key: bytes) -> bytes:
+    """The beginning of a key, with as many parts as the prefix has."""
+    parts = 1 + prefix.strip(b"/").count(b"/") + key.startswith(b"/")
+    return key.removesuffix(b"".join(key.split(b"/", parts)[parts:]))

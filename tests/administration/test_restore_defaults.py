@@ -1,0 +1,183 @@
+"""What a restore without options keeps and leaves out."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import pytest
+
+from raftudp.administration.backup_file import BackupWriter
+from raftudp.administration.backup_places import NewFile
+from raftudp.errors import BackupError, NoAnswer
+from raftudp.marker.file_marker import FileMarker
+from raftudp.store.commands import Operation, Put
+from raftudp.store.keys.commands import GrantLease, PutKey, Txn
+from raftudp.store.restores.commands import LeaseRule, SwitchRestore
+from raftudp.wire.client_messages import RestoreAnswer
+from tests.administration import etcd_files
+from tests.administration.test_backup import CLUSTER
+from tests.administration.test_kept_leases import cluster_with
+from tests.administration.test_restore import CREATED, HERE, Asked, Target, run_restore
+
+HOUR_S = 3_600
+IN_USE = [Put(b"data", b"now")]
+LEASE_OBJECT = b"k8s\0\n\x1f\n\x16coordination.k8s.io/v1\x12\x05Lease"
+
+
+def leased(number: int, ttl_s: int, key: bytes) -> list[Operation]:
+    return [GrantLease(number, 1_000 * ttl_s), Txn((), (PutKey(key, b"", number),))]
+
+
+LEASES = [*leased(1, HOUR_S, b"hour"), *leased(2, 24 * HOUR_S, b"day")]
+
+
+def patroni(leader: bytes, folder: bytes = b"/service/db/") -> list[Put]:
+    return [
+        Put(folder + b"initialize", b"7450000000000000001"),
+        Put(folder + b"sync", b'{"leader":"%b","sync_standby":null}' % leader),
+    ]
+
+
+def values(target: Target) -> dict[bytes, bytes]:
+    return {key: item.value for key, item in target.held.items()}
+
+
+@pytest.fixture
+def place(tmp_path: Path) -> Path:
+    assert FileMarker(tmp_path / "marker").create(CREATED)
+    return tmp_path
+
+
+def save(
+    place: Path, operations: list[Operation], hours: int = 0, member: str = "", is_own: bool = False
+) -> None:
+    source = cluster_with(operations)
+    source.cluster = HERE if is_own else CLUSTER
+    made_at = datetime.now(UTC) - timedelta(hours=hours)
+    writer = BackupWriter(NewFile(place / "backup"), member, made_at)
+    writer.write(source.fetch_backup(b"", 0, None, timeout=1).block.data)
+    writer.finish()
+
+
+def restored(place: Path, present: list[Operation], **options: object) -> tuple[dict, str]:
+    """The values afterwards, and all that was shown."""
+    target, confirm, told = cluster_with(present), Asked(), []
+    (place / "saved").unlink(missing_ok=True)
+    run_restore(place, target, confirm, tell=told.append, **options)
+    return values(target), "\n".join(told + confirm.lines)
+
+
+@pytest.mark.parametrize("present", [[], IN_USE], ids=["empty", "in use"])
+@pytest.mark.parametrize(
+    ("backup", "returning"),
+    [
+        ({}, [b"day", b"hour"]),
+        ({"hours": 1}, [b"day"]),
+        ({"hours": 25}, []),
+        ({"hours": -1}, []),
+        ({"member": "ss-0"}, []),
+        ({"is_own": True}, []),
+    ],
+    ids=str,
+)
+def test_time_passes_for_leases(
+    place: Path, present: list[Operation], backup: dict, returning: list[bytes]
+) -> None:
+    save(place, LEASES, **backup)
+    after, shown = restored(place, present)
+    assert [*after] == returning
+    assert ("whose lease has ended" in shown) == (len(returning) < 2)
+    assert [*restored(place, present, leases=LeaseRule.LIVE)[0]] == [b"day", b"hour"]
+
+
+def test_time_passes_during_the_question(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    save(place, LEASES)
+    ages_ms, target = [0], cluster_with(IN_USE)
+    monkeypatch.setattr("raftudp.administration.restore._age_ms", lambda _: ages_ms[-1])
+    done = run_restore(place, target, Asked(meanwhile=lambda: ages_ms.append(1_000 * HOUR_S)))
+    assert [*target.held] == [b"day"] and done.keys == 1
+
+
+@pytest.mark.parametrize("options", [{}, {"leases": LeaseRule.BACKUP}, {"include": ("patroni",)}])
+def test_a_resumed_restore_has_the_same_result(place: Path, options: dict) -> None:
+    save(place, [*LEASES, *patroni(b"old")], hours=2)
+    target, told = Target(), []
+    target.before[SwitchRestore] = NoAnswer("silent", "silent")
+    with pytest.raises(BackupError):
+        run_restore(place, target, **options)
+    begin = target.state.restore.begin
+    target.pending = lambda **_: RestoreAnswer(1, begin.restore_id, False, *begin.keeping)
+    run_restore(place, target, resumes=True, tell=told.append)
+    assert values(target) == restored(place, [], **options)[0]
+    assert "unlike this command" not in str(told)
+
+
+@pytest.mark.parametrize("folder", [b"/service/db/", b"/db/", b"/a/b/citus/0/"])
+def test_patroni_keeps_its_keys_in_any_namespace(place: Path, folder: bytes) -> None:
+    old, new = patroni(b"old", folder), patroni(b"new", folder)
+    save(place, old)
+    after, shown = restored(place, new + IN_USE)
+    assert after == dict(new) and "--include patroni" in shown and "Stop Patroni" not in shown
+    after, shown = restored(place, [])
+    assert not after and "Stop Patroni" in shown
+    assert restored(place, new, include=("patroni",))[0] == dict(old)
+    save(place, [])
+    assert restored(place, new + IN_USE)[0] == dict(new)
+
+
+@pytest.mark.parametrize(
+    "others",
+    [
+        {b"/service/web/config": b'{"ttl":30}', b"/service/web/leader": b"a"},
+        {b"/service/db/notes": b""},
+        {b"/app/initialize": b"1790000000000000000", b"/app/config": b"{}", b"/app/sync": b"{}"},
+        {b"/dhcp/leases/kube-system/kube-a": b"10.0.0.1"},
+        {b"/registry/example.com/leases/default/a": b"k8s:enc:aescbc:v1:"},
+    ],
+)
+def test_no_key_of_another_program_is_left_out(place: Path, others: dict[bytes, bytes]) -> None:
+    save(place, [*patroni(b"old"), *map(Put, others, others.values())])
+    assert restored(place, [])[0] == others
+    assert restored(place, patroni(b"new"))[0] == others | dict(patroni(b"new"))
+
+
+def test_a_key_that_no_prefix_separates_needs_a_decision(place: Path) -> None:
+    save(place, [*patroni(b"old"), Put(b"/service/db/sync2", b"")])
+    with pytest.raises(BackupError, match=r"(?s)Nothing was changed.*\n--keep /service/db/sync2"):
+        restored(place, IN_USE)
+    assert not restored(place, IN_USE, keep=(b"/service/db/sync2",))[0]
+
+
+def test_more_clusters_of_patroni_than_prefixes(place: Path) -> None:
+    many = [put for number in range(300) for put in patroni(b"old", b"/service/db%d/" % number)]
+    save(place, many)
+    assert not restored(place, [])[0]
+    save(place, [*many, Put(b"/service/web", b"")])
+    with pytest.raises(BackupError, match="a shorter prefix"):
+        restored(place, [])
+    assert [*restored(place, [], keep=(b"/service/db",))[0]] == [b"/service/web"]
+
+
+@pytest.mark.parametrize("value", [LEASE_OBJECT, b"k8s:enc:aescbc:v1:"])
+def test_kubernetes_keeps_its_lease_objects(place: Path, value: bytes) -> None:
+    key, pod = b"/own/leases/kube-system/kube-scheduler", b"/own/pods/default/a"
+    save(place, [Put(key, value + b"old"), Put(pod, b"")])
+    assert restored(place, [Put(key, value)])[0] == {key: value, pod: b""}
+
+
+def test_a_snapshot_of_etcd_leaves_holders_and_leaders_alone(place: Path) -> None:
+    """An empty cluster gets all of it."""
+    old, new = patroni(b"old"), patroni(b"new")
+    changes = [etcd_files.put(at, *one) for at, one in enumerate([*old, (b"lock/1", b"", 1)], 4)]
+    leases = {b"lease": [etcd_files.lease_record(1, 60)]}
+    (place / "backup").write_bytes(etcd_files.member_file(changes, leases))
+    assert restored(place, [])[0] == dict(old) | {b"lock/1": b""}
+    assert restored(place, leased(2, 60, b"lock/2"))[0] == dict(old) | {b"lock/2": b""}
+    assert restored(place, new)[0] == dict(new)
+
+
+@pytest.mark.parametrize("typed", [b"service/", b"/services/", b"/Service/", b"/sevrice"])
+def test_a_mistyped_prefix_is_named_in_an_empty_cluster(place: Path, typed: bytes) -> None:
+    save(place, [Put(key, b"") for key in (b"/app/a", b"/service/db/a", b"z")])
+    assert "Did you mean /service/?" in restored(place, [], keep=(typed,))[1]
