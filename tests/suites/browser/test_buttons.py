@@ -165,3 +165,21 @@ def test_each_fault_has_its_remedy(page: Page) -> None:
     leader_of_all(page)
     press(server(page, "ss-1"), "Kill")
     expect(summary).to_contain_text("The cluster works, but")
+
+
+def test_a_long_log_has_indexes(page: Page) -> None:
+    """Every second column has its number."""
+
+    def lengthen(route: Route) -> None:
+        view = route.fetch().json()
+        for one in view["servers"]:
+            one["log"] = {"first": 3_494, "commit": 3_509, "entries": [[2, "command"]] * 16}
+        route.fulfill(json=view)
+
+    leader_of_all(page)
+    page.route("**/page/cluster", lengthen)
+    expect(page.locator("#indexes span:not(:empty)")).to_have_text(
+        ["3,501", "3,503", "3,505", "3,507", "3,509"]
+    )
+    check_screens(page, "long-log")
+    page.unroute_all(behavior="ignoreErrors")

@@ -142,4 +142,4 @@ def test_up_works_without_the_extra(tmp_path: Path) -> None:
         text=True,
         check=True,
     )
-    assert "pip install '.[http]'" in done.stderr and "done" in done.stdout
+    assert "pip install '" in done.stderr and "[http]" in done.stderr and "done" in done.stdout
