@@ -37,7 +37,7 @@ class _EndOfLog(NamedTuple):
 @click.command(
     short_help="Print the logs of servers as one text, in order of time.",
     epilog=examples(
-        "raftudp logs data/ss-*.log", FROM_PODS, "kubectl logs -f -l app=rep | raftudp logs"
+        "raftudp logs data/ss-*.log", "kubectl logs -f -l app=rep --tail=-1 | raftudp logs"
     ),
 )
 @click.argument("files", nargs=-1, type=click.Path(allow_dash=True), metavar="[FILE]...")
@@ -51,7 +51,8 @@ def logs(*, files: tuple[str, ...], with_routine: bool) -> None:
     """Print the logs of replicas and gateways as one text, in order of time.
 
     Without FILE, it reads standard input. It follows a pipe until the pipe ends. It needs no
-    cluster. For the entries of the Raft log, use `raftudp log NAME`.
+    cluster, and also runs in a pod: `kubectl exec -i c1 -- raftudp logs`. For the entries of the
+    Raft log, use `raftudp log NAME`.
     """
     if not files and os.isatty(0):
         raise click.UsageError(NO_INPUT)

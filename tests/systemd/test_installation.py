@@ -15,6 +15,7 @@ from click.testing import Result
 
 from raftudp.cli import setup as command
 from raftudp.client.results import Reported
+from raftudp.common.extras import how_to_install
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ConfigurationError
 from raftudp.systemd import installation
@@ -167,7 +168,7 @@ def test_etcds_api_needs_its_packages(machine: Machine, monkeypatch: pytest.Monk
     """An earlier installation may have only those of the gateway."""
     monkeypatch.setitem(sys.modules, "raftudp.etcd.etcd_connection", None)
     result = machine.set_up("--etcd")
-    assert result.exit_code == 2 and "pip install '.[etcd]'" in result.stderr
+    assert result.exit_code == 2 and how_to_install("etcd") in result.stderr
     assert not machine.root.exists()
 
 
