@@ -67,7 +67,8 @@ mapfile -t clusters < <(sed -n 's/-backup$//p' <<<"$found")
 [[ -n $name && " ${clusters[*]} " == *" $name "* ]] || die "choose a cluster with --name: ${clusters[*]}"
 
 # The pod of the CronJob has the volume, the key and the user's placement. Here it only waits. For a
-# restore it also gets the marker, with the account that may change it.
+# restore it also gets the marker, with the account that may change it. Only its first container stays,
+# because restic's image may not be available.
 pod=/spec/template/spec
 changes='{"op": "add", "path": "/metadata/ownerReferences", "value": []},
   {"op": "add", "path": "/spec/backoffLimit", "value": 0},
@@ -75,6 +76,9 @@ changes='{"op": "add", "path": "/metadata/ownerReferences", "value": []},
   {"op": "add", "path": "/spec/ttlSecondsAfterFinished", "value": 60},
   {"op": "add", "path": "'$pod'/terminationGracePeriodSeconds", "value": 1},
   {"op": "add", "path": "'$pod'/initContainers", "value": []},
+  {"op": "move", "from": "'$pod'/containers/0", "path": "/first"},
+  {"op": "add", "path": "'$pod'/containers", "value": []},
+  {"op": "move", "from": "/first", "path": "'$pod'/containers/-"},
   {"op": "add", "path": "'$pod'/containers/0/command", "value": ["sleep", "infinity"]}'
 [[ $action != restore ]] || changes+=',
   {"op": "add", "path": "'$pod'/serviceAccountName", "value": "'$name'-operator"},

@@ -263,7 +263,7 @@ backup:
     caSecret: ""
     # After a restore: the ID of the lost cluster, whose repository this one takes over.
     replaces: ""
-    # With the fields of `image`. Default: restic/restic:0.18.1.
+    # With the fields of `image`. Default: docker.io/restic/restic:0.18.1.
     image: {}
   # For the Job's pod.
   podLabels: {}

@@ -42,19 +42,6 @@ spec:
           automountServiceAccountToken: false
           restartPolicy: Never
           {{- include "raftudp.pod" . | nindent 10 }}
-          {{- if $restic.existingSecret }}
-          {{- /* The defaults are here, because `helm upgrade --reuse-values` does not add new ones. */}}
-          {{- $image := merge (dict) ($restic.image | default dict) (dict "repository" "restic/restic" "tag" "0.18.1") }}
-          initContainers:
-            # restic is one static program, so it also runs in raftudp's image.
-            - name: restic
-              {{- include "raftudp.image" (dict "Values" (dict "image" $image "global" .Values.global)) | nindent 14 }}
-              command: [sh, -ec, 'cp "$(command -v restic)" /opt/restic']
-              {{- include "raftudp.container" .Values.backup.resources | nindent 14 }}
-              volumeMounts:
-                - name: restic
-                  mountPath: /opt/restic
-          {{- end }}
           containers:
             - name: backup
               {{- include "raftudp.clientImage" . | nindent 14 }}
@@ -64,6 +51,8 @@ spec:
                 - -ec
                 - |
                   {{- if $restic.existingSecret }}
+                  for _ in $(seq 120); do [ -e /opt/restic/restic ] || sleep 1; done
+                  [ -e /opt/restic/restic ] || echo "restic is missing. Check that the node can pull backup.restic.image."
                   PATH=$PATH:/opt/restic raftudp offsite-backup --keep "$KEEP" /backups
                   {{- else }}
                   raftudp backup "/backups/raftudp-$(date -u +%Y%m%dT%H%M%SZ)"
@@ -116,6 +105,19 @@ spec:
                   readOnly: true
                 {{- end }}
                 {{- end }}
+            {{- if $restic.existingSecret }}
+            {{- /* The defaults are here, because `helm upgrade --reuse-values` does not add new ones. */}}
+            {{- $image := merge (dict) ($restic.image | default dict) (dict "repository" "docker.io/restic/restic" "tag" "0.18.1") }}
+            # restic is one static program, so it also runs in raftudp's image. As an init container,
+            # this would stop the local backup too if its image can't be pulled.
+            - name: restic
+              {{- include "raftudp.image" (dict "Values" (dict "image" $image "global" .Values.global)) | nindent 14 }}
+              command: [sh, -ec, 'cp "$(command -v restic)" /opt/restic/part; mv /opt/restic/part /opt/restic/restic']
+              {{- include "raftudp.container" .Values.backup.resources | nindent 14 }}
+              volumeMounts:
+                - name: restic
+                  mountPath: /opt/restic
+            {{- end }}
           volumes:
             {{- include "raftudp.keyVolume" $names | nindent 12 }}
             - name: backups

@@ -312,7 +312,7 @@ def test_global_values_reach_all_pods(repository: str) -> None:
     for pod in pod_templates(templated(*EVERYTHING, values, f"image.repository={repository}")):
         assert pod["spec"]["imagePullSecrets"] == [{"name": "registry"}, {"name": "mirror"}]
         images = {container["image"] for container in pod["spec"]["containers"]}
-        assert images == {"mirror.example/me/store:20250101"}
+        assert images == {"mirror.example/me/store:20250101", "mirror.example/restic/restic:0.18.1"}
 
 
 def test_an_own_account_and_own_volumes_are_used() -> None:
@@ -363,8 +363,19 @@ def test_restic_gets_its_address_and_the_global_registry() -> None:
     """Its image has a fixed version."""
     found = templated(*EVERYTHING, "global.imageRegistry=mirror.example")
     (pod,) = pod_templates([find(found, "CronJob", "a-raftudp-backup")])
-    assert pod["spec"]["initContainers"][0]["image"] == "mirror.example/restic/restic:0.18.1"
-    assert environment_of(pod["spec"])["RESTIC_REPOSITORY"] == "s3:x"
+    assert pod["spec"]["containers"][1]["image"] == "mirror.example/restic/restic:0.18.1"
+    assert {"name": "RESTIC_REPOSITORY", "value": "s3:x"} in pod["spec"]["containers"][0]["env"]
+
+
+def test_the_backup_starts_without_the_image_of_restic(tmp_path: Path) -> None:
+    """An init container would block it. CRI-O can refuse an image without a registry."""
+    (pod,) = pod_templates([find(templated(*EVERYTHING), "CronJob", "a-raftudp-backup")])
+    assert "initContainers" not in pod["spec"]
+    backup, restic = pod["spec"]["containers"]
+    assert restic["image"] == "docker.io/restic/restic:0.18.1"
+    script = backup["command"][-1].replace("/opt/restic", str(tmp_path))
+    done = run("sh", "-ec", f'sleep() {{ :; }}; raftudp() {{ echo "$1"; exit; }}\n{script}')
+    assert "backup.restic.image" in done.stdout and done.stdout.endswith("offsite-backup\n")
 
 
 @pytest.mark.parametrize(

@@ -48,14 +48,14 @@ class Site(Release):
         job = json.loads(self.kubectl("create", "job", name, *words))
         del job["metadata"]["ownerReferences"]  # the CronJob would delete it with its log
         job["spec"]["backoffLimit"] = 0
-        (container,) = job["spec"]["template"]["spec"]["containers"]
+        container, _restic = job["spec"]["template"]["spec"]["containers"]
         container["env"] += [{"name": key, "value": value} for key, value in variables.items()]
         self.kubectl("create", "-f", "-", text=json.dumps(job))
 
     def job_log(self, name: str, status: int, **variables: str) -> str:
         """Run a job that must end with this exit status."""
         self.start_job(name, **variables)
-        field = "jsonpath={..containerStatuses..state.terminated.exitCode}"
+        field = 'jsonpath={..containerStatuses[?(@.name=="backup")].state.terminated.exitCode}'
         words = ("get", "pods", "-l", f"job-name={name}", "-o", field)
         found = self.wait_for(f"the end of {name}", lambda: self.kubectl(*words), bool)
         log = self.kubectl("logs", f"job/{name}")
