@@ -15,7 +15,10 @@ from pathlib import Path
 import pytest
 
 from raftudp import Client
+from raftudp.administration.backup_file import verify
 from tests.suites.integration.replicas import free_ports, replica_environment, wait_until
+from tests.suites.manual import block
+from tests.suites.released.sources import PREVIOUS, unpack_package
 
 pytestmark = pytest.mark.timeout(400)
 NAMES = ("ss-0", "ss-1", "ss-2")
@@ -152,3 +155,24 @@ def test_each_machine_knows_of_the_cluster_after_a_replacement_and_a_loss(
     told = machines.run("ss-2", f"{restore} --json --yes {lost}")
     machines.wait_for_markers(json.loads(told.splitlines()[0])["cluster_id"])
     assert "red" in machines.run("ss-0", "get colour")
+
+
+def test_backups_go_on_after_going_back(machines: Machines, tmp_path: Path) -> None:
+    """By the guide. A search path with the previous release takes the place of `pip install`."""
+    _install, setup, start = block("guides/operate/upgrade.md", "raftudp setup").text.splitlines()
+    machines.ports = {"ss-0": machines.ports["ss-0"]}
+    machines.set_up("ss-0", "--backups")
+    machines.backups.mkdir()
+    machines.run("ss-0", "init")
+    (previous := tmp_path / "previous").mkdir()
+    unpack_package(PREVIOUS, previous)
+    words = re.sub("ss-0=.*", f"ss-0=127.0.0.1:{machines.ports['ss-0']}", setup).split()
+    subprocess.run(
+        [sys.executable, "-m", *words, "--root", machines.first], cwd=previous, check=True
+    )
+    unit = (machines.first / "etc/systemd/system/raftudp-backup.service").read_text()
+    released = (previous / "raftudp/systemd/units/raftudp-backup.service").read_text()
+    assert re.sub(r"\S+/bin/raftudp", "/opt/raftudp/bin/raftudp", unit) == released
+    assert start.startswith("systemctl start raftudp-backup")
+    assert "Saved" in machines.start_backup(PYTHONPATH=str(previous)).communicate()[0]
+    assert verify(*machines.backups.iterdir()).made_by == PREVIOUS

@@ -27,7 +27,7 @@ NOT_RUN = {
     ],
     "it checks out or installs a release; the tests of upgrades unpack releases themselves": [
         ("guides/operate/upgrade.md", "git worktree"),
-        ("guides/operate/upgrade.md", "pip install"),
+        ("guides/operate/upgrade.md", "systemctl restart"),
     ],
     "kind must pull its node image": [
         ("tutorials/kubernetes.md", "kind-with-registry.sh"),
