@@ -55,6 +55,8 @@ spec:
               env:
                 - name: KEEP
                   value: "14"
+                - name: RAFTUDP_OVERDUE_AFTER
+                  value: 26h
                 - name: RAFTUDP_SERVERS
                   valueFrom:
                     configMapKeyRef:

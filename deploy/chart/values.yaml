@@ -249,7 +249,7 @@ setup:
 # Regular backups to the volume NAME-backups, which `helm uninstall` keeps. Needs Kubernetes 1.21.
 backup:
   enabled: false
-  # When, in the format of cron.
+  # When, in the format of cron. If that is not every day, raise prometheusRule.backupAgeHours.
   schedule: 15 2 * * *
   # How many backups are kept.
   keep: 14
@@ -298,7 +298,8 @@ prometheusRule:
   labels: {}
   # Alerts to leave out, for example `[RaftudpSlowDisk]`.
   disabled: []
-  # RaftudpBackupTooOld fires if there was no backup for this long. Only with backup.enabled.
+  # After this long without a backup, RaftudpBackupTooOld fires. `why` reports it too, even without
+  # Prometheus. Only with backup.enabled.
   backupAgeHours: 26
 
 # monitoring/dashboard.json in a ConfigMap. One release is enough: the dashboard shows all clusters.

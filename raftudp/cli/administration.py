@@ -18,6 +18,7 @@ from raftudp.administration.quorum_recovery import Recovered
 from raftudp.client.udp_client import Client
 from raftudp.common.program import (
     cluster_option,
+    duration,
     json_option,
     key_file_option,
     option,
@@ -32,6 +33,13 @@ from raftudp_shell.entry import WrongSettings
 from raftudp_shell.output import Output
 
 PROGRESS_TIMEOUT_HELP: Final = "Fail after this time without progress."
+overdue_option = option(
+    "--overdue-after",
+    type=duration(1, 365 * 86_400),
+    metavar="DURATION",
+    help="For regular backups: `status` and `why` show the age of the last one, and report it if it"
+    " is older than this, such as 26h.",
+)
 
 marker_option = option(
     "--marker",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Final
 
@@ -13,7 +14,13 @@ from raftudp.administration.backup import back_up
 from raftudp.administration.backup_file import BackupFacts
 from raftudp.administration.backup_places import Destination
 from raftudp.administration.member_backup import MachineChoice, back_up_directory, back_up_member
-from raftudp.cli.administration import PROGRESS_TIMEOUT_HELP, destination, explaining
+from raftudp.administration.regular_backups import recorded_run
+from raftudp.cli.administration import (
+    PROGRESS_TIMEOUT_HELP,
+    destination,
+    explaining,
+    overdue_option,
+)
 from raftudp.client.steps import AdminSteps
 from raftudp.client.udp_client import Client
 from raftudp.common.connection import find_connection
@@ -76,6 +83,7 @@ _FIELDS: Final = (
     is_flag=True,
     help="With --from or --from-directory: leave out your own state machine.",
 )
+@overdue_option
 @timeout_option(TIMEOUT_S, PROGRESS_TIMEOUT_HELP)
 @json_option
 def backup_command(
@@ -87,6 +95,7 @@ def backup_command(
     directory: Path | None,
     machine: str | None,
     keys_only: bool,
+    overdue_after: float | None,
     timeout: float,
     as_json: bool,
 ) -> None:
@@ -114,7 +123,9 @@ def backup_command(
                 facts = back_up_member(client, member, place, settings, _choice(machine, keys_only))
         else:
             with _client(servers, key_file) as client:
-                facts = _back_up_cluster(client, place, settings)
+                run = recorded_run(client, settings, overdue_after, is_offsite=False)
+                with run if overdue_after else nullcontext():
+                    facts = _back_up_cluster(client, place, settings)
     text = (
         f"Saved {facts.size_text} of the cluster {facts.cluster.cluster_id.hex()}, up to index"
         f" {facts.index}: {place}"

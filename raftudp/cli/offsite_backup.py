@@ -9,7 +9,13 @@ import click
 
 from raftudp.administration.administrative_command import TIMEOUT_S, CommandSettings
 from raftudp.administration.offsite_backup import UploadSettings, back_up_offsite
-from raftudp.cli.administration import PROGRESS_TIMEOUT_HELP, explaining, parse_cluster_id
+from raftudp.administration.regular_backups import recorded_run
+from raftudp.cli.administration import (
+    PROGRESS_TIMEOUT_HELP,
+    explaining,
+    overdue_option,
+    parse_cluster_id,
+)
 from raftudp.client.steps import AdminSteps
 from raftudp.client.udp_client import Client
 from raftudp.common.program import (
@@ -46,6 +52,7 @@ from raftudp_shell.output import Output
     metavar="SECONDS",
     help="Fail if the repository can't be opened in this time.",
 )
+@overdue_option
 @some_servers_option
 @key_file_option
 @timeout_option(TIMEOUT_S, PROGRESS_TIMEOUT_HELP)
@@ -55,6 +62,7 @@ def offsite_backup(
     keep: int,
     replaces: str | None,
     repository_timeout: int,
+    overdue_after: float | None,
     servers: str,
     key_file: Path | None,
     timeout: float,
@@ -75,6 +83,7 @@ def offsite_backup(
             key_file=key_file,
             marker=os.environ.get("RAFTUDP_MARKER"),
         ) as client,
+        recorded_run(client, settings, overdue_after, is_offsite=True),
     ):
         path, facts = back_up_offsite(AdminSteps(client), directory, upload, settings)
     click.echo(f"Uploaded {facts.size_text} of the cluster {facts.cluster[0].hex()}: {path}")

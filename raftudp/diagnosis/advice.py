@@ -86,6 +86,15 @@ AUTHORITY_EXPIRING = AUTHORITY_EXPIRED._replace(
     cause="certificate-expiring",
     problem="The authority '{it.subject}' for the clients of {servers} expires at {it.expires}.",
 )
+BACKUP_FAILED = Case(
+    "backup-failed",
+    "The cluster works, but the last run of its backup job has failed. {it.text}",
+    "Read the log of the CronJob or of raftudp-backup.service, and start it again. If you have"
+    " turned these backups off, delete the key {it.key}",
+)
+BACKUP_OVERDUE = BACKUP_FAILED._replace(
+    cause="backup-overdue", problem="The cluster works, but a backup is overdue. {it.text}"
+)
 FILE_REFUSED = Case(
     "file-refused",
     "{servers} can't use {servers:its|their} {file}, so changes in it are not in force: {error}\n",

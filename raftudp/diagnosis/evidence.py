@@ -8,6 +8,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from raftudp.consensus.trace import Action
+from raftudp.diagnosis.backup_reports import BackupReport
 from raftudp.diagnosis.certificate_reports import CertificateReport, RefusedFile
 from raftudp.diagnosis.commands import NOWHERE, Places, Site
 from raftudp.diagnosis.reports import ServerReport
@@ -91,6 +92,7 @@ class Evidence:
     """Of gateways: those that have expired, or soon will."""
     refused_files: Sequence[RefusedFile] = ()
     """Of the same servers. Replicas tell theirs as figures."""
+    backups: Sequence[BackupReport] = ()
 
     @cached_property
     def answers(self) -> dict[str, StatusAnswer]:

@@ -369,7 +369,12 @@ def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding |
             yield advice.SLOW_MEMBER.found(servers=[name], ms=(rtt_us or 0) / 1000, lag=lag)
     if evidence.certificates:
         yield expiring_certificate(evidence.certificates)
-    yield advice.WORKS.found(leader=leader.name)
+    for report in evidence.backups:
+        if report.has_failed or report.is_overdue:
+            case = advice.BACKUP_FAILED if report.has_failed else advice.BACKUP_OVERDUE
+            yield case.found(it=report)
+    ages = " ".join(report.text for report in evidence.backups)
+    yield advice.WORKS.found(leader=leader.name)._replace(step=ages)
 
 
 def expiring_certificate(reports: Sequence[CertificateReport]) -> Finding:

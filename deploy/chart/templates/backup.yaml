@@ -62,6 +62,8 @@ spec:
               env:
                 - name: KEEP
                   value: {{ .Values.backup.keep | quote }}
+                - name: RAFTUDP_OVERDUE_AFTER
+                  value: {{ (.Values.prometheusRule).backupAgeHours | default 26 | int | min 8760 }}h
                 {{- include "raftudp.env.client" $names | nindent 16 }}
               {{- if $restic.existingSecret }}
                 # restic's memory grows with the number of processors that it uses.

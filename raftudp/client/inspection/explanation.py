@@ -11,6 +11,7 @@ from typing import Final, Protocol, TypeVar
 from raftudp.client.connection.listening import listening
 from raftudp.common.clock import monotonic_s
 from raftudp.diagnosis.advice import ELECTION
+from raftudp.diagnosis.backup_reports import decode_backups
 from raftudp.diagnosis.certificate_reports import decode_refused, decode_reports
 from raftudp.diagnosis.commands import Places
 from raftudp.diagnosis.evidence import Evidence, LocalProcesses
@@ -86,14 +87,19 @@ def gather(
     answering = [report.server for report in reports if report.answer is not None]
     told = client.ask_diagnosis(answering), client.ask_history(answering) if votes else {}
     asked = Evidence(reports, places, *told, used_cluster=client.cluster_id, processes=processes)
-    if votes and asked.is_open:
+    return completed(with_reports(client, asked) if votes else asked)
+
+
+def with_reports(client: DiagnosedCluster, evidence: Evidence) -> Evidence:
+    """Add what gateways and backup jobs report, if it can be read."""
+    if evidence.is_open:
         with suppress(ClientError):
-            asked = with_certificates(asked, list_certificates(client.list))
-    return completed(asked)
+            return with_certificates(evidence, list_certificates(client.list))
+    return evidence
 
 
 def list_certificates(list_keys: Callable[..., _Result]) -> _Result:
-    """Read the gateways' reports on certificates."""
+    """Read the gateways' reports on certificates, and those of backup jobs."""
     # Any replica can answer this, also without a quorum.
     return list_keys(
         CERTIFICATE_REPORT_PREFIX,
@@ -107,7 +113,10 @@ def with_certificates(evidence: Evidence, items: Iterable[Item]) -> Evidence:
     """Add the reports that `list_certificates` has read."""
     values = [item.value for item in items]
     return replace(
-        evidence, certificates=decode_reports(values), refused_files=decode_refused(values)
+        evidence,
+        certificates=decode_reports(values),
+        refused_files=decode_refused(values),
+        backups=decode_backups(values, int(time.time())),
     )
 
 

@@ -7,6 +7,7 @@ from rich.table import Table
 from rich.text import Text
 
 from raftudp.client.inspection.data_use import DataUse, data_use
+from raftudp.client.inspection.explanation import with_reports
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.inspection.status_fields import milliseconds, status_fields
 from raftudp.client.results import ServerReport
@@ -63,6 +64,11 @@ def run(context: CommandContext, letters: str | None = None, *, live: str = "") 
         text = _detail(first.server, first.answer, diagnoses.get(first.server), found)
     else:
         return CommandResult(None, objects, ExitStatus.FAILED, named_error(first))
+    for backup in with_reports(context.client, evidence).backups:
+        if backup.has_failed or backup.is_overdue:
+            text += ["", f"{backup.text} Backups have failed or stopped: see 'why'."]
+        elif context.is_terminal or name is not None:
+            text += ["", backup.text]
     if found.is_urgent:
         text += ["", str(found)]
     status = ExitStatus.failed_if(all(report.answer is None for report in wanted))

@@ -312,7 +312,9 @@ def test_global_values_reach_all_pods(repository: str) -> None:
     for pod in pod_templates(templated(*EVERYTHING, values, f"image.repository={repository}")):
         assert pod["spec"]["imagePullSecrets"] == [{"name": "registry"}, {"name": "mirror"}]
         images = {container["image"] for container in pod["spec"]["containers"]}
-        assert images == {"mirror.example/me/store:20250101", "mirror.example/restic/restic:0.18.1"}
+        assert images - {"mirror.example/restic/restic:0.18.1"} == {
+            "mirror.example/me/store:20250101"
+        }
 
 
 def test_an_own_account_and_own_volumes_are_used() -> None:

@@ -47,7 +47,7 @@ def test_a_backup_is_a_client_with_the_clusters_settings() -> None:
     (container,) = template["spec"]["containers"]
     (client,) = pod_specs(kustomized("base"))["c1"]["containers"]
     for variable in container["env"]:
-        assert variable in client["env"] or variable["name"] == "KEEP"
+        assert variable in client["env"] or variable["name"] in ("KEEP", "RAFTUDP_OVERDUE_AFTER")
 
 
 def test_prometheus_finds_the_replicas(replica: dict[str, Any]) -> None:

@@ -154,6 +154,7 @@ def test_the_guide_leads_from_the_repository_to_the_same_keys(site: Site) -> Non
     store.run(*guide("Check the backups"), **store.settings)
     (site.first / "etc/raftudp/restic.conf").unlink()
     assert site.back_up().startswith("Saved")
+    wait_until(lambda: "The last regular backup is" in site.run("ss-0", "why"))
 
 
 @pytest.mark.parametrize("password", ["hunter2/x", "hunter2%zz", "hunter2 x"])

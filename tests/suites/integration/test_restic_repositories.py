@@ -164,12 +164,13 @@ def test_a_new_cluster_takes_over_only_after_the_restore(store: RestStore) -> No
     """Also if a program has written to it. Until then, `why` reports the failure."""
     lost, job = upload(), f"offsite-backup --replaces={OWN} ."
     with LocalCluster(1) as cluster, cluster.client(timeout=60) as client:
-        assert "is not restored" in run(cluster, job, 1)
         for number in range(10):
             client.put(f"early/{number}", "")
         assert "is not restored" in run(cluster, job, 1)
+        assert "No off-site backup has succeeded" in run(cluster, "why --check", 1)
         assert fetch() == lost and client.cluster_id
         options = f"--marker={cluster.marker_file} --yes={client.cluster_id.hex()}"
         run(cluster, f"restore raftudp.backup {options}")
         run(cluster, job)
         assert fetch() != lost
+        assert "The last off-site backup is" in client.explain().text

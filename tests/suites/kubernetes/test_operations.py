@@ -67,9 +67,10 @@ def test_a_nightly_backup_is_restored_after_a_total_loss(release: Release) -> No
     assert done.returncode == 0, done.stderr
     listing, rest = block("guides/kubernetes/back-up.md", "backups.sh").text.split("\n", 1)
     (line,) = release.follow(listing).splitlines()
-    assert "1 key" in line and line.endswith(f"of the cluster {lost}")
+    # The second key is the report of the job.
+    assert "2 keys" in line and line.endswith(f"of the cluster {lost}")
     release.follow(rest.replace("fetch latest", "fetch $name"), name=line.split()[0])
-    assert verify(release.home / "nightly").keys == 1
+    assert verify(release.home / "nightly").keys == 2
     assert release.shell("get saved")[0]["value"] == "yes"
 
 

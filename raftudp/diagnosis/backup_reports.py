@@ -1,0 +1,77 @@
+"""What a regular backup job reports about itself.
+
+The job writes its report into a key, so that it outlasts restarts of the replicas.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import NamedTuple
+
+from raftudp.common.durations import duration_text
+from raftudp.limits import CERTIFICATE_REPORT_PREFIX
+
+
+def report_key(*, is_offsite: bool) -> bytes:
+    """Each kind has a key, so that a local backup does not hide a failed upload."""
+    # `why` reads this prefix anyway, and replicas of all versions know that it has no data.
+    return CERTIFICATE_REPORT_PREFIX + (b"backups/off-site" if is_offsite else b"backups/local")
+
+
+class BackupReport(NamedTuple):
+    """The state of the local or the off-site backups, at the time of reading."""
+
+    is_offsite: bool
+    has_succeeded: bool = False
+    """Whether any run has."""
+    age_s: int = 0
+    """Since the last successful run, or else since the first run."""
+    has_failed: bool = False
+    """Whether the last run has."""
+    overdue_s: int = 0
+    """The highest age that is expected; 0 if it is not known."""
+
+    @property
+    def key(self) -> str:
+        return report_key(is_offsite=self.is_offsite).decode()
+
+    @property
+    def is_overdue(self) -> bool:
+        return 0 < self.overdue_s < self.age_s
+
+    @property
+    def text(self) -> str:
+        """One sentence with the age."""
+        kind = "off-site backup" if self.is_offsite else "regular backup"
+        if not self.has_succeeded:
+            return f"No {kind} has succeeded yet."
+        return f"The last {kind} is {duration_text(self.age_s)} old."
+
+    def encode(self, now_s: int) -> bytes:
+        """The value of its key. It has a time of day in place of the age."""
+        fields = self._asdict()
+        return json.dumps({"since_s": now_s - fields.pop("age_s"), **fields}).encode()
+
+
+def decode_backups(values: Iterable[bytes], now_s: int) -> list[BackupReport]:
+    """The off-site report comes first. Other reports and damaged values are left out."""
+    reports = []
+    for value in values:
+        with suppress(ValueError, RecursionError):
+            match json.loads(value):
+                case {
+                    "is_offsite": bool(is_offsite),
+                    "has_succeeded": bool(has_succeeded),
+                    "since_s": int(since_s),
+                    "has_failed": bool(has_failed),
+                    "overdue_s": int(overdue_s),
+                }:
+                    age_s = max(0, now_s - since_s)
+                    reports.append(
+                        BackupReport(is_offsite, has_succeeded, age_s, has_failed, overdue_s)
+                    )
+                case _:
+                    pass
+    return sorted(reports, reverse=True)

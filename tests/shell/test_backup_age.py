@@ -1,0 +1,54 @@
+"""`status` and `why` tell what the regular backup jobs have recorded."""
+
+from __future__ import annotations
+
+import time
+from contextlib import suppress
+from typing import Any
+
+import pytest
+
+from raftudp.administration.administrative_command import CommandSettings
+from raftudp.administration.regular_backups import recorded_run
+from raftudp.errors import BackupError
+from raftudp_shell.command_results import ExitStatus
+from tests.shell.fakes import Captured, FakeCluster, run
+
+ENDINGS = {"fails": BackupError("failed"), "killed": SystemExit()}
+
+
+@pytest.mark.parametrize(
+    ("runs", "hours", "cause", "text"),
+    [
+        ("local", 26, "none", "The last regular backup is 1d2h old."),
+        ("local", 27, "backup-overdue", "The last regular backup is 1d3h old."),
+        ("upload:killed", 27, "backup-overdue", "No off-site backup has succeeded yet."),
+        ("upload:fails local", 0, "backup-failed", "No off-site backup has succeeded yet."),
+        ("upload upload:fails", 1, "backup-failed", "The last off-site backup is 1h0m old."),
+        ("local:fails upload:fails upload", 1, "none", "The last off-site backup is 1h0m old."),
+    ],
+)
+def test_the_age_and_the_last_run_decide(
+    *,
+    capsys: Captured,
+    monkeypatch: pytest.MonkeyPatch,
+    runs: str,
+    hours: int,
+    cause: str,
+    text: str,
+) -> None:
+    cluster: Any = FakeCluster()
+    monkeypatch.setattr(time, "time", lambda: 0)
+    for kind, _, ending in (one.partition(":") for one in runs.split()):
+        job = recorded_run(cluster, CommandSettings(), 26 * 3600, is_offsite=kind == "upload")
+        with suppress(BackupError, SystemExit), job:
+            if ending:
+                raise ENDINGS[ending]
+    monkeypatch.setattr(time, "time", lambda: hours * 3600)
+    assert run(cluster, "why --check", as_json=True) is ExitStatus.failed_if(cause != "none")
+    told = capsys.readouterr().out
+    assert f'"{cause}"' in told and text in told
+    run(cluster, "status")  # a script gets more than the table only if there is a problem
+    assert (text in capsys.readouterr().out) == (cause != "none")
+    run(cluster, "status ss-0")
+    assert text in capsys.readouterr().out
