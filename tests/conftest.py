@@ -9,13 +9,12 @@ from __future__ import annotations
 
 import signal
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 import structlog
 from hypothesis import HealthCheck, settings
 
-from tests import skip_check
+from tests import fast_collection, skip_check
 from tests.sleep_check import recorded_sleeps
 
 # A shell lets its background jobs ignore Ctrl-C, and all their processes inherit that. Tests that
@@ -37,6 +36,7 @@ settings.load_profile("unhurried")
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(fast_collection)
     config.pluginmanager.register(skip_check)
 
 
@@ -50,16 +50,15 @@ def own_state_directory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[No
         yield
 
 
-@pytest.fixture(autouse=True)
-def _default_logging() -> Iterator[None]:
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_teardown() -> None:
     """A command that a test runs in this process does not change the logging of later tests."""
-    yield
     structlog.reset_defaults()
 
 
 @pytest.fixture(autouse=True)
 def _unit_tests_do_not_sleep(request: pytest.FixtureRequest) -> Iterator[None]:
-    if request.path.is_relative_to(Path(__file__).with_name("suites")):
+    if request.module.__name__.startswith("tests.suites."):
         yield
         return
     with recorded_sleeps() as sleeps:
