@@ -9,7 +9,6 @@ import signal
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from itertools import count
@@ -54,13 +53,11 @@ wait()
 
 
 @pytest.fixture(autouse=True)
-def short_collections() -> Iterator[None]:
+def short_collections() -> None:
     """A cancelled task waits a quarter of a second for its release. A garbage collection of all
     objects of the test run can take longer, and it stops the servers' thread too.
     """
     gc.freeze()
-    yield
-    gc.unfreeze()
 
 
 def taken(servers: ScriptedServers) -> list[bytes]:
