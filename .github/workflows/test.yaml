@@ -22,12 +22,12 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - { python: "3.13", environments: "format,lint,types,architecture,deployment" }
-          - { python: "3.11", environments: py311 }
-          - { python: "3.12", environments: py312 }
-          - { python: "3.13", environments: py313 }
-          - { python: "3.14", environments: py314 }
-          - { python: "3.15", environments: py315 }
+          - { python: "3.13", environments: "format,lint,types,typed,architecture,deployment" }
+          - { python: "3.11", environments: "py311,py311-core" }
+          - { python: "3.12", environments: "py312,py312-core" }
+          - { python: "3.13", environments: "py313,core,thorough" }
+          - { python: "3.14", environments: "py314,py314-core" }
+          - { python: "3.15", environments: "py315,py315-core" }
           - { python: "3.13", environments: "slow,simulation" }
           - { python: "3.13", environments: integration }
     steps:

@@ -6,11 +6,7 @@ import ast
 from collections.abc import Iterator
 from graphlib import TopologicalSorter
 
-import pytest
-
 from tests.suites.repository.test_style import ROOT, SOURCES, tree_of
-
-pytestmark = pytest.mark.thorough
 
 MODULES = {
     ".".join(path.relative_to(ROOT).with_suffix("").parts)

@@ -6,15 +6,11 @@ import ast
 import re
 from pathlib import Path
 
-import pytest
-
 from raftudp.cli.main import COMMANDS
 from raftudp.consensus.trace import Action
 from raftudp.runtime.log.telemetry import snake_case
 from tests.suites.manual import DOCS
 from tests.suites.repository.test_references import LINK, without_code
-
-pytestmark = pytest.mark.thorough
 
 ROOT = Path(__file__).resolve().parents[3]
 PAGES = {str(page.relative_to(DOCS)): page.read_text() for page in DOCS.rglob("*.md")}

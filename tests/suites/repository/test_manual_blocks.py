@@ -20,7 +20,6 @@ from tests.suites.integration.s3_store import guide_blocks
 from tests.suites.integration.test_manual_scripts import SCRIPTS
 from tests.suites.manual import DOCS, GUIDES, CodeBlock, block, blocks
 
-pytestmark = pytest.mark.thorough
 NOT_RUN = {
     "it installs packages": [
         ("tutorials/shell.md", "pip install"),

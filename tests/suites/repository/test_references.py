@@ -18,8 +18,6 @@ import pytest
 
 from tests.suites.manual import DOCS, GUIDES, blocks
 
-pytestmark = pytest.mark.thorough
-
 ROOT = Path(__file__).resolve().parents[3]
 
 REFERENCE = re.compile(r"(?<![\w./-])(?<!\]\()((?:[\w-]+/)*[\w-]+\.md)(#[\w-]*)?")

@@ -10,8 +10,6 @@ import pytest
 from tests.skip_check import VARIABLE
 from tests.suites.repository.test_style import ROOT
 
-pytestmark = pytest.mark.thorough
-
 TESTS = """
 import pytest
 @pytest.mark.skipif(True, reason="helm is not installed")

@@ -19,7 +19,6 @@ ROOT = Path(__file__).resolve().parents[3]
 SOURCES = sorted([*ROOT.glob("raftudp/**/*.py"), *ROOT.glob("shell/**/*.py")])
 TESTS = sorted(ROOT.glob("tests/**/*.py"))
 
-pytestmark = pytest.mark.thorough
 
 FUNCTION_LINES_MAXIMUM = 70
 Function = ast.FunctionDef | ast.AsyncFunctionDef

@@ -1,0 +1,56 @@
+"""A plugin for `tox -e quick`: without paths, pytest runs the unit tests of the changed folders."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Iterable
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[1]
+MAIN_PARTS = ("client", "consensus", "replica", "shell", "store", "wire")
+QUICK_SUITES = ("calls", "fuzz", "performance", "real_time", "released", "repository")
+
+
+def changed_files(root: Path) -> list[str]:
+    """The files that differ from the upstream branch or from `main`, with the new ones."""
+
+    def git(*words: str) -> str:
+        done = subprocess.run(
+            ["git", *words], cwd=root, capture_output=True, text=True, check=False
+        )
+        return done.stdout.strip()
+
+    base = git("merge-base", "HEAD", "@{upstream}") or git("merge-base", "HEAD", "main") or "HEAD"
+    changed = git("diff", "--name-only", "--no-renames", base)
+    return changed.splitlines() + git("ls-files", "--others", "--exclude-standard").splitlines()
+
+
+def folders_for(files: Iterable[str]) -> list[str]:
+    """The folders that test these files. The main parts if no file is given."""
+    names = {name for file in files for name in _names_for(Path(file))} or MAIN_PARTS
+    return sorted(f"tests/{name}" for name in names)
+
+
+def _names_for(file: Path) -> Iterable[str]:
+    match file.parts:
+        case _ if file.suffix == ".md":
+            pass
+        case ("shell", *_):
+            return ["shell"]
+        case ("tests", "suites", suite, *_):
+            if suite in QUICK_SUITES:
+                return [f"suites/{suite}"]
+        case ("raftudp" | "tests", folder, *_):
+            return [folder] if (ROOT / "tests" / folder).is_dir() else MAIN_PARTS
+    return ["suites/repository"]
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if config.args_source is not pytest.Config.ArgsSource.ARGS:
+        config.args = folders_for(changed_files(ROOT))
+
+
+def pytest_report_header(config: pytest.Config) -> str:
+    return f"selected: {' '.join(config.args)}"
