@@ -18,6 +18,9 @@ if TYPE_CHECKING:
     from raftudp.client.keys.types import LeaseInfo
     from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock, Held, Lock
     from raftudp.client.locks.lock_progress import Holder
+    from raftudp.client.queues.async_queue import AsyncJob, AsyncJobQueue
+    from raftudp.client.queues.job_queue import Job, JobQueue
+    from raftudp.client.queues.queue_keys import JobCounts
     from raftudp.client.requests import ConditionalChange
     from raftudp.client.results import (
         Administered,
@@ -37,6 +40,10 @@ if TYPE_CHECKING:
         Transacted,
         Written,
     )
+    from raftudp.client.typed.async_view import AsyncTypedMirror, AsyncTypedView
+    from raftudp.client.typed.typed_mirror import TypedMirror
+    from raftudp.client.typed.typed_watches import AsyncTypedWatch, TypedChange, TypedWatch
+    from raftudp.client.typed.view import TypedView
     from raftudp.client.udp_client import Client
     from raftudp.client.watches.async_watches import AsyncMirror, AsyncWatch
     from raftudp.client.watches.mirror import Mirror
@@ -52,6 +59,8 @@ if TYPE_CHECKING:
         FoundingError,
         FutureRevision,
         InvalidRequest,
+        InvalidValue,
+        JobLost,
         KeyNotFound,
         LeaseExists,
         LeaseNotFound,
@@ -76,9 +85,14 @@ __all__ = [
     "Administered",
     "AsyncClient",
     "AsyncHeld",
+    "AsyncJob",
+    "AsyncJobQueue",
     "AsyncLease",
     "AsyncLock",
     "AsyncMirror",
+    "AsyncTypedMirror",
+    "AsyncTypedView",
+    "AsyncTypedWatch",
     "AsyncWatch",
     "CallRejected",
     "Change",
@@ -103,8 +117,13 @@ __all__ = [
     "HistoryAnswer",
     "Holder",
     "InvalidRequest",
+    "InvalidValue",
     "Item",
     "Items",
+    "Job",
+    "JobCounts",
+    "JobLost",
+    "JobQueue",
     "KeyNotFound",
     "Lease",
     "LeaseExists",
@@ -135,6 +154,10 @@ __all__ = [
     "StoreFull",
     "Swapped",
     "Transacted",
+    "TypedChange",
+    "TypedMirror",
+    "TypedView",
+    "TypedWatch",
     "Watch",
     "Written",
     "__version__",
@@ -161,13 +184,23 @@ _HOMES = (
     "raftudp.local.local_cluster",
 )
 """They are loaded in this order until one has the name, so the cheap ones are first."""
+_TYPED_HOMES = (
+    "raftudp.errors",
+    "raftudp.client.typed.typed_watches",
+    "raftudp.client.typed.view",
+    "raftudp.client.queues.job_queue",
+    "raftudp.client.typed.async_view",
+    "raftudp.client.queues.async_queue",
+)
+"""The same for views and queues. Other programs must not load msgspec, and these not asyncio."""
 
 
 def __getattr__(name: str) -> object:
     """Import an exported name on its first use."""
     # Import what is asked for when it is: a program gets ready for signals before it loads all.
     if name in __all__:
-        for home in map(import_module, _HOMES):
+        is_typed = name.removeprefix("Async").startswith(("Typed", "Job"))
+        for home in map(import_module, _TYPED_HOMES if is_typed else _HOMES):
             if hasattr(home, name):
                 globals()[name] = getattr(home, name)
                 return globals()[name]

@@ -140,6 +140,15 @@ class InvalidRequest(ClientError, ValueError):
     """The request is not valid, for example because a key is too long. Nothing was sent."""
 
 
+class InvalidValue(ClientError, ValueError):
+    """A value does not fit the type of its view, queue or counter. Nothing was written."""
+
+    def __init__(self, message: str, key: bytes) -> None:
+        super().__init__(message)
+        self.key: bytes = key
+        """The full key."""
+
+
 class NotDone(ClientError):
     """The operation was not executed and never will be. It is safe to call again."""
 
@@ -190,6 +199,10 @@ class LockHeld(NotDone):
 
 class LockLost(ClientError):
     """This client no longer holds the lock. Another client may have it."""
+
+
+class JobLost(ClientError):
+    """This worker no longer has the job. Another worker may run it."""
 
 
 class OutcomeUnknown(ClientError):

@@ -7,7 +7,7 @@ import builtins
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from functools import cached_property, partial
-from typing import Any, Final, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, overload
 
 from raftudp.client import calls, methods
 from raftudp.client.calls import (
@@ -30,7 +30,7 @@ from raftudp.client.keys.watches import new_watch
 from raftudp.client.locks.async_leader import run_as_leader_async
 from raftudp.client.locks.blocks import AsyncKeptBlock
 from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock
-from raftudp.client.locks.jobs import Job
+from raftudp.client.locks.jobs import KeeperJob
 from raftudp.client.locks.lock_progress import Holder
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.locks.presence import PresenceJob
@@ -63,6 +63,10 @@ from raftudp.limits import INTEGER_MAXIMUM, LONG_CALLS_AT_A_TIME
 from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer
 from raftudp.wire.forks import keep_inherited
+
+if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
+    from raftudp.client.queues.async_queue import AsyncJobQueue
+    from raftudp.client.typed.async_view import AsyncTypedView
 
 TIMER_S_MINIMUM: Final = 0.001
 """Some event loops round to milliseconds. Shorter timers would end at once."""
@@ -311,10 +315,11 @@ class AsyncClient(ClientBase):
         put: Mapping[Any, str | bytes] | None = None,
         delete: Iterable[str | bytes] = (),
         *,
+        lease: LeaseOrId | None = None,
         timeout: float | None = None,
     ) -> Transacted:
         """Make all changes at once, or none. See `Client.transact`."""
-        return await methods.transact(self, expect, put, delete, timeout=timeout)
+        return await methods.transact(self, expect, put, delete, lease=lease, timeout=timeout)
 
     async def call(self, command: str | bytes, *, timeout: float | None = None) -> bytes:
         """Execute a command of your own state machine, once. See `Client.call`."""
@@ -336,6 +341,16 @@ class AsyncClient(ClientBase):
     ) -> Item | None:
         """Replace the value by `function(value)`. See `Client.update`."""
         return await methods.update(self, key, function, keep_lease=keep_lease, timeout=timeout)
+
+    async def increment(
+        self, key: str | bytes, by: int = 1, *, timeout: float | None = None
+    ) -> int:
+        """Add `by` to a counter, and return its new value. See `Client.increment`."""
+        return await methods.increment(self, key, by, timeout=timeout)
+
+    async def count(self, prefix: str | bytes = "", *, timeout: float | None = None) -> int:
+        """The number of keys that begin with `prefix`. This is much faster than a list."""
+        return await methods.count(self, prefix, timeout=timeout)
 
     async def list(
         self,
@@ -394,12 +409,13 @@ class AsyncClient(ClientBase):
         self,
         prefix: str | bytes = "",
         *,
+        exact: bool = False,
         after: str | int | None = None,
         timeout: float | None = None,
     ) -> AsyncWatch:
         """The keys that begin with `prefix`, and then each change of them. See `Client.watch`."""
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        return AsyncWatch(self._result_of, new_watch(prefix, after), timeout_s)
+        return AsyncWatch(self._result_of, new_watch(prefix, after, exact=exact), timeout_s)
 
     def mirror(
         self,
@@ -411,6 +427,57 @@ class AsyncClient(ClientBase):
     ) -> AsyncMirror:
         """A mapping that updates itself, for `async with` or `await`. See `Client.mirror`."""
         return AsyncMirror(lambda: self.watch(prefix, timeout=timeout), on_change, wait=wait)
+
+    @overload
+    def view(self, prefix: str | bytes, kind: type[T]) -> AsyncTypedView[T]: ...
+
+    @overload
+    def view(self, prefix: str | bytes, kind: object) -> AsyncTypedView[Any]: ...
+
+    def view(self, prefix: str | bytes, kind: object) -> AsyncTypedView[Any]:
+        """The keys that begin with `prefix`, with values of the type `kind`. See `Client.view`."""
+        from raftudp.client.typed.async_view import AsyncTypedView
+
+        return AsyncTypedView(self, prefix, kind)
+
+    @overload
+    def queue(
+        self,
+        prefix: str | bytes,
+        kind: type[T],
+        *,
+        attempts: int = 3,
+        retry_delay: float = 5.0,
+        ttl: int = 10,
+    ) -> AsyncJobQueue[T]: ...
+
+    @overload
+    def queue(
+        self,
+        prefix: str | bytes,
+        kind: object,
+        *,
+        attempts: int = 3,
+        retry_delay: float = 5.0,
+        ttl: int = 10,
+    ) -> AsyncJobQueue[Any]: ...
+
+    def queue(
+        self,
+        prefix: str | bytes,
+        kind: object,
+        *,
+        attempts: int = 3,
+        retry_delay: float = 5.0,
+        ttl: int = 10,
+    ) -> AsyncJobQueue[Any]:
+        """A queue of jobs of the type `kind`, in the keys below `prefix`. See `Client.queue`."""
+        from raftudp.client.queues.async_queue import AsyncJobQueue
+        from raftudp.client.queues.queue_keys import QueueKeys
+
+        return AsyncJobQueue(
+            QueueKeys(self, prefix, kind, attempts=attempts, retry_delay=retry_delay, ttl=ttl), kind
+        )
 
     def present(
         self,
@@ -486,7 +553,7 @@ class AsyncClient(ClientBase):
         )
 
     def _raftudp_block(
-        self, new_job: Callable[[], tuple[Job, T]]
+        self, new_job: Callable[[], tuple[KeeperJob, T]]
     ) -> AbstractAsyncContextManager[T]:
         return AsyncKeptBlock(lambda: self._keeper, new_job)
 
@@ -678,7 +745,7 @@ class AsyncClient(ClientBase):
         if self._next_turn is None and not self._loop.is_closed():
             self._next_turn = self._loop.call_soon(self._turn)
 
-    async def _raftudp_settle(self, job: Job) -> None:
+    async def _raftudp_settle(self, job: KeeperJob) -> None:
         """Wait for the job of a cancelled caller, and for the writes that it has given up."""
         session = self._link.session
         await self._wait_while(lambda: not job.has_ended or session.is_ending_locks, SETTLE_S)

@@ -121,7 +121,10 @@ def in_bytes(text: str | bytes) -> bytes:
     if not isinstance(text, str):
         if isinstance(text, bytes | bytearray | memoryview):
             return bytes(text)
-        raise InvalidRequest(f"a key or value is text or bytes, not {type(text).__name__}")
+        raise InvalidRequest(
+            f"a key or value is text or bytes, not {type(text).__name__}."
+            " `client.view` stores values of other types"
+        )
     try:
         return text.encode()
     except UnicodeEncodeError:

@@ -5,16 +5,17 @@ Users derive classes from both. So each new private name of a client begins with
 
 from __future__ import annotations
 
+import builtins
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from raftudp.client import calls
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.not_copied import NotCopied
 from raftudp.client.requests import ClientOperation, TimedQuestions
-from raftudp.client.results import Deleted, Swapped, Value
+from raftudp.client.results import Deleted, Items, Swapped, Value, Written
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
 from raftudp.store.keys.items import Item
@@ -32,10 +33,19 @@ encrypt values. It may lack parameters, so pass a new option only if the user ha
 """
 
 
+async def awaited(result: Awaitable[T] | T) -> T:
+    """The result of an `Overridable` of either client."""
+    return await result if isinstance(result, Awaitable) else result
+
+
 class ClientBase(NotCopied):
     """The parts of a client that never wait, and what each driver must add."""
 
     get: Overridable[Item | None]
+    put: Overridable[Written]
+    list: Overridable[Items]
+    watch: Callable[..., Any]
+    lease: Callable[..., Any]
     delete: Overridable[Deleted]
     compare_and_set: Overridable[Swapped]
 
@@ -96,7 +106,7 @@ class ClientBase(NotCopied):
     @abstractmethod
     async def _results_of(
         self, operations: Sequence[ClientOperation], timeout_s: float
-    ) -> list[Value | ClientError]:
+    ) -> builtins.list[Value | ClientError]:
         """Run operations at the same time."""
 
     @abstractmethod

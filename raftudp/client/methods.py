@@ -21,7 +21,7 @@ from raftudp.client.calls import (
     in_bytes,
     run,
 )
-from raftudp.client.client_base import ClientBase, keyspace_of
+from raftudp.client.client_base import ClientBase, awaited, keyspace_of
 from raftudp.client.coroutines import StoppedIteration, run_blocking
 from raftudp.client.requests import Get, ListKeys, Question, TimedQuestions, check_limits
 from raftudp.client.results import (
@@ -70,11 +70,6 @@ T = TypeVar("T")
 LIFETIMES_AT_A_TIME: Final = 64
 ATTEMPT_S_MAXIMUM: Final = 4.0
 """Longer attempts reach a slow server, but each also waits for those that are down."""
-
-
-async def _awaited(result: Awaitable[T] | T) -> T:
-    """The result of a public method of either client. See `Overridable`."""
-    return await result if isinstance(result, Awaitable) else result
 
 
 # ---- keys and values
@@ -204,9 +199,25 @@ async def transact(
     put: Mapping[Any, str | bytes] | None,
     delete: Iterable[str | bytes],
     *,
+    lease: LeaseOrId | None = None,
     timeout: float | None,
 ) -> Transacted:
-    return await run(client, calls.transact(expect, put, delete), Transacted, timeout)
+    transaction = calls.transact(expect, put, delete)
+    if lease is None:
+        return await run(client, transaction, Transacted, timeout)
+    return await keyspace_of(client).transact(transaction, calls.lease_id(lease), timeout)
+
+
+async def increment(client: ClientBase, key: str | bytes, by: int, *, timeout: float | None) -> int:
+    from raftudp.client import counting
+
+    return await counting.increment(client, key, by, timeout)
+
+
+async def count(client: ClientBase, prefix: str | bytes, *, timeout: float | None) -> int:
+    from raftudp.client import counting
+
+    return await counting.count(client, in_bytes(prefix), timeout)
 
 
 async def call(client: ClientBase, command: str | bytes, *, timeout: float | None) -> bytes:
@@ -232,7 +243,7 @@ async def update(
     left = calls.TimeLeft(calls.call_timeout(timeout, client._timeout_s))
     options = {"keep_lease": True} if keep_lease else {}
     while True:
-        item = await _awaited(client.get(key, timeout=left.seconds()))
+        item = await awaited(client.get(key, timeout=left.seconds()))
         if keep_lease and item is None:
             raise calls.absent(key)
         before = None if item is None else item.value
@@ -244,9 +255,9 @@ async def update(
         if value == before:
             return item
         if value is None:
-            if await _awaited(client.delete(key, expected=before, timeout=left.seconds())):
+            if await awaited(client.delete(key, expected=before, timeout=left.seconds())):
                 return None
-        elif swapped := await _awaited(
+        elif swapped := await awaited(
             client.compare_and_set(key, before, value, timeout=left.seconds(), **options)
         ):
             written = Item(in_bytes(key), value, swapped.revision)
@@ -329,7 +340,7 @@ async def holder(client: ClientBase, name: str, *, timeout: float | None) -> Hol
     """Read the key of a lock."""
     from raftudp.client.locks.lock_progress import holder_of, key_of
 
-    return holder_of(await _awaited(client.get(key_of(name), timeout=timeout)))
+    return holder_of(await awaited(client.get(key_of(name), timeout=timeout)))
 
 
 # ---- leases

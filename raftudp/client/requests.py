@@ -238,6 +238,8 @@ class ReadChanges(NamedTuple):
     is its answer.
     """
     watch: WatchKey | None = None
+    is_one_key: bool = False
+    """Whether only the key `prefix` is wanted."""
 
 
 class Question(NamedTuple):

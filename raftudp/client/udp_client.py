@@ -6,7 +6,7 @@ import builtins
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
 
 from raftudp.client import calls, methods
 from raftudp.client.calls import (
@@ -48,9 +48,11 @@ if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from raftudp.client.keys import Keyspace, LeaseInfo
     from raftudp.client.keys.leases import Lease
     from raftudp.client.locks.held_lock import Held, Lock
-    from raftudp.client.locks.jobs import Job
+    from raftudp.client.locks.jobs import KeeperJob
     from raftudp.client.locks.lock_progress import Holder
     from raftudp.client.locks.thread_keeper import ThreadKeeper
+    from raftudp.client.queues.job_queue import JobQueue
+    from raftudp.client.typed.view import TypedView
     from raftudp.client.watches.mirror import Mirror
     from raftudp.client.watches.watch_iterator import Watch
 
@@ -228,14 +230,19 @@ class Client(LowLevelMethods):
         put: Mapping[Any, str | bytes] | None = None,
         delete: Iterable[str | bytes] = (),
         *,
+        lease: LeaseOrId | None = None,
         timeout: float | None = None,
     ) -> Transacted:
         """Make all changes at once, with one revision, if every key in `expect` is as expected.
 
         `expect` maps each key to its expected value or revision (a number), or to None if it must
         be absent. If a key does not match, nothing is changed and the result is false.
+
+        With `lease`, the keys of `put` end with that lease. `expect` can't name a lock then.
         """
-        return run_blocking(methods.transact, self, expect, put, delete, timeout=timeout)
+        return run_blocking(
+            methods.transact, self, expect, put, delete, lease=lease, timeout=timeout
+        )
 
     def call(self, command: str | bytes, *, timeout: float | None = None) -> bytes:
         """Execute a command of your own state machine, once, and return its result.
@@ -276,6 +283,18 @@ class Client(LowLevelMethods):
         return run_blocking(
             methods.update, self, key, function, keep_lease=keep_lease, timeout=timeout
         )
+
+    def increment(self, key: str | bytes, by: int = 1, *, timeout: float | None = None) -> int:
+        """Add `by` to a counter, and return its new value.
+
+        An absent key counts as 0. The key keeps its lease, or its time to live begins again. Raises
+        InvalidValue if its value is not an integer, and the errors of `update`.
+        """
+        return run_blocking(methods.increment, self, key, by, timeout=timeout)
+
+    def count(self, prefix: str | bytes = "", *, timeout: float | None = None) -> int:
+        """The number of keys that begin with `prefix`. This is much faster than a list."""
+        return run_blocking(methods.count, self, prefix, timeout=timeout)
 
     def list(
         self,
@@ -333,10 +352,13 @@ class Client(LowLevelMethods):
         self,
         prefix: str | bytes = "",
         *,
+        exact: bool = False,
         after: str | int | None = None,
         timeout: float | None = None,
     ) -> Watch:
         """The keys that begin with `prefix`, and then each change of them, as an iterator.
+
+        With `exact`, only the key `prefix` itself.
 
         With `after`, only later changes. It is the `position` of an earlier watch, or a revision
         of this cluster. `timeout` is how long to wait if no replica answers. See `Watch`.
@@ -345,7 +367,7 @@ class Client(LowLevelMethods):
         from raftudp.client.watches.watch_iterator import Watch
 
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
-        return Watch(self, self._thread, new_watch(prefix, after), timeout_s)
+        return Watch(self, self._thread, new_watch(prefix, after, exact=exact), timeout_s)
 
     def mirror(
         self,
@@ -363,6 +385,65 @@ class Client(LowLevelMethods):
         from raftudp.client.watches.mirror import Mirror
 
         return Mirror(lambda: self.watch(prefix, timeout=timeout), on_change, wait=wait)
+
+    @overload
+    def view(self, prefix: str | bytes, kind: type[T]) -> TypedView[T]: ...
+
+    @overload
+    def view(self, prefix: str | bytes, kind: object) -> TypedView[Any]: ...
+
+    def view(self, prefix: str | bytes, kind: object) -> TypedView[Any]:
+        """The keys that begin with `prefix`, with values of the type `kind`.
+
+        `kind` is for example `str`, `dict` or a dataclass. Nothing is sent. See `TypedView`.
+        """
+        from raftudp.client.typed.view import TypedView
+
+        return TypedView(self, prefix, kind)
+
+    @overload
+    def queue(
+        self,
+        prefix: str | bytes,
+        kind: type[T],
+        *,
+        attempts: int = 3,
+        retry_delay: float = 5.0,
+        ttl: int = 10,
+    ) -> JobQueue[T]: ...
+
+    @overload
+    def queue(
+        self,
+        prefix: str | bytes,
+        kind: object,
+        *,
+        attempts: int = 3,
+        retry_delay: float = 5.0,
+        ttl: int = 10,
+    ) -> JobQueue[Any]: ...
+
+    def queue(
+        self,
+        prefix: str | bytes,
+        kind: object,
+        *,
+        attempts: int = 3,
+        retry_delay: float = 5.0,
+        ttl: int = 10,
+    ) -> JobQueue[Any]:
+        """A queue of jobs of the type `kind`, in the keys below `prefix`.
+
+        A job that fails runs again after `retry_delay` seconds, and is put aside after `attempts`
+        attempts. The job of a dead worker is free after `ttl` whole seconds. Nothing is sent.
+        See `JobQueue`.
+        """
+        from raftudp.client.queues.job_queue import JobQueue
+        from raftudp.client.queues.queue_keys import QueueKeys
+
+        return JobQueue(
+            QueueKeys(self, prefix, kind, attempts=attempts, retry_delay=retry_delay, ttl=ttl), kind
+        )
 
     def present(
         self,
@@ -509,7 +590,9 @@ class Client(LowLevelMethods):
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
         return self._raftudp_block(lambda: existing_lease(Lease, lease, timeout_s, self._own_locks))
 
-    def _raftudp_block(self, new_job: Callable[[], tuple[Job, T]]) -> AbstractContextManager[T]:
+    def _raftudp_block(
+        self, new_job: Callable[[], tuple[KeeperJob, T]]
+    ) -> AbstractContextManager[T]:
         from raftudp.client.locks.blocks import KeptBlock
 
         return KeptBlock(lambda: self._keeper, new_job)

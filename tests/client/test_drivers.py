@@ -19,6 +19,8 @@ OWN_LOGIC = {"close"}
 RETURN_OBJECTS = {
     "watch",
     "mirror",
+    "view",
+    "queue",
     "present",
     "lock",
     "run_as_leader",

@@ -24,6 +24,7 @@ def test_a_client_loads_no_slow_module(silent_server: str) -> None:
     loaded = subprocess.check_output([sys.executable, "-c", PROGRAM, silent_server], text=True)
     assert "raftudp.client.connection.link" in loaded
     assert not SLOW.intersection(loaded.split())
+    assert not [name for name in ("msgspec", "client.typed", "client.queues") if name in loaded]
 
 
 def test_each_export_is_found() -> None:

@@ -45,6 +45,7 @@ from raftudp.client.results import (
     Found,
     RangeKeys,
     Swapped,
+    Transacted,
     Value,
     Written,
 )
@@ -66,6 +67,7 @@ from raftudp.limits import (
     LEASE_TTL_MS_MAXIMUM,
     TTL_MS_MINIMUM,
 )
+from raftudp.store.commands import Transaction
 from raftudp.store.keys import commands
 from raftudp.store.keys.commands import (
     ANY_KEY,
@@ -247,6 +249,14 @@ class Keyspace:
         if must_exist and not receipt.succeeded[0]:
             raise calls.absent(key)
         return Swapped(receipt.succeeded[0], receipt.revision, request_id)
+
+    async def transact(self, changes: Transaction, lease: int, timeout: float | None) -> Transacted:
+        """`Client.transact` with a lease."""
+        txn = transactions.as_txn(changes, lease, "a transaction with `lease`")
+        receipt, _, _, request_id = await self.call(txn, Executed, timeout)
+        if receipt.failure:
+            raise error_of(receipt.failure)
+        return Transacted(receipt.succeeded[0], receipt.revision, request_id)
 
     async def _replace_for(
         self, key: str | bytes, value: str | bytes, ttl: float, timeout: float | None

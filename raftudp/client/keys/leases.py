@@ -18,8 +18,8 @@ from raftudp.client.locks.jobs import (
     GIVEN_UP_S,
     RELEASE_TIMEOUT_S,
     AskCluster,
-    Job,
     JobSteps,
+    KeeperJob,
     Pause,
     Renew,
 )
@@ -125,7 +125,7 @@ def confirmed_until_us(lease: Lease) -> int:
     return lease._until_us
 
 
-class _LeaseJob(Job):
+class _LeaseJob(KeeperJob):
     """Grants, renews and revokes the lease of one block."""
 
     def __init__(self, lease: _Kept, timeout_s: float, own_locks: OwnLocks) -> None:
@@ -263,7 +263,7 @@ class _ExistingLeaseJob(_LeaseJob):
 
 def new_lease(
     kind: type[LeaseT], ttl: int, lease_id: int, timeout_s: float, own_locks: OwnLocks
-) -> tuple[Job, LeaseT]:
+) -> tuple[KeeperJob, LeaseT]:
     """The job of `Client.lease`, and what its block gets. Raises InvalidRequest."""
     chosen = calls.lease_id(lease_id)
     lease = kind(calls.lease_seconds(ttl), chosen or new_lease_id())
@@ -272,7 +272,7 @@ def new_lease(
 
 def existing_lease(
     kind: type[LeaseT], existing: calls.LeaseOrId, timeout_s: float, own_locks: OwnLocks
-) -> tuple[Job, LeaseT]:
+) -> tuple[KeeperJob, LeaseT]:
     """Like `new_lease`, for `Client.keep_lease_alive`. The first renewal tells the time to live."""
     lease = kind(0, calls.lease_id(existing))
     return _ExistingLeaseJob(lease, timeout_s, own_locks), lease

@@ -20,8 +20,10 @@ from raftudp.client.results import Executed, Value
 from raftudp.encoding.keyspace import encode_operation
 from raftudp.errors import ClientError, InvalidRequest
 from raftudp.limits import RESERVED_PREFIX
+from raftudp.store.commands import Transaction
 from raftudp.store.keys.commands import (
     Compare,
+    DeleteRange,
     GetRange,
     Page,
     Prefixes,
@@ -57,19 +59,41 @@ def put_with_lease(
     put = PutKey(name, in_bytes(value), 0 if lease is None else lease_id(lease))
     if must_exist:
         assert isinstance(expected, NoCondition), "a condition says itself whether the key exists"
-        exists = Compare(name, b"", Target.MOD, Relation.GREATER, 0)
-        return Txn((exists,), (put._replace(keeps_lease=bool(keep_lease)),))
+        return Txn((exists(name),), (put._replace(keeps_lease=bool(keep_lease)),))
     # An absent key has no lease to keep.
     if not isinstance(expected, NoCondition):
         content = expectation(expected)
         keeps_lease = bool(keep_lease) and content != 0
-        return Txn((_is(name, content),), (put._replace(keeps_lease=keeps_lease),))
+        return Txn((matches(name, content),), (put._replace(keeps_lease=keeps_lease),))
     if keep_lease:
-        return Txn((), (Txn((_is(name, 0),), (put,), (put._replace(keeps_lease=True),)),))
+        return Txn((), (Txn((matches(name, 0),), (put,), (put._replace(keeps_lease=True),)),))
     return Txn((), (put,))
 
 
-def _is(key: bytes, content: bytes | int) -> Compare:
+def as_txn(transaction: Transaction, lease: int, user: str) -> Txn:
+    """The same as one of etcd's transactions, whose puts have a lease. Raises InvalidRequest."""
+    check_limits(transaction)
+    expected, puts, deletes = transaction
+    for key in (*dict(expected), *dict(puts), *deletes):
+        require_user_key(key, user)
+    steps: list[PutKey | DeleteRange] = [PutKey(key, value, lease) for key, value in puts]
+    steps += map(DeleteRange, deletes)
+    return Txn(tuple(matches(key, content) for key, content in expected), tuple(steps))
+
+
+def require_user_key(key: bytes, user: str) -> None:
+    """Raise InvalidRequest for a key that etcd's transactions would see as absent."""
+    if not USER_KEYS.shows(key):
+        raise InvalidRequest(
+            f"{user} can't use keys below {RESERVED_PREFIX.decode()}, such as locks: {key!r}"
+        )
+
+
+def exists(key: bytes) -> Compare:
+    return Compare(key, b"", Target.MOD, Relation.GREATER, 0)
+
+
+def matches(key: bytes, content: bytes | int) -> Compare:
     """The condition that the key has this value or revision. Revision 0 means that it is absent."""
     if isinstance(content, int) and content < 0:
         raise InvalidRequest(f"{content} is not a valid revision")

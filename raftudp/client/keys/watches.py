@@ -16,6 +16,7 @@ from raftudp.client.keys.failures import error_of
 from raftudp.client.requests import (
     START_AGAIN,
     WAIT_MS,
+    Get,
     ListKeys,
     ReadChanges,
     ReadRange,
@@ -71,11 +72,19 @@ class WatchProgress:
     `receive`.
     """
 
-    def __init__(self, watched: bytes | WatchedRange, after: Position | int | None) -> None:
+    def __init__(
+        self,
+        watched: bytes | WatchedRange,
+        after: Position | int | None,
+        *,
+        is_one_key: bool = False,
+    ) -> None:
         """`watched` is a prefix or a range. Without `after`, a prefix begins with its contents. For
         a range, the caller sets `cluster`.
         """
         self._watched = watched
+        self._is_one_key = is_one_key
+        self.prefix: Final = watched if isinstance(watched, bytes) else b""
         self.key: Final = WatchKey()
         self.cluster = after.cluster if isinstance(after, Position) else None
         """The cluster and the recovery epoch that the revisions belong to."""
@@ -86,7 +95,7 @@ class WatchProgress:
         self._start: ListKeys | ReadRange | None = None
         """What must be answered before changes are asked for."""
         if isinstance(watched, bytes) and after is None:
-            self._start = ListKeys(watched, watch=self.key)
+            self._start = ListKeys(watched, watch=self.key, is_one_key=is_one_key)
         elif isinstance(watched, bytes) and isinstance(after, int):
             self._start = ReadRange(NO_HISTORY, after, entries=0)
         self._contents: deque[Item] = deque()
@@ -117,7 +126,9 @@ class WatchProgress:
         watched, wait_ms = self._watched, min(self._wait_ms, int(timeout_s * 500))
         if isinstance(watched, WatchedRange):
             return ReadChanges(b"", self.cluster, self._read, wait_ms, range=watched)
-        return ReadChanges(watched, self.cluster, self._read, wait_ms, watch=self.key)
+        return ReadChanges(
+            watched, self.cluster, self._read, wait_ms, watch=self.key, is_one_key=self._is_one_key
+        )
 
     def receive(self, answer: Value) -> None:
         """Take in the result of `next_request`. Raises if the watch can't start at its revision."""
@@ -184,10 +195,12 @@ def as_change(change: KeyChange, *, more: bool) -> Change:
     return made
 
 
-def new_watch(prefix: str | bytes, after: str | int | None) -> WatchProgress:
-    """Start to watch the keys that begin with a prefix. Raises InvalidRequest."""
+def new_watch(
+    prefix: str | bytes, after: str | int | None, *, exact: bool = False
+) -> WatchProgress:
+    """Start to watch the keys that begin with a prefix, or one key. Raises InvalidRequest."""
     wanted = in_bytes(prefix)
-    check_limits(ListKeys(wanted))
+    check_limits(Get(wanted) if exact else ListKeys(wanted))
     if after is None or (type(after) is int and 0 <= after <= INTEGER_MAXIMUM):
-        return WatchProgress(wanted, after)
-    return WatchProgress(wanted, position_from(after))
+        return WatchProgress(wanted, after, is_one_key=exact)
+    return WatchProgress(wanted, position_from(after), is_one_key=exact)

@@ -31,7 +31,7 @@ async def run_as_leader_async(
     lock: AsyncLock, function: Callable[[AsyncHeld], Awaitable[T]]
 ) -> T | None:
     """See `AsyncClient.run_as_leader`."""
-    check_function(function)
+    check_function(function, "run_as_leader", "the held lock")
 
     async def work(held: AsyncHeld) -> T | None:
         started = function(held)
@@ -41,17 +41,17 @@ async def run_as_leader_async(
                 " `Client.run_as_leader`"
             )
         task = asyncio.ensure_future(started)
-        await _run_until_lost(task, held)
+        await run_until_lost(task, held.lost)
         return None if task.cancelled() and held.lost.is_set() else task.result()
 
-    return await _until_terminated(lambda: _AsyncCandidate(lock).lead(work))
+    return await until_terminated(lambda: _AsyncCandidate(lock).lead(work))
 
 
-async def _run_until_lost(work: asyncio.Future[Any], held: AsyncHeld) -> None:
-    """Cancel the work if the lock is lost or this task is cancelled. Always wait for its end,
-    because the lock is released next.
+async def run_until_lost(work: asyncio.Future[Any], is_lost: asyncio.Event) -> None:
+    """Cancel the work if its lock or job is lost, or this task is cancelled. Always wait for its
+    end, because the release comes next.
     """
-    lost = asyncio.ensure_future(held.lost.wait())
+    lost = asyncio.ensure_future(is_lost.wait())
     try:
         await asyncio.wait([work, lost], return_when=asyncio.FIRST_COMPLETED)
     finally:
@@ -107,7 +107,7 @@ class _AsyncTermination(SigtermHandler):
                 self.passed_on.set()
 
 
-async def _until_terminated(start: Callable[[], Coroutine[Any, Any, T]]) -> T | None:
+async def until_terminated(start: Callable[[], Coroutine[Any, Any, T]]) -> T | None:
     """Run a coroutine that SIGTERM cancels. None if the program goes on after the signal."""
     termination = signal.getsignal(signal.SIGTERM)
     is_main = threading.current_thread() is threading.main_thread()

@@ -17,7 +17,7 @@ from contextlib import (
 from functools import wraps
 from typing import TYPE_CHECKING, Any, Final, Generic, Self, TypeAlias, TypeVar
 
-from raftudp.client.locks.jobs import GIVEN_UP_S, Job
+from raftudp.client.locks.jobs import GIVEN_UP_S, KeeperJob
 from raftudp.client.locks.keeper import Keeper
 from raftudp.client.locks.thread_keeper import ThreadKeeper
 from raftudp.errors import ClientError, InvalidRequest
@@ -38,18 +38,20 @@ _NOT_COVERED: Final = (
 class _OneUse(Generic[KeeperT, T]):
     """Runs one job. The job belongs to the process that enters the block."""
 
-    def __init__(self, keeper: Callable[[], KeeperT], new_job: Callable[[], tuple[Job, T]]) -> None:
+    def __init__(
+        self, keeper: Callable[[], KeeperT], new_job: Callable[[], tuple[KeeperJob, T]]
+    ) -> None:
         """`keeper` returns the keeper of this process, and keeps the client alive. `new_job` also
         returns what the block gets.
         """
         new_job()  # wrong arguments are refused now
         self._keeper, self._new_job = keeper, new_job
-        self._entered: tuple[KeeperT, Job] | None = None
+        self._entered: tuple[KeeperT, KeeperJob] | None = None
 
     def _another(self) -> Self:
         return type(self)(self._keeper, self._new_job)
 
-    def _begin(self) -> tuple[KeeperT, Job, T]:
+    def _begin(self) -> tuple[KeeperT, KeeperJob, T]:
         if self._entered is not None:
             raise ClientError("this object was used before: call the client again for each block")
         keeper = self._keeper()

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import threading
+from abc import abstractmethod
 from collections.abc import Callable, Mapping
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
+from raftudp.client.calls import lock_timeout
+from raftudp.client.coroutines import run_blocking
 from raftudp.client.locks.jobs import (
     GIVEN_UP_S,
     RELEASE_TIMEOUT_S,
     AskCluster,
-    Job,
     JobSteps,
+    KeeperJob,
     Pause,
 )
 from raftudp.client.locks.keeper import Keeper
@@ -24,7 +27,7 @@ from raftudp.client.locks.thread_keeper import LostEvent, ThreadKeeper
 from raftudp.client.not_copied import NotCopied
 from raftudp.common.clock import boot_us
 from raftudp.consensus.vocabulary import Cluster
-from raftudp.errors import ClientError, LockHeld, LockLost, OutcomeUnknown
+from raftudp.errors import ClientError, InvalidRequest, LockHeld, LockLost, OutcomeUnknown
 from raftudp.wire.forks import fork_count
 
 if TYPE_CHECKING:  # a blocking program does not load them
@@ -164,7 +167,7 @@ class AsyncHeld(_Validity):
         self.lost.set()
 
 
-class _LockJob(Job, Generic[KeeperT, HeldT]):
+class _LockJob(KeeperJob, Generic[KeeperT, HeldT]):
     """Gets, renews and releases the lock of one block."""
 
     def __init__(self, keeper: KeeperT, wanted: LockWanted, kind: type[HeldT]) -> None:
@@ -299,9 +302,42 @@ class _LockObject(NotCopied, Generic[KeeperT, HeldT]):
         """Whether the client was closed, so that the lock can't be taken any more."""
         return self._keeper().own_locks.is_closed
 
-    def _new_job(self, kind: type[HeldT]) -> _LockJob[KeeperT, HeldT]:
+    @property
+    def held(self) -> HeldT:
+        """After `acquire`: what a `with` block gets. Raises ClientError before that."""
+        job = self._jobs.get(self._inside.get(fork_count()))
+        if job is None or job.held is None:
+            raise ClientError("this lock object is not held: call `acquire` first")
+        return job.held
+
+    def _new_job(self, kind: type[HeldT], timeout: float | None = None) -> _LockJob[KeeperT, HeldT]:
+        """`timeout` replaces that of the lock."""
         keeper = self._keeper()
-        return _LockJob(keeper, self._wanted(keeper.own_locks), kind)
+        wanted = self._wanted(keeper.own_locks)
+        if timeout is not None:
+            timeout_s, waits = lock_timeout(timeout, wanted.timeout_s, wait=True)
+            wanted = wanted._replace(timeout_s=timeout_s, waits=waits)
+        return _LockJob(keeper, wanted, kind)
+
+    @abstractmethod
+    async def _enter(self, timeout: float | None) -> HeldT:
+        """Get the lock. For the blocking client, this never suspends."""
+
+    async def _acquire(self, who: object, blocking: bool, timeout: float | None) -> bool:
+        if not blocking and timeout not in (None, -1):
+            raise InvalidRequest("use only one of `blocking=False` and `timeout`")
+        timeout = (inf if timeout == -1 else timeout) if blocking else 0
+        # Other callers don't look at the result, and would go on without the lock.
+        may_fail = timeout not in (None, inf)
+        if may_fail and who in self._jobs:
+            return False
+        try:
+            await self._enter(timeout)
+        except LockHeld:
+            if may_fail:
+                return False
+            raise
+        return True
 
     def _add(self, who: object, job: _LockJob[KeeperT, HeldT]) -> None:
         """Called when a thread or task enters a block."""
@@ -350,8 +386,26 @@ class Lock(_LockObject[ThreadKeeper, Held]):
     the others have released the lock.
     """
 
+    def acquire(self, blocking: bool = True, timeout: float | None = None) -> bool:
+        """Get the lock without a `with` block, as for `threading.Lock`.
+
+        With `blocking=False` or a `timeout`, returns False if the lock is not free in time. -1
+        waits without a limit. Without arguments, it waits as `with` does, and raises `LockHeld`.
+        """
+        return run_blocking(self._acquire, _this_thread(), blocking, timeout)
+
+    def release(self) -> None:
+        """Release the lock after `acquire`. Raises `LockLost` if it was lost before."""
+        self.__exit__(None, None)
+
+    async def _enter(self, timeout: float | None) -> Held:
+        return self._enter_blocking(timeout)
+
     def __enter__(self) -> Held:
-        who, job = _this_thread(), self._new_job(Held)
+        return self._enter_blocking(None)
+
+    def _enter_blocking(self, timeout: float | None) -> Held:
+        who, job = _this_thread(), self._new_job(Held, timeout)
         try:
             self._add(who, job)
             job.keeper.enter(job)
@@ -386,8 +440,19 @@ class AsyncLock(_LockObject["TaskKeeper", AsyncHeld]):
     may_be_taken = False
     """Whether `take` has taken the lock, or may have. That is possible after an error too."""
 
+    async def acquire(self, blocking: bool = True, timeout: float | None = None) -> bool:
+        """Get the lock without a block. See `Lock.acquire`."""
+        return await self._acquire(_this_task(), blocking, timeout)
+
+    async def release(self) -> None:
+        """Release the lock after `acquire`. Unlike that of `asyncio.Lock`, it needs `await`."""
+        await self.__aexit__(None, None)
+
     async def __aenter__(self) -> AsyncHeld:
-        who, job = _this_task(), self._new_job(AsyncHeld)
+        return await self._enter(None)
+
+    async def _enter(self, timeout: float | None) -> AsyncHeld:
+        who, job = _this_task(), self._new_job(AsyncHeld, timeout)
         try:
             self._add(who, job)
             await job.keeper.enter(job)

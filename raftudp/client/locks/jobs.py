@@ -47,7 +47,7 @@ JobStep: TypeAlias = AskCluster | Renew | Pause
 JobSteps: TypeAlias = Generator[JobStep, Any, None]
 
 
-class Job(ABC):
+class KeeperJob(ABC):
     """The work for one block. The caller only starts it, sets `has_left`, and waits. So Ctrl-C and
     cancellations, which can interrupt the caller anywhere, can't leave the work half done.
     """

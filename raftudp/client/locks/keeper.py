@@ -14,7 +14,7 @@ from math import inf
 from typing import Final, TypeAlias
 
 from raftudp.client.calls import FORKED
-from raftudp.client.locks.jobs import AskCluster, Job, JobStep, JobSteps, Pause, Renew
+from raftudp.client.locks.jobs import AskCluster, JobStep, JobSteps, KeeperJob, Pause, Renew
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.requests import ClientOperation, Question
 from raftudp.client.results import Value
@@ -39,14 +39,14 @@ class _Pauses:
     """Jobs that wait for a time."""
 
     def __init__(self) -> None:
-        self.of: dict[Job, Pause] = {}
+        self.of: dict[KeeperJob, Pause] = {}
         self.due_us = inf
 
-    def add(self, job: Job, pause: Pause) -> None:
+    def add(self, job: KeeperJob, pause: Pause) -> None:
         self.of[job] = pause
         self.due_us = min(self.due_us, pause.until_us)
 
-    def take_due(self, now_us: int) -> list[tuple[Job, Pause]]:
+    def take_due(self, now_us: int) -> list[tuple[KeeperJob, Pause]]:
         """Remove and return the pauses that may end now."""
         due = [job for job, one in self.of.items() if one.until_us - one.slack_us <= now_us]
         taken = [(job, self.of.pop(job)) for job in due]
@@ -65,12 +65,12 @@ class Keeper(ABC):
         self._submit = submit
         self._fork_count = fork_count()
         self._posted: deque[Callable[[], None]] = deque()
-        self._jobs: dict[Job, JobSteps] = {}
-        self._current: dict[Job, JobStep] = {}
+        self._jobs: dict[KeeperJob, JobSteps] = {}
+        self._current: dict[KeeperJob, JobStep] = {}
         """What each job waits for."""
-        self._cancels: dict[Job, Cancel] = {}
+        self._cancels: dict[KeeperJob, Cancel] = {}
         self._exact, self._with_slack = _Pauses(), _Pauses()
-        self._renewals: list[tuple[Job, Renew]] = []
+        self._renewals: list[tuple[KeeperJob, Renew]] = []
         """They are sent at the end of the turn."""
 
     @abstractmethod
@@ -82,7 +82,7 @@ class Keeper(ABC):
         self._posted.append(partial(function, *arguments))
         self._wake()
 
-    def _leave(self, job: Job) -> bool:
+    def _leave(self, job: KeeperJob) -> bool:
         """Called when the block has ended, or was not entered. Returns whether the job still
         runs.
         """
@@ -92,7 +92,7 @@ class Keeper(ABC):
         self._post(self._interrupt, job)
         return True
 
-    def _client_closed(self, job: Job) -> None:
+    def _client_closed(self, job: KeeperJob) -> None:
         job.client_closed()
         self._post(self._interrupt, job)
 
@@ -113,19 +113,19 @@ class Keeper(ABC):
         wait_us = min(self._exact.due_us, self._with_slack.due_us) - boot_us()
         return min(max(wait_us / 1_000_000, 0), CHECK_S)
 
-    def _start(self, job: Job) -> None:
+    def _start(self, job: KeeperJob) -> None:
         self._jobs[job] = job.run()
         self.own_locks.add(job, partial(self._client_closed, job))
         self._advance(job, None)
 
-    def _resume(self, job: Job, step: JobStep, result: object) -> None:
+    def _resume(self, job: KeeperJob, step: JobStep, result: object) -> None:
         """Called when a step has ended. The job may have stopped waiting for it."""
         if self._current.get(job) is step:
             del self._current[job]
             self._cancels.pop(job, None)
             self._advance(job, result)
 
-    def _advance(self, job: Job, result: object) -> None:
+    def _advance(self, job: KeeperJob, result: object) -> None:
         """Begin the next step of a job."""
         try:
             step = self._current[job] = self._jobs[job].send(result)
@@ -147,14 +147,14 @@ class Keeper(ABC):
             job.on_begin()
             self._finish(job)
 
-    def _finish(self, job: Job) -> None:
+    def _finish(self, job: KeeperJob) -> None:
         del self._jobs[job]
         self._current.pop(job, None)
         self.own_locks.remove(job)
         job.has_ended = True
         job.on_end()
 
-    def _interrupt(self, job: Job) -> None:
+    def _interrupt(self, job: KeeperJob) -> None:
         """Let a job see that its caller has left, or that the client was closed."""
         step = self._current.get(job)
         if isinstance(step, AskCluster):
@@ -179,12 +179,14 @@ class Keeper(ABC):
             receive(error)
             return lambda: None
 
-    def _renew(self, batch: list[tuple[Job, Renew]]) -> None:
+    def _renew(self, batch: list[tuple[KeeperJob, Renew]]) -> None:
         question = Question(renewal_of(b"".join([lease_name(step.lease) for _, step in batch])))
         timeout_s = min([step.timeout_s for _, step in batch])
         self._ask(question, timeout_s, partial(self._post, self._renewed, batch))
 
-    def _renewed(self, batch: list[tuple[Job, Renew]], answer: RenewalAnswer | ClientError) -> None:
+    def _renewed(
+        self, batch: list[tuple[KeeperJob, Renew]], answer: RenewalAnswer | ClientError
+    ) -> None:
         for at, (job, step) in enumerate(batch):
             self._resume(
                 job, step, answer if isinstance(answer, ClientError) else answer.ttls_ms[at]

@@ -125,14 +125,14 @@ def _has_blocked_loop(held: Held | AsyncHeld, first_end_us: int) -> bool:
     return isinstance(held, AsyncHeld) and held.progress.has_missed_renewal and not is_steady
 
 
-def check_function(function: Callable[..., object]) -> None:
+def check_function(function: Callable[..., object], caller: str, argument: str) -> None:
     """Refuse a wrong function now. Otherwise a standby would fail only when it takes over."""
     try:
         with suppress(ValueError):  # some built-in functions have no signature
             inspect.signature(function, follow_wrapped=False).bind(None)
     except TypeError:
         raise InvalidRequest(
-            f"run_as_leader needs a function with one argument, the held lock, not {function!r}"
+            f"{caller} needs a function with one argument, {argument}, not {function!r}"
         ) from None
 
 
@@ -157,7 +157,7 @@ def wait_for(lock: Lock, stack: ExitStack, warn: Callable[[str], None]) -> Held 
 
 def run_as_leader(lock: Lock, function: Callable[[Held], T]) -> T | None:
     """See `Client.run_as_leader`."""
-    check_function(function)
+    check_function(function, "run_as_leader", "the held lock")
     if inspect.iscoroutinefunction(function):
         raise WrongFunction(_NEEDS_ASYNC)
 

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
-    from raftudp.client.locks.jobs import Job
+    from raftudp.client.locks.jobs import KeeperJob
     from raftudp.client.locks.lock_progress import LockProgress
 
 TURN_US: Final = 200_000
@@ -43,16 +43,16 @@ class OwnLocks:
         self._held: dict[bytes, _Held] = {}
         self._ended: dict[bytes, _Turn] = {}
         """Turns that ended a moment ago, in the order of their ends."""
-        self._jobs: dict[Job, Callable[[], None]] = {}
+        self._jobs: dict[KeeperJob, Callable[[], None]] = {}
         """It is used without `_lock`, which may be locked for ever in a forked process."""
         self.is_closed = False
         self.on_end: Callable[[], None] = lambda: None
         """Called when a lock was released."""
 
-    def add(self, job: "Job", on_close: Callable[[], None]) -> None:
+    def add(self, job: "KeeperJob", on_close: Callable[[], None]) -> None:
         self._jobs[job] = on_close
 
-    def remove(self, job: "Job") -> None:
+    def remove(self, job: "KeeperJob") -> None:
         del self._jobs[job]
         self.on_end()
 
@@ -69,7 +69,7 @@ class OwnLocks:
 
     @property
     def are_ending(self) -> bool:
-        """Whether any job is about to end. See `Job.is_ending`."""
+        """Whether any job is about to end. See `KeeperJob.is_ending`."""
         return any(job.is_ending for job in self._jobs.copy())
 
     @property

@@ -16,7 +16,7 @@ from math import inf
 from typing import Final
 
 from raftudp.client import calls
-from raftudp.client.locks.jobs import RELEASE_TIMEOUT_S, AskCluster, Job, JobSteps, Pause
+from raftudp.client.locks.jobs import RELEASE_TIMEOUT_S, AskCluster, JobSteps, KeeperJob, Pause
 from raftudp.client.locks.lock_progress import RENEWALS_PER_TTL
 from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Swapped, Value, Written
@@ -80,7 +80,7 @@ class Presence:
         self._is_failing = isinstance(answer, ClientError)
 
 
-class PresenceJob(Job):
+class PresenceJob(KeeperJob):
     """Writes, renews and deletes the key of one block. If the client is closed, the key expires."""
 
     def __init__(self, key: str | bytes, value: str | bytes, ttl: float, timeout_s: float) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Literal
 
-from raftudp.client.locks.jobs import GIVEN_UP_S, Job
+from raftudp.client.locks.jobs import GIVEN_UP_S, KeeperJob
 from raftudp.client.locks.keeper import Keeper, Submit
 from raftudp.client.locks.own_locks import OwnLocks
 
@@ -23,7 +23,7 @@ class TaskKeeper(Keeper):
         own_locks: OwnLocks,
         *,
         require_open: Callable[[], None],
-        settle: Callable[[Job], Awaitable[None]],
+        settle: Callable[[KeeperJob], Awaitable[None]],
     ) -> None:
         """`settle` does that wait."""
         super().__init__(submit, own_locks)
@@ -33,7 +33,7 @@ class TaskKeeper(Keeper):
         self._woken = asyncio.Event()
         self._timer: asyncio.TimerHandle | None = None
 
-    async def enter(self, job: Job) -> None:
+    async def enter(self, job: KeeperJob) -> None:
         """Start a job, and wait until its block can begin."""
         self._require_open()
         self._loop = asyncio.get_running_loop()
@@ -49,7 +49,7 @@ class TaskKeeper(Keeper):
             await self.leave(job, GIVEN_UP_S)
             raise job.error
 
-    async def leave(self, job: Job, wait_s: float) -> None:
+    async def leave(self, job: KeeperJob, wait_s: float) -> None:
         """End a job, and wait for that for so long at most."""
         ended = asyncio.Event()
         job.on_end = ended.set
@@ -58,7 +58,7 @@ class TaskKeeper(Keeper):
             await self._wait(job, ended)
             timer.cancel()
 
-    async def _wait(self, job: Job, event: asyncio.Event) -> None:
+    async def _wait(self, job: KeeperJob, event: asyncio.Event) -> None:
         try:
             await event.wait()
         except asyncio.CancelledError:

@@ -15,15 +15,18 @@ import threading
 from abc import ABC, abstractmethod
 from contextlib import suppress
 from types import FrameType
-from typing import Final
+from typing import Final, Protocol
 
-from raftudp.client.locks.held_lock import Held
 from raftudp.wire.forks import fork_count
 
 EARLIER_HANDLER_S: Final = 5.0
 """An earlier handler is called after this time at the latest. The function may be waiting for it,
 for example for a flag that it sets.
 """
+
+
+class _Stoppable(Protocol):
+    def ask_to_stop(self) -> None: ...
 
 
 class SigtermHandler(ABC):
@@ -81,8 +84,8 @@ class Termination(SigtermHandler):
 
     def __init__(self) -> None:
         super().__init__()
-        self.held: Held | None = None
-        """The lock, while the function runs."""
+        self.held: _Stoppable | None = None
+        """The lock or the worker of a queue, while the function may run."""
         self._ended: queue.SimpleQueue[None] = queue.SimpleQueue()
 
     def __enter__(self) -> Termination:
@@ -108,7 +111,7 @@ class Termination(SigtermHandler):
             # A signal handler must not wait: the function runs in the same thread.
             _thread.start_new_thread(self._stop_function, (self.held,))
 
-    def _stop_function(self, held: Held) -> None:
+    def _stop_function(self, held: _Stoppable) -> None:
         held.ask_to_stop()
         if callable(self._earlier):
             with suppress(queue.Empty):

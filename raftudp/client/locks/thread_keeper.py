@@ -11,7 +11,7 @@ from math import inf
 from queue import Empty, SimpleQueue
 from typing import Protocol
 
-from raftudp.client.locks.jobs import Job
+from raftudp.client.locks.jobs import KeeperJob
 from raftudp.client.locks.keeper import Keeper, Submit
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.common.clock import monotonic_s
@@ -46,7 +46,7 @@ class ThreadKeeper(Keeper):
         self._running = threading.Lock()
         self._thread_id: int | None = None
 
-    def enter(self, job: Job) -> None:
+    def enter(self, job: KeeperJob) -> None:
         """Start a job, and wait until its block can begin. Call `leave` also after an error."""
         self._thread.require_thread()
         begun: SimpleQueue[None] = self._thread.new_queue()
@@ -64,7 +64,7 @@ class ThreadKeeper(Keeper):
         if job.error is not None:
             raise job.take_error()
 
-    def leave(self, job: Job, wait_s: float) -> None:
+    def leave(self, job: KeeperJob, wait_s: float) -> None:
         """End a job, and wait for that for so long at most."""
         ended: SimpleQueue[None] = self._thread.new_queue()
         job.on_end = partial(ended.put, None)

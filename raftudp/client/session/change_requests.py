@@ -206,7 +206,8 @@ class PendingChanges(PendingRequest):
             return Watch(number, key, end, place, True, with_previous, is_new, wait_ms)
         if wanted.is_for_lock and not self._held:
             return LockWait(number, wanted.prefix, wanted.after, wait_ms)
-        return watch_of(number, wanted.prefix, place, wait_ms)
+        watch = watch_of(number, wanted.prefix, place, wait_ms)
+        return watch._replace(end=b"") if wanted.is_one_key else watch
 
     def _wait_ms(self, now_us: int) -> int:
         """How long the replica may wait for a change. A lock needs exactly what it asked for."""

@@ -98,7 +98,7 @@ class ReadAhead:
             return True
         if earlier := self._paused.get(ref(asked.watch)):
             self._stop(earlier)
-        self._paused[ref(asked.watch)] = _Paused(following)
+        self._paused[ref(asked.watch)] = _Paused(following._replace(is_one_key=asked.is_one_key))
         return True
 
     def _add(self, paused: _Paused, value: Value | ClientError) -> None:

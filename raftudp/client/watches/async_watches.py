@@ -11,6 +11,7 @@ from raftudp.client import calls
 from raftudp.client.keys.watches import WatchProgress, WatchStep
 from raftudp.client.results import Change, Value
 from raftudp.client.watches.mirror import MirrorState, OnChange
+from raftudp.client.watches.mirror_form import K, MirrorForm, PlainForm, V
 from raftudp.client.watches.watch_iterator import WatchState
 from raftudp.errors import ClientError
 
@@ -78,13 +79,18 @@ class AsyncWatch(WatchState):
             self._asked = None
 
 
-class AsyncMirror(MirrorState[AsyncWatch]):
-    """As `Mirror`. It starts with `async with` or `await`. Reading it needs no `await`."""
+class TaskMirror(MirrorState[AsyncWatch, K, V]):
+    """The driver of mirrors."""
 
     def __init__(
-        self, start_watch: Callable[[], AsyncWatch], on_change: OnChange | None, *, wait: bool
+        self,
+        form: MirrorForm[K, V],
+        start_watch: Callable[[], AsyncWatch],
+        on_change: OnChange[K, V] | None,
+        *,
+        wait: bool,
     ) -> None:
-        super().__init__(start_watch, on_change, wait=wait)
+        super().__init__(form, start_watch, on_change, wait=wait)
         self._task: asyncio.Task[None] | None = None
 
     @property
@@ -131,7 +137,7 @@ class AsyncMirror(MirrorState[AsyncWatch]):
             self._task = asyncio.create_task(self._follow())
         return self
 
-    def __await__(self) -> Generator[Any, None, AsyncMirror]:
+    def __await__(self) -> Generator[Any, None, Self]:
         return self.__aenter__().__await__()
 
     async def __aexit__(self, *_: object) -> None:
@@ -149,9 +155,22 @@ class AsyncMirror(MirrorState[AsyncWatch]):
             await asyncio.wait([task])
             await watch.close()
 
-    async def _notify(self, on_change: OnChange) -> None:
+    async def _notify(self, on_change: OnChange[K, V]) -> None:
         if inspect.isawaitable(result := on_change(self.copy())):
             await result
 
     async def _pause(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
+
+
+class AsyncMirror(TaskMirror[bytes, bytes]):
+    """As `Mirror`. It starts with `async with` or `await`. Reading it needs no `await`."""
+
+    def __init__(
+        self,
+        start_watch: Callable[[], AsyncWatch],
+        on_change: OnChange[bytes, bytes] | None,
+        *,
+        wait: bool,
+    ) -> None:
+        super().__init__(PlainForm(), start_watch, on_change, wait=wait)

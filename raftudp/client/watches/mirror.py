@@ -10,11 +10,11 @@ import threading
 from abc import abstractmethod
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, Generic, Self, TypeAlias, TypeVar, overload
+from typing import TYPE_CHECKING, Final, Generic, Self, TypeAlias, TypeVar, cast, overload
 
-from raftudp.client import calls
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.not_copied import NotCopied
+from raftudp.client.watches.mirror_form import NO_VALUE, K, MirrorForm, NoValue, PlainForm, V
 from raftudp.client.watches.watch_iterator import Watch, WatchState
 from raftudp.common.clock import monotonic_us
 from raftudp.errors import ChangesLost, ClientError, InvalidRequest, NoAnswer, NotDone
@@ -30,22 +30,29 @@ RESTART_S: Final = 1.0
 
 T = TypeVar("T")
 W = TypeVar("W", bound=WatchState)
-OnChange: TypeAlias = Callable[[dict[bytes, bytes]], object]
+OnChange: TypeAlias = Callable[[dict[K, V]], object]
 
 _LOG: Final = logging.getLogger(__name__)
 
 
-class MirrorState(NotCopied, Mapping[bytes, bytes], Generic[W]):
+class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
     """The logic of both kinds of mirrors. A driver runs `_follow` in a thread or a task."""
 
     _has_tried: threading.Event | asyncio.Event
     """Set when `_follow` has read the contents, or has failed to."""
 
     def __init__(
-        self, start_watch: Callable[[], W], on_change: OnChange | None, *, wait: bool
+        self,
+        form: MirrorForm[K, V],
+        start_watch: Callable[[], W],
+        on_change: OnChange[K, V] | None,
+        *,
+        wait: bool,
     ) -> None:
         if not (on_change is None or callable(on_change)):
             raise InvalidRequest(f"on_change is a function, not {on_change!r}")
+        self._form = form
+        self._has_warned = False
         self._on_change = on_change
         self._start_watch = start_watch
         self._waits = wait
@@ -60,7 +67,7 @@ class MirrorState(NotCopied, Mapping[bytes, bytes], Generic[W]):
         self._watch = self._start_watch()
         self._is_closed = threading.Event()
         self._lock = threading.Lock()
-        self._items: dict[bytes, bytes] = {}
+        self._items: dict[K, V] = {}
         self._source: WatchState | None = None
         """The watch from which the contents are."""
         self._current_us = -math.inf
@@ -93,54 +100,61 @@ class MirrorState(NotCopied, Mapping[bytes, bytes], Generic[W]):
 
     # ---- reading
 
-    def copy(self) -> dict[bytes, bytes]:
+    def copy(self) -> dict[K, V]:
         """All keys and values at one moment."""
         self._require_current()
         with self._lock:
             return dict(self._items)
 
     @overload
-    def get(self, key: str | bytes) -> bytes | None: ...
+    def get(self, key: str | K) -> V | None: ...
 
     @overload
-    def get(self, key: str | bytes, default: bytes | T) -> bytes | T: ...
+    def get(self, key: str | K, default: V | T) -> V | T: ...
 
-    def get(self, key: str | bytes, default: object = None) -> object:
+    def get(self, key: str | K, default: object = None) -> object:
         """The value of `key`, or `default` if it is absent."""
         self._require_current()
-        return self._items.get(calls.in_bytes(key), default)
+        value = self._items.get(wanted := self._form.key(key), NO_VALUE)
+        if value is not NO_VALUE:
+            return value
+        meant = self._form.likely_meant(wanted, self._watch._progress.prefix)
+        if not self._has_warned and meant != wanted and meant in self._items:
+            self._has_warned = True
+            _LOG.warning("a mirror was asked for %r, which it does not have. Use %r", key, meant)
+        return default
 
-    def __getitem__(self, key: str | bytes) -> bytes:
+    def __getitem__(self, key: str | K) -> V:
         self._require_current()
-        return self._items[calls.in_bytes(key)]
+        return self._items[self._form.key(key)]
 
     def __contains__(self, key: object) -> bool:
         self._require_current()
-        return isinstance(key, str | bytes) and calls.in_bytes(key) in self._items
+        return isinstance(key, str | bytes) and self._form.key(cast("K", key)) in self._items
 
     def __len__(self) -> int:
         self._require_current()
         return len(self._items)
 
-    def __iter__(self) -> Iterator[bytes]:
+    def __iter__(self) -> Iterator[K]:
         return iter(self.copy())
 
-    def keys(self) -> KeysView[bytes]:
+    def keys(self) -> KeysView[K]:
         """The keys at one moment."""
         return self.copy().keys()
 
-    def values(self) -> ValuesView[bytes]:
+    def values(self) -> ValuesView[V]:
         """The values at one moment."""
         return self.copy().values()
 
-    def items(self) -> ItemsView[bytes, bytes]:
+    def items(self) -> ItemsView[K, V]:
         """The keys and values at one moment."""
         return self.copy().items()
 
     # ---- updating
 
     @abstractmethod
-    async def _notify(self, on_change: OnChange) -> None:
+    async def _notify(self, on_change: OnChange[K, V]) -> None:
         """Call the user's function with the contents."""
 
     @abstractmethod
@@ -197,11 +211,12 @@ class MirrorState(NotCopied, Mapping[bytes, bytes], Generic[W]):
         """
         if watch.is_starting:
             return False
-        changes, is_new = watch.take_all(), watch is not self._source
+        is_new = watch is not self._source
+        changes = self._form.convert(watch.take_all(), is_new)
         with self._lock:
             items = {} if is_new else self._items
-            for key, value, _, _ in changes:
-                if value is None:
+            for key, value in changes:
+                if isinstance(value, NoValue):
                     items.pop(key, None)
                 else:
                     items[key] = value
@@ -219,28 +234,21 @@ def _pause_after(error: NoAnswer | NotDone) -> float:
     return RETRY_S
 
 
-class Mirror(MirrorState[Watch]):
-    """A read-only mapping from keys to values. Reading it needs no request.
-
-        with client.mirror("settings/") as settings:
-            level = settings.get("settings/level", b"info")
-
-    Keys may be given as text. `copy`, `items` and other calls that return everything show all
-    changes of a transaction or none. If no replica answers, the last contents stay, and `age`
-    grows. In a forked process, the first read starts the mirror again, and waits for its contents.
-    """
+class ThreadMirror(MirrorState[Watch, K, V]):
+    """The blocking driver."""
 
     def __init__(
         self,
+        form: MirrorForm[K, V],
         start_watch: Callable[[], Watch],
-        on_change: OnChange | None = None,
+        on_change: OnChange[K, V] | None = None,
         *,
         wait: bool = True,
     ) -> None:
         """With `wait`, read the contents. Raises ClientError if that fails."""
         if inspect.iscoroutinefunction(on_change):
             raise InvalidRequest("an `async def` function needs `AsyncClient.mirror`")
-        super().__init__(start_watch, on_change, wait=wait)
+        super().__init__(form, start_watch, on_change, wait=wait)
         self._restarts: dict[int, threading.Lock] = {}
         """By `fork_count`."""
         if wait:
@@ -295,8 +303,31 @@ class Mirror(MirrorState[Watch]):
         if process != fork_count():  # gevent: see `SessionThread._stop_in_child`
             threading.Event().wait()
 
-    async def _notify(self, on_change: OnChange) -> None:
+    async def _notify(self, on_change: OnChange[K, V]) -> None:
         on_change(self.copy())
 
     async def _pause(self, seconds: float) -> None:
         self._is_closed.wait(seconds)
+
+
+class Mirror(ThreadMirror[bytes, bytes]):
+    """A read-only mapping from keys to values. Reading it needs no request.
+
+        with client.mirror("settings/") as settings:
+            level = settings.get("settings/level", b"info")
+
+    Keys include the prefix, and may be given as text. For short keys, use `TypedView.mirror`.
+
+    `copy`, `items` and other calls that return everything show all
+    changes of a transaction or none. If no replica answers, the last contents stay, and `age`
+    grows. In a forked process, the first read starts the mirror again, and waits for its contents.
+    """
+
+    def __init__(
+        self,
+        start_watch: Callable[[], Watch],
+        on_change: OnChange[bytes, bytes] | None = None,
+        *,
+        wait: bool = True,
+    ) -> None:
+        super().__init__(PlainForm(), start_watch, on_change, wait=wait)

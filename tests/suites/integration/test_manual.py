@@ -28,6 +28,7 @@ MANUAL = {
 TESTED_ELSEWHERE = {
     "Usage: python transfers.py": "tests/suites/integration/test_example.py",
     "client.watch(": "tests/suites/integration/test_watches.py",
+    "report_lock": "tests/suites/integration/workers/test_workers.py",
     "class Bank": "tests/suites/integration/test_own_machines.py",
     'client.ask("alice")': "tests/suites/integration/test_own_machines.py",
 }
@@ -209,13 +210,10 @@ def comparison(program: str, _: Client) -> None:
     assert ended(program) == ["True ()"]
 
 
-def mirror(program: str, client: Client) -> None:
-    """The setting, and how old it is at most."""
-    client.put("settings/level", "debug")
-    (line,) = ended(program)
-    level, age = line.split()
-    assert level == "b'debug'"
-    assert float(age) < TIMEOUT_S
+def objects(program: str, client: Client) -> None:
+    """The store has plain JSON."""
+    assert ended(program) == ["User(name='Ada', visits=1)"]
+    assert value(client, "users/ada") == '{"name":"Ada","visits":1}'
 
 
 def own_cluster(program: str, _: Client) -> None:
@@ -241,7 +239,7 @@ CHECKS: dict[str, Callable[[str, Client], None]] = {
     "def deposit(": receipt,
     "client.compare()": comparison,
     "client.list_names(": names,
-    'client.mirror("settings/") as settings:': mirror,
+    'client.view("users/", User)': objects,
     "cluster.kill(cluster.leader())": own_cluster,
 }
 """What a program must do, each recognised as above."""

@@ -29,7 +29,7 @@ pytest_plugins = ["raftudp.testing"]
 
 RECIPES = {
     name[1]: program
-    for page in sorted(DOCS.glob("guides/**/*.md"))
+    for page in [*sorted(DOCS.glob("guides/**/*.md")), DOCS / "reference/watches.md"]
     for program in blocks(page, "python")
     if (name := re.match(r"# (\w+\.py)\n", program.text))
 }
@@ -82,11 +82,11 @@ class Program(subprocess.Popen[bytes]):
         self.terminate()
         return self.wait(TIMEOUT_S)
 
-    def fetch(self) -> bytes:
+    def fetch(self, method: str = "GET", path: str = "/") -> bytes:
         port = int(self.expect(r"http://127.0.0.1:(\d+) "))
         connection = HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_S)
         try:
-            connection.request("GET", "/")
+            connection.request(method, path)
             return connection.getresponse().read()
         finally:
             connection.close()
@@ -126,7 +126,7 @@ def test_the_pages_need_no_internal_terms() -> None:
     """And this file knows each of their recipes."""
     for recipe in RECIPES.values():
         assert not re.findall("(?i)marker|epoch|session", recipe.page.read_text()), recipe.page
-    assert len(RECIPES) == 13
+    assert len(RECIPES) == 14
 
 
 def test_the_nightly_job_is_repeated_until_it_is_done(
@@ -171,12 +171,26 @@ def test_one_of_two_processes_works(
     assert "Traceback" not in leader.output + standby.output
 
 
-def test_fastapi_has_live_settings(start: Start, client: Client) -> None:
-    """A change reaches the running service."""
+def test_fastapi_has_live_settings_and_a_queue(start: Start, client: Client) -> None:
+    """A change reaches the running service, and a bad value does no harm."""
+    assert len(RECIPES["service.py"].text.splitlines()) <= 60
     service = start(COMMANDS["uvicorn"] + " --port 0")
     assert b"hello" in service.fetch()
-    client.put("settings/greeting", "hi")
+    client.put("settings/shop", '{"greeting": "hi"}')
     wait_until(lambda: b'"hi"' in service.fetch())
+    client.put("settings/shop", "{")
+    service.expect("'settings/shop' does not fit")
+    service.fetch("POST", "/emails?to=ada")
+    service.expect("hi ada")
+    wait_until(lambda: b'"sent":1' in service.fetch())
+
+
+def test_a_bad_setting_is_ignored(start: Start) -> None:
+    shop = start("python shop.py")
+    shop.expect("limit is 100")
+    for command in block("guides/python/live-settings.md", "raftudp put").text.splitlines():
+        assert start(command).wait() == 0
+    shop.expect("(?s)does not fit.*limit is 5")
 
 
 @pytest.mark.parametrize(("option", "imports"), [("", 3), ("--preload", 1)])
@@ -190,13 +204,13 @@ def test_one_gunicorn_worker_migrates(start: Start, option: str, imports: int) -
 
 def test_the_job_of_a_dead_worker_is_taken_again(start: Start, client: Client) -> None:
     """Other jobs are done meanwhile, and one that fails is kept."""
-    assert start("python jobs.py 600 0.01 wrong").wait() == 0
+    assert start("python jobs.py 600 0.01 -1").wait() == 0
     first = start("python jobs.py")
     first.expect("started 600")
     second = start("python jobs.py")
-    wait_until(lambda: [job.value for job in client.list("jobs/")] == [b"600"])
-    assert [job.value for job in client.list("failed/")] == [b"wrong"]
-    assert re.findall(r"started (\S+)", second.output) == ["0.01", "wrong"]
+    jobs = client.queue("jobs/", float)
+    wait_until(lambda: jobs.counts() == (0, 1, 1))
+    assert re.findall(r"started (\S+)", second.output) == ["0.01", *["-1.0"] * 3]
     first.kill()
     second.expect("started 600")
 
@@ -228,7 +242,7 @@ def test_the_last_good_settings_are_used_without_a_cluster(
     first = start("python settings.py")
     first.expect("now .*: 5")
     client.put("settings/limit", "many")
-    first.expect("ValueError")
+    first.expect("does not fit")
     with paused(raftudp_shared_cluster):
         second = start("python settings.py")
         second.expect("starting with .*: 5")

@@ -17,6 +17,7 @@ from tests.suites.programs.soak.locks import ContendedLock, Hold, conflict
 from tests.suites.programs.soak.patroni import Patroni
 from tests.suites.programs.soak.program import Program
 from tests.suites.programs.soak.python_lock import PythonLock
+from tests.suites.programs.soak.python_queue import PythonQueue
 from tests.suites.programs.soak.schedule import Schedule
 from tests.suites.released.sources import PREVIOUS
 
@@ -38,6 +39,7 @@ def programs_on(installation: Installation) -> list[Program]:
     return [
         Patroni(installation),
         ReleasedLock(installation),
+        *([PythonQueue(installation, SEED)] if RELEASE in (NEW, PREVIOUS) else []),
         *(ContendedLock(installation, name, each, SEED) for name, each in locks.items()),
     ]
 

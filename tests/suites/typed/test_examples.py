@@ -90,6 +90,32 @@ def test_leases_are_typed_for_asyncio_too(user_python: Path, tmp_path: Path) -> 
     assert '"lease" to "put" of "AsyncClient" has incompatible type "str"' in error
 
 
+VIEWS = """
+from typing import assert_type
+from raftudp import AsyncClient, Client, Held, TypedView
+
+async def use(client: Client, other: AsyncClient) -> None:
+    numbers, lists = client.view("n/", int), other.view("l/", list[str])
+    either: TypedView[int | str] = client.view("e/", int | str)
+    assert_type(numbers.get("a"), int | None)
+    assert_type(numbers.update("a", lambda old: (old or 0) + 1), int | None)
+    assert_type(numbers.mirror().get("a", 0), int)
+    assert_type(next(numbers.watch()).value, int | None)
+    assert_type(await lists.get("a", []), list[str])
+    assert_type((await lists.mirror())["a"], list[str])
+    assert_type(client.mirror().get("a"), bytes | None)
+    assert_type(client.lock("a").held, Held)
+    client.queue("q/", int).work(lambda job: assert_type(job.value, int))
+    numbers.put("a", "1")
+"""
+
+
+def test_views_and_queues_have_their_type(user_python: Path, tmp_path: Path) -> None:
+    """The only error is text for a number."""
+    (error,) = errors_in({"views": VIEWS}, user_python, tmp_path).splitlines()
+    assert '"put" of "TypedView" has incompatible type "str"' in error
+
+
 SUBCLASSES = """
 from collections.abc import Sequence
 from typing import assert_type

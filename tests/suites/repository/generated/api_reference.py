@@ -27,25 +27,23 @@ To find the method for a task, see [the table of calls](python-client.md#calls).
 This page is made from the docstrings, by `python -m tests.suites.repository.generated`.
 
 `raftudp.__version__` is the version as text.
+`T` is the type of a view, a queue or your function's result. `D` is that of a default value.
 """
 SECTIONS = {
-    "Clients": ("client.udp_client", "client.async_client"),
-    "Results": (
-        "client.results",
-        "client.requests",
-        "consensus.",
-        "wire.",
-        "store.",
-        "client.inspection.",
-        "diagnosis.",
-    ),
-    "Leases": ("client.keys.leases", "client.keys.types"),
-    "Locks": ("client.locks.",),
-    "Watches and mirrors": ("client.watches.",),
-    "Errors": ("errors",),
-    "State machines and tests": ("machines.", "local."),
+    "Clients": "Client",
+    "Results": "Item Items Written Deleted Swapped Transacted PrefixDeleted Renewed Listing",
+    "Typed values": "TypedView TypedMirror TypedWatch TypedChange",
+    "Queues": "JobQueue Job JobCounts",
+    "Locks": "Lock Held Holder",
+    "Leases": "Lease LeaseInfo",
+    "Watches and mirrors": "Watch Change Mirror",
+    "Errors": "RaftudpError ClientError InvalidRequest NotDone OutcomeUnknown NoAnswer",
+    "State machines and tests": "LocalCluster StateMachine Rejected",
+    "Administration": "ServerReport StatusAnswer Explanation ServerExplanation Comparison"
+    " ServerDigest Dump FeatureLevel Administered Cluster Reported DiagnosisAnswer HistoryAnswer",
 }
-"""The modules whose classes each section has."""
+"""In the order in which a user meets them. The other errors and the classes for asyncio follow."""
+NOT_DESCRIBED = ("ConditionalChange", "Fetched", "Found")
 ONLY_BLOCKING = ("lifetimes",)
 CREATED_BY_USERS = {"Client", "AsyncClient", "LocalCluster"}
 INTERNAL = {
@@ -103,6 +101,13 @@ def with_values(text: str, kind: type) -> str:
     return re.sub(r"=([\w.]+|''|b''|\(\))", value, text)
 
 
+def with_types_of_mirror(text: str, kind: type) -> str:
+    """Replace the type variables of the class that all mirrors share."""
+    key, value = ("str", "T") if "Typed" in kind.__name__ else ("bytes", "bytes")
+    types = {"K": key, "V": value, "T": "D"}
+    return re.sub(r"\b[KVT]\b", lambda match: types[match[0]], text).replace("str | str", "str")
+
+
 def attributes(body: list[ast.stmt]) -> Iterator[tuple[str, str, str]]:
     """The name, declaration and docstring of each attribute that these statements define."""
     for node, following in zip_longest(body, body[1:]):
@@ -132,6 +137,7 @@ def members(kind: type) -> dict[str, tuple[str, str]]:
             continue
         body = definition(base).body
         found |= {name: (text, docstring) for name, text, docstring in attributes(body)}
+        overloads: dict[str, list[str]] = {}
         for node in body:
             if not isinstance(node, Function):
                 continue
@@ -140,6 +146,14 @@ def members(kind: type) -> dict[str, tuple[str, str]]:
                 found |= {name: (text, about) for name, text, about in attributes(node.body)}
             if node.name != "__init__" or name in CREATED_BY_USERS:
                 declaration = with_values(signature(node, name), base)
+                if "Mirror" in kind.__name__:
+                    declaration = with_types_of_mirror(declaration, kind)
+                if "overload" in map(ast.unparse, node.decorator_list):
+                    if "kind: object" not in declaration:  # that one is only for type checkers
+                        overloads.setdefault(name, []).append(declaration)
+                    continue
+                declaration = "`,\n  `".join(overloads.get(name, [declaration]))
+                declaration = declaration.replace("HeldT", kind.__name__.replace("Lock", "Held"))
                 found.pop(name, None)  # an override has the place that its own class gives it
                 found[name] = declaration, ast.get_docstring(node) or ""
     return {name: one for name, one in found.items() if is_public(kind, name)}
@@ -159,7 +173,7 @@ def differences(kind: type, blocking: type) -> Iterator[str]:
         assert constructor[0].removeprefix("Async") in known
         yield f"It takes the arguments of `{blocking.__name__}`."
     for prefix, manner in (("", "without"), ("await ", "with")):
-        same = {prefix + declaration for declaration in known}
+        same = {prefix + declaration.replace("\n  `", f"\n  `{prefix}") for declaration in known}
         if names := [name for name, (declaration, _) in found.items() if declaration in same]:
             start = f"As in [`{blocking.__name__}`](#{blocking.__name__.lower()}), {manner} `await`"
             yield fill(f"{start}: {', '.join(f'`{name}`' for name in names)}.", 100)
@@ -185,14 +199,22 @@ def described(kind: type) -> Iterator[str]:
 
 def page() -> str:
     """The whole text."""
-    kinds = [getattr(raftudp, name) for name in raftudp.__all__ if name != "__version__"]
+    left = {*raftudp.__all__} - {"__version__", *NOT_DESCRIBED}
     contents = (f"- [{title}](#{title.lower().replace(' ', '-')})" for title in SECTIONS)
     parts = [markdown(HEAD), "\n".join(contents)]
-    for title, modules in SECTIONS.items():
-        own = [one for one in kinds if one.__module__.removeprefix("raftudp.").startswith(modules)]
-        kinds = [one for one in kinds if one not in own]
+    for title, text in SECTIONS.items():
+        names = text.split()
+        names += [f"Async{name}" for name in names if f"Async{name}" in left]
+        if title == "Errors":
+            names += sorted(left.intersection(vars(raftudp.errors)).difference(names))
+        left.difference_update(names)
         parts.append(f"## {title}")
-        for kind in sorted(own, key=lambda one: (one.__name__.startswith("Async"), one.__name__)):
-            parts += described(kind)
-    assert not kinds, f"add the modules of {kinds} to SECTIONS"
+        for name in names:
+            parts += described(getattr(raftudp, name))
+    assert not left, f"add {left} to SECTIONS"
+    others = ", ".join(f"`{name}`" for name in NOT_DESCRIBED)
+    parts += [
+        "## Other names",
+        f"These are exported too, but applications don't need them: {others}.",
+    ]
     return "\n\n".join(parts) + "\n"

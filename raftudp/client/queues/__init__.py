@@ -1,0 +1,1 @@
+"""The job queue. See raftudp/client/README.md#queues."""

@@ -1,0 +1,103 @@
+"""The drivers of views and their mirrors for asyncio."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import TypeVar, overload
+
+from raftudp.client.calls import LeaseOrId
+from raftudp.client.results import Deleted, Written
+from raftudp.client.typed.typed_mirror import TypedForm
+from raftudp.client.typed.typed_watches import AsyncTypedWatch
+from raftudp.client.typed.view import ViewCalls
+from raftudp.client.watches.async_watches import TaskMirror
+from raftudp.errors import ClientError
+
+T = TypeVar("T")
+D = TypeVar("D")
+
+
+class AsyncTypedMirror(TaskMirror[str, T]):
+    """As `TypedMirror`. It starts with `async with` or `await`. Reading it needs no `await`."""
+
+    _form: TypedForm[T]
+
+    @property
+    def errors(self) -> Mapping[str, str]:
+        """As `TypedMirror.errors`."""
+        self._require_current()
+        return self._form.errors.copy()
+
+    def _require_current(self) -> None:
+        if self._task is None and self._source is None and not self._is_closed.is_set():
+            raise ClientError("this mirror was not started: use `async with` or `await` first")
+        super()._require_current()
+
+
+class AsyncTypedView(ViewCalls[T]):
+    """As `TypedView`, for asyncio."""
+
+    @overload
+    async def get(self, key: str, *, timeout: float | None = None) -> T | None: ...
+
+    @overload
+    async def get(self, key: str, default: T | D, *, timeout: float | None = None) -> T | D: ...
+
+    async def get(
+        self, key: str, default: object = None, *, timeout: float | None = None
+    ) -> object:
+        """The value of `key`, or `default` if it is absent."""
+        return await self._get(key, default, timeout)
+
+    async def put(
+        self,
+        key: str,
+        value: T,
+        *,
+        ttl: float | None = None,
+        lease: LeaseOrId | None = None,
+        timeout: float | None = None,
+    ) -> Written:
+        """Write a key. `ttl` and `lease` are as for `Client.put`."""
+        return await self._put(key, value, timeout, ttl=ttl, lease=lease)
+
+    async def delete(self, key: str, *, timeout: float | None = None) -> Deleted:
+        """Delete a key. The result is false if it was absent."""
+        return await self._delete(key, timeout)
+
+    async def update(
+        self,
+        key: str,
+        function: Callable[[T | None], T | None],
+        *,
+        keep_lease: bool = False,
+        timeout: float | None = None,
+    ) -> T | None:
+        """Replace the value by `function(value)`, and return it. See `Client.update`."""
+        return await self._update(key, function, keep_lease, timeout)
+
+    async def items(self, *, timeout: float | None = None) -> list[tuple[str, T]]:
+        """All keys in order, with their values, at one revision."""
+        return await self._items(timeout)
+
+    def watch(
+        self,
+        key: str | None = None,
+        *,
+        after: str | int | None = None,
+        timeout: float | None = None,
+    ) -> AsyncTypedWatch[T]:
+        """All keys, or only `key`, and then each change. See `Client.watch`."""
+        return AsyncTypedWatch(self._watch(key, after, timeout), self._keys)
+
+    def mirror(
+        self,
+        *,
+        on_change: Callable[[dict[str, T]], object] | None = None,
+        wait: bool = True,
+        timeout: float | None = None,
+    ) -> AsyncTypedMirror[T]:
+        """A read-only mapping of all keys, which updates itself. See `Client.mirror`."""
+        return AsyncTypedMirror(
+            TypedForm(self._keys), lambda: self._watch(None, None, timeout), on_change, wait=wait
+        )

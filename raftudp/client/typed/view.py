@@ -1,0 +1,148 @@
+"""What `view` returns: the logic of both clients, and the blocking driver."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Generic, TypeVar, overload
+
+from raftudp.client import methods
+from raftudp.client.calls import LeaseOrId
+from raftudp.client.client_base import ClientBase, awaited
+from raftudp.client.coroutines import run_blocking
+from raftudp.client.results import Deleted, Written
+from raftudp.client.typed.typed_keys import TypedKeys
+from raftudp.client.typed.typed_mirror import TypedForm, TypedMirror
+from raftudp.client.typed.typed_watches import TypedWatch
+
+T = TypeVar("T")
+D = TypeVar("D")
+
+
+def _given(**options: object) -> dict[str, object]:
+    """The options that the user has given. See `Overridable`."""
+    return {name: one for name, one in options.items() if one is not None and one is not False}
+
+
+class ViewCalls(Generic[T]):
+    """The logic of both kinds of views. It calls the client's public methods, because a subclass
+    may encrypt values there.
+    """
+
+    def __init__(self, client: ClientBase, prefix: str | bytes, kind: object) -> None:
+        self._client = client
+        self._keys: TypedKeys[T] = TypedKeys(prefix, kind)
+
+    async def _get(self, key: str, default: D, timeout: float | None) -> T | D:
+        full = self._keys.full(key)
+        item = await awaited(self._client.get(full, timeout=timeout))
+        return default if item is None else self._keys.decode(full, item.value)
+
+    async def _put(self, key: str, value: T, timeout: float | None, **options: object) -> Written:
+        full = self._keys.full(key)
+        data = self._keys.encode(full, value)
+        return await awaited(self._client.put(full, data, timeout=timeout, **_given(**options)))
+
+    async def _delete(self, key: str, timeout: float | None) -> Deleted:
+        return await awaited(self._client.delete(self._keys.full(key), timeout=timeout))
+
+    async def _update(
+        self,
+        key: str,
+        function: Callable[[T | None], T | None],
+        keep_lease: bool,
+        timeout: float | None,
+    ) -> T | None:
+        keys, full = self._keys, self._keys.full(key)
+
+        def change(data: bytes | None) -> bytes | None:
+            value = function(None if data is None else keys.decode(full, data))
+            return None if value is None else keys.encode(full, value)
+
+        item = await methods.update(
+            self._client, full, change, keep_lease=keep_lease, timeout=timeout
+        )
+        return None if item is None else keys.decode(full, item.value)
+
+    async def _items(self, timeout: float | None) -> list[tuple[str, T]]:
+        keys = self._keys
+        items = await awaited(self._client.list(keys.prefix, timeout=timeout))
+        return [(keys.short(key), keys.decode(key, data)) for key, data, _ in items]
+
+    def _watch(self, key: str | None, after: str | int | None, timeout: float | None) -> Any:
+        watched = self._keys.prefix if key is None else self._keys.full(key)
+        options = _given(exact=key is not None, after=after)
+        return self._client.watch(watched, timeout=timeout, **options)
+
+
+class TypedView(ViewCalls[T]):
+    """The keys with a prefix, whose values have one type. `Client.view` returns it.
+
+        users = client.view("users/", User)
+        users.put("ada", User(name="Ada"))
+
+    Keys are text, without the prefix. A value that does not fit the type raises `InvalidValue`.
+    See raftudp/docs/reference/typed-values.md.
+    """
+
+    @overload
+    def get(self, key: str, *, timeout: float | None = None) -> T | None: ...
+
+    @overload
+    def get(self, key: str, default: T | D, *, timeout: float | None = None) -> T | D: ...
+
+    def get(self, key: str, default: object = None, *, timeout: float | None = None) -> object:
+        """The value of `key`, or `default` if it is absent."""
+        return run_blocking(self._get, key, default, timeout)
+
+    def put(
+        self,
+        key: str,
+        value: T,
+        *,
+        ttl: float | None = None,
+        lease: LeaseOrId | None = None,
+        timeout: float | None = None,
+    ) -> Written:
+        """Write a key. `ttl` and `lease` are as for `Client.put`."""
+        return run_blocking(self._put, key, value, timeout, ttl=ttl, lease=lease)
+
+    def delete(self, key: str, *, timeout: float | None = None) -> Deleted:
+        """Delete a key. The result is false if it was absent."""
+        return run_blocking(self._delete, key, timeout)
+
+    def update(
+        self,
+        key: str,
+        function: Callable[[T | None], T | None],
+        *,
+        keep_lease: bool = False,
+        timeout: float | None = None,
+    ) -> T | None:
+        """Replace the value by `function(value)`, and return it. See `Client.update`."""
+        return run_blocking(self._update, key, function, keep_lease, timeout)
+
+    def items(self, *, timeout: float | None = None) -> list[tuple[str, T]]:
+        """All keys in order, with their values, at one revision."""
+        return run_blocking(self._items, timeout)
+
+    def watch(
+        self,
+        key: str | None = None,
+        *,
+        after: str | int | None = None,
+        timeout: float | None = None,
+    ) -> TypedWatch[T]:
+        """All keys, or only `key`, and then each change. See `Client.watch`."""
+        return TypedWatch(self._watch(key, after, timeout), self._keys)
+
+    def mirror(
+        self,
+        *,
+        on_change: Callable[[dict[str, T]], object] | None = None,
+        wait: bool = True,
+        timeout: float | None = None,
+    ) -> TypedMirror[T]:
+        """A read-only mapping of all keys, which updates itself. See `Client.mirror`."""
+        return TypedMirror(
+            TypedForm(self._keys), lambda: self._watch(None, None, timeout), on_change, wait=wait
+        )

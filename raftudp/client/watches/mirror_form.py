@@ -1,0 +1,52 @@
+"""The form in which a mirror keeps keys and values."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from enum import Enum
+from typing import Final, Generic, TypeVar
+
+from raftudp.client.calls import in_bytes
+from raftudp.client.results import Change
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+
+class NoValue(Enum):
+    """The type of `NO_VALUE`."""
+
+    NO_VALUE = "no value"
+
+
+NO_VALUE: Final = NoValue.NO_VALUE
+"""For an absent key. None can be a typed value."""
+
+
+class MirrorForm(ABC, Generic[K, V]):
+    @abstractmethod
+    def key(self, given: str | K) -> K:
+        """A reader's key, as the mirror has it. Raises InvalidRequest."""
+
+    @abstractmethod
+    def likely_meant(self, key: K, prefix: bytes) -> K:
+        """The right key, if the reader was wrong about whether keys include the prefix."""
+
+    @abstractmethod
+    def convert(self, changes: list[Change], is_new: bool, /) -> list[tuple[K, V | NoValue]]:
+        """The changes to apply. With `is_new`, they replace all contents."""
+
+
+class PlainForm(MirrorForm[bytes, bytes]):
+    """Full keys and values as bytes."""
+
+    def key(self, given: str | bytes) -> bytes:
+        return in_bytes(given)
+
+    def likely_meant(self, key: bytes, prefix: bytes) -> bytes:
+        return key if key.startswith(prefix) else prefix + key
+
+    def convert(
+        self, changes: list[Change], _is_new: bool, /
+    ) -> list[tuple[bytes, bytes | NoValue]]:
+        return [(key, NO_VALUE if value is None else value) for key, value, _, _ in changes]

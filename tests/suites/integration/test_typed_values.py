@@ -1,0 +1,300 @@
+"""Views, counters, watches of one key, and `acquire`, with both clients and a real replica."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import subprocess
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from datetime import date
+from enum import Enum
+from typing import Any, Literal
+
+import pytest
+from pydantic import BaseModel, Field, SecretStr
+
+from raftudp import (
+    AsyncClient,
+    Client,
+    ClientError,
+    InvalidRequest,
+    InvalidValue,
+    LeaseNotFound,
+    LockHeld,
+)
+from tests.suites.integration import test_lease_calls
+from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, until_timeout
+
+cluster = test_lease_calls.cluster
+
+
+@dataclass
+class User:
+    name: str
+    visits: int = 0
+
+
+class Order(BaseModel, strict=True):
+    due: date = Field(alias="dueDate")
+    count: int = Field(default=1, gt=0)
+
+
+class Renamed(BaseModel):
+    count: int = Field(default=1, serialization_alias="n")
+
+
+class Login(BaseModel):
+    password: SecretStr
+
+
+Level = Enum("Level", {"INFO": "info"})
+ORDER = Order(dueDate=date(2030, 1, 2))
+
+
+@pytest.fixture
+def done() -> Iterator[Any]:
+    """Returns the result of a call of either client."""
+
+    async def awaited(result: Any) -> Any:
+        return await result
+
+    with asyncio.Runner() as runner:
+        yield lambda result: runner.run(awaited(result)) if inspect.isawaitable(result) else result
+
+
+@pytest.fixture
+def other(cluster: RealCluster) -> Iterator[Client]:
+    with cluster.client(timeout=TIMEOUT_S) as client:
+        client.delete_prefix("")
+        yield client
+
+
+@pytest.fixture(params=[Client, AsyncClient])
+def client(request: Any, cluster: RealCluster, other: Client, done: Any) -> Iterator[Any]:
+    yield (client := request.param(cluster.servers, key_file=cluster.key_file, timeout=TIMEOUT_S))
+    done(client.close())
+
+
+def following(watch: Any) -> Any:
+    return next(watch) if isinstance(watch, Iterator) else anext(watch)
+
+
+@pytest.mark.parametrize(
+    ("kind", "value", "stored"),
+    [
+        (str, "é", "é".encode()),
+        (bytes, b"\xff", b"\xff"),
+        (Literal["info"], "info", b"info"),
+        (Level, Level.INFO, b"info"),
+        (int, 0, b"0"),
+        (dict, {"a": [None]}, b'{"a":[null]}'),
+        (User, User("Ada"), b'{"name":"Ada","visits":0}'),
+        (Order, ORDER, b'{"dueDate":"2030-01-02","count":1}'),
+        (list[Order], [ORDER], b'[{"dueDate":"2030-01-02","count":1}]'),
+        (Renamed, Renamed(count=2), b'{"count":2}'),
+    ],
+)
+def test_values_are_text_or_json(other: Client, kind: Any, value: Any, stored: bytes) -> None:
+    view = other.view("v/", kind)
+    view.put("a", value)
+    assert (other.get("v/a").value, view.get("a", "absent")) == (stored, value)
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [
+        (str, 1),
+        (bytes, 1),
+        (float, float("nan")),
+        (dict, {"a": print}),
+        (User, User(5)),
+        (Order, ORDER.model_copy(update={"count": 0})),
+        (Login, Login(password="secret")),
+    ],
+)
+def test_a_value_that_cannot_be_read_is_not_written(other: Client, kind: Any, value: Any) -> None:
+    with pytest.raises(InvalidValue, match="'v/a'"):
+        other.view("v/", kind).put("a", value)
+    assert not other.list()
+
+
+@pytest.mark.parametrize("kind", [Client, User("Ada"), "User", 5])
+def test_a_wrong_type_is_refused_at_once(other: Client, kind: Any) -> None:
+    with pytest.raises(InvalidRequest, match="Use a dataclass"):
+        other.view("v/", kind)
+
+
+def test_a_view_has_short_keys(client: Any, other: Client, done: Any) -> None:
+    users = client.view("users/", User)
+    assert (done(users.get("ada")), done(users.get("ada", 7))) == (None, 7)
+    done(users.put("ada", User("Ada"), ttl=600))
+    visited = done(users.update("ada", lambda user: replace(user, visits=1), keep_lease=True))
+    assert done(users.items()) == [("ada", visited)] == [("ada", User("Ada", 1))]
+    assert other.lifetime("users/ada")
+    other.put("users/ada", "{}")
+    for call in (lambda: users.get("ada"), lambda: users.update("ada", print), users.items):
+        with pytest.raises(InvalidValue, match=r"'users/ada'.*User.*`name`") as raised:
+            done(call())
+        assert raised.value.key == b"users/ada"
+    assert done(users.delete("ada")) and not other.list()
+
+
+def test_a_watch_of_one_key_continues_after_a_bad_value(
+    client: Any, other: Client, done: Any
+) -> None:
+    other.transact(put={"n/a": "1", "n/ab": "2"})
+    watch = client.view("n/", int).watch("a")
+    assert done(following(watch))[:2] == ("a", 1)
+    position = watch.position
+    other.transact(put={"n/a": "many", "n/ab": "3"})
+    other.delete_prefix("n/")
+    done(asyncio.sleep(1.2))  # the session reads ahead
+    with pytest.raises(InvalidValue):
+        done(following(watch))
+    deleted = done(following(watch))
+    assert (deleted.key, deleted.value, deleted.more) == ("a", None, False)
+    resumed = client.watch("n/a", exact=True, after=position)
+    assert [done(following(resumed)).value for _ in "12"] == [b"many", None]
+
+
+def test_a_mirror_keeps_the_last_good_value(
+    client: Any, other: Client, done: Any, caplog: pytest.LogCaptureFixture
+) -> None:
+    other.transact(put={"n/a": "1", "n/never": "x", "n/gone": "0"})
+    seen: list[dict[str, int]] = []
+    mirror = done(client.view("n/", int).mirror(on_change=seen.append))
+    assert seen == [{"a": 1, "gone": 0}] and mirror.get("never", 5) == 5
+    other.put("n/a", "2")
+    other.transact(put={"n/a": "many", "n/never": "3"}, delete=["n/gone"])
+    assert any(done(asyncio.sleep(0.01)) or "never" in mirror for _ in until_timeout())
+    assert mirror == {"a": 2, "never": 3} and [*mirror.errors] == ["a"]
+    assert "'n/a'" in caplog.text
+    done(mirror.close())
+
+
+def test_mirrors_explain_a_key_of_the_wrong_form(
+    other: Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    other.put("n/a", "1")
+    with other.mirror("n/") as plain, other.view("n/", int).mirror() as typed:
+        assert plain.get("n/b") is typed.get("b") is None and not caplog.messages
+        assert plain.get("a") is plain.get("a") is typed.get("n/a") is None
+    full, short = caplog.messages
+    assert "Use b'n/a'" in full and "Use 'a'" in short
+
+
+def test_a_mirror_for_asyncio_must_be_started(cluster: RealCluster, done: Any) -> None:
+    client = AsyncClient(cluster.servers, key_file=cluster.key_file)
+    with pytest.raises(ClientError, match="async with"):
+        client.view("n/", int).mirror().get("a", 1)
+    done(client.close())
+
+
+def test_a_subclass_keeps_its_names_and_its_encryption(cluster: RealCluster, other: Client) -> None:
+    class Own(Client):
+        def put(self, key: bytes, value: bytes, timeout: float) -> Any:
+            return super().put(key, value.upper(), timeout=timeout)
+
+    with Own(cluster.servers, key_file=cluster.key_file, timeout=TIMEOUT_S) as own:
+        own.view = own.queue = own.count = own.increment = None
+        Client.view(own, "v/", str).put("a", "b")
+        queue = Client.queue(own, "q/", int)
+        queue.put(1)
+        queue.work(print, until_empty=True)
+        assert queue.counts() == (0, 0, 0) and other.get("v/a").value == b"B"
+
+
+def test_count_agrees_with_list(client: Any, other: Client, done: Any) -> None:
+    other.transact(put=dict.fromkeys(["a", "a/1", "a/2", "rb", b"\xff\xff"], ""))
+    with other.lock("a"):
+        for prefix in ("", "a/", "b", "r", "raftudp/lock/", "raftudp/lock/b", b"\xff"):
+            assert done(client.count(prefix)) == len(other.list(prefix))
+
+
+def test_a_counter_keeps_its_time_to_live(client: Any, other: Client, done: Any) -> None:
+    assert [done(client.increment("n", by)) for by in (1, 5, -7)] == [1, 6, -1]
+    other.put("n", "1", ttl=600)
+    assert done(client.increment("n")) == 2 and other.lifetime("n")
+    other.put("n", "many")
+    with pytest.raises(InvalidValue, match="'n'"):
+        done(client.increment("n"))
+    with pytest.raises(InvalidRequest):
+        done(client.increment("m", 0.5))
+
+
+def test_a_counter_gives_each_number_once(cluster: RealCluster, other: Client) -> None:
+    async def count() -> list[int]:
+        async with AsyncClient(cluster.servers, key_file=cluster.key_file, timeout=100) as client:
+            return await asyncio.gather(*(client.increment("n") for _ in range(50)))
+
+    assert sorted(asyncio.run(count())) == [*range(1, 51)]
+
+
+def test_a_transaction_gives_its_keys_a_lease(client: Any, other: Client, done: Any) -> None:
+    revision = other.put("old", "1").revision
+    with other.lease(600) as lease, other.lock("a") as held:
+        assert not done(client.transact({"old": "2"}, {"a": "1"}, lease=lease))
+        made = done(client.transact({"old": revision, "a": None}, {"a": "1"}, ["old"], lease=lease))
+        assert other.get("a").revision == made.revision
+        with pytest.raises(InvalidRequest, match="lock"):
+            done(client.transact(held.condition, {"b": "1"}, lease=lease))
+        with pytest.raises(InvalidRequest, match="only once"):
+            done(client.transact(put={"b": "1"}, delete=["b"], lease=lease))
+    with pytest.raises(LeaseNotFound):
+        done(client.transact(put={"a": "1"}, lease=lease))
+    assert not other.list()
+
+
+def test_a_lock_has_acquire_and_release(client: Any, other: Client, done: Any) -> None:
+    lock = client.lock("a", wait=False, ttl=600)
+    with other.lock("a", ttl=600):
+        assert done(lock.acquire(False)) is done(lock.acquire(timeout=1)) is False
+        with pytest.raises(LockHeld):  # its caller does not look at the result
+            done(lock.acquire())
+    assert done(lock.acquire(timeout=-1)) is True
+    assert done(lock.acquire(blocking=False)) is False
+    assert lock.held.token == other.holder("a").token
+    done(lock.release())
+    assert other.holder("a") is None
+    for call in (lock.release, lambda: lock.held, lambda: lock.acquire(False, 1)):
+        with pytest.raises(ClientError):
+            done(call())
+
+
+FORKING = """
+import os, sys
+from raftudp import Client, JobLost
+
+client = Client(sys.argv[1], key_file=sys.argv[2], timeout=60)
+numbers, queue = client.view("n/", int), client.queue("q/", int, attempts=1, ttl=600)
+numbers.put("a", 1)
+mirror = numbers.mirror()
+
+def run(job):
+    if child := os.fork():
+        assert os.waitpid(child, 0)[1] == 0 and job.finish()
+        return
+    numbers.put("b", 2)
+    client.put("n/a", "many")
+    print(mirror.copy())
+    try:
+        job.finish()
+    except JobLost as error:
+        print("parent" in str(error))
+    other.put(7)
+    other.work(lambda job: print(job.value), until_empty=True)
+    sys.exit()
+
+other = client.queue("other/", int)
+queue.put(1)
+queue.work(run, until_empty=True)
+print(*queue.counts(), "asyncio" in sys.modules)
+"""
+
+
+def test_a_forked_child_has_everything_but_the_job(cluster: RealCluster, other: Client) -> None:
+    command = [sys.executable, "-u", "-c", FORKING, cluster.servers, str(cluster.key_file)]
+    lines = subprocess.check_output(command, text=True, timeout=100).splitlines()
+    assert lines == ["{'a': 1, 'b': 2}", "True", "7", "0 0 0 False"]
