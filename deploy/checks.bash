@@ -25,15 +25,15 @@ only_broken_ones_are_unready() { # only_broken_ones_are_unready PODS READY SCALE
   done
 }
 
-# Another image restarts the replicas. One or two without volumes lose their quorum then.
+# Another image or log format restarts the replicas. One or two without volumes lose their quorum then.
 check_upgrade_keeps_data() {
   local running wanted=$registry/servidor:$tag
   [[ -z $force$volumes && $replicas == [12] && ${ready:-0} -gt 0 ]] || return 0
   [[ ! -s $work/servidor.digest ]] || wanted=$registry/servidor@$(<"$work/servidor.digest")
   doing='asking for the image of the replicas'
   running=$(kubectl_here get statefulset/ss --output 'jsonpath={.spec.template.spec.containers[?(@.name=="servidor")].image}')
-  [[ $running == "$wanted" ]] \
-    || die "another image restarts the replicas, and fewer than three without volumes lose their data then; the cluster was not changed. To accept the loss, add --force. To keep the data, scale to three, wait until all are Ready, and deploy without --replicas:
+  [[ $running == "$wanted" && ${running_format:-json} == "${log_format:-json}" ]] \
+    || die "another image or log format restarts the replicas, and fewer than three without volumes lose their data then; the cluster was not changed. To accept the loss, add --force. To keep the data, scale to three, wait until all are Ready, and deploy without --replicas:
   kubectl scale$in_namespace statefulset ss --replicas=3"
 }
 

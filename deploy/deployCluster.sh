@@ -3,7 +3,7 @@
 set -Eeuo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 
-registry=localhost:5001 namespace=default tag=latest replicas='' timeout=300
+registry=localhost:5001 namespace=default tag=latest replicas='' timeout=300 log_format=''
 volumes='' storage_class='' volume_size='' render='' build=yes base='' force='' client='' helm_values=''
 
 usage() {
@@ -21,6 +21,7 @@ again to apply changes, one replica after the other. Key, marker, scale and data
   --volumes           a volume for each replica, instead of memory alone; each time, once they have one
   --storage-class C   of the volumes (default: as they are, at first the cluster's default class)
   --volume-size SIZE  of each (default: as they are, at first 5Gi)
+  --log-format F      json, or text for people; a change restarts the pods (default: as it is, at first json)
   --base IMAGE        what the images are built on (default: python:3.15-slim)
   --no-build          take images of that tag that are in the registry already
   --render FILE       only write all manifests, as one file, for kubectl apply -f; '-' prints them
@@ -47,7 +48,7 @@ doing='reading the options'
 
 while (($#)); do
   case $1 in
-    --registry | --namespace | --tag | --replicas | --storage-class | --volume-size | --base | --render | --timeout)
+    --registry | --namespace | --tag | --replicas | --storage-class | --volume-size | --log-format | --base | --render | --timeout)
       [[ $# -ge 2 && -n $2 ]] || wrong "$1 needs a value"
       option=${1#--}
       declare "${option//-/_}=$2"
@@ -63,6 +64,7 @@ while (($#)); do
   esac
 done
 [[ -z $replicas || $replicas =~ ^[1-7]$ ]] || wrong "--replicas $replicas: a number from 1 to 7"
+[[ $log_format =~ ^(json|text)?$ ]] || wrong "--log-format $log_format: json or text"
 [[ $timeout =~ ^[1-9][0-9]{0,4}$ ]] || wrong "--timeout $timeout: a number of seconds"
 [[ $namespace =~ ^[a-z0-9]([a-z0-9-]*[a-z0-9])?$ ]] || wrong "--namespace $namespace: no name of a namespace"
 [[ -z $storage_class$volume_size || -n $volumes ]] || wrong 'a storage class or size needs --volumes'
@@ -105,6 +107,16 @@ place_of() { # place_of NAME
   fi
 }
 
+log_format_patch() { # log_format_patch KIND NAME CONTAINER
+  cat <<EOF
+  - patch: |-
+      apiVersion: apps/v1
+      kind: $1
+      metadata: {name: $2}
+      spec: {template: {spec: {containers: [{name: $3, env: [{name: RAFTUDP_LOG_FORMAT, value: $log_format}]}]}}}
+EOF
+}
+
 write_kustomization() {
   local layer=$here/base servers
   [[ -z $volumes ]] || layer=$here/overlays/volumes
@@ -130,6 +142,10 @@ patches:
         path: /data/RAFTUDP_SERVERS
         value: $servers
 EOF
+  if [[ $log_format == text ]]; then
+    log_format_patch StatefulSet ss servidor
+    log_format_patch Deployment raftudp-http gateway
+  fi >>"$work/kustomization.yaml"
   [[ -n $volumes ]] || return 0
   cat >>"$work/kustomization.yaml" <<EOF
   - target:
@@ -175,8 +191,10 @@ doing='asking how the replicas are'
 claim='.spec.volumeClaimTemplates[0].spec'
 seen=$(kubectl_here get statefulset ss --ignore-not-found --output "jsonpath={.metadata.name}/\
 {.spec.template.spec.serviceAccountName}|{.spec.replicas}|{.status.readyReplicas}|\
-{$claim.storageClassName}|{$claim.resources.requests.storage}")
-IFS='|' read -r whose scale ready class size <<<"$seen"
+{$claim.storageClassName}|{$claim.resources.requests.storage}|\
+{.spec.template.spec.containers[0].env[?(@.name=='RAFTUDP_LOG_FORMAT')].value}")
+IFS='|' read -r whose scale ready class size running_format <<<"$seen"
+[[ $running_format != text ]] || log_format=${log_format:-text}
 [[ -z $whose || $whose == ss/raftudp-replica ]] \
   || die "the namespace $namespace has a StatefulSet ss that is not raftudp's: choose another --namespace"
 if [[ -n $helm_values ]]; then

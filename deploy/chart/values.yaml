@@ -55,6 +55,9 @@ historySize: ""
 # A Secret with the cluster key in its field `key`. Default: a Job creates NAME-key.
 existingSecret: ""
 
+# Logs of replicas and gateways: `json` for log collectors, or `text` for people.
+logFormat: json
+
 # Settings of the replicas, for example `[{name: RAFTUDP_LOG_LEVEL, value: debug}]`.
 extraEnv: []
 

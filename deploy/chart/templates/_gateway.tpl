@@ -77,7 +77,7 @@ spec:
           args: [{{ $gateway.command }}, --listen, "[::]:{{ $gateway.port }}"]
           env:
             {{- include "raftudp.env.client" $names | nindent 12 }}
-            {{- $defaults := dict "RAFTUDP_TOKEN_FILE" "/etc/raftudp/token/token" "RAFTUDP_LOG_FORMAT" "json" }}
+            {{- $defaults := dict "RAFTUDP_TOKEN_FILE" "/etc/raftudp/token/token" "RAFTUDP_LOG_FORMAT" (.Values.logFormat | default "json") }}
             {{- $defaults = merge $defaults ($gateway.settings | default dict) }}
             {{- if $values.tlsSecret }}
             {{- $_ := set $defaults "RAFTUDP_TLS_CERTIFICATE_FILE" "/etc/raftudp/tls/tls.crt" }}

@@ -59,7 +59,7 @@ spec:
           value: "[::]:6000"
         - name: RAFTUDP_HTTP
           value: "[::]:8080"
-        {{- $defaults := dict "RAFTUDP_ON_STOP" "auto" "RAFTUDP_LOG_FORMAT" "json" }}
+        {{- $defaults := dict "RAFTUDP_ON_STOP" "auto" "RAFTUDP_LOG_FORMAT" (.Values.logFormat | default "json") }}
         {{- $_ := set $defaults "RAFTUDP_STOP_TIMEOUT" "285" }}
         {{- $_ := set $defaults "RAFTUDP_LAST_COPY_TIMEOUT" "604785" }}
         {{- with .Values.historySize }}{{ $_ := set $defaults "RAFTUDP_HISTORY_BYTES_MAXIMUM" . }}{{ end }}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import runpy
 import shutil
 import subprocess
@@ -84,6 +85,13 @@ def test_the_size_of_the_history_is_a_value() -> None:
     (replicas,) = (one for one in templated("historySize=200MiB") if one["kind"] == "StatefulSet")
     assert setting in replicas["spec"]["template"]["spec"]["containers"][0]["env"]
     assert setting["name"] not in str(templated())
+
+
+def test_the_chart_and_the_script_set_logs_as_text() -> None:
+    """For replicas and gateways."""
+    script = run(str(DEPLOY / "deployCluster.sh"), "--log-format", "text", "--render", "-")
+    for made in (templated("logFormat=text"), [*yaml.safe_load_all(script.stdout)]):
+        assert re.findall(r"LOG_FORMAT', 'value': '(\w+)", str(made)) == ["text", "text"]
 
 
 def memory_limits(*values: str) -> dict[str, Any]:

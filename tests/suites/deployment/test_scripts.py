@@ -66,7 +66,14 @@ def test_wrong_options_end_with_status_two(script: str) -> None:
 
 
 @pytest.mark.parametrize(
-    "words", [("--replicas", "8"), ("--replicas",), ("--namespace", "A"), ("--volume-size", "1Gi")]
+    "words",
+    [
+        ("--replicas", "8"),
+        ("--replicas",),
+        ("--log-format", "xml"),
+        ("--namespace", "A"),
+        ("--volume-size", "1Gi"),
+    ],
 )
 def test_wrong_values_end_with_status_two(cluster: StandIns, words: tuple[str, ...]) -> None:
     """No program is called."""
@@ -200,6 +207,9 @@ def test_a_cluster_that_is_not_ready_is_not_updated(cluster: StandIns) -> None:
         ("2|2||", "old", (), True),
         ("3|3||", "old", ("--replicas", "2"), True),
         ("2|2||", "1", (), False),
+        ("2|2|||json", "1", ("--log-format", "text"), True),
+        ("2|2|||text", "1", ("--log-format", "json"), True),
+        ("2|2|||text", "1", (), False),
         ("2|2||", "old", ("--force",), False),
         ("2|2||", "old", ("--replicas", "3"), False),
         ("1|1|fast|1Gi", "old", ("--volumes",), False),
@@ -209,7 +219,7 @@ def test_a_cluster_that_is_not_ready_is_not_updated(cluster: StandIns) -> None:
 def test_an_upgrade_that_loses_the_data_is_refused(
     cluster: StandIns, shape: str, digest: str, options: tuple[str, ...], is_refused: bool
 ) -> None:
-    """That is another image for one or two working replicas without volumes."""
+    """That is another image or log format for one or two working replicas without volumes."""
     get = "kubectl --namespace default get statefulset"
     cluster.answer(f"{get} ss", f"ss/raftudp-replica|{shape}")
     cluster.answer(f"{get}/ss", f"r/servidor@sha256:{digest}")

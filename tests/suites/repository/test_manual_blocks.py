@@ -49,7 +49,7 @@ NOT_RUN = {
         ("guides/hosts/compose.md", "my-app:"),
         ("guides/kubernetes/connect.md", "etcd3:"),
         ("guides/kubernetes/gitops.md", "fullnameOverride"),
-        ("guides/kubernetes/monitor.md", "extraEnv"),
+        ("guides/kubernetes/monitor.md", "logFormat"),
     ],
 }
 """For each reason, the pages with a text of the block."""
