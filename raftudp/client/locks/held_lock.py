@@ -269,7 +269,10 @@ def _this_thread() -> object:
 def _this_task() -> object:
     import asyncio
 
-    return fork_count(), asyncio.current_task()
+    try:
+        return fork_count(), asyncio.current_task()
+    except RuntimeError:  # a forked process leaves its parent's block, and has no event loop
+        return fork_count(), None
 
 
 class _LockObject(NotCopied, Generic[KeeperT, HeldT]):

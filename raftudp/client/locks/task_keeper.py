@@ -53,7 +53,7 @@ class TaskKeeper(Keeper):
         """End a job, and wait for that for so long at most."""
         ended = asyncio.Event()
         job.on_end = ended.set
-        if self._leave(job) and wait_s:
+        if self._leave(job) and wait_s and not self._loop.is_closed():
             timer = self._loop.call_later(wait_s, ended.set)
             await self._wait(job, ended)
             timer.cancel()
