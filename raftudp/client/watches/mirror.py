@@ -6,6 +6,7 @@ import copy
 import inspect
 import logging
 import math
+import sys
 import threading
 from abc import abstractmethod
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
@@ -253,15 +254,14 @@ class ThreadMirror(MirrorState[Watch, K, V]):
         """By `fork_count`."""
         if wait:
             run_blocking(self._read_contents)
-        self._start_thread()
+        _warn_if_workers_can_hang()
+        self._thread.start()
 
     def _reset(self) -> None:
         self._has_tried: threading.Event = threading.Event()
-        super()._reset()
-
-    def _start_thread(self) -> None:
+        # This comes first: after a fork in C, `threading` can take a reader for the old thread.
         self._thread = threading.Thread(target=self._run, name="raftudp mirror", daemon=True)
-        self._thread.start()
+        super()._reset()
 
     def _require_current(self) -> None:
         if self._fork_count != fork_count():
@@ -271,7 +271,7 @@ class ThreadMirror(MirrorState[Watch, K, V]):
                 elif self._is_forked:
                     self._is_restarting, self._failure = True, None
                     self._reset()
-                    self._start_thread()
+                    self._thread.start()
         # `on_change` runs in the mirror's thread, and may read the mirror.
         if self._is_restarting and threading.current_thread() is not self._thread:
             self._wait_for_restart()
@@ -308,6 +308,20 @@ class ThreadMirror(MirrorState[Watch, K, V]):
 
     async def _pause(self, seconds: float) -> None:
         self._is_closed.wait(seconds)
+
+
+def _warn_if_workers_can_hang() -> None:
+    """The master of uWSGI forks without Python's global lock. If a thread has that lock, the worker
+    waits for it before any Python code runs. So only an option of uWSGI can prevent that.
+    """
+    uwsgi = sys.modules.get("uwsgi")
+    if uwsgi is None or not hasattr(uwsgi, "masterpid"):
+        return
+    if uwsgi.masterpid() and not uwsgi.worker_id() and "py-call-uwsgi-fork-hooks" not in uwsgi.opt:
+        _LOG.warning(
+            "a raftudp mirror runs in the master process of uWSGI, so new workers can hang."
+            " Start uWSGI with --py-call-uwsgi-fork-hooks or --lazy-apps"
+        )
 
 
 class Mirror(ThreadMirror[bytes, bytes]):
