@@ -20,7 +20,7 @@ from raftudp.client.calls import (
     LeaseOrId,
     NoCondition,
 )
-from raftudp.client.client_base import ClientBase
+from raftudp.client.client_base import ClientBase, follow_up
 from raftudp.client.connection.link import Link
 from raftudp.client.inspection.comparison import Comparison
 from raftudp.client.keys import Keyspace, LeaseInfo
@@ -792,6 +792,7 @@ class AsyncClient(ClientBase):
         self._raftudp_attach()
         if self._is_closed:
             raise ClientError(self._why_closed)
+        follow_up(self)
 
     def _wake(self) -> None:
         """Run the session soon. Another thread calls this when it has resolved a name."""

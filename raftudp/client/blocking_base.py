@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from raftudp.client.client_base import ClientBase
+from raftudp.client.client_base import ClientBase, follow_up
 from raftudp.client.connection.session_thread import ResultQueue, SessionThread
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.requests import ClientOperation, TimedQuestions
@@ -51,6 +51,7 @@ class BlockingBase(ClientBase):
                     old.leave_to_parent()
                     self._own_locks = OwnLocks()
                     self._raftudp_run_session(partial(self._open_link, inherited=old.link))
+        follow_up(self)
         return self._raftudp_thread
 
     async def _ask_servers(self, questions: TimedQuestions) -> dict[str, Value | ClientError]:

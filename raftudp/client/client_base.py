@@ -23,8 +23,10 @@ from raftudp.store.keys.items import Item
 if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from pathlib import Path
 
+    from raftudp.client.connection.followed_up import FollowedUp
     from raftudp.client.connection.link import Link
     from raftudp.client.keys import Keyspace
+    from raftudp.common.connection import ConnectionSettings
 
 T = TypeVar("T")
 Overridable: TypeAlias = Callable[..., Awaitable[T] | T]
@@ -48,6 +50,8 @@ class ClientBase(NotCopied):
     lease: Callable[..., Any]
     delete: Overridable[Deleted]
     compare_and_set: Overridable[Swapped]
+    _raftudp_up: FollowedUp | None = None
+    """Only if the client has found a `raftudp up` by itself."""
 
     def __init__(
         self,
@@ -73,17 +77,33 @@ class ClientBase(NotCopied):
         """
         from raftudp.client.connection.link import Link
         from raftudp.client.inspection.directory import Directory
-        from raftudp.common.connection import find_connection
+        from raftudp.common.connection import find_connection, is_found_up
         from raftudp.diagnosis.environment import places_of
 
         self._timeout_s = calls.timeout_of(timeout)
         if servers is None:
-            servers, found_key_file, marker = find_connection(None, key_file, marker)
+            found = find_connection(None, key_file, marker)
+            if key is None and key_file is None and is_found_up(found):
+                from raftudp.client.connection.followed_up import FollowedUp
+
+                self._raftudp_up = FollowedUp(found)
+            servers, found_key_file, marker = found
             key_file = found_key_file if key is None else key_file
-        self._places = places_of(marker, key_file)
+        self._places = places_of(marker, key_file)._replace(is_found_up=bool(self._raftudp_up))
         self._open_link = partial(Link, servers, key, self._places, on_recovery=on_recovery)
         self._own_locks = OwnLocks()
         self._directory = Directory(self._start().servers)
+
+    def _raftudp_switch(self, up: ConnectionSettings) -> None:
+        """Continue with another run of `raftudp up`."""
+        from raftudp.client.connection.link import Link
+        from raftudp.client.connection.server_addresses import parse_servers
+        from raftudp.client.inspection.directory import Directory
+
+        self._places = self._places._replace(key_file=up.key_file, marker=up.marker)
+        self._open_link = partial(Link, up.servers, None, self._places, **self._open_link.keywords)
+        self._directory = Directory(parse_servers(up.servers))
+        self._begin_anew()
 
     @abstractmethod
     def _start(self) -> Link:
@@ -166,3 +186,11 @@ def keyspace_of(client: ClientBase) -> Keyspace:
 def begin_anew(client: ClientBase) -> None:
     """The method of this name, for other parts of raftudp."""
     client._begin_anew()
+
+
+def follow_up(client: ClientBase) -> None:
+    """Called before a request: continue with a restarted `raftudp up`, unless a block relies on a
+    lock or lease of the old cluster.
+    """
+    if client._raftudp_up is not None and not client._own_locks.has_blocks:
+        client._raftudp_up.follow(client._raftudp_switch)

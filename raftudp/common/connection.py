@@ -56,6 +56,19 @@ def running_gateways() -> list[RunningUp]:
     ]
 
 
+def up_at(servers: str) -> ConnectionSettings | None:
+    """The `raftudp up` that runs at any of these addresses."""
+    running = (up.connection for up in _running_clusters())
+    return next((up for up in running if _addresses(up.servers) & _addresses(servers)), None)
+
+
+def is_found_up(connection: ConnectionSettings) -> bool:
+    """Whether these are the settings of the only `raftudp up`, and no variable has chosen them."""
+    if any(_given_or(None, f"RAFTUDP_{name}") for name in ("SERVERS", "KEY_FILE", "MARKER")):
+        return False
+    return [up.connection for up in _running_clusters()] == [connection]
+
+
 def _addresses(servers: str) -> set[str]:
     return {part.rpartition("=")[2].strip() for part in servers.split(",")}
 

@@ -934,6 +934,8 @@ def _request(failed: FailedRequest) -> Finding:
     servers = [(server.name or UNKNOWN_NAME, server.address) for server in asked]
     if condition is Condition.SILENT and len(failed.unresolved) == len(asked):
         case = advice.ERROR_ONE_UNRESOLVED if failed.is_directed else advice.ERROR_UNRESOLVED
+    elif condition is Condition.SILENT and failed.places.is_found_up:
+        case = advice.ERROR_ONE_OF_UP_SILENT if failed.is_directed else advice.ERROR_UP_SILENT
     elif condition is Condition.SILENT:
         case = advice.ERROR_ONE_SILENT if failed.is_directed else case
         case = case if failed.has_key else case._replace(cause="wrong-key")

@@ -9,7 +9,7 @@ from typing import TypeAlias
 
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.common.user_text import Undecodable, unusual_characters
-from raftudp.errors import OutcomeUnknown, RaftudpError
+from raftudp.errors import NotDone, OutcomeUnknown, RaftudpError
 from raftudp_shell.arguments import (
     ArgumentKind,
     CommandCall,
@@ -25,7 +25,7 @@ from raftudp_shell.context import CommandContext
 from raftudp_shell.operators import about_operator
 from raftudp_shell.output import Output
 from raftudp_shell.quoting import advice_for_spaces, check_quotes
-from raftudp_shell.replaced_cluster import replacement
+from raftudp_shell.replaced_cluster import places_after_restart, replacement
 from raftudp_shell.signals import Ended
 from raftudp_shell.value_files import ENCODING_ADVICE
 from raftudp_shell.words import Words
@@ -56,6 +56,10 @@ class Runner:
             return True
         with self._output.as_json(parsed.as_json):
             if isinstance(parsed, CommandCall):
+                if (ended := self._follow_restart(parsed)) is not None:
+                    self.status = max(self.status, ended.status)
+                    self._output.show(self._error(ended), place=place)
+                    return True
                 outcome = self._called(parsed)
             else:
                 outcome = self._helped(parsed) if isinstance(parsed, HelpWanted) else parsed
@@ -69,6 +73,18 @@ class Runner:
             self._tell_replacement(outcome)
         self._tell_recovery()
         return not result.ends_shell and not self._is_ended
+
+    def _follow_restart(self, call: CommandCall) -> FailedCommand | None:
+        """Follow a restarted `raftudp up`. Returns an error if it has ended."""
+        if call.command.full_words in (("help",), ("exit",)):
+            return None
+        try:
+            places = places_after_restart(self._context.client, self._context.places)
+        except NotDone as error:
+            return self._failed(call, str(error), ExitStatus.FAILED)
+        if places != self._context.places:
+            self._context, self._epoch = self._context._replace(places=places), None
+        return None
 
     def _error(self, failed: FailedCommand) -> CommandResult:
         """The result for an error. A failed command has the JSON fields of a successful one,

@@ -5,13 +5,33 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from raftudp.client.client_base import begin_anew
+from raftudp.client.client_base import begin_anew, follow_up
 from raftudp.client.results import ServerReport
+from raftudp.common.connection import up_at
+from raftudp.diagnosis.commands import Places, Prompt
 from raftudp.errors import NotDone
 from raftudp_shell.command_results import CommandResult, ExitStatus, FailedCommand
 
 if TYPE_CHECKING:
     from raftudp.client.udp_client import Client
+
+
+def places_after_restart(client: Client, places: Places) -> Places:
+    """Continue with the present run of `raftudp up`, if the shell has found an earlier one.
+
+    At a prompt, raises NotDone if none runs. A script waits, because the cluster may come back.
+    """
+    if not places.is_found_up:
+        return places
+    if (up := up_at(places.servers_option)) is not None:
+        follow_up(client)
+        return places._replace(servers_option=up.servers, key_file=up.key_file, marker=up.marker)
+    if places.prompt is Prompt.SHELL:
+        raise NotDone(
+            "`raftudp up` has ended. Start it again on the same ports, and this shell continues"
+            " with it"
+        )
+    return places
 
 
 def replacement(client: Client, result: CommandResult | FailedCommand) -> str | None:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, cast
 
 from raftudp.client.calls import TIMEOUT_S
 from raftudp.client.udp_client import Client
-from raftudp.common.connection import ConnectionSettings
+from raftudp.common.connection import ConnectionSettings, is_found_up
 from raftudp.common.start import start_collecting
 from raftudp.common.user_text import Chunks, read_lines
 from raftudp.diagnosis.commands import NOWHERE, Places, Prompt
@@ -39,6 +39,8 @@ if TYPE_CHECKING:
 
 def connect(connection: ConnectionSettings, timeout_s: float) -> Client:
     """A client of the cluster. Nothing is sent yet. Raises `RaftudpError` for wrong settings."""
+    if is_found_up(connection):
+        return Client(timeout=timeout_s)  # it follows a restart
     servers, key_file, marker = connection
     return Client(servers, key_file=key_file, marker=marker, timeout=timeout_s)
 
@@ -63,7 +65,9 @@ def run_connected(
             as_json=as_json,
             encoding=encoding,
             places=places_of(marker, key_file)._replace(
-                namespace=namespace_of(marker), servers_option=servers
+                namespace=namespace_of(marker),
+                servers_option=servers,
+                is_found_up=is_found_up(connection),
             ),
             timeout_s=timeout_s,
             program=program,

@@ -63,6 +63,11 @@ class OwnLocks:
             on_close()
 
     @property
+    def has_blocks(self) -> bool:
+        """Whether any block has not ended, also one that has lost its lock."""
+        return any(not job.has_left for job in self._jobs.copy())
+
+    @property
     def are_held(self) -> bool:
         """Whether any block has a lock."""
         return any(job.is_held for job in self._jobs.copy())

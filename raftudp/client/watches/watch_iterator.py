@@ -6,6 +6,7 @@ from abc import ABC, abstractmethod
 from typing import Self
 
 from raftudp.client import calls
+from raftudp.client.client_base import ClientBase, follow_up
 from raftudp.client.connection.session_thread import ResultQueue, SessionThread
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.keys.watches import WatchProgress, WatchStep
@@ -94,7 +95,7 @@ class Watch(WatchState):
     """
 
     def __init__(
-        self, client: object, thread: SessionThread, progress: WatchProgress, timeout_s: float
+        self, client: ClientBase, thread: SessionThread, progress: WatchProgress, timeout_s: float
     ) -> None:
         """`client` owns the thread. This reference keeps the client, and so the thread, alive."""
         super().__init__(progress, timeout_s)
@@ -130,6 +131,7 @@ class Watch(WatchState):
         run_blocking(self._read)
 
     async def _ask(self, operation: WatchStep) -> Value | ClientError:
+        follow_up(self._client)
         outcome: ResultQueue = self._thread.new_queue()
         self._outcome = outcome
         try:
