@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from raftudp.consensus import levels
-from raftudp.consensus.inputs import LevelRequested
+from raftudp.consensus.inputs import LevelRequested, OpenRequested
 from raftudp.consensus.state import State
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.feature_level import FLOOR, SERVING_LEVEL
@@ -22,13 +22,12 @@ from raftudp.simulation.planted_bugs.planting import (
     replaces,
 )
 from raftudp.simulation.previous_release import entries
-from raftudp.simulation.schedules.scripted_cluster import opened
+from raftudp.simulation.schedules.scripted_cluster import ScriptedCluster, opened
 from raftudp.store.commands import Command, OpenSession, Operation, Put
 from raftudp.store.keys.commands import AdvanceRevision
 from raftudp.store.keys.revisions import Revisions
 from raftudp.store.state_machine import ReplicatedState
 
-UPDATES: Final = SHORT._replace(faults=("updates",))
 LATE: Final = SHORT._replace(faults=("late-upgrade",))
 CROWDED: Final = LATE._replace(faults=("crowds", "late-upgrade"))
 _index_of = Revisions.index_of
@@ -89,7 +88,17 @@ def _as_for_all(state: State, level: int, now_us: int) -> object:
     return levels.obstacle(state, level, now_us)
 
 
-@bug("new-cluster-shuts-out-old-member", ["feature level"], settings=UPDATES)
+def new_cluster_with_old_members(seed: int) -> None:
+    """Only the leader supports the level that it wants for a new cluster."""
+    cluster = ScriptedCluster(("a", "b", "c"), seed, level=FLOOR)
+    cluster.create_cluster()
+    cluster.elect("a")
+    state = cluster.machines["a"].state
+    state.configuration = state.configuration._replace(level=FLOOR + 1)
+    cluster.step("a", OpenRequested("open", level=FLOOR + 1))
+
+
+@bug("new-cluster-shuts-out-old-member", ["feature level"], script=new_cluster_with_old_members)
 @replaces(levels, "first_level")
 def _that_of_the_leader(state: State, *_: object) -> int:
     """A new cluster gets the level of its leader, whatever the other members support."""
