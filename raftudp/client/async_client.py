@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import builtins
+import threading
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from functools import cached_property, partial
@@ -62,7 +63,7 @@ from raftudp.errors import ClientError
 from raftudp.limits import INTEGER_MAXIMUM, LONG_CALLS_AT_A_TIME
 from raftudp.store.keys.items import Item
 from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer
-from raftudp.wire.forks import keep_inherited
+from raftudp.wire.forks import fork_count, keep_inherited
 
 if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from raftudp.client.queues.async_queue import AsyncJobQueue
@@ -79,6 +80,10 @@ POLL_S: Final = 0.002
 OTHER_LOOP: Final = (
     "this AsyncClient is used by another event loop, which is still open. Create a client for each"
     " loop, or share a `Client` between threads"
+)
+NO_LOOP: Final = (
+    "an AsyncClient needs a running event loop of asyncio. In a forked process, start a new one"
+    " with `asyncio.run`"
 )
 T = TypeVar("T")
 
@@ -100,6 +105,8 @@ class AsyncClient(ClientBase):
 
     def _start(self) -> Link:
         self._raftudp_has_loop = False
+        self._raftudp_attaching: dict[int, threading.RLock] = {}
+        """By `fork_count`. A lock of the parent process may be locked for ever."""
         self._raftudp_keeper: TaskKeeper | None = None
         self._link = self._open_link(self._wake)
         self._outcomes: dict[int, asyncio.Future[Value | ClientError]] = {}
@@ -117,13 +124,21 @@ class AsyncClient(ClientBase):
         """Prepare an open client for calls from this process, and from the running event loop."""
         if self._is_closed:
             return
+        try:
+            loop = asyncio.get_running_loop()
+        except RuntimeError:  # for example in `begin_anew`, which needs none
+            loop = None
+        if self._link.is_forked or not self._raftudp_has_loop or loop is not self._loop:
+            # If loops of several threads come at once, only one may get the session.
+            with self._raftudp_attaching.setdefault(fork_count(), threading.RLock()):
+                self._raftudp_take_loop(loop)
+
+    def _raftudp_take_loop(self, loop: asyncio.AbstractEventLoop | None) -> None:
         if self._link.is_forked:
             link = self._open_link(self._wake, inherited=self._link)
             self._end_after_fork()
             self._link, self._raftudp_receivers = link, {}
-        try:
-            loop = asyncio.get_running_loop()
-        except RuntimeError:  # for example in `begin_anew`, which needs none
+        if loop is None:
             return
         if self._raftudp_has_loop:
             if loop is self._loop:
@@ -777,6 +792,8 @@ class AsyncClient(ClientBase):
         """
         if not isinstance(operation, Release) or self._is_link_closed:
             self._require_open()
+        if not self._raftudp_has_loop:
+            raise ClientError(NO_LOOP)
         time_us = monotonic_us()
         deadline_us = time_us + int(timeout_s * 1_000_000)
         handle = self._link.submit(operation, time_us, deadline_us)

@@ -138,6 +138,40 @@ with asyncio.Runner() as runner:
 asyncio.run(work(b"second loop"))
 asyncio.run(client.close())
 """,
+    "event loops of several threads": """
+client, together, outcomes = AsyncClient(timeout=60), threading.Barrier(8), []
+
+async def put():
+    together.wait()
+    try:
+        await client.put("a", "")
+    except ClientError as error:
+        outcomes.append("another event loop" in str(error))
+    finally:
+        together.wait()
+
+def child():
+    threads = [threading.Thread(target=asyncio.run, args=[put()]) for _ in range(8)]
+    for step in (threading.Thread.start, threading.Thread.join):
+        [*map(step, threads)]
+    assert outcomes == [True] * 7
+
+for _ in range(3):
+    in_child(child)
+""",
+    "blocks that end without their event loop": """
+client = AsyncClient(timeout=60)
+lock = client.lock(name := os.urandom(8).hex(), ttl=600)
+refuses("running event loop", client.get("a").send, None)
+
+async def main():
+    held = await lock.__aenter__()
+    in_child(lambda: [*lock.__aexit__(None, None, None).__await__()])
+    assert (await client.holder(name)).token == held.token
+
+asyncio.run(main())
+asyncio.run(lock.__aexit__(None, None, None))
+""",
 }
 
 
