@@ -24,6 +24,8 @@ from tests.suites.performance.figures import table
 from tests.suites.performance.measuring import in_turn, parser_for, processor_s, tell
 
 TIMEOUT_S = 60
+TTL_S = 120
+"""So that no worker loses its lease on a busy machine."""
 JOBS_PER_WRITE = 1_000
 
 
@@ -72,7 +74,7 @@ async def measure(cluster: RealCluster, workers: int, jobs: int) -> Costs:
         for _ in range(workers):
             client = CountingClient(cluster.servers, key_file=cluster.key_file, timeout=TIMEOUT_S)
             await stack.enter_async_context(client)
-            tasks.append(group.create_task(client.queue("jobs/", str).work(run)))
+            tasks.append(group.create_task(client.queue("jobs/", str, ttl=TTL_S).work(run)))
         await done.wait()
         for task in tasks:
             task.cancel()
