@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from contextlib import suppress
 from typing import Any
 
@@ -38,13 +37,13 @@ def test_the_age_and_the_last_run_decide(
     text: str,
 ) -> None:
     cluster: Any = FakeCluster()
-    monkeypatch.setattr(time, "time", lambda: 0)
+    monkeypatch.setattr("time.time", lambda: 0)
     for kind, _, ending in (one.partition(":") for one in runs.split()):
         job = recorded_run(cluster, CommandSettings(), 26 * 3600, is_offsite=kind == "upload")
         with suppress(BackupError, SystemExit), job:
             if ending:
                 raise ENDINGS[ending]
-    monkeypatch.setattr(time, "time", lambda: hours * 3600)
+    monkeypatch.setattr("time.time", lambda: hours * 3600)
     assert run(cluster, "why --check", as_json=True) is ExitStatus.failed_if(cause != "none")
     told = capsys.readouterr().out
     assert f'"{cause}"' in told and text in told
