@@ -6,7 +6,7 @@ import ast
 from collections.abc import Iterator
 from graphlib import TopologicalSorter
 
-from tests.suites.repository.test_style import ROOT, SOURCES, tree_of
+from tests.suites.repository.test_style import ROOT, SOURCES, statements, tree_of
 
 MODULES = {
     ".".join(path.relative_to(ROOT).with_suffix("").parts)
@@ -27,7 +27,7 @@ LOADED_BY_NAME = {
 
 
 def imports_of(module: str) -> Iterator[str]:
-    for node in ast.walk(tree_of(MODULES[module])):
+    for node in statements(tree_of(MODULES[module])):
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom):

@@ -30,7 +30,8 @@ def logged_events() -> set[str]:
     return {
         call.args[1].value
         for path in (ROOT / "raftudp").rglob("*.py")
-        for call in ast.walk(ast.parse(path.read_text()))
+        if re.search("log_event|_log_limited", text := path.read_text())
+        for call in ast.walk(ast.parse(text))
         if isinstance(call, ast.Call)
         and isinstance(call.func, ast.Attribute)
         and call.func.attr in {"log_event", "_log_limited"}

@@ -6,7 +6,6 @@ import ast
 import re
 import subprocess
 from collections.abc import Iterable, Iterator
-from functools import cache
 from pathlib import Path
 
 import pytest
@@ -34,7 +33,6 @@ TOP_LEVEL = {
 }
 
 
-@cache
 def tree_of(path: Path) -> ast.Module:
     return ast.parse(path.read_text())
 
@@ -47,8 +45,20 @@ def nodes(paths: Iterable[Path]) -> Iterator[tuple[str, ast.AST]]:
             yield f"{name}:{getattr(node, 'lineno', 1)}", node
 
 
+def statements(node: ast.AST) -> Iterator[ast.AST]:
+    """At any depth. `ast.walk` would spend most of its time in expressions."""
+    for field in ("body", "orelse", "finalbody", "handlers", "cases"):
+        for inner in getattr(node, field, ()):
+            yield inner
+            yield from statements(inner)
+
+
 def functions(paths: Iterable[Path]) -> Iterator[tuple[str, Function]]:
-    return ((place, node) for place, node in nodes(paths) if isinstance(node, Function))
+    for path in paths:
+        name = path.relative_to(ROOT)
+        for node in statements(tree_of(path)):
+            if isinstance(node, Function):
+                yield f"{name}:{node.lineno}", node
 
 
 def test_functions_are_short() -> None:
