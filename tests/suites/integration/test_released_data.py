@@ -66,7 +66,8 @@ def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Pa
             wait_until(lambda: client.feature_level().level == FLOOR)
     pairs = [item[:2] for item in written]
     for file in (backup, tmp_path / "rescued"):
-        assert loaded(other, "restore", file, "--marker", other.marker_file) == pairs
+        options = ("--marker", other.marker_file, "--leases", "backup")
+        assert loaded(other, "restore", file, *options) == pairs
     if "0.4.0" in since:
         assert loaded(other, "import", export, "--yes") == pairs
 
