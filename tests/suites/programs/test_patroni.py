@@ -16,7 +16,7 @@ from tests.suites.integration.gateway.callers import Http
 from tests.suites.integration.released_version import NEW
 from tests.suites.manual import block, blocks
 from tests.suites.programs.soak.installation import Installation
-from tests.suites.programs.soak.patroni import Patroni, arguments
+from tests.suites.programs.soak.patroni import KEYS, Patroni, arguments
 from tests.suites.programs.soak.report import eventually
 
 GUIDE = "guides/etcd/patroni.md"
@@ -73,6 +73,7 @@ def test_no_row_is_lost(patroni: Patroni, case: str) -> None:
     installation = patroni.installation
     cluster_id, (former, _) = installation.client.cluster_id.hex(), patroni.roles()
     installation.command(*arguments(block(GUIDE, "raftudp backup")))
+    lease = installation.client.get(KEYS + "leader").lease
     installation.client.put("later", "")
     api, ttl = Http(patroni.databases[former].api_port), json.loads(patroni.value("config"))["ttl"]
     eventually("a new setting", lambda: api("PATCH /config", {"ttl": ttl + 1}).status == 200)
@@ -83,6 +84,7 @@ def test_no_row_is_lost(patroni: Patroni, case: str) -> None:
 
     if case == "stopped":
         patroni.stop(primary, standby)
+        eventually("the old leader's lease ends", lambda: lease not in installation.client.leases())
         installation.command(*arguments(RESTORE_IN_USE), "--yes", cluster_id)
         assert patroni.value("leader") != former
         patroni.start(former, primary, standby)
