@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from raftudp_shell.arguments import ArgumentKind, CommandCall, Node, WrongUsage, locate
-from raftudp_shell.words import QUOTES, has_inner_quotes, in_quotes, quoted, split
+from raftudp_shell.words import QUOTES, Word, has_inner_quotes, in_quotes, quoted, split
 
 _SHOWN_CHARACTERS_MAXIMUM: Final = 1_000
 
@@ -13,15 +13,15 @@ _SHOWN_CHARACTERS_MAXIMUM: Final = 1_000
 def check_quotes(call: CommandCall, line: str) -> str | None:
     """A warning if quotes inside a word are removed, as in `"say "hi""`.
 
-    A script may join quoted parts on purpose, so the command still runs. But nobody writes valid
-    JSON by chance: then this raises `WrongUsage`.
+    A script may join quoted parts on purpose, so the command still runs. It raises `WrongUsage`
+    only if the text is JSON with these quotes, and is not JSON without them.
     """
     has_parts = any(one.kind is ArgumentKind.PART for one in call.command.arguments)
-    corrected, texts = _with_quotes_kept(line, has_parts=has_parts)
-    if not texts:
+    corrected, words = _with_quotes_kept(line, has_parts=has_parts)
+    if not words:
         return None
     advice = f"To keep them, put the other kind of quotes around the text{_shown(corrected)}"
-    if not any(map(_is_json, texts)):
+    if not any(_is_json(word.raw[1:-1]) and not _is_json(word.text) for word in words):
         return f"Warning: the quotes inside the text are removed. {advice}"
     message = f"the line was not run: the quotes inside the JSON would be removed. {advice}"
     error = WrongUsage(message, call.command.full_words, call.values)
@@ -51,20 +51,20 @@ def advice_for_spaces(root: Node, error: WrongUsage, line: str | None) -> str:
     return """, and JSON in single quotes: '{"a": 1}'"""
 
 
-def _with_quotes_kept(line: str, *, has_parts: bool) -> tuple[str, list[str]]:
-    """The corrected line, and the texts that it corrects. `has_parts`: words are split again."""
-    texts: list[str] = []
+def _with_quotes_kept(line: str, *, has_parts: bool) -> tuple[str, list[Word]]:
+    """The corrected line, and the words that it corrects. `has_parts`: words are split again."""
+    words: list[Word] = []
     for word in reversed(split(line).words):
         if has_inner_quotes(word):
-            text, found = word.raw[1:-1], [word.raw[1:-1]]
+            text, found = word.raw[1:-1], [word]
         elif has_parts:
             text, found = _with_quotes_kept(word.text, has_parts=False)
         else:
             continue
         if found:
-            texts += found
+            words += found
             line = f"{line[: word.start]}{in_quotes(text)}{line[word.start + len(word.raw) :]}"
-    return line, texts
+    return line, words
 
 
 def _is_json(text: str) -> bool:

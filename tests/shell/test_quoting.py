@@ -38,3 +38,17 @@ def test_the_usual_ways_to_join_parts_get_no_warning(capsys: Captured, word: str
     cluster = FakeCluster()
     run(cluster, f"put j {word}")
     assert cluster.values[b"j"][0] == b"it's" and not capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("word", "stored"),
+    [
+        ("""'{"host": "'db1'"}'""", '{"host": "db1"}'),
+        ("""'["'a'"]'""", '["a"]'),
+        ('"["1"]"', "[1]"),
+    ],
+)
+def test_parts_that_are_joined_into_json_are_stored(word: str, stored: str) -> None:
+    cluster = FakeCluster()
+    assert run(cluster, f"put j {word}") is ExitStatus.DONE
+    assert cluster.values[b"j"][0].decode() == stored
