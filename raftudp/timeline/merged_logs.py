@@ -10,7 +10,7 @@ from itertools import count
 from typing import Final, NamedTuple
 
 from raftudp.limits import MERGED_LINES_MAXIMUM
-from raftudp.runtime.log.text_lines import GATEWAY, TEXT_LINE, printable, sentence_lines
+from raftudp.runtime.log.text_lines import GATEWAY, INDENT, TEXT_LINE, printable, sentence_lines
 from raftudp.timeline.log_files import fields_of, time_of
 
 ROUTINE: Final = frozenset(
@@ -23,8 +23,8 @@ PAST_WAIT_S: Final = 2.0
 NEW_WAIT_S: Final = 0.5
 """For a line that another pod wrote just before."""
 NO_TIME: Final = datetime.min.replace(tzinfo=UTC)
-_POD: Final = re.compile(r"(?:\[pod/([^/\s]+)/\S+\] )?(.*)", re.DOTALL)
-"""The prefix of `kubectl logs --prefix`, and the rest of the line."""
+_POD: Final = re.compile(r"(?:\[pod/([^/\s]+)/\S+\] )?(?:([\d-]{10}T[\d:.Z+-]+) )?(.*)", re.DOTALL)
+"""What `kubectl logs` adds with `--prefix` and `--timestamps`, and the rest of the line."""
 
 
 class MergedLine(NamedTuple):
@@ -40,12 +40,14 @@ def parsed(lines: Iterable[str], *, with_routine: bool) -> Iterator[MergedLine]:
     """The lines of one file or pipe, which may come from several pods."""
     latest: dict[str, datetime] = {}
     for line in lines:
-        pod, text = _POD.findall(line)[0]
+        pod, stamp, text = _POD.findall(line)[0]
         if plain := TEXT_LINE.match(text):
             server = (pod or GATEWAY) if plain[2] == GATEWAY else plain[2]
             fields = {"timestamp": plain[1], "server": server, "event": "", "message": plain[3]}
         else:
             fields = {**(fields_of(text) or fields_of(text, needs_server=False) or {})}
+        if not fields and stamp and text.strip() and not text.startswith(INDENT):
+            fields = {"timestamp": stamp, "server": "", "event": "", "message": text}
         if not fields or (at := time_of(fields)) is None:
             yield MergedLine(latest.get(pod, NO_TIME), printable(pod), [printable(text)], False)
             continue

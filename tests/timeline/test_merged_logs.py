@@ -81,3 +81,17 @@ def test_the_lines_that_wait_are_limited(monkeypatch: pytest.MonkeyPatch) -> Non
     merger = add(LogMerger(STARTED), 0, line(2), line(1))
     assert not [*merger.due(0)]
     assert [*add(merger, 0, line(3)).due(0)][-1].endswith("At 1.")
+
+
+@pytest.mark.parametrize("prefix", ["", "[pod/ss-0/replica] "])
+@pytest.mark.parametrize("stamp", ["2026-01-02T03:04:09.123456789Z ", "2026-01-02T04:04:09+01:00 "])
+def test_the_timestamps_of_kubectl_change_nothing(prefix: str, stamp: str) -> None:
+    text = text_line(json.loads(line(2, server="ss-0", what_to_do="wait")))
+    lines = (line(3, server="ss-0"), *text.splitlines())
+    expected = shown(*(prefix + one for one in lines))
+    assert shown(*(prefix + stamp + one for one in lines)) == expected
+
+
+def test_a_crash_at_the_start_has_the_time_of_kubectl() -> None:
+    rows = shown("[pod/ss-1/replica] 2026-01-02T03:04:09Z Killed", line(1), line(10))
+    assert rows[2].split() == ["03:04:09.000", "ss-1", "Killed"]
