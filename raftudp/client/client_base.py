@@ -188,6 +188,12 @@ def begin_anew(client: ClientBase) -> None:
     client._begin_anew()
 
 
+def is_unrelated_up(client: ClientBase, up: ConnectionSettings) -> bool:
+    """Whether this `raftudp up` has another cluster, which the client will not follow."""
+    followed = client._raftudp_up
+    return followed is not None and not (followed.is_used(up) or followed.is_successor(up))
+
+
 def follow_up(client: ClientBase) -> None:
     """Called before a request: continue with a restarted `raftudp up`, unless a block relies on a
     lock or lease of the old cluster.

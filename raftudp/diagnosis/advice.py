@@ -908,8 +908,9 @@ ERROR_UP_SILENT = Case(
     "no-answer",
     "no server answered (asked {asked}): `raftudp up` has ended or was started again, or its"
     " replicas are stopped.",
-    "What to do: start it on the same ports, and repeat the call. The client continues with a new"
-    " cluster when its `with` blocks for locks, leases and `present` have ended",
+    "What to do: start it with the same options as before, and repeat the call. The client"
+    " continues with a new cluster when its `with` blocks for locks, leases and `present` have"
+    " ended",
 )
 ERROR_ONE_OF_UP_SILENT = Case(
     "no-answer", "{asked} did not answer. 'status' in the shell of `raftudp up` shows why"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from raftudp.client.client_base import begin_anew, follow_up
+from raftudp.client.client_base import begin_anew, follow_up, is_unrelated_up
 from raftudp.client.results import ServerReport
 from raftudp.common.connection import up_at
 from raftudp.diagnosis.commands import Places, Prompt
@@ -24,6 +24,11 @@ def places_after_restart(client: Client, places: Places) -> Places:
     if not places.is_found_up:
         return places
     if (up := up_at(places.servers_option)) is not None:
+        if is_unrelated_up(client, up):
+            raise NotDone(
+                "`raftudp up` now runs another cluster, because its --data-directory has changed."
+                " Start it as before, or open a new shell for that cluster"
+            )
         follow_up(client)
         return places._replace(servers_option=up.servers, key_file=up.key_file, marker=up.marker)
     if places.prompt is Prompt.SHELL:

@@ -7,6 +7,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 from raftudp.common.connection import ConnectionSettings, up_at
@@ -22,13 +23,26 @@ class FollowedUp:
 
     def __init__(self, connection: ConnectionSettings) -> None:
         self.connection = connection
+        self._created_ns = _created_ns(connection)
         self._next_check_s = 0.0
         self._is_switching = False
         self._locks: dict[int, threading.RLock] = {}
         """By `fork_count`. A lock of the parent process may be locked for ever."""
 
+    def is_used(self, up: ConnectionSettings) -> bool:
+        """Whether this run has the client's directory, perhaps under another name."""
+        return up.key_file == self.connection.key_file or _created_ns(up) == self._created_ns
+
+    def is_successor(self, up: ConnectionSettings) -> bool:
+        """Whether the client's cluster is gone for ever, and this one was created after it.
+
+        All projects of a user have the same default ports. A program must not change the data of
+        another project, and must not leave its own data on disk for an empty cluster.
+        """
+        return not _created_ns(self.connection) and _created_ns(up) > self._created_ns
+
     def follow(self, switch: Callable[[ConnectionSettings], None]) -> None:
-        """Call `switch` if another cluster runs on the same ports. Other threads wait for it."""
+        """Call `switch` if a successor runs on the same ports. Other threads wait for it."""
         now_s = time.monotonic()
         if now_s < self._next_check_s or sys.is_finalizing():
             return
@@ -36,15 +50,23 @@ class FollowedUp:
         with self._locks.setdefault(fork_count(), threading.RLock()), suppress(RaftudpError):
             if self._is_switching or (found := up_at(self.connection.servers)) is None:
                 return
-            if found.key_file != self.connection.key_file:
+            if not self.is_used(found) and self.is_successor(found):
                 self._is_switching = True
                 try:
                     switch(found)
                 finally:
                     self._is_switching = False
-                self.connection = found
+                self.connection, self._created_ns = found, _created_ns(found)
                 _warn()
             self._next_check_s = now_s + CHECK_S
+
+
+def _created_ns(up: ConnectionSettings) -> int:
+    """When the cluster's key was written, or 0 if it was deleted."""
+    try:
+        return Path(up.key_file).stat().st_mtime_ns if up.key_file else 0
+    except OSError:
+        return 0
 
 
 def _warn() -> None:
