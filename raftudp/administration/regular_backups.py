@@ -32,7 +32,7 @@ def recorded_run(
             report = report._replace(overdue_s=int(overdue_s or report.overdue_s), **changes)
             # With a time to live, the key is not restored into another cluster.
             client.put(key, report.encode(now_s), ttl=TTL_MS_MAXIMUM / 1000)
-            if is_offsite:  # this job takes the place of the local one
+            if is_offsite and overdue_s:  # only a regular job takes the place of the local one
                 client.delete(report_key(is_offsite=False))
         except ClientError as error:
             if changes.get("has_succeeded"):

@@ -23,6 +23,7 @@ ENDINGS = {"fails": BackupError("failed"), "killed": SystemExit()}
         ("local", 27, "backup-overdue", "The last regular backup is 1d3h old."),
         ("upload:killed", 27, "backup-overdue", "No off-site backup has succeeded yet."),
         ("upload:fails local", 0, "backup-failed", "No off-site backup has succeeded yet."),
+        ("local:fails by-hand", 1, "backup-failed", "No regular backup has succeeded yet."),
         ("upload upload:fails", 1, "backup-failed", "The last off-site backup is 1h0m old."),
         ("local:fails upload:fails upload", 1, "none", "The last off-site backup is 1h0m old."),
     ],
@@ -39,7 +40,8 @@ def test_the_age_and_the_last_run_decide(
     cluster: Any = FakeCluster()
     monkeypatch.setattr("time.time", lambda: 0)
     for kind, _, ending in (one.partition(":") for one in runs.split()):
-        job = recorded_run(cluster, CommandSettings(), 26 * 3600, is_offsite=kind == "upload")
+        overdue_s = None if kind == "by-hand" else 26 * 3600
+        job = recorded_run(cluster, CommandSettings(), overdue_s, is_offsite=kind != "local")
         with suppress(BackupError, SystemExit), job:
             if ending:
                 raise ENDINGS[ending]
