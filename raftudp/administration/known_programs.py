@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
+from bisect import bisect
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
@@ -131,6 +132,30 @@ def prefixes_for(
         for folder, program in folders.items()
         if folder not in shared
     }
+
+
+def shortened(
+    prefixes: Folders, all_data: Sequence[CheckedBackup], kept: tuple[bytes, ...]
+) -> Folders:
+    """Fewer prefixes for the same keys: each is cut where it first differs from all other keys."""
+    ordered = sorted(prefixes)
+    # Of the other keys between two prefixes, only the first and the last one matter.
+    between: dict[int, tuple[bytes, bytes]] = {}
+    for key in _keys_below(all_data, [b"/"]):
+        at = bisect(ordered, key)
+        if not key.startswith((*ordered[max(0, at - 1) : at], *kept)):
+            first, last = between.get(at, (key, key))
+            between[at] = min(first, key), max(last, key)
+    others = sorted(key for pair in between.values() for key in pair)
+
+    def cut(prefix: bytes) -> bytes:
+        at = bisect(others, prefix)
+        for length in range(2, len(prefix)):
+            if not any(key.startswith(prefix[:length]) for key in others[max(0, at - 1) : at + 1]):
+                return prefix[:length]
+        return prefix
+
+    return {cut(prefix): program for prefix, program in prefixes.items()}
 
 
 def _widest(folder: bytes, program: KnownProgram) -> bytes:

@@ -77,7 +77,8 @@ CLOCK_ERROR_MS: Final = 5_000
 """If a backup is from further in the future, a clock is wrong, and its age is not known."""
 _ID_BYTES: Final = 7
 _DEFAULT_LEASES: Final = 2 << 8 * _ID_BYTES
-_INCLUDED: Final = {one.option: _DEFAULT_LEASES << at for at, one in enumerate(PROGRAMS, 1)}
+_WITHOUT_KEEP: Final = _DEFAULT_LEASES << 1
+_INCLUDED: Final = {one.option: _WITHOUT_KEEP << at for at, one in enumerate(PROGRAMS, 1)}
 """Bits of a restore's ID, above its random part. They tell --resume the options for which
 `BeginRestore` has no field.
 """
@@ -246,15 +247,18 @@ def _with_pending_options(own: RestoreOptions, client: Client, timeout_s: float)
 def _new_id(options: RestoreOptions, settings: CommandSettings) -> int:
     bits = sum(bit for name, bit in _INCLUDED.items() if name in options.included)
     bits += _DEFAULT_LEASES if options.leases is None else 0
+    bits += 0 if options.kept_prefixes else _WITHOUT_KEEP
     return bits + 1 + int.from_bytes(settings.random_bytes(_ID_BYTES))
 
 
 def _options_of(pending: RestoreAnswer) -> RestoreOptions:
-    """The options of a pending restore. Its prefixes include those of known programs."""
+    """The options of a pending restore. If it had --keep, the prefixes of known programs count as
+    values of that option too.
+    """
     return RestoreOptions(
         pending.keys_only,
         None if pending.restore_id & _DEFAULT_LEASES else LeaseRule(pending.leases),
-        pending.prefixes,
+        () if pending.restore_id & _WITHOUT_KEEP else pending.prefixes,
         included=tuple(name for name, bit in _INCLUDED.items() if pending.restore_id & bit),
     )
 

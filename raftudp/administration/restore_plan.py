@@ -12,7 +12,13 @@ from typing import Final, NamedTuple
 from raftudp.administration.backup_file import BackupFacts, CheckedBackup, shown_key
 from raftudp.administration.change_counts import EXAMPLES
 from raftudp.administration.comparison import BackupComparison, source_of
-from raftudp.administration.known_programs import PROGRAMS, Folders, find_folders, prefixes_for
+from raftudp.administration.known_programs import (
+    PROGRAMS,
+    Folders,
+    find_folders,
+    prefixes_for,
+    shortened,
+)
 from raftudp.common.durations import duration_text
 from raftudp.errors import BackupError
 from raftudp.limits import RESTORE_KEPT_BYTES_MAXIMUM, RESTORE_KEPT_PREFIXES_MAXIMUM
@@ -79,8 +85,11 @@ class RestorePlanner:
         # A program that only etcd's snapshot has is moving here, and needs its keys.
         found = running if source is Source.ETCD else {**self._saved_folders, **running}
         kept = {folder: one for folder, one in found.items() if one.option not in options.included}
-        of_programs = prefixes_for(kept, (self.backup, present), options.kept_prefixes)
-        keeping = Keeping(rule, _joined(options.kept_prefixes, of_programs))
+        chosen, all_data = options.kept_prefixes, (self.backup, present)
+        of_programs = prefixes_for(kept, all_data, chosen)
+        if len(chosen) + len(of_programs) > RESTORE_KEPT_PREFIXES_MAXIMUM:
+            of_programs = shortened(of_programs, all_data, chosen)
+        keeping = Keeping(rule, _joined(chosen, of_programs))
         changes = BackupComparison(
             present,
             self.backup,
@@ -124,15 +133,19 @@ class RestorePlanner:
             folders = sorted(folder for folder, one in found.items() if one is program)
             if not folders:
                 continue
-            shown = ", ".join(map(shown_key, folders[:EXAMPLES]))
-            what = f"keys of {program.name} below {shown}{', ...' * (len(folders) > EXAMPLES)}"
-            if program.option in self.options.included:
+            undecided = [one for one in folders if not one.startswith(self.options.kept_prefixes)]
+            shown = ", ".join(map(shown_key, undecided[:EXAMPLES]))
+            shown += " and others" * (len(undecided) > EXAMPLES)
+            what = f"keys of {program.name} below {shown}"
+            if not undecided:
+                yield f"Found keys of {program.name}. --keep leaves them as they are."
+            elif program.option in self.options.included:
                 yield f"Warning: --include restores the {what}. Old ones can {program.harm}."
-                continue
-            yield (
-                f"Found {what}. They are not restored, because old ones can {program.harm}. To"
-                f" restore them anyway, add --include {program.option}."
-            )
+            else:
+                yield (
+                    f"Found {what}. They are not restored, because old ones can {program.harm}. To"
+                    f" restore them anyway, add --include {program.option}."
+                )
             if lost := [folder for folder in folders if folder not in running]:
                 yield (
                     f"Warning: this cluster has no record of who leads in {shown_key(lost[0])}"

@@ -99,8 +99,9 @@ def test_time_passes_during_the_question(place: Path, monkeypatch: pytest.Monkey
     assert [*target.held] == [b"day"] and done.keys == 1
 
 
+@pytest.mark.parametrize("added", [{}, {"include": ("patroni",)}])
 @pytest.mark.parametrize("options", [{}, {"leases": LeaseRule.BACKUP}, {"include": ("patroni",)}])
-def test_a_resumed_restore_has_the_same_result(place: Path, options: dict) -> None:
+def test_a_resumed_restore_has_the_same_result(place: Path, options: dict, added: dict) -> None:
     save(place, [*LEASES, *patroni(b"old")], hours=2)
     target, told = Target(), []
     target.before[SwitchRestore] = NoAnswer("silent", "silent")
@@ -108,8 +109,8 @@ def test_a_resumed_restore_has_the_same_result(place: Path, options: dict) -> No
         run_restore(place, target, **options)
     begin = target.state.restore.begin
     target.pending = lambda **_: RestoreAnswer(1, begin.restore_id, False, *begin.keeping)
-    run_restore(place, target, resumes=True, tell=told.append)
-    assert values(target) == restored(place, [], **options)[0]
+    run_restore(place, target, resumes=True, tell=told.append, **added)
+    assert values(target) == restored(place, [], **options | added)[0]
     assert "unlike this command" not in str(told)
 
 
@@ -153,10 +154,21 @@ def test_more_clusters_of_patroni_than_prefixes(place: Path) -> None:
     many = [put for number in range(300) for put in patroni(b"old", b"/service/db%d/" % number)]
     save(place, many)
     assert not restored(place, [])[0]
-    save(place, [*many, Put(b"/service/web", b"")])
+    others = dict.fromkeys([b"/service/db1", b"/service/db27/notes", b"/service/web"], b"")
+    save(place, [*many, *map(Put, others, others.values())])
+    assert restored(place, [])[0] == others
+    new = patroni(b"new", b"/service/db5/")
+    assert restored(place, [*new, Put(b"/service/db5x", b"")])[0] == others | dict(new)
+    save(place, [*many, *(Put(b"/service/db%dx" % number, b"") for number in range(300))])
     with pytest.raises(BackupError, match="a shorter prefix"):
         restored(place, [])
-    assert [*restored(place, [], keep=(b"/service/db",))[0]] == [b"/service/web"]
+    assert not restored(place, [], keep=(b"/service/db",))[0]
+
+
+def test_keep_has_priority_over_include(place: Path) -> None:
+    save(place, patroni(b"old"))
+    after, shown = restored(place, [], keep=(b"/service/",), include=("patroni",))
+    assert not after and "--include restores" not in shown and "Stop Patroni" in shown
 
 
 @pytest.mark.parametrize("value", [LEASE_OBJECT, b"k8s:enc:aescbc:v1:"])
