@@ -364,6 +364,10 @@ def items_of(backup: CheckedBackup, prefix: bytes = b"") -> Iterator[Item]:
 def _read_line(path: BackupSource, file: BinaryIO) -> tuple[str, str, str]:
     """Read the header: when the backup was made, by which version, and from which member."""
     line = file.readline(_LINE_BYTES_MAXIMUM)
+    if not line:
+        raise BackupError(
+            f"{path} is not a backup: it is empty. Check the command that has made or fetched it."
+        )
     if line.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF8)):
         raise BackupError(
             f"{path} can't be used: it was converted to text, as `>` does in Windows PowerShell."

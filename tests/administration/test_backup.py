@@ -237,6 +237,7 @@ def test_each_unusable_file_has_an_error_of_its_own(tmp_path: Path) -> None:
     path = tmp_path / "backup"
     for data in (b"", b"text\n", b"[1]\n", b'{"a": 1}\n', bytes(5000), b"[" * 900):
         assert "is not a backup" in refused(path, data)
+    assert "it is empty" in refused(path, b"")
     later = json.dumps({"raftudp_backup": 4, "anything": []}).encode() + b"\nwhatever"
     assert "has format 4, and this version of raftudp reads formats up to 3" in refused(path, later)
     with pytest.raises(BackupError, match=r"can't be read \(No such file"):
