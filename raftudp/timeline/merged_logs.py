@@ -33,6 +33,7 @@ class MergedLine(NamedTuple):
     at: datetime
     server: str
     texts: list[str]
+    """Empty for a line that is not shown."""
     has_own_time: bool = True
 
 
@@ -57,6 +58,8 @@ def parsed(lines: Iterable[str], *, with_routine: bool) -> Iterator[MergedLine]:
         if with_routine or not (fields["event"] in ROUTINE or fields.get("level") == "debug"):
             server = str(fields.get("server", pod or GATEWAY) or pod)
             yield MergedLine(at, printable(server), sentence_lines(fields))
+        else:
+            yield MergedLine(at, "", [])
 
 
 class LogMerger:
@@ -76,7 +79,8 @@ class LogMerger:
         if line.has_own_time and line.at < self._started:
             self._past_ends_s = now_s + PAST_WAIT_S
         self._width = max(self._width, len(line.server))
-        heapq.heappush(self._held, (line.at, next(self._numbers), now_s + NEW_WAIT_S, line))
+        if line.texts:
+            heapq.heappush(self._held, (line.at, next(self._numbers), now_s + NEW_WAIT_S, line))
 
     def due(self, now_s: float) -> Iterator[str]:
         """The text of the lines that have waited long enough."""

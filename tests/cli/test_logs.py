@@ -45,3 +45,9 @@ def test_a_pipe_is_followed_until_ctrl_c() -> None:
         assert "2999-01-01" in process.stdout.readline()
         process.send_signal(signal.SIGINT)
         assert (process.wait(), process.stderr.read()) == (130, "")
+
+
+def test_a_log_with_only_routine_is_no_error(tmp_path: Path) -> None:
+    (tmp_path / "log").write_text(line(1, event="membership"))
+    done = CommandRunner().invoke(main, ["logs", str(tmp_path / "log")])
+    assert (done.exit_code, done.stdout) == (0, "")
