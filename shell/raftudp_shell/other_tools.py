@@ -39,6 +39,7 @@ _OURS: Final = {
     "submit list": "submit keys",
     "watch {PREFIX}": "watch --prefix, subscribe, psubscribe, monitor",
     "store {NAME}|export": "dump",
+    "log {NAME}|raftudp logs FILE...": "logs",
     "export": "save, bgsave",
     "import": "load",
     "revert": "undo",

@@ -33,7 +33,7 @@ def places_after_restart(client: Client, places: Places) -> Places:
         return places._replace(servers_option=up.servers, key_file=up.key_file, marker=up.marker)
     if places.prompt is Prompt.SHELL:
         raise NotDone(
-            "`raftudp up` has ended. Start it again on the same ports, and this shell continues"
+            "`raftudp up` has ended. Start it with the same options, and this shell continues"
             " with it"
         )
     return places

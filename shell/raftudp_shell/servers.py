@@ -121,6 +121,11 @@ class Servers:
             return failure_report(report.server, name, text, report.cause)
         return report._replace(name=name)
 
+    def refuse_paused(self, names: Iterable[str]) -> None:
+        """Raise NotDone if one of these servers is paused."""
+        if paused := next(filter(self._is_paused, names), None):
+            raise NotDone(self._why_stopped(paused))
+
     def _is_paused(self, name: str) -> bool:
         return self._controls is not None and name in self._controls.faults().paused
 

@@ -271,6 +271,7 @@ def test_any_line_is_a_command_help_or_wrong_usage(line: str) -> None:
         ("etcdctl get --prefix --keys-only app/", "'ls app/ --keys'"),
         ("endpoint health", "'why --check'"),
         ("member list", "'members'"),
+        ("logs ss-0", "'log ss-0' or 'raftudp logs FILE...'"),
         ("snapshot save a.db", "'raftudp backup FILE'"),
         ("SET a 1 EX 10", "'put KEY VALUE --ttl TIME'"),
         ("consul kv put a 1", "'put a 1'"),

@@ -100,6 +100,7 @@ def start(context: CommandContext, *letters: str) -> CommandResult:
     """`start NAME [NAME...]`."""
     assert context.processes is not None
     names = tuple(dict.fromkeys(context.servers.resolve(each) for each in letters))
+    context.servers.refuse_paused(names)
     has_disks = context.processes.has_disks
     known = Evidence(context.servers.ask()).best_informed if has_disks else None
     before = (

@@ -54,6 +54,7 @@ def test_the_tutorial_of_the_shell(tmp_path: Path) -> None:
     """With a failover, a lost majority, and the timeline of both."""
     follow(tmp_path, block("tutorials/shell.md", "raftudp up"), *blocks("tutorials/shell.md", ""))
     with closing(UserShell(tmp_path, Ports())) as shell:
+        assert "won the election" in shell.run(block("tutorials/shell.md", "raftudp logs").text)
         shell.run(block("tutorials/shell.md", "raftudp timeline").text)
     assert "was elected" in (tmp_path / "timeline.html").read_text()
 

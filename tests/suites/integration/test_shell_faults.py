@@ -18,6 +18,7 @@ def test_faults_are_named_with_the_command_that_ends_them(tmp_path: Path) -> Non
         for line, shown in (
             ("pause ss-0", "ss-0 is paused"),
             ("store ss-0", "'resume ss-0'"),
+            ("start ss-0", "'resume ss-0'"),
             ("resume ss-1", "ss-1 is not paused"),
             ("resume", "ss-0 runs again"),
             ("cut ss-1", "ss-1 is cut off"),
