@@ -40,7 +40,7 @@ def test_a_failed_backup_is_repeated_and_then_deletes_none(tmp_path: Path) -> No
     (tmp_path / "run" / retry["RuntimeDirectory"]).mkdir(parents=True)
     for number in "12":
         (tmp_path / f"raftudp-{number}").touch()
-    command = backup["ExecStart"].replace("$$", "$").replace("%t", "run")
+    command = backup["ExecStart"].replace("$$", "$").replace("%t", "run").replace("%%", "%")
     environment = {"PATH": os.environ["PATH"], "KEEP": "1"}
     subprocess.run(["/bin/sh", "-c", command], cwd=tmp_path, env=environment, check=True)
     assert (tmp_path / "raftudp-1").exists()

@@ -188,14 +188,17 @@ def test_a_masked_unit_is_refused(tmp_path: Path) -> None:
     assert "systemctl unmask raftudp-backup.timer" in " ".join(result.output.split())
 
 
-@pytest.mark.parametrize(("keep", "left"), [("2", "23"), ("0", "123"), ("", "123"), ("all", "123")])
+@pytest.mark.parametrize(
+    ("keep", "left"), [("2", "239"), ("1", "39"), ("0", "1239"), ("", "1239"), ("all", "1239")]
+)
 def test_old_backups_are_deleted_but_never_all(tmp_path: Path, keep: str, left: str) -> None:
-    """A user may expect that KEEP=0 means no limit."""
+    """A user may expect that KEEP=0 means no limit. A file with a future date does not count."""
     files = machine_files(tmp_path, WANTED._replace(has_backups=True))
     unit = files["etc/systemd/system/raftudp-backup.service"].text
     command = unit.rpartition("ExecStart=/bin/sh -c '")[2].partition("'\n")[0].replace("$$", "$")
-    for number in "123":
-        (tmp_path / f"raftudp-{number}").touch()
+    command = command.replace("%%", "%")
+    for year in (2001, 2002, 2003, 2999):
+        (tmp_path / f"raftudp-{year}").touch()
     environment = {"PATH": os.environ["PATH"], "KEEP": keep}
     subprocess.run(["/bin/sh", "-c", command], cwd=tmp_path, env=environment, check=True)
     assert "".join(sorted(path.name[-1] for path in tmp_path.iterdir())) == left
