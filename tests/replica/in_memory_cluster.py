@@ -57,6 +57,8 @@ BODY_BYTES = 944
 NO_COMPACTION = Compaction()
 ELECTION_US = 2_000_000
 """Long enough for any election here."""
+SETTLING_US = 200_000
+"""A few heartbeats, after which all followers know the commit index."""
 TIME_OF_DAY_US = 10**15
 A = TypeVar("A")
 
@@ -263,10 +265,14 @@ class InMemoryCluster:
         administrator = InMemoryClient(self)
         for node in self.nodes.values():
             administrator.command(node, CreateCluster(CLUSTER, self.membership))
-        self.run(ELECTION_US)
+        end_us = self.now_us + ELECTION_US
+        while self.now_us < end_us and not all(
+            node.replica.latest_status.leader for node in self.nodes.values()
+        ):
+            self.run(SETTLING_US)
         if is_open:
             administrator.command(self.leader(), OpenCluster(CLUSTER))
-            self.run(ELECTION_US)
+            self.run(SETTLING_US)
         return self
 
     def connect(self) -> InMemoryClient:

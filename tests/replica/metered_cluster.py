@@ -45,7 +45,7 @@ from raftudp.wire.batches import join_runs
 from raftudp.wire.codec import decode_answer, decode_request, encode_request
 from raftudp.wire.compat import messages as old_wire
 from raftudp.wire.compat.parts import PartReceiver
-from tests.replica.in_memory_cluster import CLUSTER, InMemoryCluster, Node
+from tests.replica.in_memory_cluster import CLUSTER, ELECTION_US, InMemoryCluster, Node
 from tests.store.applying import opening
 
 KEYS = 1_000_000
@@ -128,7 +128,7 @@ class MeteredCluster:
         compaction: Compaction = Compaction(),  # noqa: B008  # immutable
     ) -> None:
         self.cluster = InMemoryCluster(size, compaction, data_bytes_maximum, machine, body_bytes)
-        self.cluster.create_cluster()
+        self.cluster.create_cluster().run(ELECTION_US)  # no work of the start is measured
         self.leader = self.cluster.leader()
         self.seen: set[type] = set()
         """The types of all requests, actions and operations that a replica has got."""

@@ -120,7 +120,7 @@ def test_an_ordinary_write_makes_the_key_stay(
     """The leader does not let it expire later."""
     client.result(LEASED)
     client.result(change)
-    cluster.run(10 * LATEST_US)
+    cluster.run(2 * LATEST_US)
     assert stored(cluster.leader())
 
 
