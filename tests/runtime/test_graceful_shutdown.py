@@ -39,6 +39,15 @@ def shutdown(
     )
 
 
+def ends_before_its_timeout(cluster: InMemoryCluster, name: str) -> bool:
+    """Ask again and again, as the loop of a replica that leaves does."""
+    for _ in range(50):
+        if shutdown(leaves=True).may_end(cluster.nodes[name].replica.status(cluster.now_us), 0):
+            return True
+        cluster.run(10_000)
+    return False
+
+
 def test_an_empty_replica_ends_at_once(following: ServerStatus) -> None:
     """No other replica needs it."""
     empty = following._replace(role=Role.EMPTY, cluster=None, membership=Membership(()))
@@ -88,8 +97,7 @@ def test_an_empty_replica_that_leaves_is_removed() -> None:
     cluster.run(2 * ELECTION_US)
     assert cluster.leader().replica.latest_status.membership.member(node.name) is None
     assert Action.FILL not in [event.action for event in cluster.leader().watcher.events]
-    status = node.replica.status(cluster.now_us)
-    assert shutdown(leaves=True).may_end(status, cluster.now_us)
+    assert ends_before_its_timeout(cluster, node.name)
 
 
 def test_the_only_server_ends_at_once(leading: ServerStatus) -> None:
@@ -195,8 +203,7 @@ def test_a_server_that_leaves_permanently_is_removed(was_to_return: bool) -> Non
     node.replica.ask_to_stop(cluster.now_us, leaves=True)
     cluster.run(ELECTION_US)
     assert cluster.leader().replica.latest_status.membership.member(node.name) is None
-    status = node.replica.status(cluster.now_us)
-    assert shutdown(leaves=True).may_end(status, cluster.now_us)
+    assert ends_before_its_timeout(cluster, node.name)
 
 
 def test_a_pod_waits_long_if_the_cluster_needs_it_because_members_have_no_pods(
