@@ -215,6 +215,25 @@ def test_a_full_store_refuses_only_what_adds_data() -> None:
     assert receipt(client, k.RevokeLease(7)).failure is k.Failure.LEASE_NOT_FOUND
 
 
+def test_a_full_store_has_a_small_reserve_for_claims() -> None:
+    """It has 500 bytes here. A deleted key makes room only once."""
+    cluster = InMemoryCluster(1, data_bytes_maximum=10_000).create_cluster()
+    client = cluster.connect()
+    client.command(cluster.leader(), w.RaiseLevel(KEYSPACE))
+    client.execute(k.PlainPut(b"a", value := bytes(9_839)))
+    assert not receipt(client, GRANT).failure
+    move = (k.DeleteRange(b"a"), k.PutKey(b"b", value))
+    for operation in (
+        k.GrantLease(8, 10_000),
+        k.Txn((), (k.PutKey(b"c", b"", 7),)),
+        k.Txn((), (*move, k.PutKey(b"c", b""))),
+        k.Txn((), (*move, k.PutKey(b"c", bytes(180), 7))),
+        k.Txn((), (*move, k.Txn((), (k.DeleteRange(b"a"), k.PutKey(b"c", value))))),
+    ):
+        assert only(client.execute(operation), w.WriteRefused).reason is w.RefusalReason.STORE_FULL
+    assert not receipt(client, k.Txn((), (*move, k.PutKey(b"c", bytes(179), 7)))).failure
+
+
 def test_a_read_can_not_write(client: InMemoryClient, leader: Node) -> None:
     """A transaction outside of the log would change only one replica."""
     nested = k.Txn((), (), (k.Txn((), (k.DeleteRange(b"a", b""),), ()),))

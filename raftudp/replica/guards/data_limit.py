@@ -25,6 +25,7 @@ from raftudp.limits import (
     UNCOMMITTED_BYTES_MAXIMUM,
 )
 from raftudp.store.commands import CommandKey, CompareAndSet, Operation, Put, PutWithTtl
+from raftudp.store.keys.commands import DeleteRange, GrantLease, PutKey, Txn
 from raftudp.store.keys.visibility import RESTORE_LOCK
 from raftudp.store.restores.commands import BeginRestore, RestoreBlock
 from raftudp.store.restores.pending import memory_of
@@ -107,7 +108,8 @@ class DataLimit:
         # Writes that an earlier leader accepted are not in `pending`, but will add data too.
         if state_machine.last_applied < self._inherited:
             size_bytes += self._log.log_bytes_after(state_machine.last_applied)
-        if size_bytes > self.bytes_maximum + _reserve_for(operation):
+        excess_bytes = size_bytes - self.bytes_maximum
+        if excess_bytes > 0 and excess_bytes > _reserve_for(operation, self.bytes_maximum):
             self.refused += 1
             return False
         self.pending[command] = growth
@@ -135,8 +137,20 @@ class DataLimit:
         self._pending_bytes = 0
 
 
-def _reserve_for(operation: Operation) -> int:
+def _is_claim(txn: Txn) -> bool:
+    """Whether it deletes a key and writes one with a lease, as a worker does to take a job."""
+    deletes = any(isinstance(step, DeleteRange) for step in txn.success)
+    return deletes and any(isinstance(step, PutKey) and step.lease for step in txn.success)
+
+
+def _reserve_for(operation: Operation, bytes_maximum: int) -> int:
     """How far a write may exceed the limit."""
+    # If a queue has filled the store, only its workers make room. Each needs a lease and a claim.
+    for_workers = min(SYSTEM_RESERVE_BYTES // 4, bytes_maximum // 20)
+    if isinstance(operation, GrantLease):
+        return for_workers // 2
+    if isinstance(operation, Txn) and _is_claim(operation):
+        return for_workers
     # Any token can cause records of requests and logins. So they get only half of the reserve.
     key = operation.key if isinstance(operation, Put | CompareAndSet | PutWithTtl) else b""
     if key == RESTORE_LOCK:  # a restore must be possible however far the data is above the limit

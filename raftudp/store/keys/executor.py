@@ -237,7 +237,8 @@ class KeyspaceExecutor:
             case RestoreKey(key=key, value=value):
                 return self.store.growth_of_put(key, value)
             case Txn():
-                return self._growth_of_txn(operation, operation.size <= FORESEEN_PARTS_MAXIMUM)
+                may_compare = operation.size <= FORESEEN_PARTS_MAXIMUM
+                return self._growth_of_txn(operation, may_compare, set())
             case GrantLease():
                 return KEY_MEMORY_BYTES
             case _:  # as if each key was new, so a full store refuses it
@@ -286,8 +287,10 @@ class KeyspaceExecutor:
         count = sum(self.store.records.count_roughly(*interval) for interval in intervals)
         return CUT_WORK + CHANGE_WORK * min(count, SINGLY_DELETED_KEYS_MAXIMUM)
 
-    def _growth_of_txn(self, txn: Txn, may_compare: bool) -> int:
-        """At most how much memory a transaction would add."""
+    def _growth_of_txn(self, txn: Txn, may_compare: bool, deleted: set[bytes]) -> int:
+        """At most how much memory a transaction would add. `deleted` collects the keys whose memory
+        was subtracted, because several steps may delete one key.
+        """
         # Comparisons of ranges take too long here, and so do those of a very large transaction.
         # Either branch may follow them.
         may_fail = False
@@ -295,17 +298,25 @@ class KeyspaceExecutor:
             if compare.end or not may_compare:
                 may_fail = True
             elif not _Comparisons(self.store).holds_now(compare):
-                return self._growth_of_steps(txn.failure, may_compare)
-        growth = self._growth_of_steps(txn.success, may_compare)
-        return max(growth, self._growth_of_steps(txn.failure, may_compare)) if may_fail else growth
+                return self._growth_of_steps(txn.failure, may_compare, deleted)
+        growth = self._growth_of_steps(txn.success, may_compare, deleted)
+        if may_fail:
+            return max(growth, self._growth_of_steps(txn.failure, may_compare, deleted))
+        return growth
 
-    def _growth_of_steps(self, steps: Sequence[Step | Txn], may_compare: bool) -> int:
+    def _growth_of_steps(
+        self, steps: Sequence[Step | Txn], may_compare: bool, deleted: set[bytes]
+    ) -> int:
         growth = 0
         for step in steps:
             if isinstance(step, Txn):
-                growth += self._growth_of_txn(step, may_compare)
+                growth += self._growth_of_txn(step, may_compare, deleted)
             elif isinstance(step, PutKey) and not step.keeps_value:
                 growth += self.store.growth_of_put(step.key, step.value)
+            elif may_compare and isinstance(step, DeleteRange) and not step.end:
+                if step.key not in deleted and USER_KEYS.shows(step.key):
+                    deleted.add(step.key)
+                    growth -= self.store.memory_of(step.key)
         return growth
 
     # ---- changes of single keys
