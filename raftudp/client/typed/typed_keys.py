@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import is_dataclass
 from typing import Any, Final, Generic, TypeVar
 
 import msgspec
@@ -54,7 +55,8 @@ class TypedKeys(Generic[T]):
         """Raises InvalidValue."""
         try:
             data = self._encode(value)
-            self._decode(data)  # Python does not check annotations, and each reader would fail
+            # Python does not check annotations, and each reader would fail.
+            _require_same_class(value, self._decode(data))
         except Exception as error:
             raise self._invalid("not done: the new value of", key, error) from error
         return data
@@ -75,6 +77,8 @@ class TypedKeys(Generic[T]):
 
     def _invalid(self, subject: str, key: bytes, error: Exception) -> InvalidValue:
         text = f"{subject} {key_text(key)!r} does not fit the type {self._name}: {error}"
+        if type(error) is msgspec.DecodeError:
+            text += '. Write JSON, such as true, 5, "text" or {"name": "Ada"}'
         return InvalidValue(text, key)
 
 
@@ -91,6 +95,15 @@ def key_bytes(key: object) -> bytes:
         return key.encode(errors="surrogateescape")
     except UnicodeEncodeError:
         raise InvalidRequest("this key can't be encoded as UTF-8") from None
+
+
+def _require_same_class(value: object, copy: object) -> None:
+    """The JSON of any object fits a class whose fields have defaults, but its data is lost."""
+    kind = type(copy)
+    has_fields = is_dataclass(kind) or _is_model(kind) or isinstance(copy, msgspec.Struct)
+    # In pydantic, `Page[int]` is a subclass of `Page`.
+    if has_fields and not (isinstance(value, kind) or isinstance(copy, type(value))):
+        raise TypeError(f"its type is {type(value).__name__}")
 
 
 def _is_text(described: inspect.Type) -> bool:

@@ -110,6 +110,8 @@ def test_values_are_text_or_json(other: Client, kind: Any, value: Any, stored: b
         (float, float("nan")),
         (dict, {"a": print}),
         (User, User(5)),
+        (User, {"name": "Ada", "vists": 1}),
+        (Renamed, User("Ada")),
         (Order, ORDER.model_copy(update={"count": 0})),
         (Login, Login(password="secret")),
     ],
@@ -124,6 +126,12 @@ def test_a_value_that_cannot_be_read_is_not_written(other: Client, kind: Any, va
 def test_a_wrong_type_is_refused_at_once(other: Client, kind: Any) -> None:
     with pytest.raises(InvalidRequest, match="Use a dataclass"):
         other.view("v/", kind)
+
+
+def test_an_error_shows_how_to_type_json(other: Client) -> None:
+    other.put("v/a", "True")
+    with pytest.raises(InvalidValue, match="such as true"):
+        other.view("v/", bool).get("a")
 
 
 def test_a_view_has_short_keys(client: Any, other: Client, done: Any) -> None:
