@@ -393,7 +393,8 @@ class Lock(_LockObject[ThreadKeeper, Held]):
         """Get the lock without a `with` block, as for `threading.Lock`.
 
         With `blocking=False` or a `timeout`, returns False if the lock is not free in time. -1
-        waits without a limit. Without arguments, it waits as `with` does, and raises `LockHeld`.
+        waits without a limit. Without arguments, it waits for the lock's timeout as `with` does,
+        and then raises `LockHeld`. If no server answers in time, it raises `NotDone`.
         """
         return run_blocking(self._acquire, _this_thread(), blocking, timeout)
 

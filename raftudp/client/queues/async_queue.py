@@ -75,6 +75,16 @@ class _Worker(QueueWorker[AsyncLease, T]):
     ) -> None:
         super().__init__(queue, until_empty=until_empty)
         self._function = function
+        self._task: asyncio.Future[object] | None = None
+        """The latest call of the function."""
+
+    def _is_stop(self, error: BaseException, /) -> bool:
+        # `sys.exit` in the function ends the event loop, and `asyncio.run` then cancels the worker.
+        task = self._task
+        if task is not None and task.done() and not task.cancelled():
+            if isinstance(task.exception(), SystemExit):
+                return False
+        return isinstance(error, asyncio.CancelledError)
 
     async def _work_with_new_lease(self) -> None:
         async with self._queue.client.lease(self._queue.ttl_s) as lease:
@@ -92,7 +102,7 @@ class _Worker(QueueWorker[AsyncLease, T]):
                     "`work` needs an `async def` function without `yield`. For a plain function,"
                     " use `Client`"
                 )
-            task = asyncio.ensure_future(started)
+            task = self._task = asyncio.ensure_future(started)
             await run_until_lost(task, lease.lost)
             try:
                 task.result()

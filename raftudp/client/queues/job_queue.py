@@ -102,6 +102,9 @@ class _Worker(QueueWorker[Lease, T]):
         """Called after SIGTERM."""
         self._stops = True
 
+    def _is_stop(self, _error: BaseException, /) -> bool:
+        return self._termination.is_requested
+
     async def _work_with_new_lease(self) -> None:
         self._termination.held = None
         with self._queue.client.lease(self._queue.ttl_s) as lease:

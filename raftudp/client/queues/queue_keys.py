@@ -24,6 +24,7 @@ from raftudp.store.keys.intervals import prefix_end
 from raftudp.store.keys.items import Item
 
 T = TypeVar("T")
+_OWN_NAMES: Final = (b"waiting", b"running", b"failed", b"claims", b"idle")
 
 
 class JobCounts(NamedTuple):
@@ -72,6 +73,12 @@ class QueueKeys(Generic[T]):
             raise InvalidRequest(f"attempts is an integer of at least 1, not {attempts!r}")
         if not (name := calls.in_bytes(prefix).removesuffix(b"/")):
             raise InvalidRequest("a queue needs a prefix of its own, such as 'emails/'")
+        for part in name.split(b"/")[1:]:
+            if part in _OWN_NAMES:
+                raise InvalidRequest(
+                    f"the prefix of a queue can't contain '/{part.decode()}/', because a queue with"
+                    " the shorter prefix has its own keys there. Use another name"
+                )
         self.client: Final = client
         self.attempts: Final = attempts
         self.retry_delay_s: Final = _delay_s(retry_delay)
@@ -151,6 +158,7 @@ class QueueKeys(Generic[T]):
         self, job_id: bytes, item: Item, attempt: int, lease: int, also: Txn
     ) -> JobClaim | None:
         key, token = self._claims + job_id, _owner() + b" " + secrets.token_hex(8).encode()
+        # A full store has a reserve for a transaction with a deletion and a leased key.
         txn = Txn(
             (matches(item.key, item.revision), matches(key, 0), *also.compares),
             (PutKey(key, token, lease), DeleteRange(self._idle_key(lease)), *also.success),

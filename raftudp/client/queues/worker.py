@@ -103,6 +103,10 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
     ) -> tuple[JobState[LeaseT, T], Callable[[], Awaitable[None]]]:
         """A job, and the call of the user's function with it. Raises InvalidValue."""
 
+    @abstractmethod
+    def _is_stop(self, error: BaseException, /) -> bool:
+        """Whether this error has interrupted the function because the worker was told to stop."""
+
     async def _idle(self, wait: Callable[[], Awaitable[None]]) -> None:
         """Wait while this worker has no job."""
         await wait()
@@ -170,7 +174,8 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
                 _LOG.exception("%s failed", attempt)
                 return True
             # A stop is not the job's fault. But a job that calls `sys.exit` must not run for ever.
-            if job._lease.left_s and (self._stops or not isinstance(error, SystemExit)):
+            is_stop = isinstance(error, WrongFunction | KeyboardInterrupt) or self._is_stop(error)
+            if job._lease.left_s and is_stop:
                 with suppress(ClientError):
                     await queue.give_back(claim, GIVE_BACK_S)
             raise

@@ -7,12 +7,14 @@ import subprocess
 import sys
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
 import pytest
 
-from raftudp import AsyncClient, Client, InvalidRequest, JobLost
+from raftudp import AsyncClient, Client, InvalidRequest, JobLost, StoreFull
 from raftudp.client.requests import ReadChanges
 from tests.suites.integration import test_typed_values
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
@@ -143,11 +145,51 @@ def test_a_cancelled_worker_returns_its_job(cluster: RealCluster, other: Client)
     wait_until(lambda: other.list_names() == [b"q/waiting/a"])
 
 
+@pytest.mark.parametrize(
+    ("kind", "error"),
+    [(Client, SystemExit), (Client, asyncio.CancelledError), (AsyncClient, SystemExit)],
+)
+def test_a_job_that_ends_its_worker_uses_an_attempt(
+    cluster: RealCluster, other: Client, kind: type, error: type[BaseException]
+) -> None:
+    """Otherwise it would stay the first job, and end every worker."""
+
+    def run(_: object) -> None:
+        raise error
+
+    async def main() -> None:
+        async with AsyncClient(cluster.servers, key_file=cluster.key_file) as client:
+            await drain(client.queue("q/", int, ttl=LONG_S), run)
+
+    queue = other.queue("q/", int, ttl=LONG_S)
+    queue.put(1)
+    with pytest.raises(error):
+        drain(queue, run) if kind is Client else asyncio.run(main())
+    assert queue.counts() == (0, 1, 0)
+
+
+def test_workers_empty_a_queue_that_has_filled_the_store(tmp_path: Path) -> None:
+    """Some jobs are larger than the reserve. The first one fails, and frees nothing."""
+    with (
+        ThreadPoolExecutor() as pool,
+        RealCluster(tmp_path, 1, options=["--data-bytes-maximum", "100kB"]) as cluster,
+        cluster.client(timeout=TIMEOUT_S) as client,
+    ):
+        queue = client.queue("q/", bytes, attempts=1, ttl=LONG_S)
+        first = queue.put(bytes(20_000))
+        for size in (20_000, 2_000, 0):
+            with suppress(StoreFull):
+                while True:
+                    queue.put(bytes(size))
+        pool.submit(drain, queue, lambda job: 1 / (job.id != first)).result(TIMEOUT_S)
+        assert queue.counts() == (0, 0, 1)
+
+
 def test_wrong_arguments_cost_no_job(client: Any, done: Any) -> None:
     for wrong in ({"attempts": 0}, {"retry_delay": 0.5}, {"ttl": 0.5}):
         with pytest.raises(InvalidRequest, match=next(iter(wrong))):
             client.queue("q/", int, **wrong)
-    for prefix in ("", "raftudp"):
+    for prefix in ("", "raftudp", "q/waiting", "q/failed/high"):
         with pytest.raises(InvalidRequest):
             client.queue(prefix, int)
     queue = client.queue("q/", int, ttl=LONG_S)
