@@ -6,7 +6,7 @@ of_replicas() { # of_replicas JSONPATH
 }
 
 print_helm_values() {
-  local pod='.spec.template.spec' image field value also=''
+  local pod='.spec.template.spec' image field value
   local container="$pod.containers[0]"
   doing='asking for the settings of the replicas'
   image=$(of_replicas "{$container.image}")
@@ -19,10 +19,6 @@ print_helm_values() {
   else
     echo "image: {repository: '$image', tag: ''}"
   fi
-  if [[ $running_format =~ ^(json|text)$ ]]; then
-    echo "logFormat: $running_format"
-    also='|LOG_FORMAT'
-  fi
   [[ -z $size ]] || echo "persistence: {enabled: true, storageClass: '$class', size: '$size'}"
   for field in 'containers[0].resources' imagePullSecrets nodeSelector tolerations priorityClassName \
     affinity topologySpreadConstraints; do
@@ -32,5 +28,5 @@ print_helm_values() {
   # All variables except those that the chart sets from names and other values.
   echo 'extraEnv:'
   of_replicas "{range $container.env[*]}  - {@}{'\n'}{end}" \
-    | grep -Ev '^ *- \{"name":"(NAMESPACE|POD_UID|RAFTUDP_(NAME|ADDRESS|SERVERS|LISTEN|HTTP|KEY_FILE|MARKER|DATA_DIRECTORY'"$also"'))"'
+    | grep -Ev '^ *- \{"name":"(NAMESPACE|POD_UID|RAFTUDP_(NAME|ADDRESS|SERVERS|LISTEN|HTTP|KEY_FILE|MARKER|DATA_DIRECTORY))"'
 }
