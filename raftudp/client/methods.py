@@ -392,7 +392,7 @@ async def _reports(client: ClientBase, timeout: float | None) -> list[ServerRepo
     from raftudp.client.overrides import call_override
 
     def fits(result: object) -> bool:
-        return isinstance(result, list | tuple) and {*map(type, result)} == {ServerReport}
+        return isinstance(result, list | tuple) and any(hasattr(one, "answer") for one in result)
 
     return await call_override(client, status, fits, timeout=timeout)
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from raftudp import AsyncClient, Client, ClientError, Item
+from raftudp import AsyncClient, Client, Item
 from raftudp.wire.client_messages import ForceSkip, SkipCommand
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
@@ -85,31 +85,34 @@ def test_what_uses_a_connection_can_not_be_copied(servers: ScriptedServers) -> N
     asyncio.run(run())
 
 
-def test_a_forked_process_needs_a_mirror_of_its_own(servers: ScriptedServers) -> None:
-    """The copy has no thread that updates it. Closing it does not affect the parent's."""
+@pytest.mark.parametrize(
+    "read",
+    [
+        lambda mirror: mirror.get("a"),
+        lambda mirror: mirror["a"],
+        lambda mirror: "a" in mirror,
+        len,
+        list,
+        lambda mirror: [*mirror.items()],
+        lambda mirror: mirror.age,
+    ],
+)
+def test_each_read_starts_a_mirror_again_after_a_fork(
+    servers: ScriptedServers, read: Callable[[Any], object]
+) -> None:
+    """Closing it there does not affect the parent's."""
     with Client(servers.addresses, key=KEY) as client, client.mirror() as mirror:
-        reads: list[Callable[[], Any]] = [
-            lambda: mirror.get("a"),
-            lambda: mirror["a"],
-            lambda: "a" in mirror,
-            lambda: len(mirror),
-            lambda: [*mirror],
-            lambda: [mirror.items(), mirror.keys(), mirror.values()],
-            lambda: mirror.age,
-        ]
         with mirror._lock:  # as if the thread changed it at this moment
-            child = os.fork()
-        if child == 0:
-            refused = 0
-            for read in reads:
+            if (child := os.fork()) == 0:
+                is_current = False
                 try:
-                    read()
-                except ClientError as error:
-                    refused += "forked" in str(error)
-            mirror.close()
-            os._exit(0 if refused == len(reads) else 1)
+                    client.put("a", "1")
+                    is_current = read(mirror) and mirror._items == {b"a": b"1"}
+                    mirror.close()
+                finally:  # pytest must not go on in the child
+                    os._exit(not is_current)
         assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
-        assert mirror.get("a") is None and not mirror._is_closed.is_set()
+        assert client.get("a") and not mirror._is_closed.is_set()
 
 
 def test_a_skip_is_forced_only_on_request() -> None:

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import contextlib
-import ctypes
-import os
+import subprocess
+import sys
 import zlib
-from functools import partial
 from itertools import pairwise
 
 import pytest
@@ -14,7 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
-from raftudp.errors import EnvelopeError, RaftudpError
+from raftudp.errors import EnvelopeError
 from raftudp.limits import REPLAY_WINDOW_BITS, SENDING_PROCESSES_MAXIMUM
 from raftudp.wire import envelope
 from raftudp.wire.envelope import (
@@ -53,24 +52,29 @@ def with_checksum(content: bytes) -> bytes:
     return content + zlib.crc32(content).to_bytes(4)
 
 
+FORKING = """
+import ctypes, os
+from raftudp.wire.envelope import DatagramEncryptor, KeyRing
+
+if {has_same_id}:
+    os.getpid = os.getpid().__int__
+encryptor = DatagramEncryptor(KeyRing([bytes(range(32))]), bytes(16))
+if child := {module}.fork():
+    os.waitpid(child, 0)
+encryptor.encrypt_after(b"prefix", b"body")
+print("parent" if child else "child")
+"""
+
+
 @pytest.mark.parametrize("has_same_id", [False, True])
-@pytest.mark.parametrize("fork", [os.fork, ctypes.PyDLL(None).fork], ids=["Python", "C"])
-def test_a_forked_process_cannot_use_its_parents_keys(fork, has_same_id, monkeypatch):
+@pytest.mark.parametrize("module", ["os", "ctypes.PyDLL(None)"])
+def test_a_forked_process_cannot_use_its_parents_keys(module: str, has_same_id: bool):
     """It would use the same key and nonces as its parent, so it fails. In a new PID namespace, it
     can have its parent's ID.
     """
-    if has_same_id:
-        monkeypatch.setattr(os, "getpid", partial(int, os.getpid()))
-    encryptor = DatagramEncryptor(KEYS, PROCESS)
-    child = fork()
-    if not child:
-        try:
-            encrypt(encryptor)
-        except RaftudpError as error:
-            os._exit(0 if "forked" in str(error) else 2)
-        os._exit(1)
-    assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 0
-    assert DatagramDecryptor(KEYS).decrypt(encrypt(encryptor)).body == b"body"
+    program = FORKING.format(module=module, has_same_id=has_same_id)
+    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, check=True)
+    assert ended.stdout == b"parent\n" and b"was forked" in ended.stderr
 
 
 @modes

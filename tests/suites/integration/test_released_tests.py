@@ -51,6 +51,7 @@ _FORKS = "it expects an error after a fork, and the client works there now"
 _CTRL_C = "it needs a release without a call of `__exit__`, which could also end a lock early"
 EXCEPTIONS = {
     "0.8.0": {
+        "client/test_results.py::test_a_forked_process_needs_a_mirror_of_its_own": _FORKS,
         "suites/integration/test_clients.py::"
         "test_a_process_that_was_forked_is_told_to_make_its_own_client": _FORKS,
         "suites/real_time/client/test_event_loops.py::"
