@@ -34,8 +34,9 @@ FAKE_REPLICAS = "tests/client/world.py"
 """Today's file is used. The old one may speak a protocol that clients no longer support."""
 MOVED: dict[str, dict[str, str]] = {
     "0.8.0": {
-        # The list of methods that return objects lacks the new ones.
+        # Two lists of methods lack the new ones.
         "RETURN_OBJECTS = {": 'RETURN_OBJECTS = {"view", "queue",',
+        'without = {"close",': 'without = {"view", "queue", "close",',
         # The shell's fake client must accept the new option of `ask_history`.
         "*, last_index: int = 0, entries_maximum: int = 0": "**_options: object",
         # The shell's fake client lacks the method that completion now uses.

@@ -46,7 +46,7 @@ def test_every_call_takes_a_timeout(kind: type) -> None:
         if not name.startswith("_") and "timeout" in inspect.signature(method).parameters
     }
     assert set(CALLS) <= asking
-    without = {"close", "begin_anew", "run_as_leader"}
+    without = {"close", "begin_anew", "run_as_leader", "view", "queue"}  # the last two send nothing
     public = {name for name, _ in inspect.getmembers(kind, inspect.isfunction) if name[0] != "_"}
     assert public - asking == without
 
