@@ -10,7 +10,9 @@ To add a command:
 2. Add a row to `_MORE`. Its commands change no abbreviation, and are not in the overview of `help`,
    which already fills a terminal. Set `changes_state` if the command changes something: then its
    outcome is unknown after Ctrl-C. The file is loaded when the command is used.
-3. Describe its JSON fields in raftudp/docs/reference/json-output.md, and update the manual's table:
+3. Add its first word to `SECTIONS` in tests/suites/repository/generated/shell_commands.py, which
+   chooses its table in the manual.
+4. Describe its JSON fields in raftudp/docs/reference/json-output.md, and update the manual's table:
    `python -m tests.suites.repository.generated shell_commands`.
 """
 
