@@ -1,6 +1,10 @@
-"""One large thing that travels in numbered pieces: what its sender and its receiver know.
+"""A *piece* is a fragment of a large log entry or snapshot that fits into one datagram.
 
-Pieces are counted from 0. All have the same size, except that the last one may be shorter.
+For example, an entry of 3,000 bytes can travel as the pieces 0, 1 and 2, with 1,300, 1,300 and 400
+bytes. Only the last piece may be shorter. If piece 1 is lost, only piece 1 is sent again.
+
+This module records which pieces were sent, lost and received. The fragments of clients' messages
+(`wire.parts`) use it too.
 """
 
 from __future__ import annotations

@@ -1,6 +1,9 @@
-"""The slices in which a frozen state machine is read out and loaded again.
+"""A *slice* is a batch of the store's state that is small enough to save or load in one step.
 
-They come in this order: all sessions by last use, a user's own state machine with the results of
+For example, a `RecordsSlice` has the next keys with their values, about 64 KiB in all. A snapshot
+or a backup is a sequence of slices. Between two slices, the replica can serve its clients.
+
+Slices come in this order: all sessions by last use, a user's own state machine with the results of
 its commands, all keys in order, the times to live of keys, leases, a pending restore with
 its blocks, revisions, then the parts of an incomplete large command.
 """
@@ -46,7 +49,7 @@ class SessionsSlice(NamedTuple):
 
 
 class CallResultsSlice(NamedTuple):
-    """Results of commands of that state machine, in case clients repeat them."""
+    """Results of the commands of a user's state machine, in case clients repeat them."""
 
     revisions: Sequence[int]
     """The log indexes of the commands, in order."""

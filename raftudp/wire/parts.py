@@ -1,6 +1,10 @@
-"""Joins the parts of client messages that are too large for one datagram, and acknowledges them.
+"""A *part* is a fragment of a client's request, or of an answer, that fits into one datagram.
 
-Clients and replicas use it. There is no I/O, and the caller passes the time.
+For example, a put of 1 MiB crosses Ethernet as about 800 `Part` messages. The leader joins them,
+and then decodes one `Write`. Between servers, fragments are called pieces (`congestion.pieces`).
+
+This module joins and acknowledges parts, for clients and replicas. It does no I/O, and the caller
+passes the time.
 """
 
 from __future__ import annotations

@@ -1,7 +1,11 @@
-"""The keeper gets, renews and releases all locks, leases and keys of `present` of one client.
+"""The *keeper* is a client's keep-alive loop for all its locks, leases and keys of `present`.
 
-It never waits for one request, so a request that hangs delays no other job. Safety does not depend
-on it: a holder learns of its loss from the clock. `thread_keeper` and `task_keeper` drive it.
+For example, `with client.lock("report", ttl=9):` gives the keeper a job. The keeper takes the lock,
+renews it every 3 s while the block runs, and releases it afterwards.
+
+The keeper never waits for one request, so a request that hangs delays no other job. Safety does not
+depend on the keeper: a holder learns of its loss from the clock. `thread_keeper` runs the keeper
+for `Client`, and `task_keeper` for `AsyncClient`.
 """
 
 from __future__ import annotations

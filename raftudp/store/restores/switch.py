@@ -1,6 +1,10 @@
-"""Builds the store that takes the place of the present one, from the blocks of a restore.
+"""The *switch* is the last step of a restore: one command replaces the store with the backup.
 
-The present store is only read. So readers see it unchanged until the caller replaces it.
+For example, the store has `a=2` and the backup has `a=1`. While the blocks of the backup arrive,
+reads still return 2. After the command `SwitchRestore`, they return 1.
+
+This module builds the new store from the blocks. It only reads the present store, so readers see
+that store unchanged until the caller replaces it.
 """
 
 from __future__ import annotations
