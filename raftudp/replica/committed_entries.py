@@ -1,4 +1,4 @@
-"""Applies committed entries within the budget, and tells the parts that follow the store."""
+"""Applies committed entries within the budget, and tells the components that follow the store."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ class CommittedEntries:
         return bool(pacing.stopped_at and news)
 
     def _note_applied(self, work: int, now_us: int) -> None:
-        """Count the work of commands, and tell the parts that follow the store."""
+        """Count the work of commands, and tell the components that follow the store."""
         self._budget.commands -= work
         if self._applier.has_paused:
             self._applier.has_paused = False

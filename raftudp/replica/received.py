@@ -1,4 +1,4 @@
-"""Types that the parts of a replica share: requests, their origin, answers and reports."""
+"""Types that the components of a replica share: requests, their origin, answers and reports."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Origin(NamedTuple):
     process: bytes
     """The ID of the client's process, from the envelope. If the client has an application key, the
     ID of that key follows. So an application can't take over what is stored for an administrator's
-    process, such as a challenge or the parts of a backup.
+    process, such as a challenge or the components of a backup.
     """
 
     @property

@@ -57,7 +57,7 @@ class Instance(NamedTuple):
 
 
 class _InstanceSettings(NamedTuple):
-    """The arguments of `Replica` from which the parts of each instance are made."""
+    """The arguments of `Replica` from which the components of each instance are made."""
 
     start_instance: Callable[[int], Instance]
     make_state_machine: Callable[[], ReplicatedState]
@@ -119,7 +119,7 @@ class Replica:
         self._observer = observer
         self._now_us = identity.started_us
         self._inputs: Final[list[Input]] = []
-        """The queue for the core's next step. The parts get this list as `core_inputs`."""
+        """The queue for the core's next step. Components get this list as `core_inputs`."""
         self._facts = ProcessFacts(self._inputs)
         self._barrier = WriteBarrier(storage, transport, self._inputs)
         self.expects_cluster = False
@@ -395,7 +395,7 @@ class Replica:
 
     @property
     def alarms(self) -> Sequence[Alarm]:
-        """The alarms of all parts, for the simulator's check."""
+        """The alarms of all components, for the simulator's check."""
         return self._schedule.alarms
 
     @property

@@ -1,4 +1,4 @@
-"""Creates the parts that serve clients, and tells them what the core and the store have done.
+"""Creates the components that serve clients, and tells them what the core and the store have done.
 
 Requests come in through `Dispatcher`, and answers leave through `AnswerSender`.
 """
@@ -50,7 +50,7 @@ from raftudp.wire.client_messages import (
 
 
 class ClientService:
-    """The parts that serve the clients of one instance."""
+    """The components that serve the clients of one instance."""
 
     def __init__(
         self,
@@ -125,7 +125,7 @@ class ClientService:
         data_limit: DataLimit,
         time_of_day_us: Callable[[], int],
     ) -> None:
-        """Create the parts that handle the requests for the store."""
+        """Create the components that handle the requests for the store."""
         state_machine, budget = self._state_machine, self._budget
         sender, release = self.sender, self.history_release
         unapplied = UnappliedCommands(state_machine, latest_entries)
@@ -317,5 +317,5 @@ class ClientService:
 
 
 def _with_fraction(divisor: int, work: Work) -> Work:
-    """Give a part only a fraction of the allowance: with 4, a quarter."""
+    """Give a component only a fraction of the allowance: with 4, a quarter."""
     return lambda allowance, now_us: work(allowance // divisor or 1, now_us)

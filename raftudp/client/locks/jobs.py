@@ -1,6 +1,6 @@
 """What the keeper runs: one job for each `with` block of a lock, of `present` or of a lease.
 
-A job has no I/O. Its three parts are generators, which yield what the keeper must do for them.
+A job has no I/O. Its three phases are generators, which yield what the keeper must do for them.
 """
 
 from abc import ABC, abstractmethod

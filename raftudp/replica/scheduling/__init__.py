@@ -1,1 +1,1 @@
-"""When a part works, and how much work it may do in one iteration."""
+"""When a component works, and how much work it may do in one iteration."""

@@ -1,6 +1,6 @@
-"""How the parts of a replica say that they have work. An iteration calls only those that are due.
+"""How the components of a replica say that they have work.
 
-See raftudp/replica/README.md#alarms.
+An iteration calls only the components that are due. See raftudp/replica/README.md#alarms.
 """
 
 from __future__ import annotations
@@ -17,25 +17,25 @@ Work: TypeAlias = Callable[[int, int], int]
 
 
 class Alarm:
-    """When one part must be called. It may be early, but never later than the part's deadline."""
+    """When a component must be called. An alarm may be early, but never late."""
 
     __slots__ = ("armed", "deadline_us", "due_us")
 
     def __init__(self, deadline_us: Callable[[], int]) -> None:
         self.deadline_us: Final = deadline_us
-        """Computes the exact time from the state of the part."""
+        """Computes the exact time from the state of the component."""
         self.due_us = NEVER
         self.armed: set[Alarm] = set()
         """Those alarms of its schedule that have a time. Usually there are few."""
 
     def set(self, due_us: int = NOW) -> None:
-        """Announce that the part has new work at this time. An earlier time stays."""
+        """Announce that the component has new work at this time. An earlier time stays."""
         if due_us < self.due_us:
             self.due_us = due_us
             self.armed.add(self)
 
     def reset(self) -> None:
-        """Ask the part for its deadline, usually after it has worked."""
+        """Ask the component for its deadline, usually after it has worked."""
         self.due_us = self.deadline_us()
         if self.due_us < NEVER:
             self.armed.add(self)
@@ -44,7 +44,7 @@ class Alarm:
 
 
 class WorkStage:
-    """The parts that work at one point of an iteration, in the order in which they were added."""
+    """The components that work at one point of an iteration, in the order of `add`."""
 
     def __init__(self, register: Callable[[Alarm], None]) -> None:
         self._register = register
@@ -60,7 +60,7 @@ class WorkStage:
         return any(now_us >= alarm.due_us for alarm, _ in self.tasks)
 
     def run(self, allowance: int, now_us: int) -> int:
-        """Call each part that is due with this allowance. Returns their work."""
+        """Call each component that is due with this allowance. Returns their work."""
         done = 0
         for alarm, work in self.tasks:
             if now_us >= alarm.due_us:
@@ -80,7 +80,7 @@ class Schedule:
         self.requests: Final = WorkStage(self._register)
         """Turns requests into inputs for the core. Its step follows."""
         self.upkeep: Final = WorkStage(self._register)
-        """The replica's own work. `Upkeep` lets these parts take turns."""
+        """The replica's own work. `Upkeep` lets these components take turns."""
         self.answers: Final = WorkStage(self._register)
         """Makes short answers."""
         self.reads: Final = WorkStage(self._register)
@@ -94,7 +94,7 @@ class Schedule:
         alarm.armed = self._armed
 
     def is_due(self, now_us: int) -> bool:
-        """Whether any part of any stage has work now."""
+        """Whether any component of any stage has work now."""
         return bool(self._armed) and self.earliest_us(NEVER) <= now_us
 
     def earliest_us(self, latest_us: int) -> int:

@@ -30,8 +30,8 @@ class Load(NamedTuple):
 
 
 class WorkBudget:
-    """What is left of each share in this iteration. Parts get an allowance and return their work.
-    Only `Replica` and `CommittedEntries` subtract it.
+    """What is left of each share in this iteration. Components get an allowance and return their
+    work. Only `Replica` and `CommittedEntries` subtract that work.
     """
 
     __slots__ = (

@@ -1,4 +1,4 @@
-"""No part of a replica has work or a deadline that it did not announce.
+"""No component of a replica has work or a deadline that it did not announce.
 
 Other traffic would hide a forgotten alarm. So each part is asked after each iteration.
 """
