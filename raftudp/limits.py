@@ -216,7 +216,7 @@ BACKUP_TIMEOUT_US = 30_000_000
 # The latest entries and events, which a replica tells clients.
 LOG_ENTRIES_MAXIMUM = 64
 SUMMARY_CHARACTERS = 60
-"""Of what a log entry does."""
+"""The maximum length of the text that says what a log entry does."""
 SUMMARY_DECODED_BYTES = 256
 """A larger command is not decoded for its summary: that would delay other requests."""
 EVENTS_MAXIMUM = 32

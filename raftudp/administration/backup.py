@@ -31,7 +31,7 @@ PAUSE_S: Final = 0.01
 RETRY_S: Final = 0.2
 """Wait before the backup is started again."""
 FETCH_TIMEOUT_S: Final = 5.0
-"""For one block."""
+"""The timeout for fetching one block of a backup."""
 REPORT_TIMEOUT_S: Final = 1.0
 TELL_BYTES: Final = 16 * MIB
 """Size of the data between two lines of progress."""

@@ -104,7 +104,7 @@ class BackupFacts(NamedTuple):
     term: int
     keys: int
     size_bytes: int
-    """Of the file."""
+    """The size of the file."""
     machine: str = ""
     """The user's own state machine whose data it has besides the keys."""
     level: int = 0

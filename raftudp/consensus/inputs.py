@@ -31,7 +31,9 @@ class ReadRequested(NamedTuple):
 
 
 class OpenRequested(NamedTuple):
-    """The marker file has its last state: append an OPEN entry, unless the log has one."""
+    """An administrator opens the cluster for clients, after the marker file was completed. The
+    leader appends an OPEN entry, unless the log has one.
+    """
 
     token: Hashable
     first_command: bytes = b""
@@ -66,7 +68,9 @@ class RecoverRequested(NamedTuple):
     token: Hashable
     cluster: Cluster
     first_command: bytes = b""
-    """It appends this in the same step, as leader. The log has the floor by then."""
+    """A command that the server appends in the same step, as the new leader. By then the log has
+    at least the feature level `FLOOR`.
+    """
 
 
 class MemberRemovalRequested(NamedTuple):
@@ -93,13 +97,13 @@ class LevelRequested(NamedTuple):
     token: Hashable
     level: int
     is_forced: bool = False
-    """Whether silent members don't count."""
+    """Whether to raise the level without waiting for members that do not answer."""
 
 
 class MachineRequested(NamedTuple):
     """A client wants to use the state machine that this server runs. Once all members run it, the
-    leader appends `command`, which names it. Never accepted: the log has the machine when the
-    command was applied.
+    leader appends `command`, which names it. The answer is always a refusal: the state machine can
+    be used only after that command was applied.
     """
 
     token: Hashable

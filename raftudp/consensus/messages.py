@@ -81,7 +81,7 @@ class AppendEntriesResponse(NamedTuple):
 
     term: Term
     round: int
-    """0 if the answered message was of an earlier term."""
+    """The round of the answered message, or 0 if that message was of an earlier term."""
     success: bool
     match_index: Index
     """In an acceptance: the last index that the message verified. The log may be longer."""
@@ -94,7 +94,7 @@ class AppendEntriesResponse(NamedTuple):
     hint_term: Term
     """In a rejection: the term at `hint_index`."""
     level: int = 0
-    """With a round: the highest feature level that the follower supports."""
+    """If `round` is not 0: the highest feature level that the follower supports."""
     machine: int = 0
     """In an acceptance: the number of the state machine that the follower runs
     (`raftudp.machines.numbers`).

@@ -104,7 +104,7 @@ class PieceToSend(NamedTuple):
 
     receiver: ServerId
     message: InstallSnapshot
-    """The first one, without data. The runtime adds that of all."""
+    """The message for the first piece, without data. The runtime adds the data of all pieces."""
     source: int
     """The runtime's number of the snapshot."""
     piece_bytes: int
@@ -171,7 +171,7 @@ class FollowerStatus(NamedTuple):
     match_index: Index
     lag_entries: int
     rtt_us: int | None
-    """None until it has answered."""
+    """The round-trip time. None until the follower has answered."""
     last_heard_us: int | None
     """The age of the latest round that it answered."""
     smoothed_rtt_us: int = 0
@@ -214,7 +214,7 @@ class ServerStatus(NamedTuple):
     is_dismissed: bool
     """An administrator removed this name."""
     followers: tuple[FollowerStatus, ...]
-    """Only for a leader. Otherwise empty."""
+    """The progress of each follower. Empty unless this server leads."""
     cluster_seen: Cluster | None
     """For an empty server: the cluster of the member that answered its discovery message."""
     leader_seen: tuple[str, str] | None
@@ -228,6 +228,6 @@ class ServerStatus(NamedTuple):
     too_old_members: tuple[str, ...] = ()
     """See `levels.too_old_members`."""
     opened_at: Index = 0
-    """See `State.opened_at`. The store may not have applied it yet, although `is_open`."""
+    """The index of the OPEN entry (`State.opened_at`). The store may not have applied it yet."""
     is_left_behind: bool = False
     """Whether the cluster has a feature level that this version does not support."""

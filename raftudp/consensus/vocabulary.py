@@ -181,8 +181,8 @@ class MembershipPosition(NamedTuple):
     """What a server's own log says about its membership."""
 
     was_member: bool
-    """Whether any membership in its log contained this instance. If it is not a member now, it lost
-    it.
+    """Whether any membership in its log contained this instance. If so, and it is not a member
+    now, it was vacated or removed.
     """
     membership_term: Term
     """The term of its latest membership entry, or 0."""

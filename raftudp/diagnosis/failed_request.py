@@ -34,7 +34,7 @@ _REASONS: Final = {
     Condition.NO_LEADER: "no-leader",
     Condition.SERVING: "slow",
 }
-"""For `NoAnswer.reason`."""
+"""The value of `NoAnswer.reason` for each condition of the cluster."""
 _BEGIN_ANEW: Final = " If the cluster was replaced by a new one, create a new client"
 """Not part of the finding, because a shell does this by itself."""
 NO_KEY: Final = ", and no key was given"

@@ -109,7 +109,7 @@ class LogWorker(Worker):
         self.writing_since_us = 0
         """When the write in progress began; 0 if there is none."""
         self.durations = Durations()
-        """Of all writes."""
+        """The durations of all writes."""
         self.is_reported = False
         super().__init__("log-writer", tell)
 

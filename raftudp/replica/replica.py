@@ -429,7 +429,7 @@ class Replica:
 
     @property
     def history_reach(self) -> HistoryReach:
-        """How much the history of changes has."""
+        """How far back the history of changes reaches."""
         return self._state_machine.store.history_reach
 
     @property

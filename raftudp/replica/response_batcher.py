@@ -73,7 +73,7 @@ class ResponseBatcher:
         self._later: Final[deque[Stepwise[None]]] = deque()
         """See `add_later`."""
         self.alarm: Final = Alarm(lambda: NOW if self._later else NEVER)
-        """For `add_some`."""
+        """Says when `add_some` must be called."""
         self.faults: list[FormatFault] = []
         """For the log. `AnswerSender` empties the list."""
         self.has_large = False

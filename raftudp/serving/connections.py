@@ -143,7 +143,7 @@ class Connection(asyncio.Protocol):
         self._framing_bytes = 0
         """What the parser has got since it completed a head or a part of a body."""
         self._body_bytes_left = 0
-        """Of a body without chunks."""
+        """The bytes that have yet to arrive, if the body is not chunked."""
         self._discarded_bytes = 0
         self._running: _Exchange | None = None
         self._receiving: _Exchange | None = None

@@ -57,11 +57,11 @@ class Gateway:
                 self.watch_files("revocation_list", [path], load)
         self.closed_connections = ClosedConnections(log)
         self.turns = Turns()
-        """For new work."""
+        """The queue in which new work waits for its turn."""
         self.urgent_turns = Turns()
-        """For renewals of locks, probes, and what running requests depend on."""
+        """The queue for renewals of locks, probes, and what running requests depend on."""
         self.body_memory = Memory(HTTP_BUFFER_BYTES_MAXIMUM)
-        """For requests that are not small."""
+        """The memory for the bodies of large requests."""
         self.written_bytes: Counter[str] = Counter()
         """By the name of the token, since the start. It shows who has filled the store."""
         self.stopping = asyncio.Event()

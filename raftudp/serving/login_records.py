@@ -31,7 +31,7 @@ class _Copy:
     record: LoginRecord = field(default_factory=LoginRecord)
     exchange: asyncio.Task[None] | None = None
     began_s: float = -inf
-    """Of the latest exchange."""
+    """When the latest exchange began."""
     read_s: float = -inf
     """When the latest successful exchange began."""
     failed_s: float = -inf

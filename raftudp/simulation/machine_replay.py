@@ -25,7 +25,7 @@ class MachineReplay:
         """The latest exception of the machine, apart from `Rejected`."""
         self._runner = machine.in_use(self._remember)
         self._other = machine.in_use()
-        """It loads the final state."""
+        """A second state machine, which loads the final state."""
         self._name = self._runner.latest.name
         self._answers: dict[int, CallAnswer] = {}
         self._state = self._save()

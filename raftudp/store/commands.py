@@ -251,7 +251,7 @@ class CallStatus(IntEnum):
 
     DONE = 0
     REJECTED = 1
-    """It raised `Rejected`."""
+    """The state machine raised `Rejected`."""
     FAILED = 2
     """It raised another exception, or its result was not valid."""
 

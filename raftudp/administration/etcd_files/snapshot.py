@@ -63,7 +63,7 @@ _SCHEMA: Final = f"""
     CREATE TABLE leases (id INTEGER PRIMARY KEY, ttl_ms);
 """
 _Row: TypeAlias = tuple[bytes, int, int, int, int, int, int, int]
-"""Of the table `keys`."""
+"""A row of the table `keys`."""
 _REFUSED: Final = (
     (f"longer than {size_text(KEY_BYTES_MAXIMUM)}", f"length(key) > {KEY_BYTES_MAXIMUM}"),
     (

@@ -65,7 +65,7 @@ class _Validity(NotCopied):
         does not know yet that it lost the lock, can do no harm.
         """
         self.progress: Final = progress
-        """For `Lock`."""
+        """The state of the lock and its renewals. Only for `Lock`, not for programs."""
         self.is_released = False
         """Set before the release is sent, for threads and tasks that outlive the block."""
         self._has_expired = False

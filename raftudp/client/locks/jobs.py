@@ -54,7 +54,7 @@ class KeeperJob(ABC):
 
     def __init__(self, timeout_s: float) -> None:
         self.timeout_s: Final = timeout_s
-        """For `begin`."""
+        """The timeout for `begin`, which gets the lock, lease or key."""
         self.has_left = False
         """Whether the block has ended, or its caller has given up before it."""
         self.is_client_closed = False
@@ -75,11 +75,11 @@ class KeeperJob(ABC):
 
     @abstractmethod
     def keep(self) -> JobSteps:
-        """Renew it during the block."""
+        """Renew the lock, lease or key during the block."""
 
     @abstractmethod
     def end(self) -> JobSteps:
-        """Release it. This also runs if `begin` has failed or was given up."""
+        """Release the lock, lease or key. This also runs if `begin` has failed or was given up."""
 
     @property
     @abstractmethod

@@ -25,7 +25,7 @@ class _Turn(NamedTuple):
     began_us: int
     ended_us: int
     progress: "LockProgress"
-    """Of the last lock."""
+    """The state of the last lock that was held in this time."""
 
 
 class _Held(NamedTuple):

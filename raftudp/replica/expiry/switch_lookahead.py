@@ -73,12 +73,15 @@ class SwitchLookahead:
         self._ended_leases: set[int] = set()
         """Requests for these keys and leases must wait."""
         self.work = len(self._sessions) // 4 + len(self._sessions.call_results) // 32
-        """The caller resets it."""
+        """The work that was done since the caller last reset this counter."""
 
     @property
     def knows_revision(self) -> bool:
-        """Whether nobody was told a later revision than that of `copies`, for the entries so far.
-        An earlier leader may have finished the switch, and answered commands behind it.
+        """Whether an early answer may report the revision of `copies`.
+
+        Revisions must never go back. An earlier leader may have finished the switch, applied a
+        write behind it, and told a client the revision of that write. `copies` lacks such writes.
+        So this is false if one of the entries up to `index` may be such a write.
         """
         return not 0 < self._unknown_at <= self.inherited_index
 

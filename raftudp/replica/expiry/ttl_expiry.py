@@ -88,7 +88,7 @@ class TtlExpiry:
         self._unused: list[dict[bytes, int] | list[tuple[int, bytes]]] = []
         """What an earlier leadership has left. It is freed in steps."""
         self.alarm: Final = Alarm(self._deadline_us)
-        """For `step`."""
+        """Says when `step` must be called."""
 
     def _deadline_us(self) -> int:
         if self._is_loading or self._unused:

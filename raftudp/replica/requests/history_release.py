@@ -51,7 +51,7 @@ class HistoryRelease:
         self._settled = 0
         self._next_step_us = NEVER
         self.alarm: Final = Alarm(lambda: self._next_step_us)
-        """For `step`."""
+        """Says when `step` must be called."""
 
     def note_compact(self) -> None:
         """Call this when the history's `given_up` differs."""

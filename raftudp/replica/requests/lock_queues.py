@@ -79,7 +79,7 @@ class LockQueues:
         self._work = 0
         """What `answer` has not returned yet."""
         self.alarm: Final = Alarm(self._deadline_us)
-        """For `answer`."""
+        """Says when `answer` must be called."""
 
     def _deadline_us(self) -> int:
         if self._due or (self.by_key and self._searched != self._state_machine.last_applied):

@@ -161,7 +161,7 @@ class Reads:
         own, so neither kind can stop the other.
         """
         self._pending = 0
-        """Those in batches."""
+        """The number of reads that wait in batches."""
         self._reports = reports
         self.served = 0
         """The number of answered gets and lists since the start."""
@@ -172,7 +172,7 @@ class Reads:
         self.round_alarm: Final = Alarm(self._round_deadline_us)
         """For `start_round`. It is never early."""
         self.alarm: Final = Alarm(self._deadline_us)
-        """For `answer_due`."""
+        """Says when `answer_due` must be called."""
 
     def __len__(self) -> int:
         return self._pending + len(self._due)

@@ -100,7 +100,7 @@ class Watches:
         """The latest results with changes. They are dropped when the store changes."""
         self._refusal = refusal
         self.alarm: Final = Alarm(self._deadline_us)
-        """For `find_due`."""
+        """Says when `find_due` must be called."""
 
     def __len__(self) -> int:
         return len(self.pending)

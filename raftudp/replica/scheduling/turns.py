@@ -74,7 +74,7 @@ class WorkQueues:
         self.now_us = 0
         """The time of the current step."""
         self.alarm: Final = Alarm(self._deadline_us)
-        """For `run`."""
+        """Says when `run` must be called."""
 
     def _deadline_us(self) -> int:
         return NOW if self.jobs else NEVER

@@ -53,7 +53,7 @@ class SnapshotSource:
         self.is_read = False
         """Whether all bytes were read."""
         self.work = 0
-        """That of the latest `read`."""
+        """The work of the latest `read`."""
         self.content: Slice | None = None
         """The slice of the latest `read`, if its bytes have nothing else."""
         self._frozen: FrozenState = state_machine.freeze(only_data=only_data)
@@ -112,7 +112,7 @@ class OutgoingSnapshots:
         self._offsets = [0]
         """Where each block begins in the snapshot, and where the last one ends."""
         self.work = 0
-        """That of the latest `produce`."""
+        """The work of the latest `produce`."""
 
     @property
     def index(self) -> Index | None:
@@ -225,7 +225,7 @@ class _Transfer:
         self._next = 0
         """The first number of the next run to load. All pieces before it are loaded."""
         self.work = 0
-        """That of the latest `load`."""
+        """The work of the latest `load`."""
 
     @property
     def arrived(self) -> SnapshotHead | None:

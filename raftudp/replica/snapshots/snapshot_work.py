@@ -87,9 +87,9 @@ class SnapshotWork:
         self.is_transferring = False
         """Whether a snapshot is being sent or received."""
         self.alarm: Final = Alarm(self._deadline_us)
-        """For `step`."""
+        """Says when `step` must be called."""
         self.load_alarm: Final = Alarm(lambda: NOW if self._incoming.has_work else NEVER)
-        """For `load`."""
+        """Says when `load` must be called."""
 
     def _wake(self) -> None:
         self.alarm.set()

@@ -45,7 +45,7 @@ class Intent(NamedTuple):
     leaves: bool
     """Whether the replica leaves the cluster for good."""
     why: str
-    """For the log."""
+    """The reason, as the log shows it."""
     waits: bool = True
     """Whether to wait until the others can continue, up to the stop timeout. False if all replicas
     stop, because no pod would come back to get the data.

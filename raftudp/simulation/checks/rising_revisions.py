@@ -17,7 +17,7 @@ class Told(NamedTuple):
     invoked_us: int
     returned_us: int
     call: object
-    """For the message."""
+    """The call, as the message of a violation shows it."""
 
 
 def check_rising(told: Sequence[Told]) -> None:

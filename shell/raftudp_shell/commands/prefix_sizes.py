@@ -40,7 +40,7 @@ class Usage:
 
     keys: int = 0
     size_bytes: int = 0
-    """Of names and values."""
+    """The size of the keys and their values."""
 
     @property
     def memory_bytes(self) -> int:

@@ -59,7 +59,7 @@ class Http2Connection:
 
     def __init__(self, streams_maximum: int, head_bytes_maximum: int) -> None:
         self.streams: dict[int, Stream] = {}
-        """Those that are open."""
+        """The open streams, by their IDs."""
         self.is_closed = False
         """Whether the last frame is in the output. Then the socket must be closed."""
         self.closed_for = Reason.NO_ERROR, ""
