@@ -97,6 +97,9 @@ class Pods:
         ):
             self.last_loss_us = self._schedule.now_us
         if self.latest.get(process.name) is process:
+            has_data = process.disk is not None and process.disk.holds is not None
+            if has_data and process.name not in self.wanted and not self.may_lose(process):
+                self.wanted.append(process.name)  # it was leaving, but its data is still needed
             wait_us = self._random.randrange(self._return_us)
             self._schedule.after(wait_us, self._come_back, process.name)
 

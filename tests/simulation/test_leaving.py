@@ -1,4 +1,4 @@
-"""A replica that leaves ends when it is removed, as the real event loop does."""
+"""Simulated replicas that leave the cluster."""
 
 from __future__ import annotations
 
@@ -15,3 +15,20 @@ def test_a_removed_replica_does_not_join_again() -> None:
             world.run_s(3)
             assert (process.is_alive, process.replica.instances_started) == (False, 2)
             assert process.state.discovery.cluster_seen is None
+
+
+def test_a_power_failure_loses_no_cluster_whose_members_are_leaving() -> None:
+    """Only the fault `disaster` may lose a quorum. The checks of other runs rely on that."""
+    with ScriptedWorld(2, 1) as world:
+        world.drawn_faults = world.drawn_faults._replace(disks=1.0)
+        world.create_cluster()
+        world.start_clients()
+        world.run_s(1)
+        cluster, members = world.leader.state.cluster, world.pods.running()
+        world.pods.add("ss-2")
+        for process in members:
+            world.pods.scale_away(process.name)
+        for process in members:
+            process.crash()
+        world.heal_and_judge()
+        assert world.leader.state.cluster == cluster
