@@ -16,6 +16,7 @@ import click
 
 from raftudp.errors import ConfigurationError, MachineError
 from raftudp.local.replica_processes import import_path_options
+from raftudp.runtime.stopping.parent_death_signal import PARENT_VARIABLE, kill_with_parent
 from raftudp.simulation.tested_machine import find_tested_machine
 
 COMMANDS: Final = 300
@@ -41,7 +42,7 @@ def _lines(name: str, hash_seed: str) -> list[str]:
     command = [*import_path_options(), "-m", "raftudp.cli.hash_order", name]
     ended = subprocess.run(  # noqa: S603 (our own program)
         [sys.executable, *command],
-        env={**os.environ, "PYTHONHASHSEED": hash_seed},
+        env={**os.environ, "PYTHONHASHSEED": hash_seed, PARENT_VARIABLE: str(os.getpid())},
         capture_output=True,
         text=True,
         check=False,
@@ -61,6 +62,7 @@ def main(name: str) -> None:
 
 
 if __name__ == "__main__":
+    kill_with_parent()
     try:
         main(sys.argv[1])
     except (ConfigurationError, MachineError) as error:

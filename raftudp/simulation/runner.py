@@ -19,6 +19,7 @@ from multiprocessing import active_children, get_context
 from operator import add
 from typing import NamedTuple
 
+from raftudp.runtime.stopping.parent_death_signal import kill_after
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.planted_bugs.all_bugs import find_planted_bug
 from raftudp.simulation.planted_bugs.planting import Caught, Missed, PlantedBug, run_planted_bug
@@ -106,14 +107,14 @@ def run_seeds(
 
 @contextmanager
 def _pool(jobs: int) -> Iterator[ProcessPoolExecutor]:
-    """Worker processes. They are ended if the caller leaves early.
+    """Worker processes. They are ended if the caller leaves early, or if this process is killed.
 
     They start without the working directory in their import path. Otherwise a user's file such as
     `queue.py` would replace a module of the standard library. After the start they get the import
     path of this process.
     """
     os.environ["PYTHONSAFEPATH"] = "1"
-    with ProcessPoolExecutor(jobs, mp_context=get_context("spawn"), initializer=_settle) as pool:
+    with ProcessPoolExecutor(jobs, get_context("spawn"), _start_worker, (os.getpid(),)) as pool:
         try:
             yield pool
         except BaseException:
@@ -130,6 +131,11 @@ def _unheard_by_children() -> Iterator[None]:
         yield
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
+
+
+def _start_worker(parent: int) -> None:
+    kill_after(parent)
+    _settle()
 
 
 def _settle() -> None:
