@@ -1,0 +1,49 @@
+# Runs the simulator each night with seeds that no earlier run has had: see raftudp/simulation/README.md.
+name: new seeds
+on:
+  schedule:
+    - cron: "23 2 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  simulate:
+    name: ${{ matrix.servers }} servers, RAFTUDP_NATIVE=${{ matrix.native }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { servers: 3, native: 1 }
+          - { servers: 5, native: 1 }
+          - { servers: 3, native: 0 }
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.13"
+      - run: pip install .
+      - name: Simulate
+        # A repeated job keeps its run ID, and so its seeds.
+        run: |
+          raftudp --version | tee output.txt
+          raftudp simulate --first-seed "$((GITHUB_RUN_ID * 100000 + JOB * 10000))" --seeds 10000 \
+            --servers "$SERVERS" --time-limit 1800 2>&1 | tee --append output.txt
+        env:
+          JOB: ${{ strategy.job-index }}
+          SERVERS: ${{ matrix.servers }}
+          RAFTUDP_NATIVE: ${{ matrix.native }}
+      - name: Show how to replay the failures
+        if: failure()
+        run: |
+          {
+            echo '```sh'
+            echo "git checkout $GITHUB_SHA && pip install -e ."
+            sed -n -e 's/^seed [0-9]*: /# &/p' -e '/raftudp simulate --replay/p' output.txt
+            echo '```'
+          } | tee --append "$GITHUB_STEP_SUMMARY"
