@@ -192,6 +192,12 @@ latest snapshot. The entries after a snapshot are applied again after a restart.
 """
 DISK_ENTRY_COST_BYTES = 100
 """Added to each entry's size for this limit, because small entries also take time to apply."""
+SNAPSHOT_LOG_WORK = 300_000
+"""A snapshot is also due after so much work (`store.work`) for commands that run in Python. A
+restart needs about a second for it, however few bytes the commands have.
+"""
+SNAPSHOT_BYTES_PER_LOG_WORK = 16
+"""A large snapshot raises that limit, so that saving it costs little beside the commands."""
 SET_ASIDE_MAXIMUM = 3
 """Folders with files that were set aside. Beyond the limit, the oldest one is deleted first."""
 

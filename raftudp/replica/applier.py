@@ -118,14 +118,17 @@ class Applier:
         steps = self._command
         assert steps is not None
         self._command = None  # also after an exception
+        before = self.work
         try:
             self.work += next(steps)
             while self.work < allowance:
                 self.work += next(steps)
         except StopIteration as end:
+            self._snapshots.note_work(COMMAND_WORK + self.work - before)
             command, result = end.value
             if command is not None and self._writes.pending:
                 self.work += self._writes.applied(command, result, now_us)
             return True
+        self._snapshots.note_work(self.work - before)
         self._command = steps
         return False

@@ -19,7 +19,12 @@ from raftudp.disk.recovery import Recovery, StoredInstance, recover
 from raftudp.disk.snapshot_file import snapshot_name
 from raftudp.disk.writer import DiskWriter, SnapshotFileStream
 from raftudp.errors import ConfigurationError, StorageError
-from raftudp.limits import DISK_ENTRY_COST_BYTES, SNAPSHOT_LOG_BYTES
+from raftudp.limits import (
+    DISK_ENTRY_COST_BYTES,
+    SNAPSHOT_BYTES_PER_LOG_WORK,
+    SNAPSHOT_LOG_BYTES,
+    SNAPSHOT_LOG_WORK,
+)
 from raftudp.store.state_machine import ReplicatedState
 
 
@@ -43,7 +48,8 @@ class DiskStorage:
         self._cost_at_own_bytes = 0
         """Its value when the snapshot that is being saved was begun."""
         self._due_cost_bytes = 0
-        """Its value at which the next snapshot is due."""
+        """Its value at which the next snapshot is due. Slow commands lower it."""
+        self._bytes_per_work = 0
         self.is_due = False
         """Whether the log after the latest snapshot has become so long that applying it at a start
         takes long.
@@ -79,8 +85,18 @@ class DiskStorage:
 
     # ---- SnapshotFiles
 
+    def note_work(self, work: int) -> None:
+        """Count work that a restart would repeat, and that the size of the log does not show."""
+        self._due_cost_bytes -= work * self._bytes_per_work
+        self.is_due = self._log_cost_bytes >= self._due_cost_bytes
+
     def _note_snapshot(self, size_bytes: int, at_cost_bytes: int) -> None:
-        self._due_cost_bytes = at_cost_bytes + self._log_bytes_after(size_bytes)
+        # The work during a snapshot is not kept. All commands run in Python then, so one snapshot
+        # of a large store could make the next one due.
+        log_bytes = self._log_bytes_after(size_bytes)
+        log_work = max(SNAPSHOT_LOG_WORK, size_bytes // SNAPSHOT_BYTES_PER_LOG_WORK)
+        self._bytes_per_work = log_bytes // log_work
+        self._due_cost_bytes = at_cost_bytes + log_bytes
         self.is_due = self._log_cost_bytes >= self._due_cost_bytes
 
     def _log_bytes_after(self, snapshot_bytes: int, /) -> int:

@@ -271,6 +271,9 @@ class SimulatedDiskStorage(DiskStorage):
             self.is_due = False  # each snapshot ends a batch, so a slow disk would never catch up
         return is_durable
 
+    def note_work(self, work: int) -> None:
+        """Do nothing: the bytes of this short log always reach their limit first."""
+
     def _log_bytes_after(self, _snapshot_bytes: int) -> int:
         return SNAPSHOT_LOG_BYTES
 

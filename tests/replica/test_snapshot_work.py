@@ -131,6 +131,9 @@ class SlowDisk:
     def __init__(self) -> None:
         self.backlog_bytes = 0
 
+    def note_work(self, work: int) -> None:
+        raise AssertionError("nothing is applied")
+
     def begin_own(self) -> SlowDisk:
         raise AssertionError("nothing is due")
 

@@ -30,6 +30,9 @@ class SnapshotFiles(Protocol):
     def is_due(self) -> bool:
         """Whether the log is so long that this replica should save a snapshot."""
 
+    def note_work(self, work: int) -> None:
+        """Count work that a restart would repeat, and that the size of the log does not show."""
+
     def begin_own(self) -> SnapshotStream:
         """Start to save a snapshot of this replica."""
 

@@ -198,6 +198,12 @@ class SnapshotWork:
             if message is not None
         ]
 
+    def note_work(self, work: int) -> None:
+        """Called for steps of a command that runs in Python. They make a snapshot due sooner."""
+        # The blocks of a restore count by their size. More snapshots would only slow it down.
+        if self._files is not None and self._state_machine.restore is None:
+            self._files.note_work(work)
+
     def begin_due(self, now_us: int) -> bool:
         """After the commands of a step: begin a snapshot, backup or digest that is due, and drop
         an outdated one. Returns whether a freeze may have ended.

@@ -14,7 +14,7 @@ import sys
 import tempfile
 import time
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict
 from datetime import datetime
 from functools import cache
@@ -25,6 +25,7 @@ from typing import Any
 from raftudp import Client, native
 from raftudp.administration.administrative_command import CommandSettings
 from raftudp.administration.cluster_creation import create_cluster
+from raftudp.client.requests import ClientOperation
 from raftudp.client.steps import AdminSteps
 from raftudp.marker.file_marker import FileMarker
 from raftudp.runtime.stopping.parent_death_signal import PARENT_VARIABLE
@@ -351,3 +352,10 @@ CREATION_S = 100.0
 
 # The former names, for tests that still use them.
 patiently = until_timeout
+
+
+def execute(client: Client, operations: Iterable[ClientOperation]) -> None:
+    """Execute commands of any kind at the same time."""
+    for begun in [(one, TIMEOUT_S, client._begin(one, TIMEOUT_S)) for one in operations]:
+        if isinstance(outcome := client._thread.wait(*begun), Exception):
+            raise outcome

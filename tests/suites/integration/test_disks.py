@@ -15,7 +15,9 @@ import pytest
 
 from raftudp import Client, ClientError, native
 from raftudp.disk.sectors import to_sectors
-from raftudp.limits import SECTOR_BYTES
+from raftudp.limits import SECTOR_BYTES, SNAPSHOT_LOG_WORK
+from raftudp.store.commands import Put
+from raftudp.store.keys.commands import Compare, PutKey, Relation, Target, Txn
 from tests.suites.integration.failing_disk import (
     FailingCalls,
     remount,
@@ -29,6 +31,7 @@ from tests.suites.integration.replicas import (
     TIMEOUT_S,
     RealCluster,
     clean_environment,
+    execute,
     free_ports,
     replica_environment,
     until_timeout,
@@ -611,3 +614,20 @@ def test_a_state_machine_stays_in_its_thread_when_a_sync_hangs(tmp_path: Path) -
             assert client.call("") == b"2"
             wait_until(lambda: direct.ask("", stale=True) == b"2")
         assert not run.lines(name, "machine_failed")
+
+
+def test_a_short_log_of_slow_commands_is_replaced_by_a_snapshot(tmp_path: Path) -> None:
+    """A restart would repeat all these comparisons, although the log has only a few kilobytes."""
+    directories, keys = disks(tmp_path, ["ss-0"]), 1000
+    all_exist = Compare(b"k", b"l", Target.VERSION, Relation.GREATER, 0)
+    run = RealCluster(tmp_path, 1, disks=directories)
+    with run, run.client(timeout=TIMEOUT_S) as client:
+        execute(client, (Put(b"k%d" % number, b"") for number in range(keys)))
+        count = SNAPSHOT_LOG_WORK // keys + 10
+        execute(client, [Txn((all_exist,), (PutKey(b"last"),))] * count)
+        wait_until(lambda: any(directories["ss-0"].glob("snapshot-*")))
+        run.kill("ss-0")
+        assert len([*directories["ss-0"].glob("snapshot-*")]) == 1
+        run.start("ss-0")
+        item = client.get("last")
+        assert item is not None and item.version == count
