@@ -7,16 +7,27 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+from hpack import Encoder
 
+from raftudp.etcd.protocol.messages import pb
+from tests.etcd.raw_http2 import DATA, END_HEADERS, HEADERS, PREFACE, frame
 from tests.suites.integration.etcd.servers import program as require
 from tests.suites.integration.released_version import NEW
 from tests.suites.programs.soak.etcdctl import EtcdctlElect, EtcdctlLock, ReleasedLock
 from tests.suites.programs.soak.http_lock import HttpLock
 from tests.suites.programs.soak.installation import Installation
-from tests.suites.programs.soak.locks import ContendedLock, Hold, conflict
+from tests.suites.programs.soak.lease_relay import KEEP_ALIVE, RenewalReader
+from tests.suites.programs.soak.locks import (
+    SHORT,
+    ContendedLock,
+    ExpiringLock,
+    Hold,
+    broken_promise,
+    conflict,
+)
 from tests.suites.programs.soak.patroni import Patroni
 from tests.suites.programs.soak.program import Program
-from tests.suites.programs.soak.python_lock import PythonLock
+from tests.suites.programs.soak.python_lock import PythonLease, PythonLock
 from tests.suites.programs.soak.python_queue import PythonQueue
 from tests.suites.programs.soak.schedule import Schedule
 from tests.suites.released.sources import PREVIOUS
@@ -36,11 +47,20 @@ def programs_on(installation: Installation) -> list[Program]:
             HttpLock(installation, "HTTP"),
         ],
     }
+    expiring = {
+        "expiring etcdctl lock": [EtcdctlLock(installation, name, SHORT) for name in "ab"],
+        "expiring lease": [PythonLease(installation, name, SHORT) for name in "ab"],
+        "expiring lock": [
+            PythonLock(installation, "Python", SHORT),
+            HttpLock(installation, "HTTP", SHORT),
+        ],
+    }
     return [
         Patroni(installation),
         ReleasedLock(installation),
         *([PythonQueue(installation, SEED)] if RELEASE in (NEW, PREVIOUS) else []),
         *(ContendedLock(installation, name, each, SEED) for name, each in locks.items()),
+        *(ExpiringLock(installation, name, each, SEED) for name, each in expiring.items()),
     ]
 
 
@@ -77,3 +97,30 @@ def test_only_guaranteed_holds_conflict(second: Hold, expected: str | None) -> N
     """A holder that acts late, after its lease may have expired, breaks no promise."""
     first = Hold("a", 7, began=1, guaranteed_until=10, released=15)
     assert conflict(first, second) == conflict(second, first) == expected
+
+
+@pytest.mark.parametrize(("ended", "is_broken"), [(5, True), (8.9, True), (9, False)])
+def test_a_hold_lasts_as_long_as_promised(ended: float, is_broken: bool) -> None:
+    """An early end shows if the holder is told of it, or if another contender gets the lock."""
+    told = Hold("a", 7, began=1, guaranteed_until=9, released=12, lost=ended)
+    assert bool(broken_promise(told, [])) == is_broken
+    silent = Hold("a", 7, began=1, guaranteed_until=9, released=12)
+    successor = Hold("b", 8, began=ended, guaranteed_until=20, released=11)
+    assert bool(broken_promise(silent, [successor])) == is_broken
+
+
+def test_a_renewal_of_etcdctl_counts_from_its_own_request() -> None:
+    """A later request without an answer promises nothing. TCP may cut the data anywhere."""
+
+    def data(message: bytes) -> bytes:
+        return frame(DATA, 0, 1, len(message).to_bytes(5) + message)
+
+    reader = RenewalReader()
+    for byte in PREFACE + frame(HEADERS, END_HEADERS, 1, Encoder().encode([KEEP_ALIVE])):
+        reader.read_requests(bytes([byte]), 0)
+    for now in (1, 2, 3):
+        reader.read_requests(data(pb.LeaseKeepAliveRequest(ID=7).SerializeToString()), now)
+    for ttl_s, asked in ((4, 1), (4, 2), (0, None)):
+        answer = data(pb.LeaseKeepAliveResponse(ID=7, TTL=ttl_s).SerializeToString())
+        read = [one for byte in answer for one in reader.read_answers(bytes([byte]))]
+        assert read == [(7, asked)]

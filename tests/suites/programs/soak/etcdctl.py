@@ -5,67 +5,73 @@ from __future__ import annotations
 import json
 import subprocess
 import time
-from base64 import b64decode
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 
 from raftudp import ClientError
 from tests.suites.integration.etcd.servers import etcdctl_command, running
+from tests.suites.programs.soak import faults
 from tests.suites.programs.soak.installation import Installation
-from tests.suites.programs.soak.locks import TTL_S
+from tests.suites.programs.soak.lease_relay import LeaseRelay
+from tests.suites.programs.soak.locks import JOB, HoldLost, Wanted
 from tests.suites.programs.soak.program import Program
 from tests.suites.programs.soak.report import PROGRESS_S, eventually
 
 
-def command_for(installation: Installation, *words: object) -> list[str]:
-    return etcdctl_command([server.port for server in installation.etcd_servers], *words)
+def _ports(installation: Installation) -> list[int]:
+    return [server.port for server in installation.etcd_servers]
 
 
 class EtcdctlLock:
     """Each attempt is a process, which prints its key when it has the lock."""
 
-    ttl_s = TTL_S
-
-    def __init__(self, installation: Installation, name: str) -> None:
+    def __init__(self, installation: Installation, name: str, wanted: Wanted = JOB) -> None:
         self.name = name
+        self._lock, self._ttl_s = wanted
+        self._relay = LeaseRelay(_ports(installation))
+        installation.resources.callback(self._relay.close)
         self._installation = installation
         self._process: subprocess.Popen[bytes] | None = None
 
     def _words(self) -> list[str]:
-        return ["lock", f"--ttl={self.ttl_s}", "job"]
+        return ["lock", f"--ttl={self._ttl_s}", self._lock]
 
     def take(self) -> int | None:
         words = self._words()
-        command = command_for(self._installation, "--write-out=json", *words)
-        self._first_expiry = time.monotonic() + self.ttl_s
+        command = etcdctl_command(self._relay.ports, "--write-out=json", *words)
+        self._started = time.monotonic()
         with (self._installation.directory / f"etcdctl-{words[0]}.log").open("ab") as log:
             self._process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log)
         if not (line := self._process.stdout.readline()):
             return None
         if not (items := json.loads(line).get("kvs")):
             # As with etcd, a candidate whose lease has expired still wins in its turn.
-            if time.monotonic() < self._first_expiry:
+            if time.monotonic() < self._started + self._ttl_s:
                 self._installation.report.violation(f"etcdctl {words[0]}: won without its key")
             return None
-        self._key, self._lease = b64decode(items[0]["key"]), items[0]["lease"]
+        self._lease = items[0]["lease"]
         return items[0]["create_revision"]
 
     def guaranteed_until(self) -> float:
-        """etcdctl does not show its renewals, so this asks for the remaining time of its lease."""
-        asked = time.monotonic()
-        with suppress(ClientError):
-            lease = self._installation.client.lease_info(self._lease, keys=True, timeout=2)
-            if lease and self._key in lease.keys:
-                # A renewal can take back the extra second that a new leader gives.
-                return max(self._first_expiry, asked + lease.left_s - 1.5)
-        return self._first_expiry
+        if self._lease in self._relay.ended:
+            raise HoldLost
+        return self._relay.renewed.get(self._lease, self._started) + self._ttl_s
+
+    def paused(self) -> AbstractContextManager[None]:
+        return faults.paused(self._process)
+
+    @contextmanager
+    def cut_off(self) -> Iterator[None]:
+        self._relay.is_open.clear()
+        yield
+        self._relay.is_open.set()
 
     def release(self) -> None:
         if self._process is not None:
             with self._process as process:
                 process.terminate()
                 with suppress(subprocess.TimeoutExpired):
-                    process.wait(TTL_S)
+                    process.wait(JOB.ttl_s)
                 process.kill()
 
     def kill(self) -> None:
@@ -74,12 +80,12 @@ class EtcdctlLock:
 
 
 class EtcdctlElect(EtcdctlLock):
-    ttl_s = 60
-    """`elect` has no option for it."""
-    _attempts = 0
+    def __init__(self, installation: Installation, name: str) -> None:
+        super().__init__(installation, name, Wanted("chief", 60))  # `elect` has no option --ttl
+        self._attempts = 0
 
     def _words(self) -> list[str]:
-        return ["elect", "chief", self._proposal]
+        return ["elect", self._lock, self._proposal]
 
     @property
     def _proposal(self) -> str:
@@ -123,6 +129,7 @@ class ReleasedLock(Program):
         self.report.count("released lock: taken")
 
     def _take(self) -> bool:
-        command = command_for(self.installation, "lock", f"--ttl={TTL_S}", "released", "true")
+        words = ("lock", f"--ttl={JOB.ttl_s}", "released", "true")
+        command = etcdctl_command(_ports(self.installation), *words)
         with running(command, self.installation.directory / "etcdctl-released.log") as process:
             return process.wait(PROGRESS_S) == 0

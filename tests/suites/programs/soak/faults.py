@@ -55,7 +55,7 @@ def cut_all_links(installation: Installation, _: Victims) -> Iterator[object]:
 
 @contextmanager
 def pause_replica(installation: Installation, victims: Victims) -> Iterator[object]:
-    with _paused(installation.replicas.process(victims.replica)):
+    with paused(installation.replicas.process(victims.replica)):
         yield victims.replica
 
 
@@ -71,12 +71,12 @@ def kill_servers(_: Installation, victims: Victims) -> Iterator[object]:
 
 @contextmanager
 def pause_servers(_: Installation, victims: Victims) -> Iterator[object]:
-    with _paused(*(server.process for server in victims.servers)):
+    with paused(*(server.process for server in victims.servers)):
         yield [server.name for server in victims.servers]
 
 
 @contextmanager
-def _paused(*processes: subprocess.Popen[bytes]) -> Iterator[None]:
+def paused(*processes: subprocess.Popen[bytes]) -> Iterator[None]:
     for process in processes:
         process.send_signal(signal.SIGSTOP)
     try:

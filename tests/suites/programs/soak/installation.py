@@ -59,20 +59,22 @@ class Installation:
         self.etcd_servers = [Server(self, f"etcd-{number}", "etcd", *OPEN) for number in range(2)]
         self.gateways = [Server(self, f"gateway-{number}", "http") for number in range(2)]
         self.servers = [*self.etcd_servers, *self.gateways]
+        self.resources = ExitStack()
+        """They are closed at the end of the run."""
 
     @contextmanager
     def running(self) -> Iterator[Installation]:
-        with self.replicas, ExitStack() as self._stack:
+        with self.replicas, self.resources:
             self.connect()
             self.remove_member(self.members[-1])
             for server in self.servers:
-                self._stack.callback(server.stop)
+                self.resources.callback(server.stop)
                 server.start()
             yield self
 
     def connect(self) -> None:
         """Create the test's own client. A new cluster needs a new one."""
-        self.client = self._stack.enter_context(self.replicas.client())
+        self.client = self.resources.enter_context(self.replicas.client())
 
     def environment(self) -> dict[str, str]:
         """For a process that uses this cluster with the installed release."""

@@ -1,29 +1,48 @@
 """Contenders take turns with one lock. Holders never overlap, and fencing numbers rise.
 
 A hold counts from when the test learns of it until the test begins to release it, but only for as
-long as the cluster has guaranteed it. Any delay shortens this interval, so a slow machine can't
-cause an overlap. All times are from the monotonic clock.
+long as it was promised to the holder: for the time to live after its latest confirmed request. Any
+delay shortens this interval, so a slow machine can't cause an overlap. All times are from the
+monotonic clock.
 """
 
 from __future__ import annotations
 
 import math
 import random
+import threading
 import time
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from abc import abstractmethod
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 from functools import partial
 from itertools import cycle
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from tests.suites.programs.soak.installation import Installation
 from tests.suites.programs.soak.program import Program
-from tests.suites.programs.soak.report import eventually
+from tests.suites.programs.soak.report import PROGRESS_S, eventually
 
-TTL_S = 8
 HOLD_S = (0.1, 1.5)
 RENEWAL_S = 0.5
+SILENCES = ("paused", "cut off", "killed")
+
+
+class Wanted(NamedTuple):
+    """The lock that a contender asks for."""
+
+    name: str
+    ttl_s: int
+
+
+JOB = Wanted("job", 8)
+SHORT = Wanted("short", 4)
+"""Each new leader starts a time to live again. This one often ends between two elections."""
+
+
+class HoldLost(Exception):
+    """The holder has learned that it no longer has the lock."""
 
 
 class Contender(Protocol):
@@ -33,7 +52,13 @@ class Contender(Protocol):
         """Wait for the lock. Returns the fencing number, or None after an error."""
 
     def guaranteed_until(self) -> float:
-        """A time before which the lock can't expire; 0 if that is not known now."""
+        """The end of the promise to the holder; 0 if that is not known now. May raise HoldLost."""
+
+    def paused(self) -> AbstractContextManager[None]:
+        """The holder stands still during a block."""
+
+    def cut_off(self) -> AbstractContextManager[None]:
+        """The holder gets no answers during a block."""
 
     def release(self) -> None:
         """End the attempt, also one that failed or was killed."""
@@ -49,10 +74,29 @@ class Hold:
     began: float
     guaranteed_until: float
     released: float = math.inf
+    lost: float = math.inf
+    """When the holder first knew that it had lost the lock."""
 
     @property
     def ended(self) -> float:
         return min(self.guaranteed_until, self.released)
+
+    def update(self, contender: Contender) -> None:
+        """Ask the holder what it knows. Nothing takes back an earlier promise."""
+        try:
+            self.guaranteed_until = max(self.guaranteed_until, contender.guaranteed_until())
+        except HoldLost:
+            self.lost = min(self.lost, time.monotonic())
+
+
+def broken_promise(hold: Hold, earlier: Sequence[Hold]) -> str | None:
+    """What is wrong with a finished hold, alone or beside those that finished before it."""
+    if hold.lost < hold.guaranteed_until:
+        return f"lost {hold.guaranteed_until - hold.lost:.1f} s too early:\n  {hold}"
+    for other in reversed(earlier):
+        if broken := conflict(hold, other):
+            return f"{broken}:\n  {other}\n  {hold}"
+    return None
 
 
 def conflict(one: Hold, other: Hold) -> str | None:
@@ -67,7 +111,9 @@ def conflict(one: Hold, other: Hold) -> str | None:
     return None
 
 
-class ContendedLock(Program):
+class JudgedLock(Program):
+    """Runs the contenders, and judges their holds."""
+
     def __init__(
         self, installation: Installation, name: str, contenders: Sequence[Contender], seed: int
     ) -> None:
@@ -77,11 +123,7 @@ class ContendedLock(Program):
         self._random = random.Random(f"{seed} {name}")
         self._finished: list[Hold] = []
         self._began = {contender.name: 0.0 for contender in contenders}
-        self._keep_holding = False
-        self._kill_holder = False
-        self._is_free_in_backup = cycle([True, False])
-        self._is_suspended = False
-        self._attempting: set[str] = set()
+        self._judging = threading.Lock()
 
     @contextmanager
     def running(self) -> Iterator[None]:
@@ -97,6 +139,55 @@ class ContendedLock(Program):
     def _kill_all(self) -> None:
         for contender in self._contenders:
             contender.kill()
+
+    def _attempt(self, contender: Contender) -> None:
+        try:
+            if (number := contender.take()) is None:
+                self.report.count(f"{self._name}: attempts without the lock")
+                return
+            hold = Hold(contender.name, number, time.monotonic(), 0)
+            hold.update(contender)
+            self.report.log("holders", f"{self._name}: {hold}")
+            if hold.began < hold.guaranteed_until:
+                self._began[contender.name] = hold.began
+                self.report.count(f"{self._name}: holds of {contender.name}")
+            self._keep(contender, hold)
+            hold.released = time.monotonic()
+            self._judge(hold)
+        finally:
+            contender.release()
+
+    @abstractmethod
+    def _keep(self, contender: Contender, hold: Hold) -> None:
+        """Return when the lock is to be released."""
+
+    def _renew_while(self, contender: Contender, hold: Hold, is_wanted: Callable[[], bool]) -> None:
+        while not self.stopping.wait(RENEWAL_S) and is_wanted():
+            hold.update(contender)
+            if hold.guaranteed_until < time.monotonic():
+                self.report.count(f"{self._name}: holds without a renewal in time")
+                return
+
+    def _judge(self, hold: Hold) -> None:
+        self.report.log("holders", f"{self._name}: {hold}")
+        with self._judging:
+            if broken := broken_promise(hold, self._finished):
+                self.report.violation(f"{self._name}: {broken}")
+            self._finished.append(hold)
+
+
+class ContendedLock(JudgedLock):
+    """The holders release the lock soon, so it changes hands during each fault."""
+
+    def __init__(
+        self, installation: Installation, name: str, contenders: Sequence[Contender], seed: int
+    ) -> None:
+        super().__init__(installation, name, contenders, seed)
+        self._keep_holding = False
+        self._kill_holder = False
+        self._is_free_in_backup = cycle([True, False])
+        self._is_suspended = False
+        self._attempting: set[str] = set()
 
     def check(self) -> None:
         now = time.monotonic()
@@ -133,37 +224,67 @@ class ContendedLock(Program):
             return
         self._attempting.add(contender.name)
         try:
-            if (number := contender.take()) is None:
-                self.report.count(f"{self._name}: attempts without the lock")
-            else:
-                self._record(self._hold(contender, number))
+            super()._attempt(contender)
         finally:
-            contender.release()
             self._attempting.remove(contender.name)
 
-    def _hold(self, contender: Contender, number: int) -> Hold:
-        hold = Hold(contender.name, number, time.monotonic(), contender.guaranteed_until())
-        self.report.log("holders", f"{self._name}: {hold}")
-        if hold.began < hold.guaranteed_until:
-            self._began[contender.name] = hold.began
-            self.report.count(f"{self._name}: holds of {contender.name}")
+    def _keep(self, contender: Contender, hold: Hold) -> None:
         end = hold.began + self._random.uniform(*HOLD_S)
-        while not self.stopping.wait(RENEWAL_S) and (self._keep_holding or time.monotonic() < end):
-            hold.guaranteed_until = max(hold.guaranteed_until, contender.guaranteed_until())
-            if hold.guaranteed_until < time.monotonic():
-                self.report.count(f"{self._name}: holds that may have expired")
-                break
-        hold.released = time.monotonic()
+        self._renew_while(contender, hold, lambda: self._keep_holding or time.monotonic() < end)
         if self._kill_holder:
             self._kill_holder = False
             self.report.count(f"{self._name}: killed holders")
             contender.kill()
-        return hold
 
-    def _record(self, hold: Hold) -> None:
-        self.report.log("holders", f"{self._name}: {hold}")
-        self._finished.append(hold)
-        for other in reversed(self._finished):
-            if other is not hold and (broken := conflict(hold, other)):
-                self.report.violation(f"{self._name}: {broken}:\n  {other}\n  {hold}")
-                return
+
+class ExpiringLock(JudgedLock):
+    """Each holder is paused, cut off or killed, until another contender has the lock."""
+
+    def __init__(
+        self, installation: Installation, name: str, contenders: Sequence[Contender], seed: int
+    ) -> None:
+        super().__init__(installation, name, contenders, seed)
+        self._silences = cycle(SILENCES)
+        self._expired: set[tuple[str, str]] = set()
+        """The release and the silence of holds that have expired."""
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        with super().running():
+            yield
+            # Expiries before the update say nothing about the version under test.
+            required = {(self.installation.release, silence) for silence in SILENCES}
+            eventually(f"{self._name}: each kind of expiry", lambda: required <= self._expired)
+
+    def check(self) -> None:
+        """A recent hold is enough. Waiting for an expiry would make each step longer."""
+        since = max(0, time.monotonic() - PROGRESS_S)
+        eventually(f"{self._name}: it changes hands", lambda: max(self._began.values()) > since)
+
+    def _keep(self, contender: Contender, hold: Hold) -> None:
+        end = hold.began + self._random.uniform(0, SHORT.ttl_s / 2)  # before or after a renewal
+        self._renew_while(contender, hold, lambda: time.monotonic() < end)
+        hold.update(contender)
+        if hold.guaranteed_until < time.monotonic() or self.stopping.is_set():
+            return
+        # Also if only a later renewal has confirmed the hold. The previous holder waits for this.
+        self._began[contender.name] = hold.began
+        release, silence = self.installation.release, next(self._silences)
+        self.report.log("holders", f"{self._name}: {contender.name} is {silence}")
+        with _silenced(contender, silence):
+            while max(self._began.values()) <= hold.began:
+                if self.stopping.wait(RENEWAL_S):
+                    return
+                hold.update(contender)
+        self._expired.add((release, silence))
+        self.report.count(f"{self._name}: holders {silence}")
+        # Its late renewal must fail, and its late release must not end the next hold.
+        self.stopping.wait(RENEWAL_S)
+        hold.update(contender)
+
+
+def _silenced(contender: Contender, silence: str) -> AbstractContextManager[None]:
+    if silence == "killed":
+        contender.kill()
+        return nullcontext()
+    return contender.paused() if silence == "paused" else contender.cut_off()

@@ -1,37 +1,24 @@
-"""`Client.lock`, in a process of its own, which has the client of the installed release."""
+"""`Client.lock` and `Client.lease`, in a process with the client of the installed release."""
 
 from __future__ import annotations
 
 import subprocess
 import sys
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 
+from tests.suites.programs.soak import faults, python_holder
 from tests.suites.programs.soak.installation import Installation
-from tests.suites.programs.soak.locks import TTL_S
-
-HOLDER = f"""
-import sys, time
-from raftudp import Client, ClientError
-
-with Client() as client:
-    while request := sys.stdin.readline().strip():
-        try:
-            if request == "take":
-                with client.lock("job", ttl={TTL_S}, timeout=15) as held:
-                    print(held.token)
-                    while input() == "until":
-                        now, left_s = time.monotonic(), held.left_s
-                        print(now + left_s if left_s > 0 else 0)
-        except ClientError as error:
-            print(time.strftime("%T", time.gmtime()), repr(error), file=sys.stderr)
-        print()
-"""
-"""It answers each line of its input with one line."""
+from tests.suites.programs.soak.locks import JOB, HoldLost, Wanted
 
 
 class PythonLock:
-    def __init__(self, installation: Installation, name: str) -> None:
+    _kind = "lock"
+
+    def __init__(self, installation: Installation, name: str, wanted: Wanted = JOB) -> None:
         self.name = name
+        self._arguments = [self._kind, wanted.name, str(wanted.ttl_s)]
+        self._is_paused = False
         self._installation = installation
         self._process: subprocess.Popen[bytes] | None = None
 
@@ -39,7 +26,7 @@ class PythonLock:
         self._release = self._installation.release
         with (self._installation.directory / "python-lock.log").open("ab") as log:
             self._process = subprocess.Popen(
-                [sys.executable, "-u", "-c", HOLDER],
+                [sys.executable, "-u", "-P", python_holder.__file__, *self._arguments],
                 bufsize=0,
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
@@ -60,7 +47,23 @@ class PythonLock:
         return int(token) if token else None
 
     def guaranteed_until(self) -> float:
-        return float(self._ask(b"until") or 0)
+        answer = b"" if self._is_paused else self._ask(b"until").strip()
+        if answer == b"lost":
+            raise HoldLost
+        return float(answer or 0)
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        self._is_paused = True
+        with faults.paused(self._process):
+            yield
+        self._is_paused = False
+
+    @contextmanager
+    def cut_off(self) -> Iterator[None]:
+        self._ask(b"cut off")
+        yield
+        self._ask(b"connect")
 
     def release(self) -> None:
         if self._process is None:
@@ -74,3 +77,9 @@ class PythonLock:
     def kill(self) -> None:
         if process := self._process:
             process.kill()
+
+
+class PythonLease(PythonLock):
+    """The holder is the client that has created a key with its lease."""
+
+    _kind = "lease"
