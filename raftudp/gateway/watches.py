@@ -17,9 +17,10 @@ from weakref import WeakValueDictionary
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.client_base import keyspace_of
 from raftudp.client.inspection.json_fields import change_fields
-from raftudp.client.keys.watches import Position, as_change
+from raftudp.client.keys.watches import Position
 from raftudp.client.long_lists import read_with_restarts
 from raftudp.client.results import Changes
+from raftudp.client.shared_changes import as_change
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost
 from raftudp.gateway.responses import encode_event

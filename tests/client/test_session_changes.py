@@ -321,3 +321,53 @@ def test_a_loss_names_its_cause(loss: Loss, cause: str) -> None:
     world.change(script=for_kind(Watch, partial(lacks, Loss.NOT_APPLIED, 9)))
     world["ss-1"].script = for_kind(Watch, partial(lacks, loss, 7))
     expect(world.ask(read()), ChangesLost, cause, begins_after=7)
+
+
+def test_equal_requests_share_a_message() -> None:
+    world = changed()
+    handles = [world.submit(read(after)) for after in (1, 2, 1, 1)]
+    assert [keys_in(world.outcome(handle)) for handle in handles] == [b"aa", b"a", b"aa", b"aa"]
+    assert len(world.received(Watch)) == 2
+
+
+def test_a_request_does_not_share_a_message_that_has_left() -> None:
+    """Its answer could lack a change that the caller knows of."""
+    world = changed()
+    world.submit(read())
+    world.run_for(1)
+    world.ask(read())
+    world.run_for(SECOND)
+    assert len(world.received(Watch)) == 2
+
+
+def test_each_caller_of_a_lock_asks_by_itself() -> None:
+    world = changed()
+    world["ss-0"].script = for_kind(LockWait, lambda watch: [LockTurn(watch.request)])
+    for handle in [world.submit(read(3)._replace(is_for_lock=True)) for _ in range(2)]:
+        world.outcome(handle)
+    assert len(world.received(LockWait)) == 2
+
+
+@pytest.mark.parametrize("cancelled", [0, 1])
+def test_a_cancelled_request_does_not_end_its_equals(cancelled: int) -> None:
+    world = changed()
+    handles = [world.submit(read()) for _ in range(3)]
+    world.run_for(1)
+    world.session.cancel(handles.pop(cancelled))
+    assert [keys_in(world.outcome(handle)) for handle in handles] == [b"aa"] * 2
+
+
+def test_all_equal_requests_get_an_error() -> None:
+    world = changed()
+    for fault, error in ({"knows_after": 2}, ChangesLost), ({"is_up": False}, NoAnswer):
+        world.change(**fault)
+        for handle in [world.submit(read()) for _ in range(3)]:
+            expect(world.outcome(handle), error)
+
+
+def test_equal_requests_share_the_time_for_a_large_revision() -> None:
+    world = World(delay_us=(20_000, 20_000))
+    world.ask(Put(b"a", b"1"), 60 * SECOND)
+    world.change(script=in_three_pages)
+    handles = [world.submit(read(), 60_000) for _ in range(2)]
+    assert [keys_in(world.outcome(handle)) for handle in handles] == [b"abcd"] * 2

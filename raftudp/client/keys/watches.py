@@ -25,10 +25,10 @@ from raftudp.client.requests import (
     check_limits,
 )
 from raftudp.client.results import Change, Changes, Listing, RangeKeys, Value
+from raftudp.client.shared_changes import SharedChanges
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, InvalidRequest
 from raftudp.limits import INTEGER_MAXIMUM, RESERVED_PREFIX
-from raftudp.store.keys.changes import KeyChange
 from raftudp.store.keys.commands import Failure, GetRange
 from raftudp.store.keys.items import Item
 
@@ -99,8 +99,10 @@ class WatchProgress:
         elif isinstance(watched, bytes) and isinstance(after, int):
             self._start = ReadRange(NO_HISTORY, after, entries=0)
         self._contents: deque[Item] = deque()
-        self._changes: deque[KeyChange] = deque()
+        self._changes: deque[SharedChanges] = deque()
         """These were read, and not taken yet. The changes follow the contents."""
+        self._taken = 0
+        """How many changes of the first answer in `_changes` were taken."""
         self._contents_at = 0
         self.is_current = False
         """Whether the last answer had everything that its replica knew."""
@@ -133,7 +135,8 @@ class WatchProgress:
     def receive(self, answer: Value) -> None:
         """Take in the result of `next_request`. Raises if the watch can't start at its revision."""
         if isinstance(answer, Changes):
-            self._changes += answer.changes
+            if new := answer.changes:
+                self._changes.append(new if type(new) is SharedChanges else SharedChanges(new))
             self.advance(answer)
         else:
             self._receive_start(answer)
@@ -178,21 +181,14 @@ class WatchProgress:
             return Change(*item, more=bool(contents)).with_numbers(numbers)
         if not changes:
             return None
-        change = changes.popleft()
-        more = bool(changes) and changes[0].revision == change.revision
-        if not more:
+        answer, number = changes[0], self._taken
+        change = answer.converted[number] or answer.convert(number)
+        self._taken = (number + 1) % len(answer)
+        if not self._taken:
+            changes.popleft()
+        if not change.more:
             self.revision = change.revision if changes else self._read
-        return as_change(change, more=more)
-
-
-def as_change(change: KeyChange, *, more: bool) -> Change:
-    """A change as users get it."""
-    key, value, revision, create_revision, version, lease, _ = change
-    made = Change(key, value, revision, more)
-    # A new key needs no numbers.
-    if value is None or create_revision != revision or version > 1 or lease:
-        return made.with_numbers((create_revision, version, lease))
-    return made
+        return change
 
 
 def new_watch(

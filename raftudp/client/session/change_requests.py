@@ -11,6 +11,9 @@ a follower learns of a commit a few milliseconds later.
 
 A large revision comes in many answers of one replica. They are joined here, so callers see only
 whole revisions. If that replica fails meanwhile, the next one is asked for the whole revision.
+
+Equal requests that leave together share one message and its changes. So 100 watches of one key cost
+the replica as much as one. If the first request fails, the others ask by themselves.
 """
 
 from __future__ import annotations
@@ -20,16 +23,17 @@ from random import Random
 from typing import Final
 
 from raftudp.client.requests import START_AGAIN, ReadChanges
-from raftudp.client.results import Changes
+from raftudp.client.results import Changes, Value
 from raftudp.client.session.pending import PendingRequest, PendingRequests, Submission
 from raftudp.client.session.refusals import PERMANENT, overloaded, refusal_text, restore_in_progress
 from raftudp.client.session.request_table import REQUESTS
 from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.client.session.timers import Deadlines
 from raftudp.client.session.window import RequestWindow
+from raftudp.client.shared_changes import SharedChanges
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.encoding.changes import decode_page
-from raftudp.errors import ChangesLost, NoAnswer, NotDone
+from raftudp.errors import ChangesLost, ClientError, NoAnswer, NotDone
 from raftudp.limits import INTEGER_MAXIMUM, WATCH_WAIT_MS_MAXIMUM
 from raftudp.store.keys.changes import KeyChange, Loss, Place, change_of
 from raftudp.store.keys.commands import Failure
@@ -92,13 +96,17 @@ class WatchedServers:
         """By address: when the server was last asked for its status."""
         self._silent_us: dict[str, int] = {}
         """By address: when it was last found that the server does not answer that either."""
+        self.leaving: dict[tuple[ReadChanges, int], PendingChanges] = {}
+        """The first requests since the latest `flush`, by what they ask and their timeout. None
+        has left yet, so its answer is recent enough for an equal request too.
+        """
         self._burst_end_us = 0
         self._burst_left = 0
         self._wake_up_us = 0
 
     def flush(self, now_us: int) -> None:
         """Queue the requests that may be sent now."""
-        window = self.window
+        window, self.leaving = self.window, {}
         if not window.has_work:
             return
         if now_us >= self._burst_end_us:
@@ -166,9 +174,52 @@ class PendingChanges(PendingRequest):
         """How often its answer was late."""
         self._due_us = 0
         """When the answer to the first message was due, if it took no time."""
+        self._may_share = not wanted.is_for_lock  # each caller has its own turn
+        self._first: PendingChanges | None = None
+        """The equal request that asks for this one too."""
+        self._equals: list[PendingChanges] = []
+        """The requests that have this one as their `_first`."""
+
+    def _join_equal(self) -> bool:
+        """Wait for the result of an equal request, if there is one."""
+        self._may_share = False
+        name = self.wanted._replace(watch=None), round(self._timeout_us, -5)
+        first = self._watched.leaving.setdefault(name, self)
+        if first is self or first.is_ended:
+            return False
+        self._first = first
+        first._equals.append(self)
+        return True
+
+    def extend_deadline(self, now_us: int, /) -> bool:
+        # The first request gets more time with each answer of a large revision.
+        if self._first is None:
+            return False
+        self._deadlines.remove(self.handle)
+        self._deadlines.add(
+            self.handle, max(self._deadlines.time_of(self._first.handle), now_us + 1)
+        )
+        return True
+
+    def finish(self, value: Value | ClientError) -> None:
+        equals = self._equals
+        super().finish(value)
+        if isinstance(value, Changes):
+            for equal in equals:
+                if not equal.is_ended:
+                    equal.finish(value)
+
+    def drop(self, *, is_answered: bool = False) -> None:
+        super().drop(is_answered=is_answered)
+        equals, self._equals = self._equals, []
+        for equal in equals:
+            equal._first = None
+            equal.enqueue()
 
     def send(self, now_us: int) -> None:
         """Ask the next server that may have the changes."""
+        if self._may_share and self._join_equal():
+            return
         wanted, ours, watched = self.wanted, self.requests.roster.cluster, self._watched
         if ours is not None and ours != wanted.cluster and not _is_later(wanted.cluster, ours):
             self._lose(ours)
@@ -346,7 +397,7 @@ class PendingChanges(PendingRequest):
             # A watch that starts in the future must not report that revision as progress.
             revision, seen = min(place.after, current), self.requests.seen_keys
             seen.highest = max(seen.highest, revision)
-            self.finish(Changes(tuple(held), revision, place.after < current))
+            self.finish(Changes(SharedChanges(held), revision, place.after < current))
             return
         self._deadlines.remove(self.handle)
         self._deadlines.add(self.handle, now_us + self._timeout_us)

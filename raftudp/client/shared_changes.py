@@ -1,0 +1,33 @@
+"""Turns stored changes into the `Change` objects of users, once for all watches that get them."""
+
+from __future__ import annotations
+
+from functools import cached_property
+
+from raftudp.client.results import Change
+from raftudp.store.keys.changes import KeyChange
+
+
+class SharedChanges(tuple[KeyChange, ...]):
+    """The changes of one answer. Watches that have shared the request have the same object."""
+
+    @cached_property
+    def converted(self) -> list[Change | None]:
+        """The results of `convert` so far. A large revision would take too long in one step."""
+        return [None] * len(self)
+
+    def convert(self, number: int) -> Change:
+        """One of the changes, as users get it."""
+        more = number + 1 < len(self) and self[number + 1].revision == self[number].revision
+        change = self.converted[number] = as_change(self[number], more=more)
+        return change
+
+
+def as_change(change: KeyChange, *, more: bool) -> Change:
+    """A change as users get it."""
+    key, value, revision, create_revision, version, lease, _ = change
+    made = Change(key, value, revision, more)
+    # A new key needs no numbers.
+    if value is None or create_revision != revision or version > 1 or lease:
+        return made.with_numbers((create_revision, version, lease))
+    return made
