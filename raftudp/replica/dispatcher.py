@@ -15,6 +15,7 @@ from raftudp.replica.compat.door import TRANSLATED
 from raftudp.replica.guards.application_rights import ApplicationRights
 from raftudp.replica.guards.availability import Availability, OnStore
 from raftudp.replica.received import Origin, ReceivedRequest, UnversionedOrigin
+from raftudp.replica.requests.group_commit import GroupCommit
 from raftudp.replica.requests.intake import Intake, intake_work
 from raftudp.replica.requests.lock_queues import LockQueues
 from raftudp.replica.requests.read_requests import Reads
@@ -77,7 +78,9 @@ class Dispatcher:
         self._lock_queues = lock_queues
         self._administration = administration
         self._self_report = self_report
-        self.intake = Intake(budget, log_work, self._handle, self._accept_small_writes)
+        self.intake = Intake(
+            budget, log_work, self._handle, self._accept_small_writes, GroupCommit(writes)
+        )
         self._has_writes = False
         """Whether a request of this iteration is a Write."""
         self.malformed = 0

@@ -13,7 +13,7 @@ import pytest
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.requests import Get
 from raftudp.errors import ClientError, OutcomeUnknown
-from raftudp.etcd.calls import call_limits, pacing
+from raftudp.etcd.calls import call_limits
 from raftudp.etcd.calls.unary_call import UnaryCall
 from raftudp.etcd.protocol.messages import pb
 from raftudp.etcd.services import kv_service
@@ -45,7 +45,6 @@ def served(world: World) -> Iterator[Served]:
     limits = served.connections.api.limits
     assert limits.work == limits.open_calls == 0
     assert limits._slots._free == ETCD_GATEWAY_CALLS_MAXIMUM
-    assert not any(pace.running for pace in limits.paces.values())
 
 
 def put(key: bytes, **headers: str | None) -> Call:
@@ -233,7 +232,11 @@ def test_a_quiet_connection_passes_a_crowd_in_its_batch(
     def count() -> int:
         return sum(len(batch.calls) for batch in batches._open.values())
 
-    with mock.patch.object(pacing.Pace, "wait", side_effect=opened.wait):
+    async def run_later(key: Any) -> None:
+        await opened.wait()
+        await type(batches)._run(batches, key)
+
+    with mock.patch.object(batches, "_run", run_later):
         crowd = together(client, *[put(b"a")] * 1_000)
         world.until(lambda: count() == 1_000)
         together(quiet, put(b"b"))
@@ -242,31 +245,6 @@ def test_a_quiet_connection_passes_a_crowd_in_its_batch(
     assert not any(statuses(client, crowd))
     earlier = [line["keys"] for line in world.lines("audit")].index(["b"])
     assert earlier * SMALL_CALL_WORK < call_limits.WORK_WITHOUT_TURNS + 2 * ITERATION_WORK
-
-
-@pytest.mark.parametrize("is_answered", [True, False])
-def test_puts_collect_while_the_cluster_is_busy_with_puts(
-    world: World,
-    served: Served,
-    client: RawClient,
-    monkeypatch: pytest.MonkeyPatch,
-    is_answered: bool,
-) -> None:
-    """Until the next answer or the time limit. Reads don't wait for them."""
-    monkeypatch.setattr(pacing, "BUSY_CALLS", 1)
-    monkeypatch.setattr(pacing, "WAIT_S_MAXIMUM", 3_600)
-    served.client.after = pause = Pause(is_put_of(b"a"))
-    first = together(client, put(b"a"))
-    world.until(lambda: pause.is_reached)
-    second = together(client, put(b"b"))
-    assert client.works() and client.works() and world.store.value(b"b") is None
-    if is_answered:
-        pause.resume()
-    else:
-        world.pause(3_601)
-    assert statuses(client, second) == [0]
-    pause.resume()
-    assert statuses(client, first) == [0]
 
 
 @pytest.mark.parametrize("end", ["cancel", "begin_anew", "close"])

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from typing import TypeAlias
 
-from raftudp.etcd.calls.pacing import Pace
 from raftudp.etcd.calls.submissions import Submissions
 from raftudp.etcd.calls.unary_call import UnaryCall
 from raftudp.serving.authentication import ValidToken
@@ -28,16 +27,15 @@ class Batches:
         self._open: dict[_Key, _Batch] = {}
 
     def add(self, call: UnaryCall) -> None:
-        """The call begins after this event-loop iteration, or as its `Pace` says."""
+        """The call begins after this event-loop iteration."""
         origin = call.caller.origin
         key = call.method.name, origin.token, origin.certificate_name
         if (batch := self._open.get(key)) is None:
-            batch = self._open[key] = _Batch(self._loop.create_task(self._run(key, call.pace)))
+            batch = self._open[key] = _Batch(self._loop.create_task(self._run(key)))
         batch.calls[call] = None
         call.leave_batch = batch.remove
 
-    async def _run(self, key: _Key, pace: Pace) -> None:
-        await pace.wait()
+    async def _run(self, key: _Key) -> None:
         batch = self._open.pop(key)
         first, token = next(iter(batch.calls), None), None
         if first is not None and first.method.needs_token:

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from typing import Final
 
 from raftudp.client.slots import Slots
-from raftudp.etcd.calls.pacing import Pace
 from raftudp.etcd.context.etcd_caller import EtcdCaller
 from raftudp.limits import (
     ETCD_GATEWAY_CALLS_MAXIMUM,
@@ -40,8 +38,6 @@ class CallLimits:
         """Without streams, but with those that wait for their callers."""
         self.answers = Share(Turns())
         """Calls that are done have a budget of their own, so that new ones never delay them."""
-        self.paces: defaultdict[str, Pace] = defaultdict(Pace)
-        """By the name of the method."""
         self._slots = Slots(ETCD_GATEWAY_CALLS_MAXIMUM)
         self._waiting = Quota(
             ETCD_WAITING_BYTES_MAXIMUM * 4 // 3,

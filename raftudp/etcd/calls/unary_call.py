@@ -45,7 +45,6 @@ class UnaryCall:
         self.method = method
         self.caller = caller
         self.stream = stream
-        self.pace = limits.paces[method.name]
         self.leave_batch: Callable[[UnaryCall], None] | None = None
         """While it waits for the check of its token."""
         self._earlier_calls = earlier_calls
@@ -124,7 +123,6 @@ class UnaryCall:
         else:
             submission = self._submissions.add(plan, self, caller.origin.connection)
             self._submitted, self._change = (submission, plan.respond), plan.change
-            self.pace.running += 1
 
     async def _run_long(self, later: Later) -> None:
         """Run a call that has no plan."""
@@ -141,7 +139,6 @@ class UnaryCall:
         """Take the result of its plan."""
         assert self._submitted is not None, "a cancelled call leaves its submission"
         (_, respond), self._submitted = self._submitted, None
-        self.pace.note_end()
         if isinstance(outcome, Exception):
             self.end(outcome)
             return
@@ -203,7 +200,6 @@ class UnaryCall:
             self.leave_batch(self)
         if self._submitted is not None:
             self._submitted[0].remove(self)
-            self.pace.note_end()
         if self._change is not None:
             self.caller.known.audit_change(*self._change, error)
         self._stop_running()

@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from typing import Final, Protocol
 
 from raftudp.congestion.runs import Run
-from raftudp.consensus.state import NEVER
 from raftudp.consensus.vocabulary import Cluster
 from raftudp.errors import DecodeError
 from raftudp.limits import LEASE_ID_BYTES, SMALL_WORK, WAITING_WORK_MAXIMUM
 from raftudp.replica.received import Origin, ReceivedRequest
+from raftudp.replica.requests.group_commit import GroupCommit
 from raftudp.replica.requests.large_messages import parts_work
 from raftudp.replica.scheduling.alarms import NOW, Alarm
 from raftudp.replica.scheduling.budget import WorkBudget
@@ -67,8 +67,14 @@ class Intake:
     """
 
     def __init__(
-        self, budget: WorkBudget, log_work: LogWork, handle: Handler, accept: Acceptor
+        self,
+        budget: WorkBudget,
+        log_work: LogWork,
+        handle: Handler,
+        accept: Acceptor,
+        group: GroupCommit,
     ) -> None:
+        self._group = group
         self._accept_small_writes = accept
         self._budget = budget
         self._log_work = log_work
@@ -90,7 +96,7 @@ class Intake:
         return len(self._arrived) + len(self._long_commands)
 
     def _deadline_us(self) -> int:
-        return NOW if self._new or self._can_take_turn() else NEVER
+        return NOW if self._new or self._can_take_turn() else self._group.due_us
 
     def _can_take_turn(self) -> bool:
         return bool(self._arrived.jobs or (self._long_commands.jobs and self._log_work.has_room))
@@ -130,6 +136,7 @@ class Intake:
 
     def _admit(self, requests: Sequence[ReceivedRequest], now_us: int) -> None:
         """Handle new requests, or let them wait."""
+        requests = self._group.admit(requests, now_us)
         if not self._has_backlog:  # otherwise they would overtake those that wait
             requests, work = self._accept_small_writes(requests, self._left, now_us)
             self._left -= work
