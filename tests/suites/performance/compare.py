@@ -39,8 +39,9 @@ from tests.suites.performance.report.sections import ROWS
 from tests.suites.repository.generated import render
 
 GROUPS = (
-    api_servers.GROUP,
+    *api_servers.GROUPS,
     gateways.GROUP,
+    gateways.RELEASE_GROUP,
     *clients.GROUPS,
     failover.GROUP,
     *lossy_links.GROUPS,

@@ -65,3 +65,13 @@ def tell(text: str) -> None:
 def parser_for(text: str | None) -> argparse.ArgumentParser:
     formatter = argparse.RawDescriptionHelpFormatter
     return argparse.ArgumentParser(description=text, formatter_class=formatter)
+
+
+def program_options(text: str | None) -> argparse.Namespace:
+    """The options of a program that `Raftudp.run_program` starts."""
+    parser = parser_for(text)
+    parser.add_argument("--servers", required=True)
+    parser.add_argument("--key-file", type=Path)
+    parser.add_argument("--seconds", type=float, default=1)
+    parser.add_argument("processes", type=int, nargs="*", help="the servers' process IDs")
+    return parser.parse_args()

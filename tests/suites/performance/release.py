@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from raftudp import native
@@ -26,3 +29,10 @@ def build_release(directory: Path) -> Path:
     except (OSError, subprocess.CalledProcessError) as error:
         raise AbsentError(f"the release needs git, the whole history, and cc: {error}") from None
     return source
+
+
+@contextmanager
+def released_source() -> Iterator[Path]:
+    """The folder of `build_release`, which is deleted afterwards."""
+    with tempfile.TemporaryDirectory(prefix="raftudp-benchmark-") as directory:
+        yield build_release(Path(directory))

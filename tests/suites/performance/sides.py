@@ -229,6 +229,12 @@ class Raftudp(Side):
         words += [*generator_options(self, load, seconds), f"--leader={self.leader_process()}"]
         return Figure(**json.loads(output_of(words, self._source, **self._settings)))
 
+    def run_program(self, module: str, seconds: float) -> dict[str, float]:
+        """Run a program of this folder with this side's client. Returns the figures it prints."""
+        words = [sys.executable, "-m", f"tests.suites.performance.{module}", *self.where]
+        words += [f"--seconds={seconds}", *map(str, self.processes())]
+        return json.loads(output_of(words, self._source, **self._settings))
+
     def benchmark(self, *words: str) -> Figure:
         """Run `raftudp benchmark` with one level and one kind of operation."""
         command = [sys.executable, "-m", "raftudp", "benchmark", *self.where, *words, "--json"]

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import secrets
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from functools import partial
 from itertools import cycle
 from operator import call
 from pathlib import Path
@@ -15,6 +16,8 @@ from tests.suites.integration.etcd.servers import OPEN, tcp_ports
 from tests.suites.performance.api_loads import EtcdTarget, Meter, Target
 from tests.suites.performance.comparison.group import Group, Pair, Round, Values
 from tests.suites.performance.etcd_members import program
+from tests.suites.performance.figures import ROOT
+from tests.suites.performance.release import released_source
 from tests.suites.performance.sides import Raftudp, output_of
 from tests.suites.programs.kubernetes import ON_LOOPBACK, Api, ApiServerAlone
 from tests.suites.programs.workloads import CONFIG_MAPS, new_object
@@ -78,19 +81,40 @@ def api_servers(
 
 
 @contextmanager
-def start(scale: float) -> Iterator[Pair]:
-    api_server = program("kube-apiserver", advice="install conda-forge's `kubernetes-server`")
-    objects = max(CALLERS, round(OBJECTS * scale))
-    with EtcdTarget() as etcd, Raftudp(on_disk=True) as side:
+def _on_raftudp(objects: int, source: Path = ROOT) -> Iterator[Round]:
+    with Raftudp(on_disk=True, source=source) as side:
         ports = tcp_ports(3)
         gateways = [side.start_server("etcd", port, *OPEN) for port in ports]
         urls = [f"http://127.0.0.1:{port}" for port in ports]
         store = Target(lambda: ports[0], gateways, side.processes())
-        with (
-            api_servers(side.directory, urls, store, objects) as ours,
-            api_servers(etcd.directory, etcd.urls(), etcd.target, objects) as theirs,
-        ):
-            yield Pair(ours, theirs, version=output_of([api_server, "--version"]).strip())
+        with api_servers(side.directory, urls, store, objects) as measure:
+            yield measure
 
 
-GROUP = Group(start, {"kubernetes": call})
+@contextmanager
+def _on_release(objects: int) -> Iterator[Round]:
+    with released_source() as source, _on_raftudp(objects, source) as measure:
+        yield measure
+
+
+@contextmanager
+def _on_etcd(objects: int) -> Iterator[Round]:
+    with (
+        EtcdTarget() as etcd,
+        api_servers(etcd.directory, etcd.urls(), etcd.target, objects) as measure,
+    ):
+        yield measure
+
+
+@contextmanager
+def start(other: Callable[[int], AbstractContextManager[Round]], scale: float) -> Iterator[Pair]:
+    api_server = program("kube-apiserver", advice="install conda-forge's `kubernetes-server`")
+    objects = max(CALLERS, round(OBJECTS * scale))
+    with other(objects) as theirs, _on_raftudp(objects) as ours:
+        yield Pair(ours, theirs, version=output_of([api_server, "--version"]).strip())
+
+
+GROUPS = (
+    Group(partial(start, _on_etcd), {"kubernetes": call}),
+    Group(partial(start, _on_release), {"release-kubernetes": call}),
+)

@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache, partial
-from pathlib import Path
 from typing import Any
 
 from tests.suites.performance.api_loads import EtcdTarget, Generated
 from tests.suites.performance.comparison.group import Group, Measure, Pair, Values, pair_of
-from tests.suites.performance.release import build_release
+from tests.suites.performance.release import released_source
 from tests.suites.performance.sides import (
     BarePipeline,
     Echo,
@@ -81,10 +79,7 @@ def _programs(styles: tuple[str, ...], *names: str) -> dict[str, Measure]:
 
 @contextmanager
 def _with_release(_scale: float) -> Iterator[Pair]:
-    with (
-        tempfile.TemporaryDirectory(prefix="raftudp-benchmark-") as directory,
-        pair_of(on_disk(), on_disk(source=build_release(Path(directory)))) as pair,
-    ):
+    with released_source() as source, pair_of(on_disk(), on_disk(source=source)) as pair:
         yield pair
 
 
@@ -99,7 +94,14 @@ GROUPS = (
         lambda _: pair_of(Raftudp(), PySyncObj(), package_version("PySyncObj")),
         _generated("pysyncobj", *BATCHED),
     ),
-    Group(_with_release, _generated("release", *LOADS)),
+    Group(
+        _with_release,
+        {
+            "release-steady": lambda side, seconds: side.run_program("steady_writers", 2 * seconds),
+            "release-watch": lambda side, seconds: side.run_program("many_watches", seconds),
+            **_generated("release", *LOADS),
+        },
+    ),
     Group(lambda _: pair_of(on_disk(), on_disk(is_pure_python=True)), _generated("pure", *LOADS)),
     Group(
         lambda _: pair_of(on_disk(), BarePipeline(on_disk=True)),

@@ -5,13 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
+from pathlib import Path
 
 from raftudp.serving.access.management import add_token, rights_from
 from tests.suites.integration.etcd.servers import OPEN, tcp_ports
 from tests.suites.performance import api_loads as loads
 from tests.suites.performance.api_loads import EtcdTarget, Generated, Target
 from tests.suites.performance.comparison.group import Group, Pair, Values
+from tests.suites.performance.figures import ROOT
 from tests.suites.performance.http_load import http_load
+from tests.suites.performance.release import released_source
 from tests.suites.performance.sides import Raftudp
 
 PUT = ("put", "--key-size=16", "--val-size=64", "--key-space-size=10000")
@@ -21,8 +24,8 @@ GET = ("range", "benchmark-000000")
 
 
 @contextmanager
-def start(_scale: float) -> Iterator[Pair]:
-    with EtcdTarget() as etcd, Raftudp(on_disk=True) as side:
+def with_gateways(source: Path = ROOT) -> Iterator[Target]:
+    with Raftudp(on_disk=True, source=source) as side:
         with side.cluster.client() as client:
             client.put("benchmark-000000", loads.VALUE)
             token = add_token(client, "load", rights_from([""], [""], []))
@@ -31,8 +34,23 @@ def start(_scale: float) -> Iterator[Pair]:
             side.start_server("etcd", grpc_port, *OPEN),
             side.start_server("http", http_port),
         ]
-        ours = Target(lambda: grpc_port, servers, side.processes(), (http_port, token))
-        yield Pair(ours, etcd.target, [*servers, *side.processes(), *etcd.processes()])
+        yield Target(lambda: grpc_port, servers, side.processes(), (http_port, token))
+
+
+def _pair(ours: Target, theirs: Target) -> Pair:
+    return Pair(ours, theirs, [*ours.servers, *ours.replicas, *theirs.servers, *theirs.replicas])
+
+
+@contextmanager
+def start(_scale: float) -> Iterator[Pair]:
+    with EtcdTarget() as etcd, with_gateways() as ours:
+        yield _pair(ours, etcd.target)
+
+
+@contextmanager
+def _with_release(_scale: float) -> Iterator[Pair]:
+    with released_source() as source, with_gateways(source) as theirs, with_gateways() as ours:
+        yield _pair(ours, theirs)
 
 
 def _ranges(keys: int, callers: int) -> Callable[[Target, float], Values]:
@@ -74,3 +92,4 @@ GROUP = Group(
         "api-write-1MB": _puts(1_000_000, 2),
     },
 )
+RELEASE_GROUP = Group(_with_release, {f"release-{name}": GROUP.loads[name] for name in GROUP.loads})

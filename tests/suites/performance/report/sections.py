@@ -81,12 +81,14 @@ SECTIONS = (
     Section(
         "Transactions, leases and watches",
         "raftudp gets 64 requests at a time from one `AsyncClient`, and etcd from 64 clients of"
-        " its load generator. raftudp renews a key's time to live, which is a replicated write."
-        " etcd renews a lease, which is not.",
+        " its load generator. Neither store replicates the renewal of a lease. The renewal of a"
+        " key's time to live is a replicated write. etcd has none, so it renews a lease there.",
         (
             Row("own-transaction", "transactions of three puts"),
-            Row("own-renewal", "renewals"),
-            Row("own-renewal", "processor time of a renewal", "servers_us"),
+            Row("own-lease", "renewals of leases"),
+            Row("own-lease", "processor time to renew a lease", "servers_us"),
+            Row("own-renewal", "renewals of times to live"),
+            Row("own-renewal", "processor time to renew a time to live", "servers_us"),
             Row("own-watch", "events for 100 watches of one key"),
         ),
     ),
