@@ -4,9 +4,8 @@ begins with theirs.
 
 from __future__ import annotations
 
-from raftudp.client.locks.lock_progress import LOCK_PREFIX
 from raftudp.errors import NotDone
-from raftudp.limits import RESERVED_PREFIX, SYSTEM_PREFIX
+from raftudp.limits import LOCK_PREFIX, RESERVED_PREFIX, SYSTEM_PREFIX
 
 
 def is_hidden(key: bytes, prefix: bytes) -> bool:

@@ -112,6 +112,7 @@ def test_a_read_loads_only_what_it_needs(up: None, program: str) -> None:
     assert not loaded & {"raftudp.administration", "raftudp.store.keys.history"}
     assert not loaded & {"asyncio", "raftudp.version", "raftudp.consensus.server"}
     assert not loaded & {"dataclasses", "importlib.metadata", "json", "logging", "structlog"}
+    assert sum(name.startswith("raftudp") for name in loaded) <= 152, "load a new one on first use"
 
 
 @pytest.mark.parametrize(
