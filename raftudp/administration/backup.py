@@ -23,7 +23,6 @@ from raftudp.congestion.backlog import Backlog
 from raftudp.diagnosis.advice import RUN_AGAIN
 from raftudp.diagnosis.commands import kubectl_command
 from raftudp.errors import BackupError, BackupGone, ClientError, DecodeError, NoAnswer, NotDone
-from raftudp.kubernetes.api import HOST_VARIABLE, namespace_of_this_pod
 from raftudp.limits import BACKUP_BLOCKS_AHEAD, BACKUP_TIMEOUT_US, IDENTIFIER_BYTES, MIB
 
 PAUSE_S: Final = 0.01
@@ -120,10 +119,12 @@ def writing(place: Path | Destination, advice: str | None = None) -> Iterator[De
 
 def _other_places() -> str:
     """Where a backup can be written instead."""
+    from raftudp.kubernetes import api  # noqa: PLC0415 (it loads HTTP and TLS)
+
     command = f"raftudp backup {STANDARD_STREAM} > FILE"
-    if HOST_VARIABLE in os.environ:
+    if api.HOST_VARIABLE in os.environ:
         pod = os.environ.get("HOSTNAME") or socket.gethostname()
-        command = f"{kubectl_command(namespace_of_this_pod(), 'exec', pod, '--')} {command}"
+        command = f"{kubectl_command(api.namespace_of_this_pod(), 'exec', pod, '--')} {command}"
     return (
         "An earlier file of that name is unchanged. Use a directory that is writable and has free"
         f" space, or write to standard output:\n{command}"

@@ -30,6 +30,7 @@ from raftudp.encoding.log_tail import TailDecoder
 from raftudp.encoding.snapshots import SnapshotDecoder
 from raftudp.errors import BackupError, DamageError, MachineError
 from raftudp.limits import MIB
+from raftudp.machines.loading import find_machine
 from raftudp.machines.protocol import StateMachine
 from raftudp.replica.snapshots.backup_requests import backup_source
 from raftudp.store.machines.runner import MachineRunner
@@ -53,6 +54,11 @@ class MachineChoice(NamedTuple):
         """A replay of these entries, with a new machine."""
         machine = None if self.make is None else MachineRunner(self.make())
         return Replay(entries, machine, keys_only=self.keys_only)
+
+
+def choose_machine(name: str | None, *, keys_only: bool) -> MachineChoice:
+    """The choice for `MODULE:CLASS`. Raises ConfigurationError."""
+    return MachineChoice(find_machine(name) if name and not keys_only else None, keys_only)
 
 
 class _Copy(NamedTuple):

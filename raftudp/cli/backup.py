@@ -13,7 +13,6 @@ from raftudp.administration.administrative_command import TIMEOUT_S, CommandSett
 from raftudp.administration.backup import back_up
 from raftudp.administration.backup_file import BackupFacts
 from raftudp.administration.backup_places import Destination
-from raftudp.administration.member_backup import MachineChoice, back_up_directory, back_up_member
 from raftudp.administration.regular_backups import recorded_run
 from raftudp.cli.administration import (
     PROGRESS_TIMEOUT_HELP,
@@ -33,7 +32,6 @@ from raftudp.common.program import (
     timeout_option,
 )
 from raftudp.errors import BackupError
-from raftudp.machines.loading import find_machine
 from raftudp_shell.entry import WrongSettings, client_addresses
 from raftudp_shell.output import Output
 
@@ -116,11 +114,15 @@ def backup_command(
     place = destination(file, "no backup was made")
     is_stdout = not isinstance(place, Path)
     with explaining("backup", _FIELDS, as_json=as_json, to_stderr=is_stdout):
-        if directory is not None:
-            facts = back_up_directory(directory, place, _choice(machine, keys_only))
-        elif member is not None:
-            with _client(servers, key_file) as client:
-                facts = back_up_member(client, member, place, settings, _choice(machine, keys_only))
+        if directory is not None or member is not None:
+            from raftudp.administration import member_backup  # noqa: PLC0415 (it loads the store)
+
+            choice = member_backup.choose_machine(machine, keys_only=keys_only)
+            if directory is not None:
+                facts = member_backup.back_up_directory(directory, place, choice)
+            elif member is not None:
+                with _client(servers, key_file) as client:
+                    facts = member_backup.back_up_member(client, member, place, settings, choice)
         else:
             with _client(servers, key_file) as client:
                 run = recorded_run(client, settings, overdue_after, is_offsite=False)
@@ -152,10 +154,6 @@ def _client(servers: str | None, key_file: Path | None) -> Client:
     found = find_connection(servers, key_file)
     addresses = list(client_addresses(found.servers))
     return Client(addresses, key_file=found.key_file, marker=found.marker)
-
-
-def _choice(machine: str | None, keys_only: bool) -> MachineChoice:
-    return MachineChoice(find_machine(machine) if machine and not keys_only else None, keys_only)
 
 
 def _json_line(file: Path, facts: BackupFacts) -> str:

@@ -16,7 +16,7 @@ from click.shell_completion import CompletionItem
 from raftudp.cli.misspelt_settings import misspelt_settings
 from raftudp.common.program import FAILED, WRONG_SETTINGS, examples, option
 from raftudp.errors import ConfigurationError, StorageError
-from raftudp.marker.locations import METAVAR as MARKER_METAVAR
+from raftudp.kubernetes.config_map_names import METAVAR as MARKER_METAVAR
 from raftudp.runtime.configuration import (
     DEFAULTS,
     LOG_FORMATS,

@@ -22,7 +22,7 @@ from raftudp.common.program import (
 )
 from raftudp.common.start import loading
 from raftudp.common.user_text import split_list
-from raftudp.marker.locations import METAVAR
+from raftudp.kubernetes.config_map_names import METAVAR
 from raftudp.network.addresses import HostPort, parse_host_port
 from raftudp.runtime.configuration import LOG_FORMATS, LOG_LEVELS
 from raftudp.serving.access.token_file import HOW_TO_CREATE

@@ -33,7 +33,7 @@ from typing import Final, NamedTuple, NoReturn
 from raftudp.cli.command_processes import CommandProcesses, adopt_orphans
 from raftudp.common.clock import boot_us
 from raftudp.common.program import option
-from raftudp.marker.locations import METAVAR
+from raftudp.kubernetes.config_map_names import METAVAR
 from raftudp.runtime.stopping.parent_death_signal import kill_after
 
 FAILED: Final = 125

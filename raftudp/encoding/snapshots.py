@@ -70,7 +70,7 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp.store.commands import CallStatus, Outcome
-from raftudp.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, head_bytes, index_of
+from raftudp.store.keys.records import LONG_HEAD_BYTES, head_bytes, long_start
 from raftudp.store.keys.revisions import Revisions
 from raftudp.store.keys.slices import RecordsSlice, TtlsSlice
 from raftudp.store.restores.commands import RestoreBlock
@@ -111,6 +111,7 @@ _TTLS_START = bytes((0x84, _TTLS))
 """In CBOR: an array of four elements, and the first of them."""
 _OUTCOMES_COUNT = len(Outcome)
 _FIRST_REVISION = (1).to_bytes(REVISION_BYTES)
+_FIRST_LONG = long_start(1)
 
 
 def encode_slice(content: Slice) -> bytes:
@@ -332,18 +333,21 @@ class SnapshotDecoder:
         if len(keys) != len(records):
             raise DecodeError("the numbers of keys and records differ")
         last, end = self._last_key, self._revisions_end
+        # A record begins with its log index, so a comparison of bytes checks that.
+        last_long = long_start(head.index) if self._format.has_versions else b""
         key_bytes_maximum = self._format.key_bytes_maximum
-        record_bytes_maximum = REVISION_BYTES + self._format.value_bytes_maximum
+        short_bytes_maximum = REVISION_BYTES + self._format.value_bytes_maximum
+        long_bytes_maximum = LONG_HEAD_BYTES + self._format.value_bytes_maximum
         for key, record in zip(keys, records, strict=True):
             if not (
                 type(key) is type(record) is bytes
                 and len(key) <= key_bytes_maximum
                 and (
-                    (
-                        REVISION_BYTES <= len(record) <= record_bytes_maximum
-                        and _FIRST_REVISION <= record < end
-                    )
-                    or _is_long_record(record, head, self._format)
+                    record[:REVISION_BYTES] <= last_long
+                    and LONG_HEAD_BYTES <= len(record) <= long_bytes_maximum
+                    if record >= _FIRST_LONG
+                    else _FIRST_REVISION <= record < end
+                    and REVISION_BYTES <= len(record) <= short_bytes_maximum
                 )
                 and (last is None or last < key)
             ):
@@ -368,15 +372,6 @@ class SnapshotDecoder:
         if keys:
             self._last_with_ttl[self._kind] = keys[-1]
         return keys, records
-
-
-def _is_long_record(record: bytes, head: SnapshotHead, state_format: StateFormat) -> bool:
-    return (
-        state_format.has_versions
-        and 0 <= len(record) - LONG_HEAD_BYTES <= state_format.value_bytes_maximum
-        and LONG_FLAG <= record[0] < 2 * LONG_FLAG
-        and 1 <= index_of(record) <= head.index
-    )
 
 
 def times_to_live(read: Callable[[int], bytes]) -> Iterator[TtlsSlice]:

@@ -6,6 +6,7 @@ from typing import Final
 
 CONFIG_MAP: Final = "configmap:"
 """The beginning of the path of a marker file in a ConfigMap: `configmap:NAMESPACE/NAME`."""
+METAVAR: Final = "FILE|configmap:NAMESPACE/NAME"
 
 
 def namespace_of(place: str | None) -> str | None:

@@ -15,7 +15,6 @@ from raftudp.marker.content import Marker
 from raftudp.marker.file_marker import FileMarker
 
 _LIKE_CONFIG_MAP: Final = re.compile(r"config[-_ ]?maps?\s*:", re.IGNORECASE)
-METAVAR: Final = "FILE|configmap:NAMESPACE/NAME"
 
 
 def marker_at(place: str, setting: str = "--marker") -> Marker:

@@ -34,6 +34,7 @@ from raftudp.limits import (
 )
 from raftudp.store.commands import CallStatus, Outcome
 from raftudp.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM
+from raftudp.store.keys.records import LONG_HEAD_BYTES, long_start
 from raftudp.store.keys.revisions import Revisions
 from raftudp.store.keys.slices import RecordsSlice, TtlsSlice
 from raftudp.store.slices import (
@@ -222,6 +223,12 @@ def at_level_6(key: bytes = b"", value: bytes = b"", joined: bytes = b"") -> byt
     return stream_of(slices, HEAD._replace(level=ONE_REVISION))
 
 
+def with_long_record(index: int = 1, size_bytes: int = LONG_HEAD_BYTES) -> bytes:
+    keys = RecordsSlice([b""], [long_start(index).ljust(size_bytes, b"\xff")])
+    slices: list[Slice] = [keys, RevisionsSlice(Revisions(since=1), 1), NO_PARTS]
+    return stream_of(slices, HEAD._replace(level=ONE_REVISION))
+
+
 BOUNDS: dict[str, tuple[Callable[[int], bytes], int]] = {
     "format": (
         lambda n: records_as((0, n, *HEAD[:-1]), (9, (1, 0, 0, 0, 1), 1), PARTS_FIELDS),
@@ -236,6 +243,13 @@ BOUNDS: dict[str, tuple[Callable[[int], bytes], int]] = {
     "value at level 6": (lambda n: at_level_6(value=bytes(n)), VALUE_BYTES_MAXIMUM),
     "parts at level 6": (lambda n: at_level_6(joined=bytes(n)), COMMAND_BYTES_MAXIMUM),
     "revision": (lambda n: with_keys((b"", record_of(n))), INDEX),
+    "highest index of a long record": (with_long_record, INDEX),
+    "lowest index of a long record": (lambda n: with_long_record(1 - n), 0),
+    "largest long record": (
+        lambda n: with_long_record(1, n),
+        LONG_HEAD_BYTES + VALUE_BYTES_MAXIMUM,
+    ),
+    "smallest long record": (lambda n: with_long_record(1, LONG_HEAD_BYTES - n), 0),
     "opened at": (lambda n: with_session(opened_at=n), INDEX),
     "client": (lambda n: with_session(client=bytes(n)), 16),
     "sequence": (

@@ -25,6 +25,7 @@ def test_the_first_election_needs_no_timeout(size: int) -> None:
     [
         ("raftudp.cli.serve", {"rich", "pygments", "prometheus_client", "importlib.metadata"}),
         ("raftudp.cli.main", {"importlib.metadata", "raftudp.client", "raftudp.runtime"}),
+        ("raftudp.cli.backup", {"ssl", "raftudp.store.state_machine", "raftudp.consensus.outputs"}),
         ("raftudp.local.local_cluster", {"rich", "structlog"}),
     ],
 )

@@ -96,6 +96,11 @@ def page_bytes(keys: Sequence[bytes], records: Sequence[bytes]) -> int:
     return sum(map(len, keys)) + sum(map(len, records)) - heads
 
 
+def long_start(index: int) -> bytes:
+    """The first bytes of a long record with this log index."""
+    return _NUMBER.pack(index | _LONG_BIT)
+
+
 def index_of(record: bytes) -> int:
     """The log index of the change."""
     return int.from_bytes(record[:REVISION_BYTES]) & _INDEX_MASK
@@ -170,7 +175,7 @@ def restamped(records: Sequence[bytes], index: int, revision: int | None) -> lis
     """Long records with this log index and revision. With None each keeps its revision. Values,
     create revisions, versions and leases stay.
     """
-    head = _NUMBER.pack(index | _LONG_BIT) + (b"" if revision is None else _NUMBER.pack(revision))
+    head = long_start(index) + (b"" if revision is None else _NUMBER.pack(revision))
     head_end, kept_revisions = len(head), 2 if revision is None else 1
     return [
         head + record[head_end:]
