@@ -371,3 +371,34 @@ def test_equal_requests_share_the_time_for_a_large_revision() -> None:
     world.change(script=in_three_pages)
     handles = [world.submit(read(), 60_000) for _ in range(2)]
     assert [keys_in(world.outcome(handle)) for handle in handles] == [b"abcd"] * 2
+
+
+def test_equal_requests_learn_of_a_loss_at_once() -> None:
+    world = changed()
+    world.change(knows_after=2)
+    first, second = (world.submit(read()) for _ in range(2))
+    error = world.outcome(first)
+    expect(world.completed[second], ChangesLost, begins_after=2)
+    assert world.completed[second] is not error, "each gets its own traceback"
+
+
+@pytest.mark.parametrize(
+    "fault", [{"script": refuses(RefusalReason.OVERLOADED, Watch)}, {"knows_after": 2}]
+)
+def test_equal_requests_have_the_same_error_at_their_timeout(fault: dict[str, object]) -> None:
+    world = changed()
+    world.change(**fault)
+    world["ss-2"].is_up = False
+    handles = [world.submit(read(wait_ms=100), SECOND // 2) for _ in range(2)]
+    first, second = map(world.outcome, handles)
+    assert repr(first) == repr(second)
+
+
+def test_a_request_does_not_wait_again_if_its_equal_is_cancelled() -> None:
+    """Its time could end while the replica still waits for a change."""
+    world = changed()
+    world.ask(read())
+    first, second = (world.submit(read(3), 2 * SECOND) for _ in range(2))
+    world.run_for(SECOND)
+    world.session.cancel(first)
+    expect(world.outcome(second), Changes)

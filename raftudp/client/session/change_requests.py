@@ -12,13 +12,14 @@ a follower learns of a commit a few milliseconds later.
 A large revision comes in many answers of one replica. They are joined here, so callers see only
 whole revisions. If that replica fails meanwhile, the next one is asked for the whole revision.
 
-Equal requests that leave together share one message and its changes. So 100 watches of one key cost
-the replica as much as one. If the first request fails, the others ask by themselves.
+Equal requests that leave together share one message and its result. So 100 watches of one key cost
+the replica as much as one. If the first request is cancelled, the others ask by themselves.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from copy import copy
 from random import Random
 from typing import Final
 
@@ -64,6 +65,8 @@ they are sent, and not a number of unanswered requests.
 """
 QUIET_REQUESTS_PER_SECOND: Final = 1_000
 """A session with more watches lets each one wait longer at the replica."""
+EQUAL_WITHIN_US: Final = 100_000
+"""Requests that share a message also time out together. So their times must be this close."""
 ROUNDS_MAXIMUM: Final = 2
 """How often servers that are silent or not ready are asked, if the others do not have the changes.
 """
@@ -179,22 +182,25 @@ class PendingChanges(PendingRequest):
         """The equal request that asks for this one too."""
         self._equals: list[PendingChanges] = []
         """The requests that have this one as their `_first`."""
+        self._is_time_over = False
 
     def _join_equal(self) -> bool:
         """Wait for the result of an equal request, if there is one."""
         self._may_share = False
-        name = self.wanted._replace(watch=None), round(self._timeout_us, -5)
+        name = self.wanted._replace(watch=None), round(self._timeout_us / EQUAL_WITHIN_US)
         first = self._watched.leaving.setdefault(name, self)
-        if first is self or first.is_ended:
+        apart_us = abs(self.submitted_us - first.submitted_us)
+        if first is self or first.is_ended or apart_us > EQUAL_WITHIN_US:
             return False
         self._first = first
         first._equals.append(self)
         return True
 
     def extend_deadline(self, now_us: int, /) -> bool:
-        # The first request gets more time with each answer of a large revision.
         if self._first is None:
+            self._is_time_over = True
             return False
+        # The first request gets more time with each answer of a large revision.
         self._deadlines.remove(self.handle)
         self._deadlines.add(
             self.handle, max(self._deadlines.time_of(self._first.handle), now_us + 1)
@@ -202,18 +208,21 @@ class PendingChanges(PendingRequest):
         return True
 
     def finish(self, value: Value | ClientError) -> None:
-        equals = self._equals
+        equals, self._equals = self._equals, []
         super().finish(value)
-        if isinstance(value, Changes):
-            for equal in equals:
-                if not equal.is_ended:
-                    equal.finish(value)
+        for equal in equals:
+            if not equal.is_ended:  # each caller raises its own error
+                equal.finish(copy(value) if isinstance(value, ClientError) else value)
 
     def drop(self, *, is_answered: bool = False) -> None:
         super().drop(is_answered=is_answered)
+        self._release_equals()
+
+    def _release_equals(self) -> None:
+        """Let the equal requests ask by themselves. They may have no time left to wait again."""
         equals, self._equals = self._equals, []
         for equal in equals:
-            equal._first = None
+            equal._first, equal.wanted = None, equal.wanted._replace(wait_ms=0)
             equal.enqueue()
 
     def send(self, now_us: int) -> None:
@@ -441,6 +450,8 @@ class PendingChanges(PendingRequest):
 
     def give_up(self, why: NoAnswer | None = None) -> None:
         """End with an error. Without `why`, the caller's time is over."""
+        if not self._is_time_over:  # only this request may be cancelled
+            self._release_equals()
         if why is None and self._is_server_busy():
             self._end_without_changes()
         elif why is None and self.without_changes:
