@@ -9,7 +9,12 @@ import pytest
 from raftudp.consensus.state import NEVER
 from raftudp.encoding.records import encode_command
 from raftudp.replica.received import Origin, ReceivedRequest
-from raftudp.replica.requests.group_commit import FULL_BYTES, INTERVAL_US_MAXIMUM, GroupCommit
+from raftudp.replica.requests.group_commit import (
+    EQUAL_WAITS,
+    FULL_BYTES,
+    INTERVAL_US_MAXIMUM,
+    GroupCommit,
+)
 from raftudp.store.commands import Command, Operation, Put, PutWithTtl, Transaction
 from raftudp.store.keys.commands import DeleteRange, PutKey, RevokeLease, Txn
 from raftudp.wire.client_messages import Hello, Write, WriteAnswer, WriteRefused
@@ -88,10 +93,19 @@ def test_the_last_caller_of_a_crowd_waits_only_once() -> None:
     assert leader.arrive(write_of(0))
 
 
+@pytest.mark.parametrize("callers", [2, 4, 8])
+def test_the_last_callers_of_a_crowd_soon_stop_waiting(callers: int) -> None:
+    """Otherwise a short burst now and then would slow down serial writers all the time."""
+    leader, writes = Leader(), [write_of(number) for number in range(callers)]
+    for _ in range(EQUAL_WAITS):
+        assert not leader.arrive(*writes) and leader.wait()
+    assert leader.arrive(*writes)
+
+
 def test_a_crowd_is_forgotten() -> None:
     leader = Leader()
-    for _ in range(40):
-        assert leader.arrive(write_of(0), write_of(1)) or leader.wait()
+    for count in [2, 3] * 20:
+        assert leader.arrive(*map(write_of, range(count))) or leader.wait()
     assert leader.arrive(write_of(0))
 
 

@@ -29,10 +29,12 @@ FULL_COMMANDS: Final = 64
 FULL_BYTES: Final = 64 * KIB
 """A larger group saves little, and would leave the followers idle."""
 INTERVAL_US_MAXIMUM: Final = 10_000
-"""Writes wait until so long after the previous round at most. So in a quiet cluster none waits."""
+"""A wait ends at most this long after the previous round. So in a quiet cluster none waits."""
 SILENT_GAPS: Final = 4
 """Writes have stopped arriving after so many times the usual gap between two of them."""
 AVERAGED_GAPS: Final = 16
+EQUAL_WAITS: Final = 3
+"""If so many waits in a row time out with the same number of callers, there are no others."""
 ALONE_US: Final = 50_000
 """A client process counts as the only one if no other has written for so long."""
 
@@ -51,6 +53,8 @@ class GroupCommit:
         """The most commands that were recently here at the same time. A gateway is one client
         with many callers, so the number of clients says little.
         """
+        self._timed_out: list[int] = []
+        """The number of callers in each of the latest rounds, as long as all waits time out."""
         self._gap_us = 0.0
         """The average time between two commands."""
         self._round_us = self._arrival_us = self._other_process_us = -NEVER
@@ -99,8 +103,11 @@ class GroupCommit:
         )
 
     def _take_group(self, now_us: int) -> list[ReceivedRequest]:
-        if self._group and self._commands == 1 and not self._unanswered:
-            self._callers = 0  # it has waited in vain, so the others have gone
+        callers = self._commands + len(self._unanswered)
+        has_timed_out = now_us > self._arrival_us
+        self._timed_out = [*self._timed_out, callers][-EQUAL_WAITS:] if has_timed_out else []
+        if (has_timed_out and callers == 1) or self._timed_out.count(callers) == EQUAL_WAITS:
+            self._callers = 0  # the other callers have gone
         elif now_us > self._round_us:
             self._callers *= CALLERS_DECAY
         group, self._group = self._group, []
