@@ -7,7 +7,7 @@ from functools import partial
 import pytest
 
 from raftudp.client.keys.watches import WatchProgress
-from raftudp.client.requests import ReadChanges, WatchedRange
+from raftudp.client.requests import ReadChanges, WatchedRange, WatchKey
 from raftudp.client.results import Changes, Listing, Written
 from raftudp.encoding.changes import encode_page
 from raftudp.errors import ChangesLost, DecodeError, NoAnswer
@@ -325,7 +325,7 @@ def test_a_loss_names_its_cause(loss: Loss, cause: str) -> None:
 
 def test_equal_requests_share_a_message() -> None:
     world = changed()
-    handles = [world.submit(read(after)) for after in (1, 2, 1, 1)]
+    handles = [world.submit(read(after)._replace(watch=WatchKey())) for after in (1, 2, 1, 1)]
     assert [keys_in(world.outcome(handle)) for handle in handles] == [b"aa", b"a", b"aa", b"aa"]
     assert len(world.received(Watch)) == 2
 
@@ -338,6 +338,16 @@ def test_a_request_does_not_share_a_message_that_has_left() -> None:
     world.ask(read())
     world.run_for(SECOND)
     assert len(world.received(Watch)) == 2
+
+
+def test_requests_with_different_deadlines_do_not_share_a_message() -> None:
+    world = changed()
+    world.submit(read())
+    world.submit(read(), 5 * SECOND)
+    world.now_us += SECOND
+    world.submit(read())
+    world.run_for(SECOND)
+    assert len(world.received(Watch)) == 3
 
 
 def test_each_caller_of_a_lock_asks_by_itself() -> None:

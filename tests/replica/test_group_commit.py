@@ -12,6 +12,7 @@ from raftudp.replica.received import Origin, ReceivedRequest
 from raftudp.replica.requests.group_commit import (
     EQUAL_WAITS,
     FULL_BYTES,
+    FULL_COMMANDS,
     INTERVAL_US_MAXIMUM,
     GroupCommit,
 )
@@ -122,6 +123,12 @@ def test_a_crowd_is_forgotten() -> None:
 def test_a_handover_or_a_large_write_begins_the_round(operation: Operation) -> None:
     leader, writes = Leader(), [write_of(1), write_of(2, operation)]
     assert [leader.arrive(write) for write in writes] == [[], writes]
+
+
+def test_a_full_group_begins_the_round() -> None:
+    leader = Leader(callers=1_000)
+    assert not leader.arrive(*map(write_of, range(FULL_COMMANDS - 1)))
+    assert leader.arrive(write_of(0))
 
 
 def test_other_requests_do_not_wait() -> None:
