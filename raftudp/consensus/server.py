@@ -1221,6 +1221,9 @@ class Server:
     def _end_if_replaced(self, committed: Membership) -> None:
         """End this instance if a committed membership no longer has it."""
         state = self._state
+        # A recovery from this server has made it a member again. It may have the only copy.
+        if state.is_member:
+            return
         member = committed.member(state.identity.name)
         if member is not None and member.vacated == state.identity.instance_id:
             transitions.end(state, "it was replaced as a member")

@@ -13,6 +13,7 @@ from raftudp.consensus.inputs import (
     ReadRequested,
     RecoverRequested,
 )
+from raftudp.consensus.membership import vacated
 from raftudp.consensus.messages import (
     AppendEntries,
     AppendEntriesResponse,
@@ -77,6 +78,17 @@ def test_a_surviving_server_continues_alone_with_its_whole_log() -> None:
     one.persist()
     assert one.state.role is Role.LEADER
     assert [entry.data for entry in one.last.committed[:2]] == [b"y", ALONE]
+
+
+def test_a_surviving_server_keeps_its_data_although_its_log_has_its_own_vacate() -> None:
+    """The recovery commits that entry. The server may have the last copy of the data."""
+    one = OneServer()
+    vacate = membership_entry(2, vacated(one.state.membership, one.identity))
+    one.receive("b", AppendEntries(2, 1, 1, 1, 1, (vacate,)))
+    one.give(RecoverRequested("recover", SECOND))
+    one.persist()
+    assert not one.state.instance_ended
+    assert vacate in one.last.committed
 
 
 @pytest.mark.parametrize("level", [FLOOR - 1, FLOOR])
