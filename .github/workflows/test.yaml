@@ -28,7 +28,7 @@ jobs:
           - { python: "3.13", environments: "py313,core,thorough" }
           - { python: "3.14", environments: "py314,py314-core" }
           - { python: "3.15", environments: "py315,py315-core" }
-          - { python: "3.13", environments: "slow,simulation" }
+          - { python: "3.13", environments: "slow,simulation,model" }
           - { python: "3.13", environments: integration }
     steps:
       - uses: actions/checkout@v4
@@ -38,7 +38,7 @@ jobs:
         with:
           python-version: ${{ matrix.python }}
       - uses: azure/setup-helm@v4
-      - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends zsh fish nginx-light
+      - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends zsh fish nginx-light spin
       - run: sudo chmod -R go-w /usr/share/zsh /usr/local/share/zsh # zsh asks before it uses folders that all can write
       - run: pip install tox
       - run: tox run --skip-missing-interpreters false -e "$ENVIRONMENTS"

@@ -1,0 +1,1 @@
+"""A model of the consensus protocol for Spin, and its comparison with the code."""

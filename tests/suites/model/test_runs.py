@@ -1,0 +1,56 @@
+"""In random runs of the model, the real servers have the same state after each step."""
+
+from __future__ import annotations
+
+import os
+from collections import Counter
+
+import pytest
+
+from raftudp.consensus.trace import Action
+from raftudp.simulation.planted_bugs.planting import planted
+from tests.suites.model.replay import Difference, ModelScript, script_of
+from tests.suites.model.spin import Bounds, random_run
+from tests.suites.model.test_rules import BUGS
+
+SEEDS = int(os.environ.get("MODEL_SEEDS", "10"))
+WIDE = Bounds(terms=6, entries=7, losses=1, followers_commit=True)
+RUNS = {
+    "raft": (WIDE._replace(members=5, slow_disk=True), {Action.TRUNCATE, Action.RESUME}),
+    "returns": (WIDE._replace(spares="CA", twins=True), {Action.VACATE, Action.FILL}),
+    "resizing": (
+        WIDE._replace(new_names=2, spares="B", removable="ABCDE", slow_disk=True),
+        {Action.ADD, Action.REMOVE},
+    ),
+    "recovery": (
+        WIDE._replace(spares="BC", twins=True, terms=4, entries=5, losses=2, recovers=True),
+        {Action.ADOPT_EPOCH, Action.ADD},
+    ),
+}
+
+
+@pytest.mark.parametrize("name", RUNS)
+def test_the_code_follows_the_model(name: str) -> None:
+    bounds, wanted = RUNS[name]
+    actions: Counter[Action] = Counter()
+    steps = 0
+    for seed in range(1, SEEDS + 1):
+        text, script = script_of(random_run(bounds, seed), bounds), ModelScript()
+        lines = text.splitlines()
+        for number, line in enumerate(lines, 1):
+            try:
+                script.run(line)
+            except Exception as error:
+                error.add_note("\n".join([f"seed {seed}:", *lines[:number]]))
+                raise
+        steps += lines.count("compare")
+        actions.update(event.action for _, step in script.cluster.history for event in step.trace)
+    print(steps, "steps:", {action.name: count for action, count in actions.items()})
+    assert wanted <= set(actions)
+
+
+def test_code_that_allows_more_than_the_model_is_noticed() -> None:
+    bounds, _ = RUNS["resizing"]
+    scripts = (script_of(random_run(bounds, seed), bounds) for seed in range(1, 50))
+    with planted(BUGS["overlapping-changes"]), pytest.raises(Difference):
+        all(ModelScript(rules=False).run(script) for script in scripts)
