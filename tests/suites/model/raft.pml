@@ -119,6 +119,15 @@ inline advance_commit_index(n) {
   done
 }
 
+/* The acknowledgements of `index` arrive. If they need the leader, its own disk sets the limit. */
+inline handle_responses() {
+  when (index > persisted_index && RULE(COUNT_DURABLE))
+    collect(as_leader.match_index[i] >= index);
+    when (!is_quorum(membership, set) && is_quorum(membership, set | only(me))) index = persisted_index done
+  done;
+  when (index > my.commit_index) advance_commit_index(index) done
+}
+
 inline append_as_leader(name_set, instance_set, is_durable) {
   append(entry_of(my.current_term, name_set, instance_set));
   when (is_durable) persisted_index = my.log.last_index done
@@ -375,7 +384,7 @@ active [INSTANCES] proctype Server() {
        choose(commit, LOG_SIZE, was_committed);
 #endif
        step("append", on_append_entries())
-    :: choose(index, LOG_SIZE, is_uncommitted); step("commit", advance_commit_index(index))
+    :: choose(index, LOG_SIZE, is_uncommitted); step("commit", handle_responses())
     :: my.role == LEADER && seldom(7) -> step("read-index", read_index())
     :: choose(other, INSTANCES, is_newcomer); step("newcomer", change_for_newcomer())
     :: choose(other, NAMES, is_removable); step("remove-member", remove_member())
