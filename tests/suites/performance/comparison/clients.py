@@ -99,6 +99,7 @@ GROUPS = (
         {
             "release-steady": lambda side, seconds: side.run_program("steady_writers", 2 * seconds),
             "release-watch": lambda side, seconds: side.run_program("many_watches", seconds),
+            "release-write-few": partial(_by_generator, Load("write", 8, 8)),
             **_generated("release", *LOADS),
         },
     ),

@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from tests.suites.performance.report.data import Measured, Results, number_text, spread_text
 from tests.suites.performance.report.rows import MARGIN, Verdict
-from tests.suites.performance.report.sections import SECTIONS, Section, headlines
+from tests.suites.performance.report.sections import ROWS, SECTIONS, Section, headlines
 from tests.suites.repository.generated import table
 
 NOTHING = "Nothing has been measured yet."
@@ -86,7 +86,8 @@ def headlines_text(results: Results) -> str:
     if not rows:
         return NOTHING
     etcd = " and ".join(one for one in _versions(results) if one.startswith("etcd"))
-    machine = _usual(results, lambda one: one.machine)
+    shown = {row.load: results[row.load] for row in ROWS if row.headline and row.load in results}
+    machine = _usual(shown, lambda one: one.machine)
     about = f"Three servers with disks and their clients share one machine: {machine}."
     about += " Plain reads and writes have values of 64 bytes."
     return f"{_wrapped(about)}\n\n{table(['median', 'raftudp', etcd, 'better'], rows)}"

@@ -208,6 +208,24 @@ SECTIONS = (
         ),
         "PySyncObj",
     ),
+    Section(
+        "Compared with the previous release",
+        "Each side has its own replicas, gateways and clients. Under the steady load, 48 clients"
+        " write about 500 times a second at random moments, and three watch all keys.",
+        (
+            Row("release-write-one", "writes from one client"),
+            Row("release-write-few", "writes from 8 clients"),
+            Row("release-write-clients", "writes from 64 clients"),
+            Row("release-steady", "processor time of a write under a steady load", "servers_us"),
+            Row("release-steady", "median of writes under a steady load", "p50_ms"),
+            Row("release-watch", "events for 100 watches of one key"),
+            Row("release-api-write-64", "64 writers through etcd's API"),
+            Row("release-api-read-64", "64 readers through etcd's API"),
+            Row("release-kubernetes", "Kubernetes updates"),
+            Row("release-kubernetes", "processor time per Kubernetes update", "servers_us"),
+        ),
+        "previous release",
+    ),
 )
 ROWS = [row for section in SECTIONS for row in section.rows]
 
