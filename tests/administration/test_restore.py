@@ -623,3 +623,18 @@ def test_a_server_that_starts_late_is_checked_before_the_restore_begins(place: P
     with pytest.raises(BackupError, match="ss-0 runs an earlier version"):
         run_restore(place, target, create=create)
     assert BeginRestore not in target.steps
+
+
+def test_a_command_that_was_cancelled_during_its_question_does_not_begin(place: Path) -> None:
+    """By its own clock, it still holds the lock."""
+    target = Target([Item(b"present", b"", 1)])
+    with pytest.raises(BackupError, match="cancelled or replaced"):
+        run_restore(place, target, Asked(meanwhile=lambda: target.put(b"", b"another command")))
+    assert BeginRestore not in target.steps
+
+
+def test_only_an_interrupted_restore_is_resumed(place: Path) -> None:
+    target = Target()
+    with pytest.raises(BackupError, match="Nothing was changed"):
+        run_restore(place, target, resumes=True)
+    assert BeginRestore not in target.steps

@@ -139,6 +139,16 @@ def test_reads_go_back_only_if_a_recovery_lost_writes(is_lost: bool) -> None:
     assert (expect(world.ask(GET), Found).item is None) == is_lost
 
 
+def test_a_second_recovery_does_not_let_reads_go_back() -> None:
+    """The client has no result from the epoch between them."""
+    world = opened()
+    for cluster in (RECOVERED, RECOVERED._replace(epoch=3, epoch_id=b"g" * 16)):
+        world.change(cluster=cluster)
+        leave_behind(world)
+        assert world.session.roster.cluster == cluster
+    assert expect(world.ask(GET), Found).item is not None
+
+
 def test_a_health_check_after_a_recovery_does_not_let_reads_go_back() -> None:
     """It is the first result of the new epoch, and comes from a replica that is catching up."""
     world = opened()
@@ -202,3 +212,19 @@ def test_a_replica_of_an_earlier_term_is_the_last_choice() -> None:
     assert expect(world.ask(GET), Found).item is not None
     world["ss-0"].is_up = False
     assert expect(world.ask(GET), Found).item is not None
+
+
+def test_an_empty_replica_has_no_term() -> None:
+    world = opened()
+    world.session.terms.is_followed = True
+    report(world, "ss-1", cluster=None, term=9)
+    world.ask(Question(Status(0), world["ss-1"].address))
+    assert 9 not in world.session.terms.latest.values()
+
+
+def test_a_replica_that_is_behind_is_followed_by_the_leader() -> None:
+    """No other one is sure to have the data."""
+    world = opened()
+    leave_behind(world)
+    world.ask(GET)
+    assert [[*map(type, one.received)].count(Read) for one in world.replicas.values()] == [1, 0, 1]

@@ -339,3 +339,16 @@ def test_a_member_that_is_left_behind_lets_no_other_one_stop() -> None:
     one.acknowledge("c", level=1, match_index=before)
     one.wait(50)
     assert one.sent(AppendEntries, to="c") and not one.sent(LeftBehind)
+
+
+@pytest.mark.parametrize("supported", [1, 2])
+def test_a_member_that_is_told_it_is_left_behind_answers_with_its_level(supported: int) -> None:
+    """The message may be from before its upgrade. A deposed leader learns the term."""
+    one = OneServer(level=supported)
+    one.follow(term=3)
+    one.receive("b", LeftBehind(3, 7, 2))
+    assert one.status().is_left_behind == (supported < 2)
+    (answer,) = one.sent(AppendEntriesResponse, to="b")
+    assert (answer.success, answer.round, answer.level) == (False, 7, supported)
+    one.receive("c", LeftBehind(2, 8, 2))
+    assert [answer.term for answer in one.sent(AppendEntriesResponse, to="c")] == [3]

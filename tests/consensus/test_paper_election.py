@@ -378,3 +378,13 @@ def test_messages_for_another_instance_cluster_or_epoch_are_dropped_and_counted(
     assert outputs.misaddressed == 1
     assert outputs.messages == []
     assert (one.state.current_term, one.state.voted_for) == (1, None)
+
+
+def test_a_pre_vote_from_before_an_election_does_not_start_another() -> None:
+    one = OneServer()
+    one.pre_campaign()
+    late = RequestPreVoteResponse(one.state.current_term, one.state.election.ballot, True)
+    one.campaign()
+    one.pre_campaign()
+    one.receive("c", late)
+    assert one.state.role is Role.PRE_CANDIDATE

@@ -5,7 +5,12 @@ from __future__ import annotations
 import pytest
 
 from raftudp.consensus.inputs import ReadRequested
-from raftudp.consensus.messages import AddressedMessage, AppendEntries, RequestVote
+from raftudp.consensus.messages import (
+    AddressedMessage,
+    AppendEntries,
+    EntryPiecesReceived,
+    RequestVote,
+)
 from raftudp.consensus.outputs import ReadGrant, Refusal
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, ScriptedCluster, opened
 from tests.consensus.leading import Leading
@@ -166,3 +171,12 @@ def test_an_empty_server_refuses_reads() -> None:
     one = OneServer(has_cluster=False)
     one.read("r")
     assert one.last.reads == [ReadGrant("r", Refusal.EMPTY)]
+
+
+def test_a_report_of_pieces_confirms_only_a_round_that_was_sent() -> None:
+    one = OneServer()
+    one.lead()
+    one.read("token")
+    report = EntryPiecesReceived(one.state.current_term, one.state.replication.round, 0, 1, ())
+    assert not one.receive("b", report._replace(round=report.round + 1)).reads
+    assert one.receive("b", report).reads

@@ -354,3 +354,12 @@ def test_a_server_that_leads_again_starts_counting_from_nothing() -> None:
     one.win()
     assert one.state.as_leader.progress[identity("b")].match_index == 0
     assert one.state.as_leader.persisted_index == 0
+
+
+def test_a_leader_awaits_its_own_write_only_if_a_follower_was_faster() -> None:
+    one = OneServer()
+    one.lead()
+    one.propose(b"command")
+    assert not one.server.awaits_own_write
+    one.acknowledge("b")
+    assert one.server.awaits_own_write

@@ -20,7 +20,7 @@ from raftudp.consensus.messages import (
     TimeoutNow,
 )
 from raftudp.consensus.recovered import RecoveredState
-from raftudp.consensus.rollback_detection import WITHHOLD_ELECTION_TIMEOUTS
+from raftudp.consensus.rollback_detection import WITHHOLD_ELECTION_TIMEOUTS, observed_state
 from raftudp.consensus.vocabulary import (
     ANY_INSTANCE,
     NOTHING,
@@ -339,3 +339,10 @@ def test_observations_are_kept_only_of_members() -> None:
     one.greet(B, MembershipPosition(True, 1, 1), nonce=5)
     (answer,) = one.sent(DiscoveryResponse)
     assert answer.seen == ObservedState(3, B, 0)
+
+
+def test_the_term_of_a_pre_vote_is_observed() -> None:
+    one = OneServer()
+    one.pre_campaign()
+    one.receive("b", RequestPreVoteResponse(TERM, one.state.election.ballot, False))
+    assert observed_state(one.state, B) == ObservedState(TERM, None, 0)

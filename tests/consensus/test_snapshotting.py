@@ -75,6 +75,13 @@ def test_each_piece_is_handed_on_once_and_answered_together() -> None:
     assert one.state.leader == identity("b")
 
 
+def test_a_follower_is_not_caught_up_before_its_snapshot_is_installed() -> None:
+    one = receiving()
+    assert not one.status().is_caught_up
+    one.give(arrived())
+    assert one.status().is_caught_up and one.state.snapshots.incoming is None
+
+
 def test_a_piece_is_a_heartbeat() -> None:
     """The follower puts its election off."""
     one = receiving()

@@ -24,9 +24,11 @@ from raftudp.replica.guards.data_limit import DataLimit
 from raftudp.replica.received import ReceivedRequest
 from raftudp.runtime.log.data_warnings import DataWarnings, Fullness
 from raftudp.store.commands import CompareAndSet, Delete, Operation, Outcome, Put, Transaction
+from raftudp.store.keys.commands import DeleteRange, GetRange, PutKey, Txn
 from raftudp.store.state_machine import ReplicatedState
 from raftudp.wire.client_messages import RaiseLevel, RefusalReason, WriteAnswer, WriteRefused
 from tests.replica.in_memory_cluster import CLUSTER, InMemoryCluster
+from tests.store.test_restores import state_with
 
 LIMIT = 20_000
 VALUE = bytes(1_000)
@@ -294,3 +296,10 @@ def test_access_can_be_ended_in_a_full_store() -> None:
     records = [writer.write(Put(LOGIN_RECORD_PREFIX + key, value)) for key in (b"a", b"b")]
     assert records == [Outcome.DONE, RefusalReason.STORE_FULL]
     assert writer.write(CompareAndSet(TOKEN_MARK_PREFIX + b"a", None, value)) is Outcome.DONE
+
+
+def test_only_a_deletion_makes_room_in_a_transaction() -> None:
+    state, put = state_with(Put(b"a", VALUE)), PutKey(b"b", VALUE)
+    assert state.growth_of(Txn((), (DeleteRange(b"a"), put))) <= 0
+    for step in (GetRange(b"a"), PutKey(b"a", keeps_value=True)):
+        assert state.growth_of(Txn((), (step, put))) >= len(VALUE)

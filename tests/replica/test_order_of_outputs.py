@@ -260,10 +260,10 @@ def test_a_follower_gives_signs_of_life_while_its_disk_is_slow() -> None:
     answer = acceptance(1, 7, 4, 0, 0)
     script.outputs = [Outputs(entries=[NOOP], first_index=4, messages=addressed(answer))]
     slow = replica(script, diary)
-    slow.handle([], [], 0)
-    for now_us, signs in ((49_999, 0), (50_000, 1), (59_999_999, 2), (60_000_000, 2)):
+    slow.handle([], [], began_us := 100_000_000)
+    for waited_us, signs in ((49_999, 0), (50_000, 1), (59_999_999, 2), (60_000_000, 2)):
         script.outputs = [Outputs(messages=addressed(answer, answer))]
-        slow.handle([], [], now_us)
+        slow.handle([], [], began_us + waited_us)
         assert diary.lines.count("AppendEntriesResponse") == signs
 
 
@@ -387,3 +387,4 @@ def test_an_ended_instance_sends_nothing() -> None:
     assert diary.lines.count("RequestVoteResponse") == 0
     reborn.handle_durable(1, 5)
     assert diary.lines.count("RequestVoteResponse") == 2
+    assert script.inputs[-1] == VoteSaving(False), "the old vote is not waited for"

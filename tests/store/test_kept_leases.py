@@ -174,3 +174,12 @@ def test_only_keys_that_stay_can_be_deleted_during_a_restore() -> None:
         assert run(state, refused) == [Outcome.RESTORING]
     assert run(state, c.Delete(b"owner")) == [Outcome.DONE]
     assert [*switched(state)] == [b"a", b"data"]
+
+
+@pytest.mark.parametrize(("key", "is_same"), [(b"event", True), (b"lock/1a", False)])
+def test_nobody_continues_from_etcds_revision_if_a_key_is_left_out(
+    key: bytes, is_same: bool
+) -> None:
+    """A watcher would never learn that the key is gone."""
+    state = pending(lease(26, key), [], source=Source.ETCD)
+    assert (key in switched(state)) == bool(state.store.revisions.restored) == is_same

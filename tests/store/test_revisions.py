@@ -43,6 +43,12 @@ def test_log_indexes_from_before_the_level_stay_valid() -> None:
     assert revisions.index_of(12) == revisions.index_of(HIGH + 2) == 12
 
 
+@pytest.mark.parametrize("since", [20, STEP + 9])
+def test_the_translation_begins_exactly_at_the_advance(since: int) -> None:
+    revisions = Revisions().advanced(10, 0, 2).unified(since)
+    assert [revisions.of_index(index) for index in (9, 10)] == [9, STEP + 10]
+
+
 def test_a_small_offset_does_not_make_positions_ambiguous() -> None:
     """With a wrong clock, the log can be longer than the offset."""
     revisions = Revisions().advanced(10, 0, 2).unified(3 * STEP)
