@@ -18,7 +18,6 @@ from raftudp import AsyncClient, Client, InvalidRequest, JobLost, StoreFull
 from raftudp.client.requests import ReadChanges
 from tests.suites.integration import test_typed_values
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
-from tests.suites.performance import job_queue
 
 cluster, client = test_typed_values.cluster, test_typed_values.client
 other, done = test_typed_values.other, test_typed_values.done
@@ -199,8 +198,3 @@ def test_wrong_arguments_cost_no_job(client: Any, done: Any) -> None:
         with pytest.raises(InvalidRequest, match="function"):
             done(queue.work(function, until_empty=True))
     assert done(queue.counts()) == (1, 0, 0)
-
-
-def test_the_measurement_runs(capsys: pytest.CaptureFixture[str]) -> None:
-    job_queue.main(["--workers=3", "--waiting=100", "--jobs=10", "--rounds=1"])
-    assert "times the rate" in capsys.readouterr().out

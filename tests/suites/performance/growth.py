@@ -131,8 +131,8 @@ def _rates_in_turn(
 def measure_log(entries: int, limit_s: float, chunk_s: float) -> str:
     """Write without a break, and measure how the rate and the memory change."""
     rows = []
-    written, deadline = 0, time.monotonic() + limit_s
     with Raftudp() as side:
+        written, deadline = 0, time.monotonic() + limit_s
         while written < entries and time.monotonic() < deadline:
             figure = write(side, LOADS[-1], chunk_s, 10_000)
             written += int(figure.rate_per_s * chunk_s)
@@ -178,6 +178,7 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=2, help="of each measurement")
     parser.add_argument("--keys", type=int, nargs="+", default=[1_000, 10_000, 100_000, 1_000_000])
+    parser.add_argument("--members", type=int, nargs="+", choices=range(1, 8), default=[3, 5, 7])
     parser.add_argument("--log-seconds", type=float, default=180, help="the time limit of `log`")
     options = parser.parse_args()
     if min(options.rounds, options.log_seconds, *options.keys) < 1 or options.seconds < 0.1:
@@ -189,7 +190,7 @@ def main() -> None:
         elif options.part == "log":
             print(measure_log(10_000_000, options.log_seconds, 5 * options.seconds))
         else:
-            print(measure_sizes((3, 5, 7), options.rounds, options.seconds))
+            print(measure_sizes(options.members, options.rounds, options.seconds))
 
 
 if __name__ == "__main__":

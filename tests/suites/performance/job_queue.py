@@ -81,13 +81,13 @@ async def measure(cluster: RealCluster, workers: int, jobs: int) -> Costs:
     return Costs(*((last - first) / jobs for first, last in zip(*samples, strict=True)))
 
 
-def main(arguments: list[str] | None = None) -> None:
+def main() -> None:
     parser = parser_for(__doc__)
     parser.add_argument("--workers", type=int, default=100)
     parser.add_argument("--waiting", type=int, default=100_000, help="jobs in the long queue")
     parser.add_argument("--jobs", type=int, default=1_000, help="of each measurement")
     parser.add_argument("--rounds", type=int, default=3)
-    options = parser.parse_args(arguments)
+    options = parser.parse_args()
     short = 2 * options.jobs
     if options.waiting <= short:
         parser.error("--waiting must be more than twice --jobs")

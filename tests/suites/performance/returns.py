@@ -111,9 +111,9 @@ class Benchmark:
         self._leader = await asyncio.to_thread(leader_of, cluster)
         victim = next(name for name in cluster.names if name != self._leader)
         async with loaded(client, options.keys, options.value_bytes, options.writers) as load:
-            await asyncio.sleep(SETTLE_S)
+            await asyncio.sleep(options.settle)
             before = longest_turns(cluster, self._leader)
-            rate = load.done / SETTLE_S
+            rate = load.done / options.settle
             load.longest_pause_s, done = 0.0, load.done
             terms = len(self._terms_won())
             cluster.kill(victim)
@@ -189,7 +189,10 @@ def main() -> None:
     )
     parser.add_argument("--writers", type=int, default=16, help="writes at a time after that")
     parser.add_argument("--time-limit", type=float, default=600, help="seconds, for all of it")
+    parser.add_argument("--settle", type=float, default=SETTLE_S, help="seconds before each kill")
     options = parser.parse_args()
+    if options.settle <= 0:
+        parser.error("--settle must be above 0")
 
     drawn_faults = DrawnFaults() if options.loss else None
     served = ("--datagram-bytes", str(options.datagram_bytes))

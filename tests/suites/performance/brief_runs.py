@@ -1,0 +1,27 @@
+"""A short run of each command that a page names for a figure."""
+
+ONCE = "--rounds=1 --seconds=0.3"
+RATES = r"rate_per_s +\| +[1-9][^|]+\| +[1-9]"
+"""Of both sides."""
+
+BRIEF_RUNS = {
+    "calls etcd put 64": r"\d  client\.session",
+    f"performance.compare api-update api-watch-event http-read {ONCE}": f"(?s)({RATES}.*){{3}}",
+    f"performance.compare threads-write-one asyncio-read-64B {ONCE}": RATES,
+    f"performance.compare pure-write-one {ONCE}": RATES,
+    "performance.fast_path --rounds=1": r"get: fast \d+",
+    f"performance.gateway_watchers {ONCE}": r"watch every write: \d",
+    f"performance.growth store --keys=100 {ONCE}": "100 keys, a second",
+    "performance.growth log --log-seconds=1 --seconds=0.1": "MB a replica",
+    f"performance.growth members --members=3 {ONCE}": "of 3 servers",
+    "performance.job_queue --workers=3 --waiting=100 --jobs=10 --rounds=1": "times the rate",
+    "performance.links value-150 --link=2,1000 --limit=200": r"\| (yes|no) +\|",
+    "performance.lock_handover --workers=4 --seconds=0.3": "turns a second",
+    "performance.returns --keys=100 --writers=1 --settle=0.5": "killed and started again",
+    "performance.snapshots --keys=1000": r"\d pieces",
+    "performance.start_up --rounds=1": "until the first write",
+    "performance.stress watches python-watches --system=raftudp --scale=0.02 --limit=60": (
+        r"(?s)\| +0 of 20 .*\| +0 of 10 "
+    ),
+}
+"""The words after `python -m tests.suites.`, and a pattern that the output must have."""
