@@ -7,12 +7,13 @@ from typing import Any
 
 import pytest
 
-from raftudp.errors import NoAnswer
+from raftudp.errors import NoAnswer, StoreFull
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.etcd.loading import etcd_api
-from raftudp.limits import SYSTEM_PREFIX
+from raftudp.limits import SYSTEM_PREFIX, USER_MARK_PREFIX
 from raftudp.serving import authentication
 from raftudp.serving.access.tokens import ADMINISTRATOR, record_key
+from raftudp.serving.access_upkeep import FULL_PAUSE_S
 from raftudp.serving.authentication import CallerNames
 from raftudp.serving.responses import HttpError
 from raftudp.store.commands import Delete
@@ -21,6 +22,7 @@ from tests.etcd.raw_http2 import serve
 from tests.etcd.test_users import APP, INVALID, WRONG, basic, error_of_put, log_in, users
 from tests.gateway.memory_store import MemoryClient, failing, no_fault
 from tests.gateway.world import Served, World
+from tests.store.test_restores import BEGIN, SWITCH, block
 
 __all__ = ["users"]
 
@@ -283,3 +285,24 @@ def test_a_sign_out_whose_token_cannot_be_checked(world: World) -> None:
         assert (b"warning" in answer.body) == (each is not http)
         each.client.before = no_fault
         assert each("GET /v1/session", b"", cookie).status == status
+
+
+def test_a_certificate_is_refused_if_a_restore_brings_the_mark_of_its_user(world: World) -> None:
+    served = with_certificates(world)
+    assert writable(world, served, "app") == ALL
+    for command in (BEGIN, block(0, USER_MARK_PREFIX + b"name/app"), SWITCH):
+        world.store.write(command)
+    settle(world)
+    assert writable(world, served, "app") is REFUSED
+
+
+def test_a_full_store_is_logged_and_the_marks_are_saved_later(world: World, users: Path) -> None:
+    served = with_certificates(world, users_file=users)
+    served.client.before = failing(StoreFull("full"), lambda one: "name/new" in str(one))
+    rewrite(users, '[users.new]\nwrite = ["a"]', served)
+    settle(world)
+    assert world.lines("access_not_saved")
+    served.client.before = no_fault
+    world.skip(FULL_PAUSE_S)
+    settle(world)
+    assert writable(world, with_certificates(world), "new") is REFUSED

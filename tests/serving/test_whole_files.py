@@ -102,6 +102,12 @@ def test_parts_without_effect_are_refused(tmp_path: Path) -> None:
             gateway.certificate.load()
 
 
+def test_a_shared_file_that_has_lost_its_lists_is_refused(tmp_path: Path) -> None:
+    """Otherwise all revoked certificates would be valid again."""
+    with pytest.raises(ConfigurationError, match="has no list"):
+        read_revoked(Authority(tmp_path, "a").file, is_shared=True)
+
+
 def test_one_file_for_authorities_and_lists(tmp_path: Path) -> None:
     """Both options name it. It is larger than the buffer of a pipe."""
     gateway = Gateway(tmp_path, client_crl_file=tmp_path / "bundle")
