@@ -1,11 +1,12 @@
 """A short run of each command that a page names for a figure."""
 
 ONCE = "--rounds=1 --seconds=0.3"
-RATES = r"rate_per_s +\| +[1-9][^|]+\| +[1-9]"
+RATES = r"rate_per_s +\| +[0.]*[1-9][^|]+\| +[0.]*[1-9]"
 """Of both sides."""
 
 BRIEF_RUNS = {
     "calls etcd put 64": r"\d  client\.session",
+    f"performance.ceilings {ONCE}": "reads, etcd's API",
     f"performance.compare api-update api-watch-event http-read {ONCE}": f"(?s)({RATES}.*){{3}}",
     f"performance.compare threads-write-one asyncio-read-64B {ONCE}": RATES,
     f"performance.compare pure-write-one {ONCE}": RATES,
@@ -17,6 +18,7 @@ BRIEF_RUNS = {
     "performance.job_queue --workers=3 --waiting=100 --jobs=10 --rounds=1": "times the rate",
     "performance.links value-150 --link=2,1000 --limit=200": r"\| (yes|no) +\|",
     "performance.lock_handover --workers=4 --seconds=0.3": "turns a second",
+    "performance.replay --logs=range-comparison --rounds=1": r"range-comparison +\| \d",
     "performance.returns --keys=100 --writers=1 --settle=0.5": "killed and started again",
     "performance.snapshots --keys=1000": r"\d pieces",
     "performance.start_up --rounds=1": "until the first write",

@@ -28,7 +28,7 @@ def prints_figures(command: str) -> bool:
     )
     output = done.stdout + done.stderr
     print(output)
-    if lack := re.search("the test hosts were not created.*|these programs are not in.*", output):
+    if lack := re.search("this needs (Linux|.* two processors).*|these programs are not.*", output):
         pytest.skip(lack[0])
     if done.returncode or re.search("not measured|not confirmed|unfinished after", output):
         return False
