@@ -637,4 +637,4 @@ def test_only_an_interrupted_restore_is_resumed(place: Path) -> None:
     target = Target()
     with pytest.raises(BackupError, match="Nothing was changed"):
         run_restore(place, target, resumes=True)
-    assert BeginRestore not in target.steps
+    assert not target.steps, "it must not take the lock from another command"

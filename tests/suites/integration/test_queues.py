@@ -10,11 +10,13 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
-from unittest.mock import patch
+from unittest.mock import AsyncMock, patch
 
 import pytest
 
-from raftudp import AsyncClient, Client, InvalidRequest, JobLost, StoreFull
+from raftudp import AsyncClient, Client, InvalidRequest, JobLost, NotDone, StoreFull
+from raftudp.client.locks.leader_loop import RETRY_S
+from raftudp.client.queues.queue_keys import QueueKeys
 from raftudp.client.requests import ReadChanges
 from tests.suites.integration import test_typed_values
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
@@ -198,3 +200,44 @@ def test_wrong_arguments_cost_no_job(client: Any, done: Any) -> None:
         with pytest.raises(InvalidRequest, match="function"):
             done(queue.work(function, until_empty=True))
     assert done(queue.counts()) == (1, 0, 0)
+
+
+def test_only_failures_are_logged(other: Client, caplog: pytest.LogCaptureFixture) -> None:
+    """One job calls `finish`, one only returns, and one is not valid."""
+    results = []
+    other.transact(put={"q/waiting/a": "1", "q/waiting/b": "0", "q/waiting/c": "many"})
+    drain(
+        other.queue("q/", int, ttl=LONG_S), lambda job: job.value and results.append(job.finish())
+    )
+    (message,) = caplog.messages
+    assert [*map(bool, results)] == [True] and "'q/failed/c' was put aside" in message
+
+
+def test_a_worker_reports_a_lost_claim_and_pauses(
+    other: Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    queue = other.queue("q/", int, ttl=LONG_S)
+    queue.put(1)
+    with patch.object(other, "_raftudp_sleep", AsyncMock()) as sleep:
+        drain(queue, lambda job: job.attempt == 1 and other.delete(f"q/claims/{job.id}"))
+    assert "no longer has the job" in caplog.text and not other.list()
+    sleep.assert_any_await(RETRY_S)
+
+
+def test_a_job_does_not_run_again_if_its_removal_fails_once(other: Client) -> None:
+    queue, seen = other.queue("q/", int, ttl=LONG_S), []
+    remove, failures = QueueKeys.remove, [NotDone("no leader")]
+
+    async def fail_once(*arguments: Any) -> bool:
+        if failures:
+            raise failures.pop()
+        return await remove(*arguments)
+
+    queue.put(1)
+    with (
+        patch.object(QueueKeys, "remove", fail_once),
+        patch.object(other, "_raftudp_sleep", AsyncMock()) as sleep,
+    ):
+        drain(queue, lambda job: seen.append(job.attempt))
+    assert seen == [1] and not other.list()
+    sleep.assert_any_await(RETRY_S)
