@@ -1249,7 +1249,6 @@ class Server:
                 self._answer(token, refusal)
         leadership.membership_tokens.clear()
         leadership.unconfirmed_answers.clear()
-        leadership.removals.clear()
 
     def _answer(self, token: Hashable, refusal: Refusal | None) -> None:
         self._outputs.proposals.append(Proposal(token, refusal))
