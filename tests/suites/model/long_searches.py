@@ -8,6 +8,7 @@ import sys
 from tests.suites.model.spin import Bounds, search
 
 LONG_SEARCHES = {
+    "trial": Bounds(),  # short, so that a test can run this command
     "five": Bounds(members=5, spares="E", losses=1),
     "two-returns": Bounds(spares="AC", entries=5, losses=2),
     "lost-quorum": Bounds(spares="BC", losses=2, recovers=True),

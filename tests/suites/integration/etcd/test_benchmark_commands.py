@@ -40,4 +40,6 @@ def prints_figures(command: str) -> bool:
 def test_it_prints_its_figures(command: str) -> None:
     if command.startswith("performance.compare"):
         program("etcd")
+    elif command.startswith("model."):
+        program("spin")
     assert any(prints_figures(command) for _ in range(ATTEMPTS))
