@@ -119,6 +119,16 @@ def test_a_broken_membership_rule_loses_a_committed_entry(
         Script(rules=0).run(path.read_text())
 
 
+def test_a_commit_after_the_next_election_is_checked(monkeypatch: pytest.MonkeyPatch) -> None:
+    """B has all committed entries when it is elected. Then A commits another one."""
+    script = "cluster A B C\nelection B C\ndrop\nwipe C\nrepeat 5: tick A; settle A C"
+    Script(rules=0).run(script)
+    monkeypatch.setattr(MembershipChecks, "check_committed", lambda *_: None)
+    with planted(find_planted_bug("one-step-swap")), pytest.raises(Violation) as caught:
+        Script(rules=0).run(script)
+    assert caught.value.check == "leader completeness"
+
+
 @pytest.mark.parametrize(
     ("scene", "terms"), [("figure-8", "1,2,2,2,3,5"), ("figure-8e", "1,2,2,2,2,4")]
 )

@@ -132,6 +132,10 @@ class Checks:
                 continue
             if durable is None or term > durable.current_term or durable == (term, None):
                 del self._votes[voter, term]
+                # The only member leads before its vote is durable.
+                epoch_record = self.epoch_record(state.cluster)
+                if epoch_record is not None and epoch_record.leaders.get(term) == identity:
+                    epoch_record.elected_with.pop(term, None)
         self.membership_checks.returned(identity)
 
     def allow_creation(self, cluster_id: bytes) -> None:
@@ -282,6 +286,8 @@ class Checks:
                 "leader completeness",
                 f"{identity} leads term {term} without the committed entry {earlier}",
             )
+        last = state.as_leader.first_index_of_term - 1
+        epoch_record.elected_with[term] = (state.log.term_at(last), last)
 
     # ---- clusters and epochs
 
@@ -443,6 +449,7 @@ class Checks:
                 self._update_newest(epoch_record)
             if index == last:
                 self._check_quorum_holds(state, index, entry, outputs)
+                _check_later_leaders(epoch_record, index, entry.term)
 
     def _check_level(self, state: State, outputs: Outputs) -> None:
         """A leader raises the feature level only if every member has supported it. A member that
@@ -563,6 +570,20 @@ class Checks:
         digest = machine.digest()
         if epoch_record.digests.setdefault(machine.last_applied, digest) != digest:
             raise Violation("equal states", f"{identity} differs at {machine.last_applied}")
+
+
+def _check_later_leaders(epoch_record: EpochRecord, index: Index, term: Term) -> None:
+    """A leader may commit after its successors were elected. They must have the entry too.
+
+    A log that ends in a later term continues the log of that term's leader, which is checked too.
+    """
+    for later, last in epoch_record.elected_with.items():
+        if later > term and last < (term, index):
+            leader = epoch_record.leaders[later]
+            raise Violation(
+                "leader completeness",
+                f"{leader} leads term {later} without the committed entry {index}",
+            )
 
 
 def _check_campaign(state: State) -> None:

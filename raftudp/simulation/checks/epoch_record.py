@@ -66,6 +66,8 @@ class EpochRecord:
     """The surviving replica brought the entries up to this index from the parent epoch."""
     first_membership: Membership | None = None
     leaders: dict[Term, ServerId] = field(default_factory=dict)
+    elected_with: dict[Term, tuple[Term, Index]] = field(default_factory=dict)
+    """For each term, the last entry that its leader had at its election."""
     entries: dict[tuple[Index, Term], tuple[Entry, Term]] = field(default_factory=dict)
     """Every entry that was in any log, with the term of the entry before it."""
     committed: list[Entry] = field(default_factory=list)

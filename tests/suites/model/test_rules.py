@@ -82,7 +82,7 @@ NEEDED = [
         "ONE_AT_A_TIME",
         APPLIED,
         "overlapping-changes",
-        "state machine safety",
+        "leader completeness",
         THREE._replace(removable="BC"),
     ),
     NeededRule(
