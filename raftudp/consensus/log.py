@@ -316,6 +316,10 @@ class Log:
             membership.is_filled_by(identity) for _, _, membership in self._memberships
         )
 
+    def names_after(self, identity: ServerId, index: Index) -> bool:
+        """Whether a membership entry after `index` has this instance."""
+        return any(i > index and later.is_filled_by(identity) for i, _, later in self._memberships)
+
     def level_at(self, index: Index) -> int:
         """The feature level of the log at `index`."""
         return next((level for i, level in reversed(self._levels) if i <= index), self.base.level)

@@ -1023,7 +1023,7 @@ class Server:
         if state.role in (Role.PRE_CANDIDATE, Role.CANDIDATE):
             transitions.become_follower(state, now_us)
         transitions.refresh_role(state)
-        self._end_if_replaced(arrived.head.membership)
+        self._end_if_replaced(arrived.head.membership, arrived.head.index)
         if state.leader == arrived.leader:
             self._send(arrived.leader, answer)
 
@@ -1157,7 +1157,7 @@ class Server:
                 assert isinstance(entry.data, Membership)
                 is_in_force = index == state.log.membership_index and state.is_caught_up
                 state.note(Action.MEMBERSHIP, detail="" if is_in_force else "past", index=index)
-                self._end_if_replaced(entry.data)
+                self._end_if_replaced(entry.data, index)
             elif entry.kind is EntryKind.OPEN and entry.data == state.cluster:
                 # After a recovery the log also has the OPEN of earlier epochs, which must not open
                 # this one. So the entry is compared with the cluster and its epoch.
@@ -1218,11 +1218,11 @@ class Server:
         }
         leadership.may_commit = True
 
-    def _end_if_replaced(self, committed: Membership) -> None:
-        """End this instance if a committed membership no longer has it."""
+    def _end_if_replaced(self, committed: Membership, index: Index) -> None:
+        """End this instance if the committed membership at `index` no longer has it."""
         state = self._state
         # A recovery from this server has made it a member again. It may have the only copy.
-        if state.is_member:
+        if state.log.names_after(state.identity, index):
             return
         member = committed.member(state.identity.name)
         if member is not None and member.vacated == state.identity.instance_id:

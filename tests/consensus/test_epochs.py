@@ -91,6 +91,16 @@ def test_a_surviving_server_keeps_its_data_although_its_log_has_its_own_vacate()
     assert vacate in one.last.committed
 
 
+def test_a_surviving_server_ends_only_when_its_latest_vacate_is_committed() -> None:
+    """It reads the VACATE from before the recovery again, as after a restart."""
+    one, both = OneServer(), membership_of("ab")
+    before, after = (vacated(members, one.identity) for members in (one.state.membership, both))
+    entries = tuple(membership_entry(2, members) for members in (before, ALONE, both, after))
+    one.receive("b", AppendEntries(2, 1, 1, 1, 4, entries))
+    assert (one.state.commit_index, one.state.instance_ended) == (4, False)
+    assert one.receive("b", AppendEntries(2, 2, 5, 2, 5, ())).instance_ended
+
+
 @pytest.mark.parametrize("level", [FLOOR - 1, FLOOR])
 def test_the_first_command_is_stored_with_the_new_epoch(level: int) -> None:
     """So no crash comes between them. It needs the floor, which comes before it."""

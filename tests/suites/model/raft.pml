@@ -222,12 +222,12 @@ inline acknowledge(n) {
 }
 
 inline end_if_replaced() {
-  for (j : 1 .. my.commit_index) {
-    when (has(my.log.at[j - 1], me) && is_vacant(my.log.at[j], name_of(me)) && !has(membership, me))
-      check(MEMBERS_KEEP_DATA, !has(last(committed[my.epoch]), me));
-      lose_data()
-    done
-  }
+  j = LOG_SIZE;   /* becomes the index of the last entry that has this instance */
+  for (i : 0 .. my.log.last_index) { j = (has(my.log.at[i], me) -> i : j) }
+  when (j < my.commit_index && is_vacant(my.log.at[j + 1], name_of(me)))
+    check(MEMBERS_KEEP_DATA, !has(last(committed[my.epoch]), me));
+    lose_data()
+  done
 }
 
 inline append_from_leader() {
