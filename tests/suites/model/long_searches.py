@@ -1,4 +1,4 @@
-"""Searches that are too long for each change. README.md has their results.
+"""Further searches, which together are too long for each change. README.md has their results.
 
 Usage: python -m tests.suites.model.long_searches [NAME...]
 """
@@ -8,7 +8,22 @@ import sys
 from tests.suites.model.spin import Bounds, search
 
 LONG_SEARCHES = {
-    "trial": Bounds(),  # short, so that a test can run this command
+    "alone": Bounds(members=1, new_names=2, entries=3, followers_commit=True),
+    "shrinking": Bounds(removable="ABC"),
+    "split-votes": Bounds(members=4),
+    "epochs": Bounds(terms=3, entries=1, recovers=True, followers_commit=True),
+    "survivor": Bounds(
+        members=2,
+        new_names=1,
+        spares="B",
+        entries=4,
+        candidates="C",
+        twins=True,
+        commands=False,
+        restarts=False,
+        recovers=True,
+        followers_commit=True,
+    ),
     "five": Bounds(members=5, spares="E", losses=1),
     "two-returns": Bounds(spares="AC", entries=5, losses=2),
     "lost-quorum": Bounds(spares="BC", losses=2, recovers=True),

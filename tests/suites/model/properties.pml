@@ -6,7 +6,7 @@ mtype = {
   LOG_MATCHING,           /* logs with the same term at an index are equal up to there */
   LEADER_COMPLETENESS,    /* a leader has all entries that were committed in earlier terms */
   STATE_MACHINE_SAFETY,   /* all servers apply the same entry at an index */
-  NOTHING_LOST,           /* each majority of members that keep their data has all committed entries */
+  NOTHING_LOST,           /* in each majority of members that keep their data, one has each committed entry */
   MEMBERS_KEEP_DATA,      /* no member discards its data because of a VACATE */
   READS_ARE_CURRENT,      /* a read index covers all committed entries */
   ALL

@@ -62,17 +62,24 @@ class SearchError(Exception):
 
 
 def search(
-    bounds: Bounds, without: str = "NOTHING", *, hash_bits: int = 22, optimises: bool = True
+    bounds: Bounds,
+    without: str = "NOTHING",
+    *,
+    hash_bits: int = 22,
+    optimises: bool = True,
+    tries_all: bool = False,
 ) -> SearchResult:
     """Visit every state. Raises SearchError if a property is violated, or a state was left out.
 
     `optimises`: the compiler needs three seconds more, and the search is faster.
+    `tries_all`: also take the steps that `matters` in the model skips.
     """
-    options = _options(bounds, WITHOUT=without, NOTES=1)
+    settings = {"WITHOUT": without, "NOTES": 1, "TRIES_ALL": int(tries_all)}
+    options = _options(bounds, **settings)
     with _verifier(options, "-O1" if optimises else "-O0", "-DPRINTF") as folder:
         output = _run(folder, "./pan", "-n", f"-w{hash_bits}")
         if "assertion violated" in output:
-            output += _trail(folder, _options(bounds, WITHOUT=without, NOTES=1, PRINTS=1))
+            output += _trail(folder, _options(bounds, **settings, PRINTS=1))
     states = re.search(r"(\S+) states, stored", output)
     is_incomplete = re.search("not completed|too small|MEMLIM|out of memory", output)
     if states is None or is_incomplete or "errors: 0" not in output:

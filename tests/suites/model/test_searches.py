@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.suites.model import spin
+from tests.suites.model.long_searches import LONG_SEARCHES
 from tests.suites.model.spin import Bounds, SearchError, search
 from tests.suites.model.test_rules import NEEDED
 
@@ -24,6 +25,7 @@ SEARCHES: dict[str, tuple[Bounds, set[str]]] = {
         Bounds(spares="A", twins=True, followers_commit=True, removable="B"),
         {"VACATE", "REMOVE"},
     ),
+    "vacated": (Bounds(spares="C", twins=True, followers_commit=True), {"VACATE", "FILL"}),
     "growth": (
         Bounds(members=2, new_names=1, entries=3, losses=1, removable="ABC"),
         {"ADD", "REMOVE", *CHANGES},
@@ -65,6 +67,24 @@ def test_each_rule_is_left_out_and_described() -> None:
     rules = set(re.findall(r"RULE\(([A-Z_]+)\)", model))
     assert rules == {*NOT_NEEDED, *(rule.name for rule in NEEDED)}
     assert all(f"| `{rule}` " in README for rule in rules)
+
+
+def includes(large: Bounds, small: Bounds) -> bool:
+    return large.members == small.members and all(
+        set(str(less)) <= set(more) if isinstance(more, str) else int(less) <= more
+        for more, less in zip(large, small, strict=True)
+    )
+
+
+def test_each_counterexample_is_within_a_complete_search() -> None:
+    """Otherwise the searches could pass only because they are too small to need the rule."""
+    searched = [*(bounds for bounds, _ in SEARCHES.values()), *LONG_SEARCHES.values()]
+    assert not [r.name for r in NEEDED if not any(includes(one, r.bounds) for one in searched)]
+
+
+def test_the_skipped_steps_lead_to_no_further_state() -> None:
+    states, _ = search(SEARCHES["return"][0], optimises=False, tries_all=True)
+    assert is_documented("return", states)
 
 
 def test_a_search_reports_a_violation() -> None:
