@@ -322,6 +322,19 @@ def test_a_removal_that_was_only_reported_is_found() -> None:
         pass
 
 
+def test_a_removal_counts_in_an_epoch_that_is_not_open_yet() -> None:
+    cluster = opened()
+    cluster.cut_off("a", "c")
+    cluster.recover("b")
+    cluster.time_out("b")
+    calls, record = MemberCalls(cluster.checks), cluster.checks.epoch_records[-1]
+    with pytest.raises(Violation, match="but never was"), calls.watching("c", removes=True):
+        pass
+    with calls.watching("c", removes=True):
+        term, without = record.committed[-1].term, Membership(record.membership.members, ("c",))
+        record.commit(Entry(term, EntryKind.MEMBERSHIP, without), term)
+
+
 # ---- planted bugs in a whole cluster
 
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final
 
-from raftudp.consensus.vocabulary import Index, Membership
+from raftudp.consensus.vocabulary import Cluster, Index, Membership
 from raftudp.errors import NotDone
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.epoch_record import EpochRecord
@@ -61,28 +61,28 @@ class MemberCalls:
         """
         call = MemberCall(name, removes, self._checks.moment())
         self._calls.append(call)
+        committed = {one.cluster: len(one.committed) for one in self._checks.epoch_records}
         try:
             yield
         except NotDone:
             call.is_refused = True
             raise
         call.ended = self._checks.moment()
-        self._check_done(call)
+        self._check_done(call, committed)
 
-    def _check_done(self, call: MemberCall) -> None:
+    def _check_done(self, call: MemberCall, committed: dict[Cluster, Index]) -> None:
+        """`committed` has the commit index of each epoch at the start of the call."""
         assert call.ended is not None
-        epoch_record = self._checks.epoch_record(call.ended.cluster)
-        if epoch_record is None or call.began.cluster != call.ended.cluster:
+        if call.ended.cluster is None or call.began.cluster != call.ended.cluster:
             return
-        seen = [
-            known for index, _, known in epoch_record.memberships if index <= call.began.committed
-        ]
-        during = [
-            known
-            for index, _, known in epoch_record.memberships
-            if call.began.committed < index <= call.ended.committed
-        ]
-        if not any(_is_as_asked(call, known) for known in (*seen[-1:], *during)):
+        seen: list[Membership] = []
+        for record in self._checks.epoch_records:
+            # An epoch answers administrators before it is open to clients.
+            if record.cluster == call.ended.cluster or not record.is_open:
+                start = committed.get(record.cluster, 0)
+                seen += [known for index, _, known in record.memberships if index <= start][-1:]
+                seen += [known for index, _, known in record.memberships if index > start]
+        if not any(_is_as_asked(call, known) for known in seen):
             what = "removed" if call.removes else "re-admitted"
             raise Violation(CHECK, f"{call.name} was reported as {what}, but never was")
 
