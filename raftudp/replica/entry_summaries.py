@@ -6,7 +6,6 @@ reports.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from typing import Final
 
@@ -57,7 +56,8 @@ def _summary(entry: Entry) -> str:
 def _of_command(data: bytes) -> str:
     if (kind := operation_type(data)) is None:
         return ""
-    verb = _VERBS.get(kind) or re.sub(r"\B(?=[A-Z])", " ", kind.__name__).lower()
+    letters = (f" {one.lower()}" if one.isupper() else one for one in kind.__name__)
+    verb = _VERBS.get(kind) or "".join(letters).lstrip()
     if key := operation_key(data):
         return f"{verb} {_shown(key)}"
     if len(data) > SUMMARY_DECODED_BYTES:
