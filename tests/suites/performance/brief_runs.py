@@ -11,6 +11,7 @@ BRIEF_RUNS = {
     f"performance.compare api-update api-watch-event http-read {ONCE}": f"(?s)({RATES}.*){{3}}",
     f"performance.compare threads-write-one asyncio-read-64B {ONCE}": RATES,
     f"performance.compare pure-write-one {ONCE}": RATES,
+    f"performance.compare release-steady release-watch {ONCE}": f"(?s)({RATES}.*){{2}}",
     "performance.fast_path --rounds=1": r"get: fast \d+",
     f"performance.gateway_watchers {ONCE}": r"watch every write: \d",
     f"performance.growth store --keys=100 {ONCE}": "100 keys, a second",

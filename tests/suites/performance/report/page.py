@@ -85,8 +85,8 @@ def headlines_text(results: Results) -> str:
     ]
     if not rows:
         return NOTHING
-    etcd = " and ".join(one for one in _versions(results) if one.startswith("etcd"))
     shown = {row.load: results[row.load] for row in ROWS if row.headline and row.load in results}
+    etcd = " and ".join(one for one in _versions(shown) if one.startswith("etcd"))
     machine = _usual(shown, lambda one: one.machine)
     about = f"Three servers with disks and their clients share one machine: {machine}."
     about += " Plain reads and writes have values of 64 bytes."
@@ -134,11 +134,15 @@ def _winner(verdict: Verdict, other: str) -> str:
 def _circumstances(results: Results) -> str:
     rows = [
         ["commit", _usual(results, lambda one: one.commit)],
-        ["machine", _usual(results, lambda one: one.machine)],
+        ["machine and etcd", _usual(results, _machine_and_etcd)],
         ["versions", ", ".join(_versions(results))],
         ["rounds for each side", _usual(results, lambda one: f"{one.rounds} of {one.seconds:g} s")],
     ]
     return table(["measured with", ""], rows)
+
+
+def _machine_and_etcd(one: Measured) -> str:
+    return ", ".join([one.machine, *(name for name in one.versions if name.startswith("etcd"))])
 
 
 def _versions(results: Results) -> list[str]:
