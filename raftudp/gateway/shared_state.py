@@ -16,7 +16,7 @@ from raftudp.limits import (
     HTTP_WATCHES_MAXIMUM,
     LONG_CALLS_AT_A_TIME,
 )
-from raftudp.serving.access_upkeep import start_upkeep
+from raftudp.serving.access_housekeeping import start_housekeeping
 from raftudp.serving.gateway import Gateway
 from raftudp.serving.quota import Quota
 from raftudp.serving.settings import TokenLimits
@@ -33,7 +33,7 @@ class HttpState:
         self.gateway = gateway
         self.request_records = RequestRecords(client, settings.timeout_s, gateway.start_task)
         self.sign_in = SignIn(client, gateway.authenticator)
-        start_upkeep(gateway, is_etcd=False)
+        start_housekeeping(gateway, is_etcd=False)
         self.keys = VersionedKeys(client)
         self.watches = SharedWatches(client, gateway.turns)
         self.list_slots = Slots(LISTS_MAXIMUM)

@@ -9,7 +9,7 @@ from raftudp.errors import DecodeError, EncodeError
 from raftudp.limits import (
     MESSAGE_BYTES_MAXIMUM,
 )
-from raftudp.replica.compat.door import Door, translate_answers, with_plain_number
+from raftudp.replica.compat.translator import Translator, translate_answers, with_plain_number
 from raftudp.replica.guards.availability import Availability
 from raftudp.replica.received import (
     AnswerTo,
@@ -100,7 +100,7 @@ class AnswerSender:
             unacknowledged=Unacknowledged(),
             first_transfer=FIRST_TRANSFER,
         )
-        self.door = Door(state_machine, self.responses)
+        self.translator = Translator(state_machine, self.responses)
 
     def send(self, allowance: int, now_us: int) -> int:
         """Send all small answers, then the parts of large ones that are due. Returns the work."""
@@ -137,7 +137,7 @@ class AnswerSender:
         """Returns the answers that fit into a datagram, and begins to send the others in parts."""
         has_large = self.responses.has_large
         taken = self.responses.take_answers(self._availability.leader)
-        if self.door.is_used:
+        if self.translator.is_used:
             taken = translate_answers(taken)
         if not has_large:
             return taken

@@ -11,12 +11,12 @@ from raftudp.consensus.outputs import Outputs
 from raftudp.consensus.server import Server
 from raftudp.consensus.vocabulary import Entry, Index
 from raftudp.replica.applier import Applier
+from raftudp.replica.housekeeping import Housekeeping
 from raftudp.replica.machine_pacing import MachinePacing
 from raftudp.replica.scheduling.alarms import NOW
 from raftudp.replica.scheduling.budget import WorkBudget
 from raftudp.replica.service import ClientService
 from raftudp.replica.snapshots.snapshot_work import SnapshotWork
-from raftudp.replica.upkeep import Upkeep
 from raftudp.store.state_machine import ReplicatedState
 
 
@@ -31,7 +31,7 @@ class CommittedEntries:
         *,
         service: ClientService,
         snapshots: SnapshotWork,
-        upkeep: Upkeep,
+        housekeeping: Housekeeping,
         budget: WorkBudget,
     ) -> None:
         self._server = server
@@ -40,7 +40,7 @@ class CommittedEntries:
         self._service = service
         self._availability = service.availability
         self._renewals = service.switch_renewals
-        self._upkeep = upkeep
+        self._housekeeping = housekeeping
         self._budget = budget
         self._applier = Applier(state_machine, service.writes, snapshots)
         self._committed: Index = 0
@@ -110,4 +110,4 @@ class CommittedEntries:
                 self._server.commit_index, allowance, now_us, leads=self._availability.leads
             )
         self._service.note_changes(now_us)
-        self._upkeep.note_changes(now_us)
+        self._housekeeping.note_changes(now_us)

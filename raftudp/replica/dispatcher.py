@@ -1,4 +1,4 @@
-"""Passes each request of a client to the part that handles it."""
+"""Passes each request of a client to the component that handles it."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from raftudp.consensus.vocabulary import Cluster, Role
 from raftudp.errors import DecodeError
 from raftudp.replica.admin.admin_requests import Administration
 from raftudp.replica.answer_sender import AnswerSender
-from raftudp.replica.compat.door import TRANSLATED
+from raftudp.replica.compat.translator import TRANSLATED
 from raftudp.replica.guards.application_rights import ApplicationRights
 from raftudp.replica.guards.availability import Availability, OnStore
 from raftudp.replica.received import Origin, ReceivedRequest, UnversionedOrigin
@@ -70,7 +70,7 @@ class Dispatcher:
         self._availability = availability
         self._responses = sender.responses
         self._large_messages = sender.large_messages
-        self._door = sender.door
+        self._translator = sender.translator
         self._rights = ApplicationRights(sender.responses, sender.reports)
         self._writes = writes
         self._reads = reads
@@ -119,7 +119,7 @@ class Dispatcher:
         """Handle one request, when `Intake` gives it its turn. Returns the work."""
         try:
             if isinstance(origin, UnversionedOrigin) or type(request) in TRANSLATED:
-                origin, request = self._door.translate(origin, request, now_us)
+                origin, request = self._translator.translate(origin, request, now_us)
             if type(request) is Write:
                 return self._write(origin, request, cluster, now_us, may_be_long)
             permitted = (
@@ -205,7 +205,7 @@ class Dispatcher:
         """Let a client wait for changes, or for its turn to get a lock."""
         if isinstance(request, wire.Watch):
             self._watches.receive(origin, request, now_us)
-        elif self._availability.leads and self._door.locks.has_queue(request.key, now_us):
+        elif self._availability.leads and self._translator.locks.has_queue(request.key, now_us):
             self._lock_queues.receive(origin, request, now_us)
         else:
             number, key, after, wait_ms = request

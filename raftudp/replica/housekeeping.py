@@ -1,4 +1,8 @@
-"""The replica's own work: expiry, snapshots, and freeing memory. Its kinds take turns."""
+"""*Housekeeping* is a replica's background work: expiry, snapshots, and freeing memory.
+
+For example, no client asks for the end of a lease. The leader's housekeeping notices that its time
+has passed, and proposes the command that ends it. The kinds of work take turns.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ from raftudp.replica.snapshots.snapshot_work import SnapshotWork
 from raftudp.store.state_machine import ReplicatedState
 
 
-class Upkeep:
+class Housekeeping:
     """The background work on the store of one instance."""
 
     def __init__(

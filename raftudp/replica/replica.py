@@ -31,6 +31,7 @@ from raftudp.limits import ITERATION_SHARE_WORK
 from raftudp.replica.committed_entries import CommittedEntries
 from raftudp.replica.event_history import EventHistory
 from raftudp.replica.guards.data_limit import UNLIMITED, DataLimit
+from raftudp.replica.housekeeping import Housekeeping
 from raftudp.replica.process_facts import ProcessFacts
 from raftudp.replica.received import Observer, Origin, ReceivedRequest, Transport
 from raftudp.replica.scheduling.alarms import Alarm, Schedule
@@ -41,7 +42,6 @@ from raftudp.replica.snapshots.compaction import Compaction
 from raftudp.replica.snapshots.snapshot_saving import SnapshotFiles
 from raftudp.replica.snapshots.snapshot_work import SnapshotWork
 from raftudp.replica.storage import Storage
-from raftudp.replica.upkeep import Upkeep
 from raftudp.replica.write_barrier import WriteBarrier
 from raftudp.store.keys.history import HistoryReach
 from raftudp.store.state_machine import ReplicatedState
@@ -180,15 +180,17 @@ class Replica:
             budget=self.budget,
             time_of_day_us=settings.time_of_day_us,
         )
-        self._upkeep = Upkeep(state, self.service, snapshots, schedule.upkeep, inputs)
-        self._upkeep.note_changes(self._now_us)  # the store may come from a disk
+        self._housekeeping = Housekeeping(
+            state, self.service, snapshots, schedule.housekeeping, inputs
+        )
+        self._housekeeping.note_changes(self._now_us)  # the store may come from a disk
         self._committed = CommittedEntries(
             server,
             state,
             inputs,
             service=self.service,
             snapshots=snapshots,
-            upkeep=self._upkeep,
+            housekeeping=self._housekeeping,
             budget=self.budget,
         )
         self._transport.take_identity(self.latest_status.identity)
@@ -213,7 +215,7 @@ class Replica:
             self._step()  # the core, then storage, messages and the store
         self.budget.grant_background(is_idle=not (addressed_messages or requests))
         if self._schedule.is_due(now_us):
-            self._run_upkeep()
+            self._run_housekeeping()
             self._make_answers()
         self._send_answers()
 
@@ -255,7 +257,7 @@ class Replica:
         return self._schedule.earliest_us(self._committed.next_step_us())
 
     def _step_and_answer(self) -> None:
-        """Run an iteration without new datagrams, and without upkeep."""
+        """Run an iteration without new datagrams, and without housekeeping."""
         self.budget.begin_iteration()
         self._step()
         self.budget.grant_background(is_idle=False)
@@ -292,11 +294,13 @@ class Replica:
         is_total_loss = is_empty and self.state(self._now_us) == "total-loss"
         self.service.note_step(self._server, is_total_loss=is_total_loss)
 
-    def _run_upkeep(self) -> None:
+    def _run_housekeeping(self) -> None:
         """Do the replica's own work, as far as the budget allows."""
-        if self._schedule.upkeep.is_due(self._now_us):
+        if self._schedule.housekeeping.is_due(self._now_us):
             known = len(self._inputs)
-            self.budget.upkeep -= self._upkeep.run(self.budget.upkeep, self._now_us)
+            self.budget.housekeeping -= self._housekeeping.run(
+                self.budget.housekeeping, self._now_us
+            )
             if len(self._inputs) > known:
                 self._step()
 
@@ -339,9 +343,9 @@ class Replica:
             for event in outputs.trace:
                 self._note(event)
         if snapshots.begin_due(self._now_us):
-            self._upkeep.note_changes(self._now_us)
+            self._housekeeping.note_changes(self._now_us)
         if outputs.entries or snapshots.is_log_long:
-            budget.upkeep -= snapshots.compact(budget.share // 4 or 1, self._now_us)
+            budget.housekeeping -= snapshots.compact(budget.share // 4 or 1, self._now_us)
         if persisted is None or self.latest_status.role is not Role.LEADER:
             return is_urgent
         self._inputs.append(persisted)
@@ -355,8 +359,8 @@ class Replica:
         if outputs.installed is not None:
             self._committed.abandon()
             self.service.drop_reading()
-        self.budget.upkeep -= self._snapshots.handle_outputs(
-            outputs, self.budget.upkeep, self._now_us
+        self.budget.housekeeping -= self._snapshots.handle_outputs(
+            outputs, self.budget.housekeeping, self._now_us
         )
         self._load_snapshot()
         if outputs.pieces:
@@ -364,7 +368,7 @@ class Replica:
             self._transport.send_messages(self._snapshots.fill(outputs.pieces, identity, cluster))
         if outputs.installed is not None:
             self.service.note_changes(self._now_us)
-        self._upkeep.note_changes(self._now_us)
+        self._housekeeping.note_changes(self._now_us)
         return len(self._inputs) > known
 
     def _restart_empty(self, outputs: Outputs) -> None:

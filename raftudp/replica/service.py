@@ -142,7 +142,7 @@ class ClientService:
             turns=self.reading,
             budget=budget,
             time_of_day_us=time_of_day_us,
-            note_unversioned=sender.door.note_command,
+            note_unversioned=sender.translator.note_command,
         )
         self.ttl_expiry = TtlExpiry(state_machine, self.log_work)
         self.lease_expiry = self._keyspace.expiry

@@ -53,7 +53,7 @@ from raftudp.runtime.key_files.replica_keys import ReplicaKeys
 from raftudp.runtime.log.silent_members import SILENT_US
 from raftudp.runtime.log.telemetry import LOG_LINES_WAITING_MAXIMUM, Telemetry, configure_logging
 from raftudp.runtime.loop import Loop, StopSettings
-from raftudp.runtime.marker_file.marker_keeper import MarkerKeeper
+from raftudp.runtime.marker_file.marker_updater import MarkerUpdater
 from raftudp.runtime.marker_file.marker_watch import MarkerWatch
 from raftudp.runtime.marker_file.superseded import is_superseded
 from raftudp.runtime.status.health import HealthState
@@ -164,16 +164,16 @@ def _periodic_tasks(
     """The function that looks after the key file and the marker file, and what it has read."""
     files = FileWorker("files", jobs_maximum=2)
     marker = MarkerWatch(configuration.marker, monotonic_us, read_file=files.run)
-    keeper = _marker_keeper(configuration)
+    updater = _marker_updater(configuration)
 
     def run() -> None:
         files.run(keys.look)
         keys.replace_if_changed(transport, telemetry)
         marker.check(telemetry, replica.latest_status.cluster)
-        keeper.update(telemetry, replica.latest_status, marker.content)
+        updater.update(telemetry, replica.latest_status, marker.content)
         telemetry.refused_files = {
             "key_file": bool(keys.problem),
-            "marker_file": bool(marker.problem or keeper.problem),
+            "marker_file": bool(marker.problem or updater.problem),
         }
         replica.expects_cluster = marker.tells_of_cluster
 
@@ -206,14 +206,14 @@ def _advice(
     )
 
 
-def _marker_keeper(configuration: Configuration) -> MarkerKeeper:
-    """Create the keeper of the marker file."""
+def _marker_updater(configuration: Configuration) -> MarkerUpdater:
+    """Create the updater of the marker file."""
     # A pod reads the marker from a mounted file. Its environment names the ConfigMap itself.
     marker, place = configuration.marker, os.environ.get("RAFTUDP_MARKER", "")
     if marker is not None and namespace_of(place):
         with suppress(ConfigurationError):  # the pod has no token
             marker = marker_at(place)
-    return MarkerKeeper(marker, monotonic_us, is_own=configuration.own_marker)
+    return MarkerUpdater(marker, monotonic_us, is_own=configuration.own_marker)
 
 
 def _stop_settings(configuration: Configuration) -> StopSettings:

@@ -16,7 +16,7 @@ INTERVAL_S: Final = 0.5
 FULL_PAUSE_S: Final = 30.0
 
 
-def start_upkeep(gateway: Gateway, *, is_etcd: bool) -> None:
+def start_housekeeping(gateway: Gateway, *, is_etcd: bool) -> None:
     """Start the background work on tokens and logins. Call this before the first request. Only
     etcd's API has default rights, and needs marks.
     """

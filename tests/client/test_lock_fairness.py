@@ -17,7 +17,7 @@ from raftudp.client.results import Changes, Found, Swapped, Value
 from raftudp.compat.levels import TIMES_TO_LIVE
 from raftudp.encoding.records import decode_command, encode_command
 from raftudp.replica.compat.changes import decode_changes
-from raftudp.replica.compat.door import Door, translate_answers
+from raftudp.replica.compat.translator import Translator, translate_answers
 from raftudp.replica.received import Origin
 from raftudp.replica.requests.lock_queues import LockQueues
 from raftudp.replica.requests.watch_requests import Watches
@@ -64,7 +64,7 @@ class Leader:
         self._turns = WorkQueues(self._budget, 1_000)
         self._watches = Watches(self._machine, self._responses, self._turns, self._budget)
         self._queues = LockQueues(self._machine, self._responses, self._budget)
-        self._door = Door(self._machine, self._responses)
+        self._translator = Translator(self._machine, self._responses)
         self._waiting: dict[int, Looper] = {}
         """Who asked for changes, by the number of the request."""
         self._numbers = count()
@@ -75,7 +75,7 @@ class Leader:
 
     def forget_old_clients(self) -> None:
         """As if this leader were a new one."""
-        self._door.locks._tried_us.clear()
+        self._translator.locks._tried_us.clear()
 
     def ask(self, client: Looper, request: ClientOperation) -> None:
         """A client sends a request."""
@@ -86,7 +86,7 @@ class Leader:
         match request:
             case PutWithTtl(key, token_minimum=minimum):
                 if client.is_old or minimum == 0:
-                    self._door.locks.note_attempt(key, now_us)
+                    self._translator.locks.note_attempt(key, now_us)
                 self.schedule.at(now_us + COMMIT_US, self._write, client, request)
             case Transaction():
                 self._queues.expect_releases(request.deletes, now_us)
@@ -97,13 +97,13 @@ class Leader:
             case ReadChanges(key, _, after, wait_ms, is_for_lock):
                 number = next(self._numbers)
                 is_known = is_for_lock and self.versions is not Versions.OLD_LEADER
-                if is_known and not client.is_old and self._door.locks.has_queue(key, now_us):
+                if is_known and not client.is_old and self._translator.locks.has_queue(key, now_us):
                     number += WAITS_FOR_LOCK
                 self._waiting[number] = client
                 origin = Origin(("10.0.0.9", 1), id(client).to_bytes(16))
                 asked = WatchRequest(number, key, after, wait_ms)
                 handler = self._queues if number & WAITS_FOR_LOCK else self._watches
-                handler.receive(*self._door.translate(origin, asked, now_us), now_us)
+                handler.receive(*self._translator.translate(origin, asked, now_us), now_us)
             case _:
                 raise AssertionError(request)
         self._answer()

@@ -13,7 +13,7 @@ from raftudp.etcd.loading import etcd_api
 from raftudp.limits import SYSTEM_PREFIX, USER_MARK_PREFIX
 from raftudp.serving import authentication
 from raftudp.serving.access.tokens import ADMINISTRATOR, record_key
-from raftudp.serving.access_upkeep import FULL_PAUSE_S
+from raftudp.serving.access_housekeeping import FULL_PAUSE_S
 from raftudp.serving.authentication import CallerNames
 from raftudp.serving.responses import HttpError
 from raftudp.store.commands import Delete

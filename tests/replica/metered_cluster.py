@@ -27,7 +27,7 @@ from raftudp.limits import (
     REVISION_BYTES,
     STEP_WORK_MAXIMUM,
 )
-from raftudp.replica.compat.door import _current
+from raftudp.replica.compat.translator import _current
 from raftudp.replica.guards.data_limit import UNLIMITED
 from raftudp.replica.received import Origin, ReceivedRequest
 from raftudp.replica.scheduling.budget import WorkBudget
@@ -411,7 +411,7 @@ class MeteredCluster:
         assert budget.work <= ITERATION_WORK_MAXIMUM
         assert -budget.requests <= 2 * budget.share + 3 * STEP_WORK_MAXIMUM
         assert -min(budget.commands, budget.answers, budget.reads) <= STEP_WORK_MAXIMUM
-        assert -budget.upkeep <= budget.share
+        assert -budget.housekeeping <= budget.share
         allowed = EVENTS_PER_WORK * (budget.work + of_raft + UNCOUNTED_WORK)
         assert events <= allowed, f"only {budget.work} were counted"
 

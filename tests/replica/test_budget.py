@@ -110,7 +110,7 @@ def test_background_work_grows_with_the_other_work() -> None:
         budget = WorkBudget(0)
         budget.requests -= foreground
         budget.grant_background(is_idle=False)
-        granted.append((budget.reads, budget.upkeep))
+        granted.append((budget.reads, budget.housekeeping))
         assert budget.work == foreground
     assert granted == [(256, 128), (1_000, 500), (4_096, 2_048)]
 
@@ -208,7 +208,7 @@ def test_no_page_of_a_list_has_half_a_command() -> None:
         leader.replica.service,
         old_wire.ListPages(1, True, b"key", None, 1_000, 100_000),
     )
-    origin, request = service.sender.door.translate(client.origin, asked, cluster.now_us)
+    origin, request = service.sender.translator.translate(client.origin, asked, cluster.now_us)
     reads = range_requests.series(service.reads._state_machine, origin, request)
     pages.send_pages(origin, 1, reads, cluster.now_us)
     cluster.run(10_000)

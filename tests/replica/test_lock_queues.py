@@ -178,7 +178,7 @@ def test_the_version_of_a_client_is_seen_in_its_attempt(
     cluster: InMemoryCluster, client: InMemoryClient, leader: Node
 ) -> None:
     """Version 0.3.0 asks for a fencing token from 0 on, later ones from 1 on."""
-    queues = leader.replica.service.sender.door.locks
+    queues = leader.replica.service.sender.translator.locks
     client.origin = UnversionedOrigin(*client.origin)
     for minimum, has_queue in ((None, True), (1, True), (0, False)):
         attempt = PutWithTtl(KEY, b"me", 10_000, 0, minimum)

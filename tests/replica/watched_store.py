@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from raftudp.limits import PENDING_READS_MAXIMUM
-from raftudp.replica.compat.door import Door, translate_answers
+from raftudp.replica.compat.translator import Translator, translate_answers
 from raftudp.replica.received import Origin
 from raftudp.replica.requests.watch_requests import Watches
 from raftudp.replica.response_batcher import ResponseBatcher
@@ -29,7 +29,7 @@ class WatchedStore:
         self.watches = Watches(
             self.machine, self.responses, self.turns, self.budget, refusal=lambda: self.unable
         )
-        self.door = Door(self.machine, self.responses)
+        self.translator = Translator(self.machine, self.responses)
         self.now_us = SECOND
         self.unable: RefusalReason | None = None
 
@@ -46,7 +46,9 @@ class WatchedStore:
     def ask(self, request: ChangesRequest, *, is_application: bool = False) -> list[Answer]:
         """The same for any kind of request."""
         process = request.request.to_bytes(16) + b"key" * is_application
-        translated = self.door.translate(Origin(("10.0.0.9", 1), process), request, self.now_us)
+        translated = self.translator.translate(
+            Origin(("10.0.0.9", 1), process), request, self.now_us
+        )
         self.watches.receive(*translated, self.now_us)
         return self.answer()
 

@@ -13,7 +13,7 @@ from raftudp.errors import FoundingError
 from raftudp.marker.content import MarkerContent, MarkerState
 from raftudp.marker.file_marker import FileMarker
 from raftudp.runtime.log.telemetry import Telemetry
-from raftudp.runtime.marker_file.marker_keeper import RETRY_US, MarkerKeeper
+from raftudp.runtime.marker_file.marker_updater import RETRY_US, MarkerUpdater
 from raftudp.runtime.stopping.stop_intent import at_once
 from tests.marker.test_marker import CREATED, CREATING
 from tests.runtime.server_statuses import LEADER
@@ -39,7 +39,7 @@ def after(
     marker.path.unlink(missing_ok=True)
     if before is not None:
         marker.create(before)
-    MarkerKeeper(marker, lambda: 0, at_once, is_own=is_own).update(Telemetry("a"), status, before)
+    MarkerUpdater(marker, lambda: 0, at_once, is_own=is_own).update(Telemetry("a"), status, before)
     return marker.read()
 
 
@@ -103,9 +103,9 @@ def test_a_file_that_can_not_be_written_is_reported_once(tmp_path: Path) -> None
 
     marker = ReadOnly(tmp_path / "marker")
     marker.create(CREATED)
-    keeper = MarkerKeeper(marker, lambda: now_us, at_once)
+    updater = MarkerUpdater(marker, lambda: now_us, at_once)
     with capture_logs() as lines:
         for now_us in (0, RETRY_US - 1, RETRY_US):  # noqa: B007  # the clock reads it
-            keeper.update(Telemetry("ss-0"), leading("ss-3"), CREATED)
+            updater.update(Telemetry("ss-0"), leading("ss-3"), CREATED)
     assert tries == [0, RETRY_US]
     assert [line["what_to_do"] for line in lines] == ["read-only"]

@@ -33,7 +33,7 @@ class CallLimits:
 
     def __init__(self) -> None:
         self.work = 0
-        """Of the running calls."""
+        """The work of the running calls."""
         self.open_calls = 0
         """Without streams, but with those that wait for their callers."""
         self.answers = Share(Turns())

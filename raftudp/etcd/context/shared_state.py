@@ -18,7 +18,7 @@ from raftudp.etcd.context.unsent_events import UnsentEvents
 from raftudp.etcd.context.watch_sources import AllChanges, CatchUps
 from raftudp.etcd.etcd_settings import EtcdSettings
 from raftudp.limits import ETCD_CONNECTION_BYTES, ETCD_EVENT_BYTES_MINIMUM, ETCD_WATCHES_MAXIMUM
-from raftudp.serving.access_upkeep import start_upkeep
+from raftudp.serving.access_housekeeping import start_housekeeping
 from raftudp.serving.change_feed import ChangeFeed
 from raftudp.serving.gateway import Gateway
 from raftudp.serving.quota import Memory, Quota
@@ -36,7 +36,7 @@ class SharedState:
         space = gateway.keyspace
         self.settings = settings
         follow_terms(gateway.client)
-        start_upkeep(gateway, is_etcd=True)
+        start_housekeeping(gateway, is_etcd=True)
         gateway.start_task(warn_of_all_rights(gateway, settings))
         self.reads: SharedReads[tuple[Range, bool], RangeResult] = SharedReads(
             lambda read: space.range(read[0], stale=read[1])

@@ -1,5 +1,6 @@
 """Translates the requests of old clients where they enter a replica, and the answers back.
 
+For example, an old `WatchRequest` becomes a `Watch`, so other components know only today's form.
 Each request shows by itself which answer it needs. So a replica may restart under a running client.
 """
 
@@ -37,7 +38,7 @@ TRANSLATED: Final = frozenset(
 _PAGES: Final = frozenset({wire.RangePage, wire.WatchPage, wire.EventsAnswer})
 
 
-class Door:
+class Translator:
     """The translation for one replica."""
 
     def __init__(self, state_machine: ReplicatedState, responses: ResponseBatcher) -> None:

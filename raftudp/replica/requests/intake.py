@@ -90,7 +90,7 @@ class Intake:
         self._left = 0
         """What is left of the allowance, during `take_in`."""
         self.alarm: Final = Alarm(self._deadline_us)
-        """For `take_in`."""
+        """Says when `take_in` must be called."""
 
     def __len__(self) -> int:
         return len(self._arrived) + len(self._long_commands)

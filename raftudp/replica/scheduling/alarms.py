@@ -79,8 +79,8 @@ class Schedule:
         """Loads the snapshot that a leader sends."""
         self.requests: Final = WorkStage(self._register)
         """Turns requests into inputs for the core. Its step follows."""
-        self.upkeep: Final = WorkStage(self._register)
-        """The replica's own work. `Upkeep` lets these components take turns."""
+        self.housekeeping: Final = WorkStage(self._register)
+        """The replica's own work. `Housekeeping` lets these components take turns."""
         self.answers: Final = WorkStage(self._register)
         """Makes short answers."""
         self.reads: Final = WorkStage(self._register)

@@ -41,11 +41,11 @@ class WorkBudget:
         "answers",
         "commands",
         "dropped",
+        "housekeeping",
         "longest_wait",
         "reads",
         "requests",
         "share",
-        "upkeep",
     )
 
     def __init__(self, now_us: int, share: int = ITERATION_SHARE_WORK) -> None:
@@ -58,7 +58,7 @@ class WorkBudget:
         """To answer reads of single keys, and to send large answers."""
         self.reads = 0
         """For all other reads, and for watches. See `grant_background`."""
-        self.upkeep = 0
+        self.housekeeping = 0
         """For the replica's own work: snapshots, expiry, and freeing memory."""
         self._granted = 3 * share
         self.dropped = 0
@@ -72,8 +72,8 @@ class WorkBudget:
         share, self._peak = self.share, max(self._peak, self.work)
         self.requests = self.commands = self.answers = share
         self.reads = 0 if self.reads >= 0 else max(self.reads, -share)
-        self.upkeep = 0 if self.upkeep >= 0 else max(self.upkeep, -share)
-        self._granted = 3 * share + self.reads + self.upkeep
+        self.housekeeping = 0 if self.housekeeping >= 0 else max(self.housekeeping, -share)
+        self._granted = 3 * share + self.reads + self.housekeeping
 
     def end_commands(self) -> None:
         """No more commands are applied in this iteration."""
@@ -89,15 +89,15 @@ class WorkBudget:
         """
         foreground = min(2 * self.share - self.requests - self.commands, self.share)
         least = self.share // (8 if is_idle else 32)
-        reads, upkeep = max(foreground, 2 * least, 1), max(foreground // 2, least, 1)
+        reads, housekeeping = max(foreground, 2 * least, 1), max(foreground // 2, least, 1)
         self.reads += reads
-        self.upkeep += upkeep
-        self._granted += reads + upkeep
+        self.housekeeping += housekeeping
+        self._granted += reads + housekeeping
 
     @property
     def work(self) -> int:
         """All work of this iteration so far."""
-        left = self.requests + self.commands + self.answers + self.reads + self.upkeep
+        left = self.requests + self.commands + self.answers + self.reads + self.housekeeping
         return self._granted - left
 
     def load(self, waiting: int, now_us: int) -> Load:

@@ -21,7 +21,7 @@ from raftudp.runtime.log.telemetry import Telemetry
 RETRY_US: Final = 10_000_000
 
 
-class MarkerKeeper:
+class MarkerUpdater:
     """Reads and writes on another thread, and only after something has changed."""
 
     def __init__(

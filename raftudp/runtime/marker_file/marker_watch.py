@@ -2,7 +2,7 @@
 of this replica's cluster.
 
 If the marker can't be read, the replica does not know whether a cluster exists. A problem is logged
-once, and shown by `/readyz` until it is solved. `MarkerKeeper` writes the file.
+once, and shown by `/readyz` until it is solved. `MarkerUpdater` writes the file.
 """
 
 from __future__ import annotations

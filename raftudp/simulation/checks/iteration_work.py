@@ -24,7 +24,7 @@ def check_iteration(server: str, budget: WorkBudget, datagrams: int) -> None:
         "commands": -budget.commands,
         "answers": -budget.answers,
         "reads": -budget.reads,
-        "upkeep": -budget.upkeep,
+        "housekeeping": -budget.housekeeping,
     }
     for name, excess in excesses.items():
         if excess > (COMMAND_STEP_WORK if name == "commands" else OTHER_STEP_WORK):

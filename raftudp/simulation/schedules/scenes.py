@@ -24,7 +24,9 @@ class Scene(NamedTuple):
 
     def play(self, seed: int = 0, **settings: int) -> SceneStage:
         """Run the script."""
-        stage = SceneStage(seed, level=LEVEL_SUPPORTED, body_bytes=BODY_BYTES, upkeep=0, **settings)
+        stage = SceneStage(
+            seed, level=LEVEL_SUPPORTED, body_bytes=BODY_BYTES, discovery=0, **settings
+        )
         stage.run(read_script(self.script))
         return stage
 

@@ -77,7 +77,7 @@ class _RecordedCluster(ScriptedCluster):
         self._recording = recording
         self._figure_3 = None if settings.pop("checks", 1) else Figure3()
         self._steps_recorded = 0
-        self._has_upkeep = settings.pop("upkeep", 1)
+        self._has_discovery = settings.pop("discovery", 1)
         self.arrivals_us: dict[str, int] = {}
         """When each server last got a message."""
         self.travelling: list[AddressedMessage] = []
@@ -136,8 +136,8 @@ class _RecordedCluster(ScriptedCluster):
         return [sent for sent in self.travelling if sent in pieces]
 
     def _send(self, messages: Sequence[AddressedMessage]) -> None:
-        if not self._has_upkeep:
-            messages = [addressed for addressed in messages if not _is_upkeep(addressed)]
+        if not self._has_discovery:
+            messages = [addressed for addressed in messages if not _is_discovery(addressed)]
         super()._send(messages)
         self.travelling += messages
         for addressed in messages:
@@ -166,7 +166,7 @@ class _RecordedCluster(ScriptedCluster):
             self._recording.samples.observe(now_us, name, machine.state, self.clock_us(name))
 
 
-def _is_upkeep(addressed: AddressedMessage) -> bool:
+def _is_discovery(addressed: AddressedMessage) -> bool:
     is_of_member = addressed.cluster is not None
     return is_of_member and isinstance(addressed.message, DiscoveryMessage | FirstMembership)
 
@@ -181,7 +181,7 @@ def _view_of(machine: Machine) -> ServerView:
 class SceneStage(Script):
     """A script with explanations.
 
-    The setting `checks=0` leaves only the checks of figure 3. With `upkeep=0`, members send no
+    The setting `checks=0` leaves only the checks of figure 3. With `discovery=0`, members send no
     discovery messages and don't repeat the first membership. These are not part of Raft.
     """
 

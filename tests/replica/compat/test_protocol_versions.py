@@ -7,7 +7,7 @@ import pytest
 from raftudp.encoding import cbor
 from raftudp.feature_level import FLOOR, SERVING_LEVEL
 from raftudp.replica.compat.answers import BY_TYPE
-from raftudp.replica.compat.door import _current
+from raftudp.replica.compat.translator import _current
 from raftudp.replica.received import UnversionedOrigin
 from raftudp.store.commands import Put
 from raftudp.store.keys.changes import Place
