@@ -48,7 +48,9 @@ if TYPE_CHECKING:
     from raftudp.client.watches.async_watches import AsyncMirror, AsyncWatch
     from raftudp.client.watches.mirror import Mirror
     from raftudp.client.watches.watch_iterator import Watch
-    from raftudp.consensus.vocabulary import Cluster
+    from raftudp.core.consensus.vocabulary import Cluster
+    from raftudp.core.state_machines.protocol import Rejected, StateMachine
+    from raftudp.core.store.keys.items import Item
     from raftudp.diagnosis.reports import Explanation, ServerExplanation
     from raftudp.errors import (
         CallRejected,
@@ -75,11 +77,9 @@ if TYPE_CHECKING:
         SessionExpired,
         StoreFull,
     )
-    from raftudp.local.local_cluster import LocalCluster
-    from raftudp.machines.protocol import Rejected, StateMachine
-    from raftudp.store.keys.items import Item
+    from raftudp.formats.wire.client_messages import DiagnosisAnswer, HistoryAnswer, StatusAnswer
+    from raftudp.operations.local.local_cluster import LocalCluster
     from raftudp.version import __version__
-    from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer, StatusAnswer
 
 __all__ = [
     "Administered",
@@ -165,11 +165,11 @@ __all__ = [
 
 _HOMES = (
     "raftudp.errors",
-    "raftudp.machines.protocol",
+    "raftudp.core.state_machines.protocol",
     "raftudp.client.udp_client",
     "raftudp.client.results",
     "raftudp.client.requests",
-    "raftudp.consensus.vocabulary",
+    "raftudp.core.consensus.vocabulary",
     "raftudp.diagnosis.reports",
     "raftudp.client.locks.lock_progress",
     "raftudp.client.keys.types",
@@ -181,7 +181,7 @@ _HOMES = (
     "raftudp.version",
     "raftudp.client.watches.async_watches",
     "raftudp.client.async_client",
-    "raftudp.local.local_cluster",
+    "raftudp.operations.local.local_cluster",
 )
 """They are loaded in this order until one has the name, so the cheap ones are first."""
 _TYPED_HOMES = (

@@ -1,7 +1,7 @@
 """Feature levels: what the entries of a log may contain.
 
 A level is an entry of the log. Behind it, commands may be used that the previous release does not
-know. See raftudp/consensus/README.md#feature-levels.
+know. See raftudp/core/consensus/README.md#feature-levels.
 
 To add a level, add its constant, raise `LEVEL_SUPPORTED`, and name the level in the `Declaration`
 of each new command. The log gets it when a client asks for it. `client.session.feature_gate` does
@@ -21,7 +21,7 @@ not rise with the floor: a leader of the previous release may keep its log below
 BACKUP_LEVEL: Final = 6
 """The highest level that a backup names. Later levels have added nothing that a backup needs."""
 RESTORES: Final = 7
-"""The commands of `store.restores`."""
+"""The commands of `core.store.restores`."""
 KEPT_LEASES: Final = 8
 """A restore can keep the living leases with their keys, and the keys of some prefixes."""
 LEVEL_SUPPORTED: Final = KEPT_LEASES

@@ -193,7 +193,7 @@ latest snapshot. The entries after a snapshot are applied again after a restart.
 DISK_ENTRY_COST_BYTES = 100
 """Added to each entry's size for this limit, because small entries also take time to apply."""
 SNAPSHOT_LOG_WORK = 300_000
-"""A snapshot is also due after so much work (`store.work`) for commands that run in Python. A
+"""A snapshot is also due after so much work (`core.store.work`) for commands that run in Python. A
 restart needs about a second for it, however few bytes the commands have.
 """
 SNAPSHOT_BYTES_PER_LOG_WORK = 16
@@ -247,7 +247,8 @@ double that.
 # Decoding.
 CBOR_DEPTH_MAXIMUM = 8
 
-# The work of a replica, in keys (`store.work`). See raftudp/replica/README.md#the-budget.
+# The work of a replica, in keys (`core.store.work`). See
+# raftudp/server/replica/README.md#the-budget.
 ITERATION_SHARE_WORK = 4_096
 """Each kind of work has a share of this size in an event-loop iteration."""
 STEP_WORK_MAXIMUM = 15_456

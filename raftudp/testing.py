@@ -15,7 +15,7 @@ import pytest
 
 from raftudp.client.udp_client import Client
 from raftudp.errors import RaftudpError
-from raftudp.local.local_cluster import LocalCluster
+from raftudp.operations.local.local_cluster import LocalCluster
 
 READY_TIMEOUT_S: Final = 3.0
 """A shared cluster that is not ready after this time is replaced."""

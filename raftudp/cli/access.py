@@ -30,15 +30,15 @@ from raftudp.common.program import (
 )
 from raftudp.common.user_text import decode
 from raftudp.errors import ClientError, ConfigurationError, NotDone, OutcomeUnknown, TextError
-from raftudp.gateway.gateway_settings import PORT
-from raftudp.gateway.sign_in_link import request_link
+from raftudp.gateways.http.gateway_settings import PORT
+from raftudp.gateways.http.sign_in_link import request_link
+from raftudp.gateways.shared.access import management
+from raftudp.gateways.shared.access.passwords import new_hash
+from raftudp.gateways.shared.access.rights import GRANTABLE, Right, Rights
+from raftudp.gateways.shared.access.token_file import read_token_file
+from raftudp.gateways.shared.access.tokens import TokenHash, TokenRecord
+from raftudp.gateways.shared.access.users_file import read_users_file
 from raftudp.limits import PASSWORD_BYTES_MAXIMUM
-from raftudp.serving.access import management
-from raftudp.serving.access.passwords import new_hash
-from raftudp.serving.access.rights import GRANTABLE, Right, Rights
-from raftudp.serving.access.token_file import read_token_file
-from raftudp.serving.access.tokens import TokenHash, TokenRecord
-from raftudp.serving.access.users_file import read_users_file
 from raftudp_shell.entry import client_addresses
 from raftudp_shell.texts import visible
 

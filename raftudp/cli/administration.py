@@ -11,8 +11,6 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from raftudp.administration.administrative_command import TIMEOUT_S, Confirm
-from raftudp.administration.backup_places import STANDARD_STREAM, StandardOutput
 from raftudp.client.udp_client import Client
 from raftudp.common.program import (
     cluster_option,
@@ -25,14 +23,16 @@ from raftudp.common.program import (
     together,
 )
 from raftudp.errors import ConfigurationError, RaftudpError
-from raftudp.kubernetes.config_map_names import METAVAR
 from raftudp.limits import IDENTIFIER_BYTES
+from raftudp.operations.administration.administrative_command import TIMEOUT_S, Confirm
+from raftudp.operations.administration.backup_places import STANDARD_STREAM, StandardOutput
+from raftudp.system.kubernetes.config_map_names import METAVAR
 from raftudp_shell.entry import WrongSettings
 from raftudp_shell.output import Output
 
 if TYPE_CHECKING:
-    from raftudp.administration.cluster_creation import CreatedCluster
-    from raftudp.administration.quorum_recovery import Recovered
+    from raftudp.operations.administration.cluster_creation import CreatedCluster
+    from raftudp.operations.administration.quorum_recovery import Recovered
 
 PROGRESS_TIMEOUT_HELP: Final = "Fail after this time without progress."
 overdue_option = option(

@@ -9,11 +9,6 @@ from typing import Final
 
 import click
 
-from raftudp.administration.administrative_command import TIMEOUT_S, CommandSettings
-from raftudp.administration.backup import back_up
-from raftudp.administration.backup_file import BackupFacts
-from raftudp.administration.backup_places import Destination
-from raftudp.administration.regular_backups import recorded_run
 from raftudp.cli.administration import (
     PROGRESS_TIMEOUT_HELP,
     destination,
@@ -32,6 +27,11 @@ from raftudp.common.program import (
     timeout_option,
 )
 from raftudp.errors import BackupError
+from raftudp.operations.administration.administrative_command import TIMEOUT_S, CommandSettings
+from raftudp.operations.administration.backup import back_up
+from raftudp.operations.administration.backup_file import BackupFacts
+from raftudp.operations.administration.backup_places import Destination
+from raftudp.operations.administration.regular_backups import recorded_run
 from raftudp_shell.entry import WrongSettings, client_addresses
 from raftudp_shell.output import Output
 
@@ -115,7 +115,7 @@ def backup_command(
     is_stdout = not isinstance(place, Path)
     with explaining("backup", _FIELDS, as_json=as_json, to_stderr=is_stdout):
         if directory is not None or member is not None:
-            from raftudp.administration import member_backup  # noqa: PLC0415 (it loads the store)
+            from raftudp.operations.administration import member_backup  # noqa: PLC0415 (it loads the store)
 
             choice = member_backup.choose_machine(machine, keys_only=keys_only)
             if directory is not None:

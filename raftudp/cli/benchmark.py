@@ -15,9 +15,6 @@ import click
 from click.core import ParameterSource
 from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn
 
-from raftudp.benchmark import report
-from raftudp.benchmark.load import Level, LoadGenerator
-from raftudp.benchmark.workload import KEYS_DEFAULT, Workload
 from raftudp.client.calls import TIMEOUT_S
 from raftudp.common.clock import monotonic_us
 from raftudp.common.program import (
@@ -38,6 +35,9 @@ from raftudp.limits import (
     KEY_BYTES_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
+from raftudp.operations.benchmark import report
+from raftudp.operations.benchmark.load import Level, LoadGenerator
+from raftudp.operations.benchmark.workload import KEYS_DEFAULT, Workload
 from raftudp_shell.command_results import ExitStatus
 from raftudp_shell.entry import WrongSettings, client_addresses
 from raftudp_shell.rendering import console

@@ -14,7 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from raftudp.runtime.stopping.parent_death_signal import prctl
+from raftudp.server.runtime.stopping.parent_death_signal import prctl
 
 _PR_SET_CHILD_SUBREAPER: Final = 36
 """`<linux/prctl.h>`"""

@@ -8,7 +8,7 @@ import click
 
 from raftudp.common.program import WRONG_SETTINGS, examples
 from raftudp.errors import ConfigurationError, KubernetesError
-from raftudp.kubernetes.disruption_budget import create_disruption_budget
+from raftudp.system.kubernetes.disruption_budget import create_disruption_budget
 
 
 @click.command(

@@ -14,11 +14,11 @@ from raftudp.common.program import examples, option
 from raftudp.common.start import loading
 from raftudp.common.user_text import split_list
 from raftudp.errors import ConfigurationError
-from raftudp.etcd.etcd_settings import PORT, parse_etcd_settings
-from raftudp.etcd.etcd_variables import dropped_restrictions
-from raftudp.etcd.loading import etcd_api
+from raftudp.gateways.etcd.etcd_settings import PORT, parse_etcd_settings
+from raftudp.gateways.etcd.etcd_variables import dropped_restrictions
+from raftudp.gateways.etcd.loading import etcd_api
 from raftudp.limits import ETCD_OPERATIONS_MAXIMUM, TRANSACTION_KEYS_MAXIMUM
-from raftudp.network.addresses import parse_host_port
+from raftudp.system.network.addresses import parse_host_port
 from raftudp_shell.entry import WrongSettings
 
 

@@ -15,8 +15,8 @@ from typing import Final
 import click
 
 from raftudp.errors import ConfigurationError, MachineError
-from raftudp.local.replica_processes import import_path_options
-from raftudp.runtime.stopping.parent_death_signal import PARENT_VARIABLE, kill_with_parent
+from raftudp.operations.local.replica_processes import import_path_options
+from raftudp.server.runtime.stopping.parent_death_signal import PARENT_VARIABLE, kill_with_parent
 from raftudp.simulation.tested_machine import find_tested_machine
 
 COMMANDS: Final = 300

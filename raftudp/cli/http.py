@@ -9,10 +9,10 @@ import click
 from raftudp.cli.serving_command import gateway_options, gateway_settings, run_gateway
 from raftudp.common.program import examples, option
 from raftudp.errors import ConfigurationError
-from raftudp.gateway.dashboard.live_page import live_page
-from raftudp.gateway.gateway_settings import PORT
-from raftudp.gateway.loading import gateway_api
-from raftudp.serving.settings import parse_token_limits
+from raftudp.gateways.http.dashboard.live_page import live_page
+from raftudp.gateways.http.gateway_settings import PORT
+from raftudp.gateways.http.loading import gateway_api
+from raftudp.gateways.shared.settings import parse_token_limits
 from raftudp_shell.entry import WrongSettings
 
 

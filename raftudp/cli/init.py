@@ -9,8 +9,6 @@ from typing import Any
 
 import click
 
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.cluster_creation import create_cluster, replace_lost_cluster
 from raftudp.cli.administration import (
     client_of,
     confirming,
@@ -22,10 +20,12 @@ from raftudp.cli.administration import (
 )
 from raftudp.client.steps import AdminSteps
 from raftudp.common.program import examples
-from raftudp.kubernetes.stuck_pods import replace_stuck_pods
-from raftudp.marker.config_map_marker import ConfigMapMarker
-from raftudp.marker.locations import marker_at
-from raftudp.network.addresses import parse_named_servers
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.administration.cluster_creation import create_cluster, replace_lost_cluster
+from raftudp.system.kubernetes.stuck_pods import replace_stuck_pods
+from raftudp.system.marker.config_map_marker import ConfigMapMarker
+from raftudp.system.marker.locations import marker_at
+from raftudp.system.network.addresses import parse_named_servers
 from raftudp_shell.entry import WrongSettings
 from raftudp_shell.output import Output
 

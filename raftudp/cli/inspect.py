@@ -13,17 +13,23 @@ from typing import Any, Final, NoReturn
 
 import click
 
-from raftudp.administration.backup_file import BackupFacts, EtcdFacts, items_of
-from raftudp.administration.backup_formats import etcd_file_in, open_backup
-from raftudp.administration.backup_places import STANDARD_STREAM, source_at
 from raftudp.client.inspection.json_fields import item_fields
 from raftudp.common.program import FAILED, WRONG_SETTINGS, examples, json_option, option
 from raftudp.common.sizes import size_text
-from raftudp.disk.disk_log import SET_ASIDE
-from raftudp.disk.files import ReadOnlyFiles
-from raftudp.disk.inspection import Inspection, SegmentFacts, SnapshotFacts, inspect, read_items
+from raftudp.core.store.keys.items import Item
 from raftudp.errors import BackupError, ConfigurationError, DamageError, MachineError
-from raftudp.store.keys.items import Item
+from raftudp.operations.administration.backup_file import BackupFacts, EtcdFacts, items_of
+from raftudp.operations.administration.backup_formats import etcd_file_in, open_backup
+from raftudp.operations.administration.backup_places import STANDARD_STREAM, source_at
+from raftudp.system.disk.disk_log import SET_ASIDE
+from raftudp.system.disk.files import ReadOnlyFiles
+from raftudp.system.disk.inspection import (
+    Inspection,
+    SegmentFacts,
+    SnapshotFacts,
+    inspect,
+    read_items,
+)
 from raftudp_shell.command_results import LongResult
 from raftudp_shell.long_results import item_texts, json_lines
 from raftudp_shell.output import Output

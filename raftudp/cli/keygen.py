@@ -10,10 +10,10 @@ import click
 
 from raftudp.common.program import WRONG_SETTINGS, examples, possible_path
 from raftudp.errors import ConfigurationError, KubernetesError
-from raftudp.network.addresses import parse_named_servers
-from raftudp.runtime.configuration import read_keys
-from raftudp.runtime.key_files.key_creation import create_key_file, new_key_text
-from raftudp.runtime.key_files.key_secret import SECRET, fill_secret
+from raftudp.server.runtime.configuration import read_keys
+from raftudp.server.runtime.key_files.key_creation import create_key_file, new_key_text
+from raftudp.server.runtime.key_files.key_secret import SECRET, fill_secret
+from raftudp.system.network.addresses import parse_named_servers
 
 
 @click.command(

@@ -39,7 +39,7 @@ from raftudp.common.program import (
 from raftudp.common.start import start_collecting
 from raftudp.common.system import IS_LINUX
 from raftudp.errors import ConfigurationError, InvalidRequest, LeaseNotFound, RaftudpError
-from raftudp.kubernetes.config_map_names import CONFIG_MAP
+from raftudp.system.kubernetes.config_map_names import CONFIG_MAP
 from raftudp_shell.entry import WrongSettings, client_addresses
 
 _NAME: Final = "raftudp lease run"

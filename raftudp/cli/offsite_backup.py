@@ -7,9 +7,6 @@ from pathlib import Path
 
 import click
 
-from raftudp.administration.administrative_command import TIMEOUT_S, CommandSettings
-from raftudp.administration.offsite_backup import UploadSettings, back_up_offsite
-from raftudp.administration.regular_backups import recorded_run
 from raftudp.cli.administration import (
     PROGRESS_TIMEOUT_HELP,
     explaining,
@@ -26,6 +23,9 @@ from raftudp.common.program import (
     some_servers_option,
     timeout_option,
 )
+from raftudp.operations.administration.administrative_command import TIMEOUT_S, CommandSettings
+from raftudp.operations.administration.offsite_backup import UploadSettings, back_up_offsite
+from raftudp.operations.administration.regular_backups import recorded_run
 from raftudp_shell.entry import client_addresses
 from raftudp_shell.output import Output
 

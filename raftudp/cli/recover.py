@@ -6,8 +6,6 @@ from pathlib import Path
 
 import click
 
-from raftudp.administration import quorum_recovery as recovery
-from raftudp.administration.administrative_command import CommandSettings
 from raftudp.cli.administration import (
     client_of,
     confirming,
@@ -18,8 +16,10 @@ from raftudp.cli.administration import (
 )
 from raftudp.client.steps import AdminSteps
 from raftudp.common.program import examples
-from raftudp.marker.locations import marker_at
-from raftudp.network.addresses import parse_named_servers
+from raftudp.operations.administration import quorum_recovery as recovery
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.system.marker.locations import marker_at
+from raftudp.system.network.addresses import parse_named_servers
 from raftudp_shell.entry import WrongSettings
 from raftudp_shell.output import Output
 

@@ -13,12 +13,6 @@ from typing import Final
 
 import click
 
-from raftudp.administration.administrative_command import TIMEOUT_S, CommandSettings, Confirm
-from raftudp.administration.backup_places import STANDARD_STREAM, StandardOutput, source_at
-from raftudp.administration.known_programs import PROGRAMS
-from raftudp.administration.replacement import Replacement, new_name
-from raftudp.administration.restore import AfterLoss, Restored, cancel_restore, restore
-from raftudp.administration.restore_plan import RestoreOptions
 from raftudp.cli.administration import (
     PROGRESS_TIMEOUT_HELP,
     client_of,
@@ -35,6 +29,7 @@ from raftudp.cli.administration import (
 from raftudp.cli.work_display import WorkDisplay
 from raftudp.common.program import examples, json_option, key_file_option, timeout_option
 from raftudp.common.sizes import size_text
+from raftudp.core.store.restores.commands import LeaseRule
 from raftudp.errors import BackupError
 from raftudp.limits import (
     KEY_BYTES_MAXIMUM,
@@ -42,9 +37,22 @@ from raftudp.limits import (
     RESTORE_KEPT_BYTES_MAXIMUM,
     RESTORE_KEPT_PREFIXES_MAXIMUM,
 )
-from raftudp.marker.locations import marker_at
-from raftudp.network.addresses import parse_named_servers
-from raftudp.store.restores.commands import LeaseRule
+from raftudp.operations.administration.administrative_command import (
+    TIMEOUT_S,
+    CommandSettings,
+    Confirm,
+)
+from raftudp.operations.administration.backup_places import (
+    STANDARD_STREAM,
+    StandardOutput,
+    source_at,
+)
+from raftudp.operations.administration.known_programs import PROGRAMS
+from raftudp.operations.administration.replacement import Replacement, new_name
+from raftudp.operations.administration.restore import AfterLoss, Restored, cancel_restore, restore
+from raftudp.operations.administration.restore_plan import RestoreOptions
+from raftudp.system.marker.locations import marker_at
+from raftudp.system.network.addresses import parse_named_servers
 from raftudp_shell.entry import WrongSettings
 from raftudp_shell.output import Output
 

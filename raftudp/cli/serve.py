@@ -16,17 +16,17 @@ from click.shell_completion import CompletionItem
 from raftudp.cli.misspelt_settings import misspelt_settings
 from raftudp.common.program import FAILED, WRONG_SETTINGS, examples, option
 from raftudp.errors import ConfigurationError, StorageError
-from raftudp.kubernetes.config_map_names import METAVAR as MARKER_METAVAR
-from raftudp.runtime.configuration import (
+from raftudp.server.runtime.configuration import (
     DEFAULTS,
     LOG_FORMATS,
     LOG_LEVELS,
     ON_STOP,
     configuration_from,
 )
-from raftudp.runtime.log.final_error import report
-from raftudp.runtime.replica_process import run_replica
-from raftudp.runtime.stopping.parent_death_signal import kill_with_parent
+from raftudp.server.runtime.log.final_error import report
+from raftudp.server.runtime.replica_process import run_replica
+from raftudp.server.runtime.stopping.parent_death_signal import kill_with_parent
+from raftudp.system.kubernetes.config_map_names import METAVAR as MARKER_METAVAR
 
 _COMPLETED_AS: Final = {"FILE": "file", MARKER_METAVAR: "file", "DIR": "dir"}
 """What the user's shell completes a value with, by metavar."""

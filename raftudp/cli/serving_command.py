@@ -22,12 +22,9 @@ from raftudp.common.program import (
 )
 from raftudp.common.start import loading
 from raftudp.common.user_text import split_list
-from raftudp.kubernetes.config_map_names import METAVAR
-from raftudp.network.addresses import HostPort, parse_host_port
-from raftudp.runtime.configuration import LOG_FORMATS, LOG_LEVELS
-from raftudp.serving.access.token_file import HOW_TO_CREATE
-from raftudp.serving.gateway_log import GatewayLog
-from raftudp.serving.settings import (
+from raftudp.gateways.shared.access.token_file import HOW_TO_CREATE
+from raftudp.gateways.shared.gateway_log import GatewayLog
+from raftudp.gateways.shared.settings import (
     TIMEOUT_S,
     GatewaySettings,
     listen_on,
@@ -35,11 +32,14 @@ from raftudp.serving.settings import (
     parse_token_limits,
     require_cluster_key,
 )
+from raftudp.server.runtime.configuration import LOG_FORMATS, LOG_LEVELS
+from raftudp.system.kubernetes.config_map_names import METAVAR
+from raftudp.system.network.addresses import HostPort, parse_host_port
 from raftudp_shell.entry import WrongSettings, client_addresses
 
 if TYPE_CHECKING:
-    from raftudp.serving.gateway import Gateway
-    from raftudp.serving.running import Api
+    from raftudp.gateways.shared.gateway import Gateway
+    from raftudp.gateways.shared.running import Api
 
 
 FILE: Final = click.Path(path_type=Path, dir_okay=False)
@@ -150,7 +150,7 @@ def gateway_settings(options: dict[str, Any]) -> GatewaySettings:
 def run_gateway(settings: GatewaySettings, api: Api, options: dict[str, Any]) -> None:
     """Serve until SIGTERM or Ctrl-C. Raises ConfigurationError."""
     with loading():
-        from raftudp.serving.running import run, serve  # noqa: PLC0415  # it needs the extra
+        from raftudp.gateways.shared.running import run, serve  # noqa: PLC0415  # it needs the extra
     address = parse_host_port(options["listen"])
     log = GatewayLog(options["log_format"], options["log_level"])
     logging.getLogger(key_file.__name__).disabled = True  # the log has `key_file_invalid`

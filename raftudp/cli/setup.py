@@ -18,16 +18,18 @@ from raftudp.common.program import examples
 from raftudp.common.user_files import read_limited
 from raftudp.common.user_text import decode
 from raftudp.errors import ConfigurationError, RaftudpError, TextError
-from raftudp.etcd.etcd_settings import EtcdSettings
-from raftudp.etcd.etcd_variables import SETTINGS_OF_ETCD, dropped_restrictions, variables_in
-from raftudp.etcd.loading import etcd_api
+from raftudp.gateways.etcd.etcd_settings import EtcdSettings
+from raftudp.gateways.etcd.etcd_variables import (
+    SETTINGS_OF_ETCD,
+    dropped_restrictions,
+    variables_in,
+)
+from raftudp.gateways.etcd.loading import etcd_api
+from raftudp.gateways.shared.access.tokens import ADMINISTRATOR
+from raftudp.gateways.shared.settings import listen_on
 from raftudp.limits import KEY_FILE_BYTES_MAXIMUM
-from raftudp.network.addresses import HostPort, parse_host_port
-from raftudp.runtime.configuration import configuration_from
-from raftudp.serving.access.tokens import ADMINISTRATOR
-from raftudp.serving.settings import listen_on
-from raftudp.systemd import installation
-from raftudp.systemd.machine_files import (
+from raftudp.operations.systemd import installation
+from raftudp.operations.systemd.machine_files import (
     COMMANDS,
     ETCD,
     ETCD_PORT,
@@ -40,6 +42,8 @@ from raftudp.systemd.machine_files import (
     listening_address,
     machine_files,
 )
+from raftudp.server.runtime.configuration import configuration_from
+from raftudp.system.network.addresses import HostPort, parse_host_port
 from raftudp_shell.entry import WrongSettings
 
 ANSWER_TIMEOUT_S: Final = 20.0

@@ -7,8 +7,6 @@ from pathlib import Path
 
 import click
 
-from raftudp.administration.administrative_command import TIMEOUT_S
-from raftudp.administration.command_skipping import skip_command
 from raftudp.cli.administration import confirming, explaining, yes_option
 from raftudp.client.udp_client import Client
 from raftudp.common.program import (
@@ -19,6 +17,8 @@ from raftudp.common.program import (
     timeout_option,
 )
 from raftudp.limits import INTEGER_MAXIMUM
+from raftudp.operations.administration.administrative_command import TIMEOUT_S
+from raftudp.operations.administration.command_skipping import skip_command
 from raftudp_shell.entry import client_addresses
 from raftudp_shell.output import Output
 

@@ -33,8 +33,8 @@ from typing import Final, NamedTuple, NoReturn
 from raftudp.cli.command_processes import CommandProcesses, adopt_orphans
 from raftudp.common.clock import boot_us
 from raftudp.common.program import option
-from raftudp.kubernetes.config_map_names import METAVAR
-from raftudp.runtime.stopping.parent_death_signal import kill_after
+from raftudp.server.runtime.stopping.parent_death_signal import kill_after
+from raftudp.system.kubernetes.config_map_names import METAVAR
 
 FAILED: Final = 125
 """Exit status if the cluster does not answer, or the lock or lease was lost."""

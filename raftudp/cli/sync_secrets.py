@@ -9,10 +9,10 @@ import click
 
 from raftudp.common.program import examples
 from raftudp.errors import ConfigurationError
-from raftudp.kubernetes.api import KubernetesApi
-from raftudp.kubernetes.secret_fields import SecretName
-from raftudp.kubernetes.secret_sync import SecretSync
-from raftudp.runtime.log.telemetry import configure_logging
+from raftudp.server.runtime.log.telemetry import configure_logging
+from raftudp.system.kubernetes.api import KubernetesApi
+from raftudp.system.kubernetes.secret_fields import SecretName
+from raftudp.system.kubernetes.secret_sync import SecretSync
 
 INTERVAL_S: Final = 5.0
 _METAVAR: Final = "NAMESPACE/NAME"

@@ -11,34 +11,34 @@ from pathlib import Path
 import click
 
 from raftudp import native
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.cluster_creation import create_cluster
 from raftudp.client.steps import AdminSteps
 from raftudp.client.udp_client import Client
 from raftudp.common.connection import find_connection, recorded
 from raftudp.common.program import examples, option, possible_path
+from raftudp.core.state_machines.loading import find_machine
 from raftudp.diagnosis.advice import SET_ASIDE
 from raftudp.diagnosis.commands import Places, Prompt, shell_command
 from raftudp.diagnosis.environment import programs_directory
 from raftudp.errors import ConfigurationError, FoundingError, RaftudpError
-from raftudp.etcd.etcd_settings import PORT as ETCD_PORT
-from raftudp.etcd.etcd_settings import EtcdSettings
-from raftudp.etcd.loading import etcd_api
-from raftudp.gateway.dashboard.live_page import live_page
-from raftudp.gateway.gateway_settings import PORT as GATEWAY_PORT
-from raftudp.gateway.local_gateway import LocalGateway
+from raftudp.gateways.etcd.etcd_settings import PORT as ETCD_PORT
+from raftudp.gateways.etcd.etcd_settings import EtcdSettings
+from raftudp.gateways.etcd.loading import etcd_api
+from raftudp.gateways.http.dashboard.live_page import live_page
+from raftudp.gateways.http.gateway_settings import PORT as GATEWAY_PORT
+from raftudp.gateways.http.local_gateway import LocalGateway
+from raftudp.gateways.shared.access.tokens import ADMINISTRATOR
+from raftudp.gateways.shared.gateway_thread import TOKEN_FILE, GatewayThread
 from raftudp.limits import VOTERS_MAXIMUM
-from raftudp.local.controls import Controls
-from raftudp.local.kept_directory import BASE_PORT, REPLICAS, KeptDirectory
-from raftudp.local.local_cluster import LocalCluster
-from raftudp.local.process_failure import ProcessFailure
-from raftudp.local.process_manager import CREATION_TIMEOUT_S, ProcessManager
-from raftudp.local.temporary_directory import TemporaryDirectory, remove_abandoned
-from raftudp.machines.loading import find_machine
-from raftudp.marker.content import MarkerContent, MarkerState
-from raftudp.marker.file_marker import FileMarker
-from raftudp.serving.access.tokens import ADMINISTRATOR
-from raftudp.serving.gateway_thread import TOKEN_FILE, GatewayThread
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.administration.cluster_creation import create_cluster
+from raftudp.operations.local.controls import Controls
+from raftudp.operations.local.kept_directory import BASE_PORT, REPLICAS, KeptDirectory
+from raftudp.operations.local.local_cluster import LocalCluster
+from raftudp.operations.local.process_failure import ProcessFailure
+from raftudp.operations.local.process_manager import CREATION_TIMEOUT_S, ProcessManager
+from raftudp.operations.local.temporary_directory import TemporaryDirectory, remove_abandoned
+from raftudp.system.marker.content import MarkerContent, MarkerState
+from raftudp.system.marker.file_marker import FileMarker
 from raftudp_shell.command_results import ExitStatus
 from raftudp_shell.entry import EXIT_STATUS_HELP, WrongSettings, reading_options
 from raftudp_shell.output import Output

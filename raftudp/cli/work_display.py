@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from raftudp.administration.administrative_command import Confirm
 from raftudp.common.clock import monotonic_s
+from raftudp.operations.administration.administrative_command import Confirm
 from raftudp_shell.output import Output
 
 if TYPE_CHECKING:

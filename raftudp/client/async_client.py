@@ -57,13 +57,13 @@ from raftudp.client.session.client_session import Completion
 from raftudp.client.slots import Slots
 from raftudp.client.watches.async_watches import AsyncMirror, AsyncWatch
 from raftudp.common.clock import monotonic_us
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError
+from raftudp.formats.wire.client_messages import DiagnosisAnswer, HistoryAnswer
+from raftudp.formats.wire.forks import fork_count, keep_inherited
 from raftudp.limits import INTEGER_MAXIMUM, LONG_CALLS_AT_A_TIME
-from raftudp.store.keys.items import Item
-from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer
-from raftudp.wire.forks import fork_count, keep_inherited
 
 if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from raftudp.client.queues.async_queue import AsyncJobQueue

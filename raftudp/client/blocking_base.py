@@ -16,7 +16,7 @@ from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.requests import ClientOperation, TimedQuestions
 from raftudp.client.results import Listing, Reported, Value
 from raftudp.errors import ClientError
-from raftudp.wire.forks import fork_count
+from raftudp.formats.wire.forks import fork_count
 
 if TYPE_CHECKING:
     from raftudp.client.connection.link import Link

@@ -13,6 +13,15 @@ from typing import Any, Final, Protocol, TypeAlias, TypeGuard, TypeVar
 from raftudp.client.requests import Administer, AskMachine, ClientOperation, Get, ListKeys, Question
 from raftudp.client.results import Replied, Reported, Value
 from raftudp.common.clock import monotonic_us
+from raftudp.core.store.commands import (
+    Call,
+    CallStatus,
+    CompareAndSet,
+    Put,
+    PutWithTtl,
+    RenewTtl,
+    Transaction,
+)
 from raftudp.errors import (
     CallRejected,
     ClientError,
@@ -22,17 +31,7 @@ from raftudp.errors import (
     NotDone,
 )
 from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
-from raftudp.limits import INTEGER_MAXIMUM, LEASE_TTL_MS_MAXIMUM
-from raftudp.store.commands import (
-    Call,
-    CallStatus,
-    CompareAndSet,
-    Put,
-    PutWithTtl,
-    RenewTtl,
-    Transaction,
-)
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire.client_messages import (
     AddMember,
     LifetimeRequest,
     RaiseLevel,
@@ -41,6 +40,7 @@ from raftudp.wire.client_messages import (
     Stop,
     Transfer,
 )
+from raftudp.limits import INTEGER_MAXIMUM, LEASE_TTL_MS_MAXIMUM
 
 ValueT = TypeVar("ValueT", bound=Value)
 

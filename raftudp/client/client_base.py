@@ -16,9 +16,9 @@ from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.not_copied import NotCopied
 from raftudp.client.requests import ClientOperation, TimedQuestions
 from raftudp.client.results import Deleted, Items, Swapped, Value, Written
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.keys.items import Item
 from raftudp.errors import ClientError
-from raftudp.store.keys.items import Item
 
 if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from pathlib import Path

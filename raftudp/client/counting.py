@@ -12,10 +12,10 @@ from raftudp.client.keys.failures import error_of
 from raftudp.client.requests import ListKeys, ReadRange, check_limits
 from raftudp.client.results import Listing, RangeKeys
 from raftudp.common.clock import monotonic_s
+from raftudp.core.store.keys.commands import GetRange
+from raftudp.core.store.keys.intervals import range_after
 from raftudp.errors import InvalidRequest, InvalidValue
 from raftudp.limits import RESERVED_PREFIX
-from raftudp.store.keys.commands import GetRange
-from raftudp.store.keys.intervals import range_after
 
 PAUSE_S_MAXIMUM: Final = 2.0
 """After a conflict. Without pauses, N callers would need N * N attempts."""

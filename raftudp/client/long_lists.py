@@ -11,7 +11,7 @@ from typing import TypeVar
 
 from raftudp.client.results import Listing
 from raftudp.client.session.range_reads import STARTS_MAXIMUM, too_many_changes
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import Compacted
 
 T = TypeVar("T")

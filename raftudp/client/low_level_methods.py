@@ -13,7 +13,10 @@ from raftudp.client.calls import run
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.requests import ConditionalChange
 from raftudp.client.results import Administered, Executed, Fetched, Found, Replied, Swapped
-from raftudp.consensus.vocabulary import Cluster, Membership
+from raftudp.core.consensus.vocabulary import Cluster, Membership
+from raftudp.core.store.commands import RESTORED, PutWithTtl, RestoreMachine
+from raftudp.core.store.keys.commands import AdvanceRevision, FinishRestore, GrantLease, KeepLease
+from raftudp.core.store.keys.items import Item
 from raftudp.errors import ClientError
 from raftudp.limits import (
     KIB,
@@ -23,13 +26,10 @@ from raftudp.limits import (
     TOKEN_MINIMUM_MAXIMUM,
     TTL_MS_MINIMUM,
 )
-from raftudp.store.commands import RESTORED, PutWithTtl, RestoreMachine
-from raftudp.store.keys.commands import AdvanceRevision, FinishRestore, GrantLease, KeepLease
-from raftudp.store.keys.items import Item
 
 if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from raftudp.client.steps import AdminSteps
-    from raftudp.store.slices import MachineSlice
+    from raftudp.core.store.slices import MachineSlice
 
 RESTORED_BYTES_AT_A_TIME: Final = 512 * KIB
 

@@ -16,12 +16,12 @@ from raftudp.client.methods import LIFETIMES_AT_A_TIME
 from raftudp.client.requests import ClientOperation, ConditionalChange
 from raftudp.client.results import Executed, Found, Swapped, Transacted, Value
 from raftudp.common.clock import monotonic_s
-from raftudp.congestion.backlog import Backlog
+from raftudp.core.congestion.backlog import Backlog
+from raftudp.core.store.commands import CompareAndSet, Delete, PutWithTtl, RenewTtl
+from raftudp.core.store.keys.commands import RestoreKey
 from raftudp.errors import ClientError, NotDone
+from raftudp.formats.wire.client_messages import LifetimeAnswer
 from raftudp.limits import KIB, MIB, SESSION_OUTSTANDING_MAXIMUM
-from raftudp.store.commands import CompareAndSet, Delete, PutWithTtl, RenewTtl
-from raftudp.store.keys.commands import RestoreKey
-from raftudp.wire.client_messages import LifetimeAnswer
 
 TRANSACTIONS_TIMEOUT_S: Final = 3.0
 """How long to wait for members whose version is not known."""

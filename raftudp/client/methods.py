@@ -44,14 +44,13 @@ from raftudp.client.results import (
     Written,
 )
 from raftudp.common.clock import monotonic_s, monotonic_us
+from raftudp.core.store.commands import Delete, Transaction
+from raftudp.core.store.keys.commands import DeletePrefix
+from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError, InvalidRequest
 from raftudp.feature_level import FLOOR
-from raftudp.limits import INTEGER_MAXIMUM
-from raftudp.store.commands import Delete, Transaction
-from raftudp.store.keys.commands import DeletePrefix
-from raftudp.store.keys.items import Item
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire.client_messages import (
     DiagnosisAnswer,
     DiagnosisRequest,
     HistoryAnswer,
@@ -60,6 +59,7 @@ from raftudp.wire.client_messages import (
     Request,
     Status,
 )
+from raftudp.limits import INTEGER_MAXIMUM
 
 if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from raftudp.client.inspection.comparison import Comparison

@@ -3,9 +3,52 @@
 from collections import Counter
 from typing import Final, NamedTuple, Protocol, TypeAlias, assert_never
 
-from raftudp.consensus.vocabulary import Cluster
-from raftudp.encoding.records import encode_command
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.commands import (
+    Call,
+    Command,
+    CompareAndSet,
+    Delete,
+    Put,
+    PutWithTtl,
+    RenewTtl,
+    RestoreMachine,
+    Transaction,
+    decoding_work,
+)
+from raftudp.core.store.commands import Operation as LoggedOperation
+from raftudp.core.store.keys.commands import (
+    DECLARATIONS,
+    Compare,
+    GetRange,
+    KeyspaceWrite,
+    Page,
+    PlainPut,
+    PutKey,
+    Refuse,
+    RevokeLease,
+    Target,
+    Txn,
+    is_keyspace_operation,
+)
+from raftudp.core.store.keys.records import KeyValue
+from raftudp.core.store.restores.commands import (
+    BeginRestore,
+    CancelRestore,
+    RestoreBlock,
+    RestoreOperation,
+    SwitchRestore,
+)
 from raftudp.errors import InvalidRequest
+from raftudp.formats.encoding.records import encode_command
+from raftudp.formats.wire.client_messages import (
+    AddMember,
+    AdminAction,
+    LifetimeRequest,
+    RemoveMember,
+    Request,
+    Transfer,
+)
 from raftudp.limits import (
     CALL_BYTES_MAXIMUM,
     COMMAND_BYTES_MAXIMUM,
@@ -20,49 +63,6 @@ from raftudp.limits import (
     TTL_MS_MAXIMUM,
     TTL_MS_MINIMUM,
     VALUE_BYTES_MAXIMUM,
-)
-from raftudp.store.commands import (
-    Call,
-    Command,
-    CompareAndSet,
-    Delete,
-    Put,
-    PutWithTtl,
-    RenewTtl,
-    RestoreMachine,
-    Transaction,
-    decoding_work,
-)
-from raftudp.store.commands import Operation as LoggedOperation
-from raftudp.store.keys.commands import (
-    DECLARATIONS,
-    Compare,
-    GetRange,
-    KeyspaceWrite,
-    Page,
-    PlainPut,
-    PutKey,
-    Refuse,
-    RevokeLease,
-    Target,
-    Txn,
-    is_keyspace_operation,
-)
-from raftudp.store.keys.records import KeyValue
-from raftudp.store.restores.commands import (
-    BeginRestore,
-    CancelRestore,
-    RestoreBlock,
-    RestoreOperation,
-    SwitchRestore,
-)
-from raftudp.wire.client_messages import (
-    AddMember,
-    AdminAction,
-    LifetimeRequest,
-    RemoveMember,
-    Request,
-    Transfer,
 )
 
 WriteOperation: TypeAlias = (

@@ -14,11 +14,11 @@ from raftudp.client.requests import Administer, Question
 from raftudp.client.results import Administered, RestoreResult, Value
 from raftudp.client.session.refusals import TEXTS
 from raftudp.client.udp_client import Client
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.commands import level_of
+from raftudp.core.store.restores.commands import BeginRestore, RestoreBlock, RestoreOperation
 from raftudp.errors import ClientError, NotDone
-from raftudp.store.commands import level_of
-from raftudp.store.restores.commands import BeginRestore, RestoreBlock, RestoreOperation
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire.client_messages import (
     ForceLevel,
     OpenForRestore,
     RefusalReason,

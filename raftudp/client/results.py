@@ -3,14 +3,14 @@
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple, TypeAlias
 
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.commands import CallStatus, Outcome
+from raftudp.core.store.keys.changes import KeyChange
+from raftudp.core.store.keys.commands import Failure, Page, Receipt
+from raftudp.core.store.keys.items import Item, KeyNumbers
+from raftudp.core.store.keys.records import KeyValue
 from raftudp.diagnosis.reports import ServerReport as ServerReport  # noqa: PLC0414 (a result too)
-from raftudp.store.commands import CallStatus, Outcome
-from raftudp.store.keys.changes import KeyChange
-from raftudp.store.keys.commands import Failure, Page, Receipt
-from raftudp.store.keys.items import Item, KeyNumbers
-from raftudp.store.keys.records import KeyValue
-from raftudp.wire.client_messages import Answer, BackupBlock, StatusAnswer
+from raftudp.formats.wire.client_messages import Answer, BackupBlock, StatusAnswer
 
 
 class Written(NamedTuple):
@@ -92,7 +92,7 @@ class Replied(NamedTuple):
 
 
 class Executed(NamedTuple):
-    """The result of a command of `store.keys.commands`."""
+    """The result of a command of `core.store.keys.commands`."""
 
     receipt: Receipt
     pages: tuple[Page | None, ...]
@@ -187,7 +187,9 @@ class Fetched(NamedTuple):
 
 
 class RestoreResult(NamedTuple):
-    """The result of a command of `store.restores.commands`, which says what each outcome means."""
+    """The result of a command of `core.store.restores.commands`, which says what each outcome
+    means.
+    """
 
     outcome: Outcome
     revision: int

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import cached_property
 
 from raftudp.client.results import Change
-from raftudp.store.keys.changes import KeyChange
+from raftudp.core.store.keys.changes import KeyChange
 
 
 class SharedChanges(tuple[KeyChange, ...]):

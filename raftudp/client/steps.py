@@ -1,6 +1,7 @@
 """The requests of `init`, `recover`, `skip` and `backup`.
 
-In the wrong order they can lose data. `raftudp.administration` sends them in the safe one.
+In the wrong order they can lose data. `raftudp.operations.administration` sends them in the safe
+one.
 """
 
 from __future__ import annotations
@@ -15,9 +16,9 @@ from raftudp.client.coroutines import run_blocking
 from raftudp.client.requests import Administer, ClientOperation, Question
 from raftudp.client.results import Administered, Fetched, Reported, ServerReport
 from raftudp.common.clock import monotonic_us
-from raftudp.consensus.vocabulary import Cluster, Membership
+from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.errors import ClientError
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire.client_messages import (
     Backup,
     BackupNoted,
     BackupSaved,

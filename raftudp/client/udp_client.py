@@ -36,12 +36,12 @@ from raftudp.client.results import (
     Transacted,
     Written,
 )
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError
+from raftudp.formats.wire.client_messages import DiagnosisAnswer, HistoryAnswer
 from raftudp.limits import INTEGER_MAXIMUM
-from raftudp.store.keys.items import Item
-from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer
 
 if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from raftudp.client.inspection.comparison import Comparison

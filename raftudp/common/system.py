@@ -1,4 +1,7 @@
-"""Which operating system this is. See raftudp/local/README.md for what differs without Linux."""
+"""Which operating system this is.
+
+See raftudp/operations/local/README.md for what differs without Linux.
+"""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ from raftudp.diagnosis import commands
 from raftudp.diagnosis.commands import CommandLine, Places, Prompt, Subject
 from raftudp.diagnosis.failed_request import Condition
 from raftudp.diagnosis.finding import Case
-from raftudp.wire import replica_states
+from raftudp.formats.wire import replica_states
 
 RUN_AGAIN = "Run the same command again."
 """Ends an error's text if the command continues where it stopped."""

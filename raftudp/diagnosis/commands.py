@@ -5,8 +5,8 @@ from collections.abc import Iterable, Sequence
 from enum import Enum
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.kubernetes.pod_names import set_and_ordinal
-from raftudp.network.addresses import is_short_form
+from raftudp.system.kubernetes.pod_names import set_and_ordinal
+from raftudp.system.network.addresses import is_short_form
 
 CLIENT_POD: Final = "c1"
 """The pod that the manifests create for clients. It is named only where it is known to exist."""

@@ -9,8 +9,8 @@ from collections.abc import Mapping
 from raftudp.common.user_files import absolute_path
 from raftudp.diagnosis.commands import CLIENT_POD, Places
 from raftudp.errors import ConfigurationError
-from raftudp.kubernetes.config_map_names import CONFIG_MAP, namespace_of
-from raftudp.network.addresses import parse_named_servers
+from raftudp.system.kubernetes.config_map_names import CONFIG_MAP, namespace_of
+from raftudp.system.network.addresses import parse_named_servers
 
 
 def places_of(

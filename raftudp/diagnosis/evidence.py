@@ -7,17 +7,17 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from raftudp.consensus.trace import Action
+from raftudp.core.consensus.trace import Action
 from raftudp.diagnosis.backup_reports import BackupReport
 from raftudp.diagnosis.certificate_reports import CertificateReport, RefusedFile
 from raftudp.diagnosis.commands import NOWHERE, Places, Site
 from raftudp.diagnosis.reports import ServerReport
-from raftudp.marker.content import MarkerContent, MarkerState
-from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer, StatusAnswer
+from raftudp.formats.wire.client_messages import DiagnosisAnswer, HistoryAnswer, StatusAnswer
+from raftudp.system.marker.content import MarkerContent, MarkerState
 
 if TYPE_CHECKING:  # these would delay the first error of a client
-    from raftudp.consensus.outputs import ServerStatus
-    from raftudp.kubernetes.replica_pods import StuckPod
+    from raftudp.core.consensus.outputs import ServerStatus
+    from raftudp.system.kubernetes.replica_pods import StuckPod
 
 UNHEARD_US: Final = 2_000_000
 """A server that another one has not heard for this long is cut off, stopped or overloaded."""

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from enum import Enum
 from typing import Final, NamedTuple, Protocol
 
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.diagnosis.commands import Places
 from raftudp.errors import Diagnosis, NameNotResolved, NoAnswer
 

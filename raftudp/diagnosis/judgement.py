@@ -9,7 +9,7 @@ from typing import Final, assert_never, overload
 
 from raftudp.common.sentences import Names
 from raftudp.common.sizes import size_text
-from raftudp.consensus.vocabulary import FIRST_EPOCH, Cluster, ServerId
+from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Cluster, ServerId
 from raftudp.diagnosis import advice, plans, versions
 from raftudp.diagnosis.certificate_reports import CertificateReport
 from raftudp.diagnosis.commands import (
@@ -32,9 +32,9 @@ from raftudp.diagnosis.finding import Case, Finding
 from raftudp.diagnosis.path_figures import ELECTION_TIMEOUT, LAG_BYTES, ROUND_TRIP
 from raftudp.diagnosis.restore_report import RestoreReport, restore_report
 from raftudp.diagnosis.stopped_machine import stopped_machine
-from raftudp.marker.content import MarkerContent, MarkerState
-from raftudp.wire import replica_states
-from raftudp.wire.client_messages import StatusAnswer
+from raftudp.formats.wire import replica_states
+from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp.system.marker.content import MarkerContent, MarkerState
 
 SAFE_MEMBERS: Final = 3
 """With fewer members, any failure stops the cluster."""

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Final
 from raftudp.limits import MIB
 
 if TYPE_CHECKING:
-    from raftudp.consensus.outputs import ServerStatus
-    from raftudp.wire.client_messages import DiagnosisAnswer
+    from raftudp.core.consensus.outputs import ServerStatus
+    from raftudp.formats.wire.client_messages import DiagnosisAnswer
 
 ROUND_TRIP: Final = "round_trip_us"
 ELECTION_TIMEOUT: Final = "election_timeout_us"

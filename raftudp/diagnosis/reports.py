@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from raftudp.errors import ClientError
-from raftudp.wire.client_messages import StatusAnswer
+from raftudp.formats.wire.client_messages import StatusAnswer
 
 
 class _ErrorText(str):

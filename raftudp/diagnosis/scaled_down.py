@@ -8,7 +8,7 @@ from dataclasses import replace
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.reports import failure_report
-from raftudp.marker.content import MarkerState
+from raftudp.system.marker.content import MarkerState
 
 
 def with_missing_pods(evidence: Evidence, without_pod: Collection[str]) -> Evidence:

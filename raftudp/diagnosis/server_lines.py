@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from raftudp.common.sentences import listed
-from raftudp.consensus.vocabulary import ServerId
+from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.diagnosis import advice, versions
 from raftudp.diagnosis.evidence import UNHEARD_US, Evidence, log_position
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.reports import Explanation, ServerExplanation, ServerReport
-from raftudp.wire import replica_states
-from raftudp.wire.client_messages import Follower, StatusAnswer
+from raftudp.formats.wire import replica_states
+from raftudp.formats.wire.client_messages import Follower, StatusAnswer
 
 _SILENCES = {
     False: "is not running: no process listens at {}",

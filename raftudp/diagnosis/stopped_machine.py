@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 from raftudp.diagnosis.advice import MACHINE_STOPPED, SKIP
 from raftudp.diagnosis.commands import Site, client_command
 from raftudp.diagnosis.finding import Finding
+from raftudp.formats.wire.client_messages import DiagnosisAnswer
 from raftudp.limits import STATUS_TEXT_BYTES_MAXIMUM
-from raftudp.wire.client_messages import DiagnosisAnswer
 
 _INDEX: Final = "machine_stopped_at"
 _CLASS: Final = "class:"

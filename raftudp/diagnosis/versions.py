@@ -4,13 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from raftudp.compat.releases import PREVIOUS, is_previous, is_too_old
+from raftudp.common.compat.releases import PREVIOUS, is_previous, is_too_old
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.level_figure import LOG_LEVEL, SUPPORTED_LEVEL
-from raftudp.wire.client_messages import StatusAnswer
-from raftudp.wire.replica_states import CATCHING_UP, NOT_INITIALISED, OUTDATED, PEERS_TOO_OLD
+from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp.formats.wire.replica_states import (
+    CATCHING_UP,
+    NOT_INITIALISED,
+    OUTDATED,
+    PEERS_TOO_OLD,
+)
 
 
 def stopped_rollout(answers: Collection[StatusAnswer]) -> Finding | None:

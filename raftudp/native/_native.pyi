@@ -48,7 +48,7 @@ class Codec:
 
 @final
 class ReplayWindow:
-    """See wire/replay_window.py."""
+    """See formats/wire/replay_window.py."""
 
     def accept(self, counter: int, /) -> bool: ...
 

@@ -1,5 +1,5 @@
-/* Reads the commands that are small writes into one form, a `SmallWrite`. encoding/records.py and
-   encoding/keyspace.py have their formats.
+/* Reads the commands that are small writes into one form, a `SmallWrite`.
+   formats/encoding/records.py and formats/encoding/keyspace.py have their formats.
 
    Each function returns 0 if the command is not valid or not small. Then the Python code decides. */
 
@@ -122,7 +122,7 @@ static int take_txn(Reader *reader, SmallWrite *write)
     return 1;
 }
 
-/* ---- the short commands of store/short_commands.py */
+/* ---- the short commands of core/store/short_commands.py */
 
 /* Append a comparison for equality, or a step of the first branch. The caller checks the room. */
 static WritePart *add_part(SmallWrite *write, enum element kind, Bytes key)

@@ -1,6 +1,6 @@
-/* Decrypts and encrypts datagrams in batches, with the cipher objects that the Python code uses.
-   It cuts runs into pieces and joins them again. wire/envelope.py has the format of datagrams, and
-   wire/batches.py the Python code that does the same. */
+/* Decrypts and encrypts datagrams in batches, with the cipher objects that the Python code uses. It
+   cuts runs into pieces and joins them again. formats/wire/envelope.py has the format of datagrams,
+   and formats/wire/batches.py the Python code that does the same. */
 
 #include "native.h"
 
@@ -103,7 +103,7 @@ static PyObject *call_cipher(PyObject *cipher, PyObject *method, const char *cou
     return result;
 }
 
-/* Calculate the CRC-32, as `Checksum` in wire/keys.py does. Returns 0 with an exception. */
+/* Calculate the CRC-32, as `Checksum` in formats/wire/keys.py does. Returns 0 with an exception. */
 static int checksum_of(Codec *codec, const void *data, Py_ssize_t size, unsigned char *checksum)
 {
     PyObject *number = PyObject_CallFunction(codec->crc32, "N",

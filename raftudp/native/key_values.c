@@ -1,4 +1,5 @@
-/* Encodes keys with their records as etcd's KeyValue messages. See etcd/protocol/answer_formats.py. */
+/* Encodes keys with their records as etcd's KeyValue messages. See
+   gateways/etcd/protocol/answer_formats.py. */
 
 #include "native.h"
 

@@ -1,4 +1,5 @@
-/* Encodes and decodes the common messages. They are CBOR (RFC 8949); see raftudp/wire/README.md.
+/* Encodes and decodes the common messages. They are CBOR (RFC 8949); see
+   raftudp/formats/wire/README.md.
 
    The decoders accept exactly what the Python decoders accept for these messages. They check each
    length before they read, and leave everything else to the Python code by returning NULL. */
@@ -205,7 +206,7 @@ static PyObject *decode_written(Codec *codec, Reader *reader)
     return instance_of(codec->classes[WRITTEN], 2, client, results);
 }
 
-enum { NUMBERS_BYTES = 24 }; /* NUMBERS in store/keys/records.py */
+enum { NUMBERS_BYTES = 24 }; /* NUMBERS in core/store/keys/records.py */
 
 static PyObject *decode_get_result(Codec *codec, Reader *reader)
 {
@@ -436,8 +437,8 @@ static PyObject *decode_entry_pieces_received(Codec *codec, Reader *reader)
 
 /* ---- all messages */
 
-/* The type codes are those of wire/server_decoders.py and wire/client_decoders.py. `count` is that
-   of the array: the type code and the fields. */
+/* The type codes are those of formats/wire/server_decoders.py and formats/wire/client_decoders.py.
+   `count` is that of the array: the type code and the fields. */
 static const struct {
     enum kind kind;
     uint64_t code, count;
@@ -492,7 +493,7 @@ int read_piece(const unsigned char *body, Py_ssize_t size, Piece *piece)
     return data_bytes == (uint64_t)piece->data_bytes;
 }
 
-/* ---- transactions; encoding/keyspace.py has their format */
+/* ---- transactions; formats/encoding/keyspace.py has their format */
 
 typedef struct {
     Reader reader;

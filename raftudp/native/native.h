@@ -44,11 +44,12 @@ typedef struct {
     PyObject *names[NAME_COUNT];
 } Codec;
 
-/* GSO_DATAGRAMS_MAXIMUM and GSO_BYTES_MAXIMUM in limits.py, and the limits in congestion/runs.py. */
+/* GSO_DATAGRAMS_MAXIMUM and GSO_BYTES_MAXIMUM in limits.py, and the limits in
+   core/congestion/runs.py. */
 enum { GSO_DATAGRAMS = 64, GSO_BYTES = 65000 };
 enum { RUN_PIECES = 256, RUN_BYTES = 260000 };
 
-/* What a datagram's body can be. The numbers are those of `Kind` in wire/envelope.py. */
+/* What a datagram's body can be. The numbers are those of `Kind` in formats/wire/envelope.py. */
 enum kind { SERVER = 1, REQUEST = 2, ANSWER = 3 };
 
 /* Return a tuple, or an instance of a NamedTuple class, from `count` new references, which it takes
@@ -92,8 +93,9 @@ int read_head(Reader *reader, enum major major, uint64_t maximum, uint64_t *valu
 /* The size of the shortest head with this number. */
 Py_ssize_t size_of_head(uint64_t value);
 
-/* Commands. The numbers are those of encoding/records.py, encoding/keyspace.py and
-   store/keys/commands.py. Only EXISTS_TARGET is in no format: it is 1 for a key that exists. */
+/* Commands. The numbers are those of formats/encoding/records.py, formats/encoding/keyspace.py and
+   core/store/keys/commands.py. Only EXISTS_TARGET is in no format: it is 1 for a key that
+   exists. */
 enum code {
     PUT_CODE = 1, DELETE_CODE, COMPARE_AND_SET_CODE, TRANSACTION_CODE, PLAIN_PUT_CODE = 12, TXN_CODE
 };
@@ -162,8 +164,8 @@ typedef struct {
 } Datagrams;
 int read_datagrams(PyObject *object, Datagrams *datagrams);
 
-/* The size of what comes before the value in a record of store/keys/records.py. It may be above
-   the size of the record, which is not valid then. */
+/* The size of what comes before the value in a record of core/store/keys/records.py. It may be
+   above the size of the record, which is not valid then. */
 enum { SHORT_HEAD_BYTES = 8, LONG_HEAD_BYTES = 40, LONG_FLAG = 64 };
 static inline Py_ssize_t head_bytes(const char *record, Py_ssize_t size)
 {

@@ -1,5 +1,5 @@
-/* Receives and sends UDP datagrams in batches. network/udp.py has the Python code that does the same,
-   and that handles all errors. */
+/* Receives and sends UDP datagrams in batches. system/network/udp.py has the Python code that does
+   the same, and that handles all errors. */
 
 #define _GNU_SOURCE
 #include "native.h"

@@ -1,4 +1,4 @@
-/* Applies small writes to the store. raftudp/store has the Python code that does the same. */
+/* Applies small writes to the store. raftudp/core/store has the Python code that does the same. */
 
 #include "native.h"
 
@@ -10,7 +10,7 @@ enum {
     OUTCOME_BITS = 4          /* below the revision of a result; 0 is Outcome.DONE */
 };
 
-/* Work, in the unit of store/work.py: for a part, and for each call of the Python code. */
+/* Work, in the unit of core/store/work.py: for a part, and for each call of the Python code. */
 enum { PART_WORK = 2, CALL_WORK = 6 };
 
 enum attribute {

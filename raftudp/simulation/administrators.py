@@ -10,10 +10,9 @@ from collections.abc import Callable
 from random import Random
 from typing import Final, TypeAlias
 
-from raftudp.consensus.vocabulary import Cluster, ServerId
+from raftudp.core.consensus.vocabulary import Cluster, ServerId
 from raftudp.errors import ConfigurationError
-from raftudp.marker.content import MarkerContent, MarkerState
-from raftudp.runtime.marker_file.superseded import is_superseded
+from raftudp.server.runtime.marker_file.superseded import is_superseded
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.epoch_record import EpochRecord
 from raftudp.simulation.checks.member_calls import MemberCalls
@@ -31,6 +30,7 @@ from raftudp.simulation.operators import (
 )
 from raftudp.simulation.pods import Pods
 from raftudp.simulation.process import Process
+from raftudp.system.marker.content import MarkerContent, MarkerState
 
 PATROL_US_MAXIMUM: Final = 4_000_000
 OPERATORS_MAXIMUM: Final = 2

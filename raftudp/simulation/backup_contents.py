@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from raftudp.store.keys.leases import lease_id
-from raftudp.store.keys.records import KeyValue, key_value_of
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
-from raftudp.store.machine_slice import MachineSlice
+from raftudp.core.store.keys.leases import lease_id
+from raftudp.core.store.keys.records import KeyValue, key_value_of
+from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
+from raftudp.core.store.machine_slice import MachineSlice
 
 
 @dataclass

@@ -26,12 +26,30 @@ from raftudp.client.results import (
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.client.session.request_transport import Outgoing
 from raftudp.client.session.roster import AnswerSource
-from raftudp.congestion.runs import Run, cut
-from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
+from raftudp.core.congestion.runs import Run, cut
+from raftudp.core.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
+from raftudp.core.store.commands import (
+    CompareAndSet,
+    Delete,
+    Put,
+    PutWithTtl,
+    RenewTtl,
+    Transaction,
+)
 from raftudp.errors import ClientError, EnvelopeError, NotDone, OutcomeUnknown, StoreFull
 from raftudp.feature_level import SERVING_LEVEL
+from raftudp.formats.wire.batches import join_runs
+from raftudp.formats.wire.client_messages import Answer, Request, Write
+from raftudp.formats.wire.codec import decode_answer, encode_request
+from raftudp.formats.wire.envelope import (
+    CLIENT_NAME,
+    DatagramDecryptor,
+    DatagramEncryptor,
+    KeyRing,
+    Kind,
+)
 from raftudp.limits import TTL_MS_MINIMUM
-from raftudp.replica.received import EARLIER_ORIGINS, Origin, ReceivedRequest
+from raftudp.server.replica.received import EARLIER_ORIGINS, Origin, ReceivedRequest
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.epoch_record import is_before
 from raftudp.simulation.checks.instance_state import Moment
@@ -43,11 +61,6 @@ from raftudp.simulation.previous_release import PREVIOUS_CLIENT_NAME, as_read
 from raftudp.simulation.settings import BODY_BYTES
 from raftudp.simulation.tested_machine import TestedMachine
 from raftudp.simulation.transport import AnswerPacket, RequestPacket, Send, address_of, name_at
-from raftudp.store.commands import CompareAndSet, Delete, Put, PutWithTtl, RenewTtl, Transaction
-from raftudp.wire.batches import join_runs
-from raftudp.wire.client_messages import Answer, Request, Write
-from raftudp.wire.codec import decode_answer, encode_request
-from raftudp.wire.envelope import CLIENT_NAME, DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
 
 TIMEOUT_US: Final = 4_000_000
 LAST_PAUSE_US: Final = 200_000

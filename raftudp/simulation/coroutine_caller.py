@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Value
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
 from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
 

@@ -22,16 +22,9 @@ from raftudp.client.requests import (
     WatchedRange,
 )
 from raftudp.client.results import Changes, Executed, Listing, RangeKeys, Value, Written
-from raftudp.consensus.vocabulary import FIRST_EPOCH, Cluster
-from raftudp.encoding.keyspace import encode_operation
-from raftudp.errors import ChangesLost, ClientError
-from raftudp.simulation.checks.between_servers import Checks
-from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
-from raftudp.simulation.keyspace_model import select
-from raftudp.simulation.witness import Model, check_changes
-from raftudp.store.commands import Put, Transaction
-from raftudp.store.keys.commands import (
+from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Cluster
+from raftudp.core.store.commands import Put, Transaction
+from raftudp.core.store.keys.commands import (
     Compare,
     DeleteRange,
     Failure,
@@ -42,12 +35,19 @@ from raftudp.store.keys.commands import (
     Target,
     Txn,
 )
-from raftudp.store.keys.leases import lease_name
-from raftudp.store.keys.records import KeyValue, key_value_of
-from raftudp.wire.client_messages import (
+from raftudp.core.store.keys.leases import lease_name
+from raftudp.core.store.keys.records import KeyValue, key_value_of
+from raftudp.errors import ChangesLost, ClientError
+from raftudp.formats.encoding.keyspace import encode_operation
+from raftudp.formats.wire.client_messages import (
     TxnRequest,
     renewal_of,
 )
+from raftudp.simulation.checks.between_servers import Checks
+from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
+from raftudp.simulation.keyspace_model import select
+from raftudp.simulation.witness import Model, check_changes
 
 KEYS: Final = tuple(b"c%d" % number for number in range(8))
 QUIET_KEY: Final = b"cq"

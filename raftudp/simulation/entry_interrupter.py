@@ -9,7 +9,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Final
 
-from raftudp.consensus.messages import AddressedMessage, EntryPiece, EntryPiecesReceived
+from raftudp.core.consensus.messages import AddressedMessage, EntryPiece, EntryPiecesReceived
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.simulation.network import HELD_MAXIMUM, HeldPacket, Network, message_in
 

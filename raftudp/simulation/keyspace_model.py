@@ -7,9 +7,9 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from raftudp.core.store.keys import commands
+from raftudp.core.store.keys.records import KeyValue
 from raftudp.simulation.restore_model import Switched
-from raftudp.store.keys import commands
-from raftudp.store.keys.records import KeyValue
 
 ModelKeys: TypeAlias = dict[bytes, KeyValue]
 ModelItems: TypeAlias = tuple[KeyValue, ...]

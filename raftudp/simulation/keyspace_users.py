@@ -13,9 +13,16 @@ from typing import Final, TypeAlias, TypeVar
 from raftudp.client import keys as api
 from raftudp.client.keys.keyspace import renewed_in_log
 from raftudp.client.results import Changes, Executed, Value
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.keys.commands import (
+    AdvanceRevision,
+    DeletePrefix,
+    GetRange,
+    KeepLease,
+    Step,
+)
 from raftudp.errors import ClientError
-from raftudp.replica.expiry.ttl_expiry import LEASE_MARGIN_US
+from raftudp.server.replica.expiry.ttl_expiry import LEASE_MARGIN_US
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.checks.rising_revisions import Told
@@ -24,7 +31,6 @@ from raftudp.simulation.clients import CallerEnvironment, enlarged
 from raftudp.simulation.coroutine_caller import TIMEOUT_S, CoroutineCaller
 from raftudp.simulation.keyspace_model import Execution, KeyspaceModel, ModelItems, select
 from raftudp.simulation.witness import Model
-from raftudp.store.keys.commands import AdvanceRevision, DeletePrefix, GetRange, KeepLease, Step
 
 KEYS: Final = tuple(b"e%d" % number for number in range(6))
 RANGES: Final = ((b"e", b"f"), (b"e1", b"e4"), (b"e2", b""), (b"\0", b"\0"), (b"k", b"l"))

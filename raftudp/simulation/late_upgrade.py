@@ -9,17 +9,10 @@ from __future__ import annotations
 from random import Random
 from typing import Final
 
-from raftudp.consensus import replication
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import Entry, EntryKind, Role
-from raftudp.encoding.records import encode_command
-from raftudp.feature_level import SERVING_LEVEL
-from raftudp.limits import TTL_MS_MINIMUM
-from raftudp.simulation.clients import LARGE_VALUE_BYTES, enlarged
-from raftudp.simulation.event_queue import EventQueue
-from raftudp.simulation.pods import Pods
-from raftudp.simulation.previous_release import PART_BYTES
-from raftudp.store.commands import (
+from raftudp.core.consensus import replication
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import Entry, EntryKind, Role
+from raftudp.core.store.commands import (
     Command,
     Delete,
     OpenSession,
@@ -28,7 +21,14 @@ from raftudp.store.commands import (
     PutWithTtl,
     Transaction,
 )
-from raftudp.store.keys.commands import AdvanceRevision, PutKey, Txn
+from raftudp.core.store.keys.commands import AdvanceRevision, PutKey, Txn
+from raftudp.feature_level import SERVING_LEVEL
+from raftudp.formats.encoding.records import encode_command
+from raftudp.limits import TTL_MS_MINIMUM
+from raftudp.simulation.clients import LARGE_VALUE_BYTES, enlarged
+from raftudp.simulation.event_queue import EventQueue
+from raftudp.simulation.pods import Pods
+from raftudp.simulation.previous_release import PART_BYTES
 
 KEYS: Final = (b"c1", b"e1", b"e2", b"o")
 """Watchers, crowds and etcd's clients read them later. The linearizability search has no answers

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from raftudp.client.locks.lock_progress import LockProgress, key_of
 from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Renewed, Value
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
+from raftudp.core.store.commands import Outcome
+from raftudp.core.store.restores.commands import SwitchRestore
+from raftudp.core.store.restores.pending import PendingRestore
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import Stepwise
 from raftudp.simulation.checks.violations import Violation
-from raftudp.store.commands import Outcome
-from raftudp.store.restores.commands import SwitchRestore
-from raftudp.store.restores.pending import PendingRestore
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import Stepwise
 
 _STEP_WORK: Final = 256
 

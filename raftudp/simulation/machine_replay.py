@@ -8,13 +8,13 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from raftudp.client.requests import AskMachine
 from raftudp.client.results import Replied
-from raftudp.machines.loading import explained
+from raftudp.core.state_machines.loading import explained
+from raftudp.core.store.commands import Call, CallAnswer, CallStatus
+from raftudp.core.store.machines.runner import WRONG_RESULT
 from raftudp.simulation.checks.violations import Violation, first_difference
 from raftudp.simulation.clients import Done
 from raftudp.simulation.restore_model import Switched
 from raftudp.simulation.tested_machine import TestedMachine
-from raftudp.store.commands import Call, CallAnswer, CallStatus
-from raftudp.store.machines.runner import WRONG_RESULT
 
 
 class MachineReplay:

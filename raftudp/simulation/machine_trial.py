@@ -9,11 +9,11 @@ from __future__ import annotations
 from random import Random
 from typing import Final
 
+from raftudp.core.store.machines.runner import MachineRunner
 from raftudp.errors import MachineError
 from raftudp.simulation.checks.violations import Violation, first_difference
 from raftudp.simulation.machine_replay import MachineReplay
 from raftudp.simulation.tested_machine import TestedMachine
-from raftudp.store.machines.runner import MachineRunner
 
 COMMANDS: Final = 300
 MISTAKES: Final = frozenset(

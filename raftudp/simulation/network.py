@@ -10,7 +10,7 @@ from operator import itemgetter
 from random import Random
 from typing import Any, Final, NamedTuple
 
-from raftudp.consensus.messages import AddressedMessage
+from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.simulation.links import Uplinks
 from raftudp.simulation.path_sizes import PathSizes

@@ -13,19 +13,12 @@ from random import Random
 from threading import Semaphore, Thread
 from typing import Final, TypeAlias
 
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.cluster_creation import create_cluster, replace_lost_cluster
-from raftudp.administration.quorum_recovery import recover
 from raftudp.client import calls
 from raftudp.client.requests import Administer, Question
 from raftudp.client.results import Administered, Reported, Value
-from raftudp.consensus.vocabulary import Cluster, Membership
+from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.errors import ClientError
-from raftudp.marker.content import MarkerContent, MarkerState
-from raftudp.simulation.clients import CallerEnvironment, SimulatedCaller
-from raftudp.simulation.simulated_clock import MILLION
-from raftudp.simulation.transport import address_of
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire.client_messages import (
     CreateCluster,
     DiagnosisAnswer,
     DiagnosisRequest,
@@ -34,6 +27,13 @@ from raftudp.wire.client_messages import (
     RecoverEpoch,
     Status,
 )
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.administration.cluster_creation import create_cluster, replace_lost_cluster
+from raftudp.operations.administration.quorum_recovery import recover
+from raftudp.simulation.clients import CallerEnvironment, SimulatedCaller
+from raftudp.simulation.simulated_clock import MILLION
+from raftudp.simulation.transport import address_of
+from raftudp.system.marker.content import MarkerContent, MarkerState
 
 STALL_US_MAXIMUM: Final = 8_000_000
 TIMEOUT_S: Final = 30.0

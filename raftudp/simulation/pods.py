@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from random import Random
 
-from raftudp.consensus.quorum import quorum_size
-from raftudp.consensus.vocabulary import Cluster, Membership, Role, ServerId
+from raftudp.core.consensus.quorum import quorum_size
+from raftudp.core.consensus.vocabulary import Cluster, Membership, Role, ServerId
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.event_queue import EventQueue

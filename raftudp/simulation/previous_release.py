@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from raftudp.disk.files import Files
-from raftudp.disk.manifest import read_manifest
+from raftudp.core.store.compat import entries
 from raftudp.errors import DamageError
 from raftudp.feature_level import FLOOR
+from raftudp.formats.wire.client_messages import UnknownRequest
 from raftudp.simulation.release_facts import (
     LEVEL_OF_REVISIONS,
     LEVEL_OF_VERSIONS,
@@ -22,8 +22,8 @@ from raftudp.simulation.release_facts import (
     as_read,
     level_needed,
 )
-from raftudp.store.compat import entries
-from raftudp.wire.client_messages import UnknownRequest
+from raftudp.system.disk.files import Files
+from raftudp.system.disk.manifest import read_manifest
 
 __all__ = [
     "LEVEL_OF_REVISIONS",

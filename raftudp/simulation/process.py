@@ -13,26 +13,31 @@ from random import Random
 from typing import Any, Final, Protocol
 
 from raftudp.client.session.request_table import SCOPES, Scope
-from raftudp.congestion.runs import cut_runs, message_of
-from raftudp.consensus.inputs import OpenRequested
-from raftudp.consensus.messages import AddressedMessage
-from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.server import ServerConfiguration
-from raftudp.consensus.state import NEVER, State
-from raftudp.consensus.trace import TraceEvent
-from raftudp.consensus.vocabulary import ServerId
+from raftudp.core.congestion.runs import cut_runs, message_of
+from raftudp.core.consensus.inputs import OpenRequested
+from raftudp.core.consensus.messages import AddressedMessage
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.server import ServerConfiguration
+from raftudp.core.consensus.state import NEVER, State
+from raftudp.core.consensus.trace import TraceEvent
+from raftudp.core.consensus.vocabulary import ServerId
+from raftudp.core.store.commands import Command, Result
+from raftudp.core.store.keys.history import HistoryLimits
+from raftudp.core.store.machines.runner import MachineRunner
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import STEP_WORK, Stepwise
 from raftudp.diagnosis.level_figure import SUPPORTED_LEVEL, level_figure
-from raftudp.disk.recovery import StoredInstance
-from raftudp.encoding.records import decode_command
 from raftudp.errors import EncodeError
 from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED, SERVING_LEVEL
+from raftudp.formats.encoding.records import decode_command
+from raftudp.formats.wire import client_messages as wire
 from raftudp.limits import DATAGRAMS_PER_WAKEUP
-from raftudp.replica.received import AnswerTo, FormatFault, ReceivedRequest, RequestReport
-from raftudp.replica.replica import Instance, Replica
-from raftudp.replica.self_report import Identity
-from raftudp.replica.storage import Storage
-from raftudp.runtime.loop import SHUTDOWN_CHECK_US, USUAL_DELAY_US
-from raftudp.runtime.stopping.graceful_shutdown import GracefulShutdown
+from raftudp.server.replica.received import AnswerTo, FormatFault, ReceivedRequest, RequestReport
+from raftudp.server.replica.replica import Instance, Replica
+from raftudp.server.replica.self_report import Identity
+from raftudp.server.replica.storage import Storage
+from raftudp.server.runtime.loop import SHUTDOWN_CHECK_US, USUAL_DELAY_US
+from raftudp.server.runtime.stopping.graceful_shutdown import GracefulShutdown
 from raftudp.simulation.checks import iteration_work
 from raftudp.simulation.checks.announced_work import check_announced
 from raftudp.simulation.checks.between_servers import Checks
@@ -56,12 +61,7 @@ from raftudp.simulation.simulated_storage import (
 )
 from raftudp.simulation.tested_machine import TestedMachine
 from raftudp.simulation.watched_server import WatchedServer
-from raftudp.store.commands import Command, Result
-from raftudp.store.keys.history import HistoryLimits
-from raftudp.store.machines.runner import MachineRunner
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import STEP_WORK, Stepwise
-from raftudp.wire import client_messages as wire
+from raftudp.system.disk.recovery import StoredInstance
 
 RECEIVE_BUFFER_PACKETS: Final = 512
 """The socket of a busy or paused process keeps so many packets. Further ones are lost."""
@@ -418,7 +418,7 @@ class Process:
         return (self.disk is not None and returns) or self.environment.may_lose(self)
 
     def _shut_down(self) -> None:
-        """Do what the event loop does in each iteration (`runtime.loop`)."""
+        """Do what the event loop does in each iteration (`server.runtime.loop`)."""
         schedule, shutdown = self.environment.schedule, self.shutdown
         if not self.is_alive or shutdown is None:
             return
@@ -463,7 +463,7 @@ class Process:
         self._wake_up()
 
     def _iterate(self) -> None:
-        """Do what the event loop does in one iteration (`runtime.loop`)."""
+        """Do what the event loop does in one iteration (`server.runtime.loop`)."""
         if self._late_us:
             self.replica.note_pause(self._late_us)
             self._late_us = 0

@@ -8,16 +8,7 @@ from collections.abc import Iterable, Iterator
 
 from raftudp.client.requests import AskMachine, Get
 from raftudp.client.results import Deleted, Found, Swapped, Transacted, Written
-from raftudp.simulation.checks.history import (
-    CallArgument,
-    CallResult,
-    CompareArgument,
-    KnownEffect,
-    OperationKind,
-    Recorded,
-)
-from raftudp.simulation.clients import LEASED_PREFIX, Done
-from raftudp.store.commands import (
+from raftudp.core.store.commands import (
     Call,
     CompareAndSet,
     Delete,
@@ -27,6 +18,15 @@ from raftudp.store.commands import (
     RestoreMachine,
     Transaction,
 )
+from raftudp.simulation.checks.history import (
+    CallArgument,
+    CallResult,
+    CompareArgument,
+    KnownEffect,
+    OperationKind,
+    Recorded,
+)
+from raftudp.simulation.clients import LEASED_PREFIX, Done
 
 
 def recorded(done: Iterable[Done]) -> list[Recorded]:

@@ -6,16 +6,16 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from raftudp.congestion.runs import Run
-from raftudp.store.commands import (
+from raftudp.core.congestion.runs import Run
+from raftudp.core.store.commands import (
     ExpireKey,
     Operation,
     PutWithTtl,
     RenewTtl,
     Transaction,
 )
-from raftudp.store.keys.commands import DECLARATIONS, KEYSPACE_OPERATIONS, AdvanceEpoch
-from raftudp.store.restores.commands import RESTORE_OPERATIONS
+from raftudp.core.store.keys.commands import DECLARATIONS, KEYSPACE_OPERATIONS, AdvanceEpoch
+from raftudp.core.store.restores.commands import RESTORE_OPERATIONS
 
 PREVIOUS_CLIENT_NAME: Final = "p3"
 PREVIOUS_VERSION: Final = "0.8.0"

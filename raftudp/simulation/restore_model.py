@@ -9,13 +9,11 @@ from dataclasses import dataclass
 from operator import itemgetter
 from typing import Final
 
-from raftudp.simulation.backup_contents import Contents, contents_of
-from raftudp.simulation.checks.violations import Violation
-from raftudp.store import commands
-from raftudp.store.commands import Outcome
-from raftudp.store.keys import commands as keyspace
-from raftudp.store.keys.records import KeyValue
-from raftudp.store.restores.commands import (
+from raftudp.core.store import commands
+from raftudp.core.store.commands import Outcome
+from raftudp.core.store.keys import commands as keyspace
+from raftudp.core.store.keys.records import KeyValue
+from raftudp.core.store.restores.commands import (
     BeginRestore,
     Keeping,
     LeaseRule,
@@ -24,6 +22,8 @@ from raftudp.store.restores.commands import (
     Source,
     SwitchRestore,
 )
+from raftudp.simulation.backup_contents import Contents, contents_of
+from raftudp.simulation.checks.violations import Violation
 
 RESERVED: Final = b"raftudp/"
 LOGINS: Final = b"raftudp/system/access/logins/"

@@ -19,7 +19,7 @@ from multiprocessing import active_children, get_context
 from operator import add
 from typing import NamedTuple
 
-from raftudp.runtime.stopping.parent_death_signal import kill_after
+from raftudp.server.runtime.stopping.parent_death_signal import kill_after
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.planted_bugs.all_bugs import find_planted_bug
 from raftudp.simulation.planted_bugs.planting import Caught, Missed, PlantedBug, run_planted_bug

@@ -5,11 +5,11 @@ from __future__ import annotations
 from random import Random
 from typing import Final, NamedTuple
 
+from raftudp.core.store.keys.history import HistoryLimits
 from raftudp.limits import ITERATION_SHARE_WORK
-from raftudp.replica.guards.data_limit import UNLIMITED
-from raftudp.replica.snapshots.compaction import Compaction
+from raftudp.server.replica.guards.data_limit import UNLIMITED
+from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.simulation.links import Uplink
-from raftudp.store.keys.history import HistoryLimits
 
 FAULTS: Final = (
     "amnesia",

@@ -1,8 +1,8 @@
 """The storage of a simulated replica: the real log and the real recovery on a simulated disk.
 
-In the product, `disk.writer` does the work in threads. Here events do it after a delay, one batch
-at a time, and writes that wait together are written together. The process can end during any of
-these operations, with or without a power failure.
+In the product, `system.disk.writer` does the work in threads. Here events do it after a delay, one
+batch at a time, and writes that wait together are written together. The process can end during any
+of these operations, with or without a power failure.
 """
 
 from __future__ import annotations
@@ -14,22 +14,22 @@ from dataclasses import dataclass
 from random import Random
 from typing import Final, Protocol, TypeVar, cast
 
-from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.vocabulary import Index, ServerId
-from raftudp.disk.disk_log import DiskLog
-from raftudp.disk.files import ASIDE_PREFIX
-from raftudp.disk.log_records import Writing
-from raftudp.disk.recovery import Recovery, StoredInstance, recover
-from raftudp.disk.snapshot_file import SnapshotWriter
-from raftudp.disk.writer import DiskJob, DiskWriter
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.vocabulary import Index, ServerId
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.limits import SECTOR_BYTES
-from raftudp.replica.replica import Replica
-from raftudp.runtime.disk_storage import DiskStorage
+from raftudp.server.replica.replica import Replica
+from raftudp.server.runtime.disk_storage import DiskStorage
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Crash, Violation
 from raftudp.simulation.disk import PowerLost, SimulatedFiles
 from raftudp.simulation.event_queue import EventQueue
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.system.disk.disk_log import DiskLog
+from raftudp.system.disk.files import ASIDE_PREFIX
+from raftudp.system.disk.log_records import Writing
+from raftudp.system.disk.recovery import Recovery, StoredInstance, recover
+from raftudp.system.disk.snapshot_file import SnapshotWriter
+from raftudp.system.disk.writer import DiskJob, DiskWriter
 
 SEGMENT_BYTES: Final = 24 * SECTOR_BYTES
 """Small segments, so that each log has many."""
@@ -106,7 +106,7 @@ class Disk:
 
 
 class SimulatedWriter:
-    """Takes the place of `disk.writer.DiskWriter`."""
+    """Takes the place of `system.disk.writer.DiskWriter`."""
 
     def __init__(self, process: DiskUser, disk: Disk, log: DiskLog) -> None:
         self._process = process

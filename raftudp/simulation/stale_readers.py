@@ -6,12 +6,12 @@ from typing import Final
 
 from raftudp.client.requests import ClientOperation, Get, ListKeys, ReadRange
 from raftudp.client.results import Found, Listing, RangeKeys, Value
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.keys.commands import GetRange
 from raftudp.errors import ClientError
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import CallerEnvironment
 from raftudp.simulation.coroutine_caller import CoroutineCaller
-from raftudp.store.keys.commands import GetRange
 
 PAUSE_US: Final = 200_000
 _KEY: Final = b"last"

@@ -7,12 +7,12 @@ from random import Random
 from typing import NamedTuple
 
 from raftudp.client.requests import AskMachine
+from raftudp.core.state_machines.loading import find_machine
+from raftudp.core.state_machines.numbers import machine_number
+from raftudp.core.state_machines.protocol import StateMachine
+from raftudp.core.store.commands import Call
+from raftudp.core.store.machines.runner import MachineRunner
 from raftudp.errors import ConfigurationError
-from raftudp.machines.loading import find_machine
-from raftudp.machines.numbers import machine_number
-from raftudp.machines.protocol import StateMachine
-from raftudp.store.commands import Call
-from raftudp.store.machines.runner import MachineRunner
 
 
 class TestedMachine(NamedTuple):

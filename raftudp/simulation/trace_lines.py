@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple, TypeAlias
 
-from raftudp.consensus.messages import AddressedMessage, AppendEntries, AppendEntriesResponse
-from raftudp.consensus.trace import TraceEvent
+from raftudp.core.consensus.messages import AddressedMessage, AppendEntries, AppendEntriesResponse
+from raftudp.core.consensus.trace import TraceEvent
 from raftudp.simulation.network import EncryptedPacket
 from raftudp.simulation.transport import RequestPacket
 

@@ -8,19 +8,19 @@ from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, cast
 
 from raftudp.client.session.roster import AnswerSource
-from raftudp.congestion.runs import cut_runs, split_segments
-from raftudp.consensus.messages import AddressedMessage
-from raftudp.consensus.vocabulary import ANY_INSTANCE, ServerId
-from raftudp.network.addresses import AddressBook
-from raftudp.network.udp import Datagrams, UdpSocket
-from raftudp.replica.received import AnswerTo, ReceivedRequest
-from raftudp.runtime.transport.datagram_transport import DatagramTransport
+from raftudp.core.congestion.runs import cut_runs, split_segments
+from raftudp.core.consensus.messages import AddressedMessage
+from raftudp.core.consensus.vocabulary import ANY_INSTANCE, ServerId
+from raftudp.formats.wire.batches import join_runs
+from raftudp.formats.wire.client_messages import Answer, DiagnosisAnswer, DiagnosisRequest, Figure
+from raftudp.formats.wire.codec import encode_answer, encode_message, encode_request
+from raftudp.formats.wire.envelope import KeyRing
+from raftudp.server.replica.received import AnswerTo, ReceivedRequest
+from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.simulation.network import EncryptedPacket
 from raftudp.simulation.process import Process
-from raftudp.wire.batches import join_runs
-from raftudp.wire.client_messages import Answer, DiagnosisAnswer, DiagnosisRequest, Figure
-from raftudp.wire.codec import encode_answer, encode_message, encode_request
-from raftudp.wire.envelope import KeyRing
+from raftudp.system.network.addresses import AddressBook
+from raftudp.system.network.udp import Datagrams, UdpSocket
 
 PORT: Final = 6000
 IP_HEADER_BYTES: Final = 28

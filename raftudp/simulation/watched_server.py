@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from random import Random
 
-from raftudp.consensus.inputs import Input, LevelRequested, ReadRequested
-from raftudp.consensus.messages import AddressedMessage
-from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.recovered import RecoveredState
-from raftudp.consensus.server import Server, ServerConfiguration
+from raftudp.core.consensus.inputs import Input, LevelRequested, ReadRequested
+from raftudp.core.consensus.messages import AddressedMessage
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.server import Server, ServerConfiguration
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
 

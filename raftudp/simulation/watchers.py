@@ -8,7 +8,7 @@ from typing import Final
 from raftudp.client.keys.watches import Position, WatchProgress
 from raftudp.client.requests import ListKeys
 from raftudp.client.results import Change, Changes, Listing, Value
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, ClientError
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation

@@ -24,17 +24,8 @@ from operator import itemgetter
 
 from raftudp.client.requests import AskMachine, Get, WriteOperation
 from raftudp.client.results import Change, Deleted, Found, Renewed, Swapped, Transacted, Written
-from raftudp.consensus.vocabulary import Cluster, Entry, EntryKind, Skip
-from raftudp.encoding.records import decode_command
-from raftudp.limits import CLIENT_ID_BYTES_SHOWN
-from raftudp.simulation.checks.rising_revisions import Told
-from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.clients import Done
-from raftudp.simulation.keyspace_model import KeyspaceModel
-from raftudp.simulation.previous_release import LEVEL_OF_REVISIONS, LEVEL_OF_VERSIONS, level_needed
-from raftudp.simulation.restore_model import RestoreModel, Switched
-from raftudp.simulation.watchers import Watched
-from raftudp.store.commands import (
+from raftudp.core.consensus.vocabulary import Cluster, Entry, EntryKind, Skip
+from raftudp.core.store.commands import (
     Call,
     Command,
     CompareAndSet,
@@ -51,14 +42,23 @@ from raftudp.store.commands import (
     Transaction,
     UseMachine,
 )
-from raftudp.store.keys.changes import KeyChange
-from raftudp.store.keys.commands import (
+from raftudp.core.store.keys.changes import KeyChange
+from raftudp.core.store.keys.commands import (
     AdvanceEpoch,
     ExpireLease,
     KeyspaceWrite,
     is_keyspace_operation,
 )
-from raftudp.store.restores.commands import RESTORE_OPERATIONS
+from raftudp.core.store.restores.commands import RESTORE_OPERATIONS
+from raftudp.formats.encoding.records import decode_command
+from raftudp.limits import CLIENT_ID_BYTES_SHOWN
+from raftudp.simulation.checks.rising_revisions import Told
+from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.clients import Done
+from raftudp.simulation.keyspace_model import KeyspaceModel
+from raftudp.simulation.previous_release import LEVEL_OF_REVISIONS, LEVEL_OF_VERSIONS, level_needed
+from raftudp.simulation.restore_model import RestoreModel, Switched
+from raftudp.simulation.watchers import Watched
 
 ABSENT = (0, None)
 

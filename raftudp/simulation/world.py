@@ -18,14 +18,15 @@ from random import Random
 from typing import Final, NamedTuple
 from zlib import crc32
 
-from raftudp.consensus.trace import TraceEvent
-from raftudp.consensus.vocabulary import Cluster, EntryKind
-from raftudp.disk.recovery import StoredInstance
-from raftudp.encoding.records import decode_command
+from raftudp.core.consensus.trace import TraceEvent
+from raftudp.core.consensus.vocabulary import Cluster, EntryKind
+from raftudp.core.store.keys.leases import lease_id
+from raftudp.core.store.keys.records import key_value_of
 from raftudp.errors import MachineError
 from raftudp.feature_level import SERVING_LEVEL
+from raftudp.formats.encoding.records import decode_command
+from raftudp.formats.wire.envelope import KeyRing
 from raftudp.limits import VOTERS_MAXIMUM
-from raftudp.marker.content import MarkerState
 from raftudp.simulation import previous_release
 from raftudp.simulation.administrators import Administrators
 from raftudp.simulation.checks.between_servers import Checks
@@ -82,10 +83,9 @@ from raftudp.simulation.transport import (
 )
 from raftudp.simulation.watchers import Watcher
 from raftudp.simulation.witness import Model, check_history, check_watch, revisions_told
-from raftudp.store.keys.leases import lease_id
-from raftudp.store.keys.records import key_value_of
+from raftudp.system.disk.recovery import StoredInstance
+from raftudp.system.marker.content import MarkerState
 from raftudp.timeline.page import Timeline
-from raftudp.wire.envelope import KeyRing
 
 CLIENTS: Final = 4
 WATCHERS: Final = 2

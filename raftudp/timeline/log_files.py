@@ -19,7 +19,7 @@ from raftudp.common.sizes import size_text
 from raftudp.common.user_text import Chunks, Undecodable, read_lines
 from raftudp.errors import TextError
 from raftudp.limits import LOG_BYTES_MAXIMUM
-from raftudp.runtime.log.text_lines import WARNINGS
+from raftudp.server.runtime.log.text_lines import WARNINGS
 from raftudp.timeline.events import NOTHING, Event
 
 UNUSED: Final = {"audit", "client_request", "path_measured", "segmentation_offload_refused"}

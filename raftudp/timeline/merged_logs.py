@@ -10,7 +10,13 @@ from itertools import count
 from typing import Final, NamedTuple
 
 from raftudp.limits import MERGED_LINES_MAXIMUM
-from raftudp.runtime.log.text_lines import GATEWAY, INDENT, TEXT_LINE, printable, sentence_lines
+from raftudp.server.runtime.log.text_lines import (
+    GATEWAY,
+    INDENT,
+    TEXT_LINE,
+    printable,
+    sentence_lines,
+)
 from raftudp.timeline.log_files import fields_of, time_of
 
 ROUTINE: Final = frozenset(

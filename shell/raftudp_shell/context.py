@@ -20,8 +20,8 @@ from raftudp_shell.words import split
 
 if TYPE_CHECKING:
     from raftudp.client.udp_client import Client
-    from raftudp.local.controls import Controls
-    from raftudp.local.process_manager import ProcessManager
+    from raftudp.operations.local.controls import Controls
+    from raftudp.operations.local.process_manager import ProcessManager
     from raftudp_shell.screen import Screen
 
 _CONFIRMATION = "type yes to continue: "

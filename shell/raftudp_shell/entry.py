@@ -7,7 +7,7 @@ import click
 from raftudp.common.program import option, together
 from raftudp.common.user_text import is_encoding, split_list
 from raftudp.errors import ConfigurationError
-from raftudp.network.addresses import parse_host_port, parse_named_servers
+from raftudp.system.network.addresses import parse_host_port, parse_named_servers
 from raftudp_shell.command_results import ExitStatus
 
 EXIT_STATUS_HELP = (

@@ -12,9 +12,9 @@ from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.judgement import Voters, judge
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.errors import RaftudpError
-from raftudp.local.process_evidence import process_evidence
-from raftudp.marker.file_marker import FileMarker
-from raftudp.marker.search import markers_nearby
+from raftudp.operations.local.process_evidence import process_evidence
+from raftudp.system.marker.file_marker import FileMarker
+from raftudp.system.marker.search import markers_nearby
 from raftudp_shell.context import CommandContext
 
 LOSS_TIMEOUT_S = 5.0

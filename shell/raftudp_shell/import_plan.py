@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, TypeAlias
 
-from raftudp.administration.change_counts import ChangeCount
 from raftudp.client import many_keys
+from raftudp.core.store.keys.items import Item
 from raftudp.limits import KEY_MEMORY_BYTES, KIB, LONG_PAGE_BYTES, LONG_PAGE_ITEMS
-from raftudp.store.keys.items import Item
+from raftudp.operations.administration.change_counts import ChangeCount
 from raftudp_shell.key_files.file_warnings import shown_name
 from raftudp_shell.reserved_keys import is_protected
 from raftudp_shell.texts import counted, text_of

@@ -8,8 +8,8 @@ from math import ceil
 from typing import Final
 
 from raftudp.client.inspection.json_fields import lease_text, parse_lease
+from raftudp.core.store.keys.items import Item
 from raftudp.errors import ClientError, LeaseNotFound
-from raftudp.store.keys.items import Item
 from raftudp_shell.arguments import WrongUsage
 from raftudp_shell.context import CommandContext
 from raftudp_shell.texts import text_of, visible

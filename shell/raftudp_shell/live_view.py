@@ -7,10 +7,15 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from raftudp.client.results import ServerReport
-from raftudp.consensus.trace import Action
+from raftudp.core.consensus.trace import Action
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.judgement import differing_machines, reported_restore
-from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer, PastEvent, StatusAnswer
+from raftudp.formats.wire.client_messages import (
+    DiagnosisAnswer,
+    HistoryAnswer,
+    PastEvent,
+    StatusAnswer,
+)
 from raftudp_shell.texts import visible
 
 BOLD: Final = "1"

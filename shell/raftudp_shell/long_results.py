@@ -11,9 +11,9 @@ from raftudp.client.inspection.json_fields import JsonObject, item_fields, lease
 from raftudp.client.locks.lock_progress import LOCK_PREFIX
 from raftudp.client.long_lists import ListCursor
 from raftudp.client.results import Change, Listing
+from raftudp.core.store.keys.items import Item
 from raftudp.errors import Compacted
 from raftudp.limits import LONG_PAGE_BYTES, LONG_PAGE_ITEMS
-from raftudp.store.keys.items import Item
 from raftudp_shell.command_results import TableLayout
 from raftudp_shell.item_table import ROWS_PER_PAGE, ItemRow, table_texts
 from raftudp_shell.reserved_keys import is_hidden

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from raftudp.administration.change_counts import ChangeCount, count_changes
 from raftudp.client import many_keys
 from raftudp.client.requests import ConditionalChange
 from raftudp.errors import ClientError, OutcomeUnknown
+from raftudp.operations.administration.change_counts import ChangeCount, count_changes
 from raftudp_shell.context import CommandContext
 from raftudp_shell.servers import NO_REQUEST_ID
 from raftudp_shell.texts import counted, text_of, visible

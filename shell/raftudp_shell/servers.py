@@ -13,13 +13,13 @@ from raftudp.common.user_text import unusual_characters
 from raftudp.diagnosis.failed_request import NO_KEY
 from raftudp.diagnosis.reports import failure_report
 from raftudp.errors import ClientError, NotDone, RaftudpError
-from raftudp.wire.client_messages import StatusAnswer
+from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp_shell.arguments import candidates
 
 if TYPE_CHECKING:
     from raftudp.client.udp_client import Client
-    from raftudp.local.controls import Controls
-    from raftudp.local.process_manager import ProcessManager
+    from raftudp.operations.local.controls import Controls
+    from raftudp.operations.local.process_manager import ProcessManager
 
 _STOPPED, _OUTSIDE = "stopped", "no-member"
 """Causes that the shell finds itself. Their errors begin with the name of the server."""
@@ -49,7 +49,7 @@ def named_error(report: ServerReport) -> str:
 
 def is_kubernetes(address: str) -> bool:
     """Whether this runs in a pod, or the address is the DNS name of a service."""
-    from raftudp.kubernetes.api import HOST_VARIABLE
+    from raftudp.system.kubernetes.api import HOST_VARIABLE
 
     host = address.rpartition(":")[0]
     return HOST_VARIABLE in os.environ or ".svc" in host or host.endswith(".cluster.local")

@@ -19,7 +19,7 @@ from raftudp.common.program import (
     timeout_option,
 )
 from raftudp.errors import ClientError, ConfigurationError
-from raftudp.kubernetes.config_map_names import METAVAR
+from raftudp.system.kubernetes.config_map_names import METAVAR
 from raftudp.version import VERSION_MESSAGE, __version__
 from raftudp_shell.entry import EXIT_STATUS_HELP, WrongSettings, client_addresses, reading_options
 from raftudp_shell.shell_session import connect, run_connected

@@ -17,8 +17,8 @@ from raftudp.common.user_text import Chunks, read_lines
 from raftudp.diagnosis.commands import NOWHERE, Places, Prompt
 from raftudp.diagnosis.environment import places_of, programs_directory
 from raftudp.errors import TextError
-from raftudp.kubernetes.config_map_names import namespace_of
-from raftudp.network.addresses import parse_named_servers
+from raftudp.system.kubernetes.config_map_names import namespace_of
+from raftudp.system.network.addresses import parse_named_servers
 from raftudp_shell.command_lines import joined_lines
 from raftudp_shell.command_results import ExitStatus
 from raftudp_shell.command_table import command_tree
@@ -32,8 +32,8 @@ from raftudp_shell.value_files import ENCODING_ADVICE, input_once
 from raftudp_shell.words import Words
 
 if TYPE_CHECKING:
-    from raftudp.local.controls import Controls
-    from raftudp.local.process_manager import ProcessManager
+    from raftudp.operations.local.controls import Controls
+    from raftudp.operations.local.process_manager import ProcessManager
     from raftudp_shell.screen import Screen
 
 

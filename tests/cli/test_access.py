@@ -11,9 +11,9 @@ import pytest
 from raftudp.cli import access
 from raftudp.common.connection import recorded
 from raftudp.errors import OutcomeUnknown, StoreFull
-from raftudp.serving.access import management
-from raftudp.serving.access.management import remove_token
-from raftudp.serving.access.tokens import record_key
+from raftudp.gateways.shared.access import management
+from raftudp.gateways.shared.access.management import remove_token
+from raftudp.gateways.shared.access.tokens import record_key
 from tests.command_runner import CommandRunner
 
 ONE, TWO = "http://127.0.0.1:1", "http://127.0.0.1:2"

@@ -13,9 +13,9 @@ from click.testing import Result
 from raftudp.cli import administration
 from raftudp.cli import init as init_module
 from raftudp.cli import recover as recover_module
-from raftudp.marker.content import MarkerState
-from tests.administration.test_quorum_recovery import CLUSTER_ID, Operator
+from raftudp.system.marker.content import MarkerState
 from tests.command_runner import CommandRunner
+from tests.operations.administration.test_quorum_recovery import CLUSTER_ID, Operator
 
 ID = CLUSTER_ID.hex()
 

@@ -11,7 +11,7 @@ from subprocess import PIPE, Popen
 import pytest
 
 from raftudp.cli.main import main
-from raftudp.runtime.log.telemetry import new_logger
+from raftudp.server.runtime.log.telemetry import new_logger
 from tests.command_runner import CommandRunner
 from tests.timeline.test_merged_logs import line
 

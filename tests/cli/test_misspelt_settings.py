@@ -13,7 +13,7 @@ import pytest
 from raftudp.cli.main import COMMANDS, main
 from raftudp.cli.misspelt_settings import OTHER_OPTIONS, SETTINGS, misspelt_settings
 from raftudp.common.program import variable
-from raftudp.local.ports import ReservedPorts
+from raftudp.operations.local.ports import ReservedPorts
 from tests.command_runner import CommandRunner
 
 

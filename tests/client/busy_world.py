@@ -8,12 +8,12 @@ from typing import Final
 
 from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Written
-from raftudp.consensus.vocabulary import Cluster
-from raftudp.encoding.records import decode_command
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.commands import Put
 from raftudp.errors import ClientError
-from raftudp.store.commands import Put
-from raftudp.wire.client_messages import Answer, RangePages, Read, Request, Watch, Write
-from raftudp.wire.codec import encode_answer
+from raftudp.formats.encoding.records import decode_command
+from raftudp.formats.wire.client_messages import Answer, RangePages, Read, Request, Watch, Write
+from raftudp.formats.wire.codec import encode_answer
 from tests.client.world import MS, SECOND, Replica, World, watch_page
 
 KEPT_US: Final = 2_500 * MS

@@ -11,7 +11,7 @@ import pytest
 
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.fast_path import FastPathSession
-from raftudp.network.udp import UdpSocket
+from raftudp.system.network.udp import UdpSocket
 from tests.client.world import World
 from tests.suites.integration.scripted_servers import ScriptedServers
 

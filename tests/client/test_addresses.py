@@ -15,8 +15,8 @@ from raftudp.client.connection.server_addresses import (
     parse_servers,
 )
 from raftudp.errors import ConfigurationError
-from raftudp.network.addresses import look_up_for
-from raftudp.network.udp import SocketAddress
+from raftudp.system.network.addresses import look_up_for
+from raftudp.system.network.udp import SocketAddress
 
 Work = Callable[[], None]
 

@@ -8,10 +8,10 @@ import pytest
 
 from raftudp.client import calls
 from raftudp.client.results import Replied, Value
+from raftudp.core.store.commands import CHANGED, RESTORED, Call, RestoreMachine
 from raftudp.errors import ClientError, InvalidRequest, NotDone
+from raftudp.formats.wire.client_messages import Admin, LeaderHint, RefusalReason
 from raftudp.limits import CALL_BYTES_MAXIMUM
-from raftudp.store.commands import CHANGED, RESTORED, Call, RestoreMachine
-from raftudp.wire.client_messages import Admin, LeaderHint, RefusalReason
 from tests.client.world import RECOVERED, SECOND, World, expect, ignores, refuses
 
 

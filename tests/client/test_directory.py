@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftudp.client.inspection.directory import SILENT_TIMEOUT_S, Directory
-from raftudp.consensus.vocabulary import Membership
+from raftudp.core.consensus.vocabulary import Membership
 from raftudp.errors import InvalidRequest, NoAnswer, NotDone
 from tests.shell.fakes import FakeCluster
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from raftudp.core.store.commands import Put
+from raftudp.core.store.restores.commands import CancelRestore
 from raftudp.errors import ClientError, NotDone
 from raftudp.feature_level import RESTORES
-from raftudp.store.commands import Put
-from raftudp.store.restores.commands import CancelRestore
-from raftudp.wire.client_messages import Admin, Hello, LeaderHint, RaiseLevel, RefusalReason
+from raftudp.formats.wire.client_messages import Admin, Hello, LeaderHint, RaiseLevel, RefusalReason
 from tests.client.world import RECOVERED, SECOND, World, expect, ignores, refuses
 
 CANCEL = CancelRestore()

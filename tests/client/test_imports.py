@@ -30,7 +30,7 @@ def test_a_client_loads_no_slow_module(silent_server: str) -> None:
 def test_each_export_is_found() -> None:
     """Two classes of one name would be confused."""
     assert all(getattr(raftudp, name) for name in raftudp.__all__)
-    assert raftudp.StateMachine.__module__ == "raftudp.machines.protocol"
+    assert raftudp.StateMachine.__module__ == "raftudp.core.state_machines.protocol"
     assert raftudp.Lock.__module__.startswith("raftudp.client")
 
 

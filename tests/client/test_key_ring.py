@@ -13,8 +13,8 @@ from raftudp import Client
 from raftudp.client.connection import key_file
 from raftudp.client.connection.key_file import CHECK_US, ClientKeys, key_ring
 from raftudp.errors import ConfigurationError
-from raftudp.runtime.configuration import read_keys
-from raftudp.wire.envelope import KeyRing
+from raftudp.formats.wire.envelope import KeyRing
+from raftudp.server.runtime.configuration import read_keys
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 OLD_KEY, NEW_KEY = b"o" * 32, b"n" * 32

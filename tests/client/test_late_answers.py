@@ -10,8 +10,8 @@ from raftudp.client import calls
 from raftudp.client.requests import Get
 from raftudp.client.results import Deleted, Found, Swapped, Written
 from raftudp.client.session.roster import AnswerSource
+from raftudp.core.store.commands import CompareAndSet, Delete, Put
 from raftudp.errors import ClientError
-from raftudp.store.commands import CompareAndSet, Delete, Put
 from tests.client.world import CLUSTER, MS, World
 
 pytestmark = pytest.mark.thorough

@@ -8,8 +8,8 @@ from random import Random
 from raftudp.client.session.leadership import ASKED_AT_A_TIME, LeaderSearch
 from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
 from raftudp.client.session.timers import Timers
-from raftudp.consensus.vocabulary import ServerId
-from raftudp.wire.client_messages import Hello, HelloAnswer, LeaderHint, RefusalReason
+from raftudp.core.consensus.vocabulary import ServerId
+from raftudp.formats.wire.client_messages import Hello, HelloAnswer, LeaderHint, RefusalReason
 from tests.client.world import CLUSTER, MS, NOBODY, SECOND
 
 

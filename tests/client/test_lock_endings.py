@@ -8,10 +8,10 @@ from raftudp.client import calls
 from raftudp.client.locks.lock_progress import key_of
 from raftudp.client.requests import ClientOperation, Get, Release
 from raftudp.client.results import Swapped, Transacted
-from raftudp.encoding.records import encode_command
+from raftudp.core.store.commands import Command, Delete, OpenSession, PutWithTtl, Transaction
 from raftudp.errors import ClientError, NotDone, OutcomeUnknown
-from raftudp.store.commands import Command, Delete, OpenSession, PutWithTtl, Transaction
-from raftudp.wire.client_messages import Write
+from raftudp.formats.encoding.records import encode_command
+from raftudp.formats.wire.client_messages import Write
 from tests.client.world import CLUSTER, MS, RECOVERED, SECOND, World, expect, ignores
 
 KEY = key_of("nightly")

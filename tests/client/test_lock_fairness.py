@@ -14,21 +14,21 @@ from raftudp.client.locks.lock_progress import LockProgress, key_of
 from raftudp.client.locks.own_locks import PAUSE_US, TURN_US, OwnLocks
 from raftudp.client.requests import ClientOperation, Get, ReadChanges
 from raftudp.client.results import Changes, Found, Swapped, Value
-from raftudp.compat.levels import TIMES_TO_LIVE
-from raftudp.encoding.records import decode_command, encode_command
-from raftudp.replica.compat.changes import decode_changes
-from raftudp.replica.compat.translator import Translator, translate_answers
-from raftudp.replica.received import Origin
-from raftudp.replica.requests.lock_queues import LockQueues
-from raftudp.replica.requests.watch_requests import Watches
-from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.replica.scheduling.turns import WorkQueues
+from raftudp.common.compat.levels import TIMES_TO_LIVE
+from raftudp.core.store.commands import Command, OpenSession, Outcome, PutWithTtl, Transaction
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.records import decode_command, encode_command
+from raftudp.formats.wire.client_messages import LeaderHint, LockTurn
+from raftudp.formats.wire.compat.messages import WAITS_FOR_LOCK, WatchAnswer, WatchRequest
+from raftudp.server.replica.compat.changes import decode_changes
+from raftudp.server.replica.compat.translator import Translator, translate_answers
+from raftudp.server.replica.received import Origin
+from raftudp.server.replica.requests.lock_queues import LockQueues
+from raftudp.server.replica.requests.watch_requests import Watches
+from raftudp.server.replica.response_batcher import ResponseBatcher
+from raftudp.server.replica.scheduling.budget import WorkBudget
+from raftudp.server.replica.scheduling.turns import WorkQueues
 from raftudp.simulation.event_queue import EventQueue
-from raftudp.store.commands import Command, OpenSession, Outcome, PutWithTtl, Transaction
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import LeaderHint, LockTurn
-from raftudp.wire.compat.messages import WAITS_FOR_LOCK, WatchAnswer, WatchRequest
 from tests.client.world import CLUSTER, MS, SECOND
 
 pytestmark = pytest.mark.thorough

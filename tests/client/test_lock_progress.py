@@ -26,13 +26,13 @@ from raftudp.client.locks.new_lock import new_lock
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.requests import Get, ReadChanges, Release
 from raftudp.client.results import Changes, Deleted, Found, Renewed, Swapped, Transacted
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.commands import Delete, PutWithTtl, RenewTtl, Transaction
+from raftudp.core.store.keys.changes import KeyChange
+from raftudp.core.store.keys.items import Item
 from raftudp.errors import ChangesLost, ClientError, InvalidRequest, LockHeld, NoAnswer
+from raftudp.formats.wire.client_messages import LockWait
 from raftudp.limits import KEY_BYTES_MAXIMUM, OWNER_BYTES_MAXIMUM, TTL_MS_MINIMUM
-from raftudp.store.commands import Delete, PutWithTtl, RenewTtl, Transaction
-from raftudp.store.keys.changes import KeyChange
-from raftudp.store.keys.items import Item
-from raftudp.wire.client_messages import LockWait
 from tests.client.world import CLUSTER, RECOVERED, SECOND, World, expect
 from tests.suites.integration import scripted_servers
 

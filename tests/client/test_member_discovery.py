@@ -6,10 +6,10 @@ from raftudp.client.requests import Get
 from raftudp.client.results import Found, Written
 from raftudp.client.session.member_discovery import ENOUGH_SERVERS
 from raftudp.client.session.roster import UNANSWERED_MAXIMUM, Roster
+from raftudp.core.store.commands import Put
 from raftudp.errors import NoAnswer
+from raftudp.formats.wire.client_messages import PROTOCOL, Hello, Read, RefusalReason, Status, Write
 from raftudp.limits import MEMBERS_MAXIMUM
-from raftudp.store.commands import Put
-from raftudp.wire.client_messages import PROTOCOL, Hello, Read, RefusalReason, Status, Write
 from tests.client.world import SECOND, World, expect, for_kind, refuses
 
 

@@ -1,7 +1,7 @@
 """The methods that both clients share."""
 
 from raftudp.client.methods import _to_each
-from raftudp.wire.client_messages import Status
+from raftudp.formats.wire.client_messages import Status
 
 
 def test_a_string_names_one_server() -> None:

@@ -16,11 +16,11 @@ from raftudp.client.requests import (
 )
 from raftudp.client.results import Executed, Found, Listing, RangeKeys, Replied, Written
 from raftudp.client.session.terms import INTERVAL_US, TERMS_PER_EPOCH
-from raftudp.encoding.keyspace import encode_result
+from raftudp.core.store.commands import Call, Put
+from raftudp.core.store.keys.commands import Failure, GetRange, Receipt
 from raftudp.errors import ClientError, NoAnswer
-from raftudp.store.commands import Call, Put
-from raftudp.store.keys.commands import Failure, GetRange, Receipt
-from raftudp.wire.client_messages import Read, Status, TxnAnswer, TxnRequest
+from raftudp.formats.encoding.keyspace import encode_result
+from raftudp.formats.wire.client_messages import Read, Status, TxnAnswer, TxnRequest
 from tests.client.world import (
     CLUSTER,
     NOBODY,

@@ -16,12 +16,12 @@ from raftudp.client.requests import (
     ReadChanges,
 )
 from raftudp.client.results import Fetched, Found, Listing, RangeKeys, ServerReport, Written
+from raftudp.core.store.commands import Put
 from raftudp.diagnosis.versions import unusable_cluster
 from raftudp.errors import ClientError, NotDone
 from raftudp.feature_level import FLOOR
-from raftudp.store.commands import Put
-from raftudp.wire import client_messages as wire
-from raftudp.wire.replica_states import CATCHING_UP
+from raftudp.formats.wire import client_messages as wire
+from raftudp.formats.wire.replica_states import CATCHING_UP
 from tests.client.world import (
     CLUSTER,
     MS,

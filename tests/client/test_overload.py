@@ -20,11 +20,10 @@ from raftudp.client.requests import (
 )
 from raftudp.client.results import Changes, Listing, Renewed, Transacted, Written
 from raftudp.client.session.writes import LONG_WRITES_MINIMUM
-from raftudp.encoding.records import decode_command
+from raftudp.core.store.commands import Put, RenewTtl, Transaction
 from raftudp.errors import ClientError, NoAnswer, NotDone
-from raftudp.limits import LIST_ITEMS_MAXIMUM, LONG_CALLS_AT_A_TIME
-from raftudp.store.commands import Put, RenewTtl, Transaction
-from raftudp.wire.client_messages import (
+from raftudp.formats.encoding.records import decode_command
+from raftudp.formats.wire.client_messages import (
     Answer,
     Hello,
     LeaseRequest,
@@ -37,6 +36,7 @@ from raftudp.wire.client_messages import (
     Write,
     renewal_of,
 )
+from raftudp.limits import LIST_ITEMS_MAXIMUM, LONG_CALLS_AT_A_TIME
 from tests.client.busy_world import BusyWorld
 from tests.client.world import CLUSTER, MS, SECOND, expect, for_kind, opened, refuses
 

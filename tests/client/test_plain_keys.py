@@ -9,11 +9,11 @@ import pytest
 
 from raftudp.client.keys import Range
 from raftudp.client.requests import Get, check_limits
+from raftudp.core.store.commands import Put
+from raftudp.core.store.keys.commands import Compare, DeleteRange, PutKey, Relation, Target, Txn
 from raftudp.errors import InvalidRequest
 from raftudp.limits import COMMAND_BYTES_MAXIMUM, KEY_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM
-from raftudp.store.commands import Put
-from raftudp.store.keys.commands import Compare, DeleteRange, PutKey, Relation, Target, Txn
-from tests.gateway.memory_store import MemoryClient, MemoryStore
+from tests.gateways.http.memory_store import MemoryClient, MemoryStore
 
 
 def recording(store: MemoryStore) -> tuple[MemoryClient, list[type]]:

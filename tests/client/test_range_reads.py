@@ -11,12 +11,9 @@ import pytest
 from raftudp.client.requests import ListKeys, ReadRange
 from raftudp.client.results import Listing, RangeKeys
 from raftudp.client.session.range_reads import STARTS_MAXIMUM, VERY_LONG_READS_MAXIMUM
-from raftudp.compat.levels import KEYSPACE, ONE_REVISION, TIMES_TO_LIVE
-from raftudp.encoding.records import decode_command
-from raftudp.errors import Compacted, FutureRevision, NoAnswer
-from raftudp.limits import KEY_BYTES_MAXIMUM
-from raftudp.store.commands import Command, Operation, Put, Transaction
-from raftudp.store.keys.commands import (
+from raftudp.common.compat.levels import KEYSPACE, ONE_REVISION, TIMES_TO_LIVE
+from raftudp.core.store.commands import Command, Operation, Put, Transaction
+from raftudp.core.store.keys.commands import (
     AdvanceEpoch,
     AdvanceRevision,
     Compact,
@@ -24,13 +21,16 @@ from raftudp.store.keys.commands import (
     GetRange,
     Page,
 )
-from raftudp.store.keys.history import HistoryLimits
-from raftudp.store.keys.items import Item
-from raftudp.store.keys.range_reads import WINDOW_KEYS
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire import client_messages as wire
+from raftudp.core.store.keys.history import HistoryLimits
+from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.range_reads import WINDOW_KEYS
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.errors import Compacted, FutureRevision, NoAnswer
+from raftudp.formats.encoding.records import decode_command
+from raftudp.formats.wire import client_messages as wire
+from raftudp.limits import KEY_BYTES_MAXIMUM
 from tests.client.world import MS, World, expect, for_kind
-from tests.store.applying import CLIENT, SHORT_HISTORY, apply, opening, write
+from tests.core.store.applying import CLIENT, SHORT_HISTORY, apply, opening, write
 
 KEYS = [b"k%02d" % number for number in range(20)]
 ALL = GetRange(b"k", b"l", None, False)

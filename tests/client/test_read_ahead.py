@@ -7,9 +7,9 @@ import pytest
 from raftudp.client.requests import ListKeys, ReadChanges, WatchKey
 from raftudp.client.results import Changes, Listing
 from raftudp.client.session import read_ahead
+from raftudp.core.store.commands import Put
 from raftudp.errors import ChangesLost
-from raftudp.store.commands import Put
-from raftudp.wire.client_messages import Watch
+from raftudp.formats.wire.client_messages import Watch
 from tests.client.world import CLUSTER, RECOVERED, SECOND, World, expect, opened
 
 

@@ -10,10 +10,10 @@ import pytest
 from raftudp.client.keys import Keyspace
 from raftudp.client.keys.renewals import REQUESTS_MAXIMUM, Renewals
 from raftudp.client.results import Executed
+from raftudp.core.store.keys.commands import Failure, KeepLease, Receipt
+from raftudp.core.store.keys.leases import lease_id
 from raftudp.errors import NoAnswer
-from raftudp.store.keys.commands import Failure, KeepLease, Receipt
-from raftudp.store.keys.leases import lease_id
-from raftudp.wire import client_messages as w
+from raftudp.formats.wire import client_messages as w
 
 ABSENT, EXPIRING = 404, 405
 

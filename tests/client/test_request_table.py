@@ -11,7 +11,7 @@ from raftudp.client.requests import AskMachine, ClientOperation, ListKeys, Quest
 from raftudp.client.results import Changes
 from raftudp.client.session.request_table import REQUESTS
 from raftudp.errors import ClientError, NotDone
-from raftudp.wire import client_messages as wire
+from raftudp.formats.wire import client_messages as wire
 from tests.client.world import CLUSTER, NOBODY, SECOND, World
 
 OPERATIONS = [

@@ -7,9 +7,9 @@ import pytest
 from raftudp.client import calls
 from raftudp.client.requests import Administer
 from raftudp.client.results import Administered
-from raftudp.consensus.vocabulary import Member, Membership
+from raftudp.core.consensus.vocabulary import Member, Membership
 from raftudp.errors import NotDone, OutcomeUnknown
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire.client_messages import (
     Admin,
     Answer,
     ChallengeRequest,

@@ -9,13 +9,12 @@ import pytest
 from raftudp.client.keys.watches import WatchProgress
 from raftudp.client.requests import ReadChanges, WatchedRange, WatchKey
 from raftudp.client.results import Changes, Listing, Written
-from raftudp.encoding.changes import encode_page
+from raftudp.core.store.commands import Delete, Put
+from raftudp.core.store.keys.changes import KeyChange, Loss, Place
+from raftudp.core.store.keys.commands import Failure
 from raftudp.errors import ChangesLost, DecodeError, NoAnswer
-from raftudp.limits import VALUE_BYTES_MAXIMUM
-from raftudp.store.commands import Delete, Put
-from raftudp.store.keys.changes import KeyChange, Loss, Place
-from raftudp.store.keys.commands import Failure
-from raftudp.wire.client_messages import (
+from raftudp.formats.encoding.changes import encode_page
+from raftudp.formats.wire.client_messages import (
     Answer,
     EventsAnswer,
     LockTurn,
@@ -25,6 +24,7 @@ from raftudp.wire.client_messages import (
     Watch,
     WatchPage,
 )
+from raftudp.limits import VALUE_BYTES_MAXIMUM
 from tests.client.world import (
     CLUSTER,
     FOREIGN,

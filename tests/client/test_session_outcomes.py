@@ -15,8 +15,8 @@ from raftudp.client.requests import Get, Question
 from raftudp.client.results import Found, Written
 from raftudp.client.session.refusals import TEXTS
 from raftudp.client.session.roster import AnswerSource, Condition, Roster
-from raftudp.consensus.vocabulary import Cluster, ServerId
-from raftudp.encoding.records import decode_command
+from raftudp.core.consensus.vocabulary import Cluster, ServerId
+from raftudp.core.store.commands import Outcome, Put
 from raftudp.errors import (
     ClientError,
     InvalidRequest,
@@ -26,9 +26,9 @@ from raftudp.errors import (
     SessionExpired,
     StoreFull,
 )
-from raftudp.store.commands import Outcome, Put
-from raftudp.wire import client_messages as messages
-from raftudp.wire.client_messages import (
+from raftudp.formats.encoding.records import decode_command
+from raftudp.formats.wire import client_messages as messages
+from raftudp.formats.wire.client_messages import (
     Answer,
     Hello,
     HelloAnswer,
@@ -40,8 +40,8 @@ from raftudp.wire.client_messages import (
     WriteRefused,
     WriteResult,
 )
-from raftudp.wire.codec import decode_request, encode_answer
-from raftudp.wire.compat.messages import PartsReceived
+from raftudp.formats.wire.codec import decode_request, encode_answer
+from raftudp.formats.wire.compat.messages import PartsReceived
 from tests.client.world import (
     CLUSTER,
     FOREIGN,

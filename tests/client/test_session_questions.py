@@ -6,11 +6,10 @@ import pytest
 
 from raftudp.client.requests import Administer, Get, ListKeys, Question
 from raftudp.client.results import Administered, Found, Listing
+from raftudp.core.store.commands import Put
+from raftudp.core.store.keys.items import Item
 from raftudp.errors import ClientError, DecodeError, NoAnswer, NotDone, OutcomeUnknown
-from raftudp.limits import KEY_BYTES_MAXIMUM, LIST_ITEMS_MAXIMUM
-from raftudp.store.commands import Put
-from raftudp.store.keys.items import Item
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire.client_messages import (
     Admin,
     Answer,
     ChallengeRequest,
@@ -24,7 +23,8 @@ from raftudp.wire.client_messages import (
     StatusAnswer,
     Stop,
 )
-from raftudp.wire.codec import encode_answer
+from raftudp.formats.wire.codec import encode_answer
+from raftudp.limits import KEY_BYTES_MAXIMUM, LIST_ITEMS_MAXIMUM
 from tests.client.world import (
     MS,
     SECOND,

@@ -9,13 +9,12 @@ from hypothesis import strategies as st
 from raftudp.client.requests import Get
 from raftudp.client.results import Deleted, Found, Swapped, Written
 from raftudp.client.session import request_transport
-from raftudp.encoding.records import decode_command
+from raftudp.core.store.commands import CompareAndSet, Delete, OpenSession, Outcome, Put
+from raftudp.core.store.keys.items import Item
 from raftudp.errors import ClientError, InvalidRequest, NotDone
-from raftudp.limits import KEY_BYTES_MAXIMUM, MIB, SESSION_OUTSTANDING_MAXIMUM, VALUE_BYTES_MAXIMUM
-from raftudp.store.commands import CompareAndSet, Delete, OpenSession, Outcome, Put
-from raftudp.store.keys.items import Item
-from raftudp.wire import client_messages as messages
-from raftudp.wire.client_messages import (
+from raftudp.formats.encoding.records import decode_command
+from raftudp.formats.wire import client_messages as messages
+from raftudp.formats.wire.client_messages import (
     Answer,
     GetResult,
     Hello,
@@ -24,6 +23,7 @@ from raftudp.wire.client_messages import (
     Write,
     WriteResult,
 )
+from raftudp.limits import KEY_BYTES_MAXIMUM, MIB, SESSION_OUTSTANDING_MAXIMUM, VALUE_BYTES_MAXIMUM
 from tests.client.world import (
     MS,
     SECOND,

@@ -6,10 +6,10 @@ import pytest
 
 from raftudp.client import calls
 from raftudp.client.results import Transacted
+from raftudp.core.store.commands import Transaction
 from raftudp.errors import InvalidRequest
+from raftudp.formats.wire.client_messages import Write
 from raftudp.limits import COMMAND_BYTES_MAXIMUM, MIB, TRANSACTION_KEYS_MAXIMUM
-from raftudp.store.commands import Transaction
-from raftudp.wire.client_messages import Write
 from tests.client.world import World
 
 

@@ -7,11 +7,11 @@ import pytest
 from raftudp.client.keys.watches import Position, WatchProgress, new_watch
 from raftudp.client.requests import WAIT_MS, ListKeys, ReadChanges, ReadRange
 from raftudp.client.results import Change, Changes, Listing, RangeKeys
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.keys.changes import KeyChange
+from raftudp.core.store.keys.commands import Failure
+from raftudp.core.store.keys.items import Item
 from raftudp.errors import ChangesLost, FutureRevision, InvalidRequest
-from raftudp.store.keys.changes import KeyChange
-from raftudp.store.keys.commands import Failure
-from raftudp.store.keys.items import Item
 
 CLUSTER = Cluster(b"c" * 16, 3, b"e" * 16)
 A, B = Item(b"a", b"1", 4), Item(b"b", b"2", 6)

@@ -17,28 +17,21 @@ from raftudp.client.results import Value, Written
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.client.session.roster import AnswerSource
-from raftudp.compat.releases import is_too_old
-from raftudp.congestion.runs import Run, cut
-from raftudp.consensus.vocabulary import Cluster, Member, Membership, ServerId
+from raftudp.common.compat.releases import is_too_old
+from raftudp.core.congestion.runs import Run, cut
+from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, ServerId
+from raftudp.core.store.commands import Command, Outcome, Put, UseMachine
+from raftudp.core.store.keys.changes import Loss, Place
+from raftudp.core.store.keys.commands import Failure, Page
+from raftudp.core.store.machines.runner import MachineRunner
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import finish
 from raftudp.diagnosis.commands import Places
-from raftudp.encoding.changes import encode_page
-from raftudp.encoding.records import decode_command, encode_command
 from raftudp.errors import ClientError
 from raftudp.feature_level import FLOOR
-from raftudp.limits import (
-    BODY_BYTES_MINIMUM,
-    PART_BYTES_OVERHEAD,
-    WATCH_ANSWER_BYTES,
-)
-from raftudp.replica.received import Origin
-from raftudp.replica.requests import range_requests
-from raftudp.store.commands import Command, Outcome, Put, UseMachine
-from raftudp.store.keys.changes import Loss, Place
-from raftudp.store.keys.commands import Failure, Page
-from raftudp.store.machines.runner import MachineRunner
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import finish
-from raftudp.wire.client_messages import (
+from raftudp.formats.encoding.changes import encode_page
+from raftudp.formats.encoding.records import decode_command, encode_command
+from raftudp.formats.wire.client_messages import (
     PROTOCOL,
     AddressAnswer,
     AddressRequest,
@@ -84,10 +77,17 @@ from raftudp.wire.client_messages import (
     WriteRefused,
     WriteResult,
 )
-from raftudp.wire.codec import decode_request, encode_answer, encode_request
-from raftudp.wire.compat.messages import PartsReceived
-from tests.store.applying import changes_of
-from tests.wire.old_parts import OldIncoming, OldOutgoing
+from raftudp.formats.wire.codec import decode_request, encode_answer, encode_request
+from raftudp.formats.wire.compat.messages import PartsReceived
+from raftudp.limits import (
+    BODY_BYTES_MINIMUM,
+    PART_BYTES_OVERHEAD,
+    WATCH_ANSWER_BYTES,
+)
+from raftudp.server.replica.received import Origin
+from raftudp.server.replica.requests import range_requests
+from tests.core.store.applying import changes_of
+from tests.formats.wire.old_parts import OldIncoming, OldOutgoing
 
 MS = 1_000
 SECOND = 1_000_000

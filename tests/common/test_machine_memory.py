@@ -11,8 +11,8 @@ from raftudp.common.machine_memory import (
     free_in_container,
     memory_maximum,
 )
+from raftudp.core.store.keys.history import default_history_bytes
 from raftudp.limits import MIB
-from raftudp.store.keys.history import default_history_bytes
 
 
 def tree(root: Path, files: dict[str, str]) -> Path:

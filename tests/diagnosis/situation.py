@@ -6,17 +6,17 @@ from collections.abc import Iterable
 
 from raftudp.client.inspection.directory import Directory
 from raftudp.client.results import Reported, ServerReport
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import Membership
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import Membership
 from raftudp.diagnosis.advice import UNRESOLVED
 from raftudp.diagnosis.certificate_reports import CertificateReport, RefusedFile
 from raftudp.diagnosis.commands import Places, Prompt
 from raftudp.errors import FoundingError, NameNotResolved, NoAnswer
-from raftudp.kubernetes.replica_pods import NOT_STARTED, StuckPod
+from raftudp.formats.wire import client_messages as wire
 from raftudp.limits import CERTIFICATE_REPORT_PREFIX
-from raftudp.local.process_failure import ProcessFailure
-from raftudp.marker.content import MarkerContent, MarkerState
-from raftudp.wire import client_messages as wire
+from raftudp.operations.local.process_failure import ProcessFailure
+from raftudp.system.kubernetes.replica_pods import NOT_STARTED, StuckPod
+from raftudp.system.marker.content import MarkerContent, MarkerState
 from tests.shell.fakes import ADDRESSES, CLUSTER, MEMBERSHIP, FakeCluster, FakeProcessManager
 
 NO_IMAGE = "can't start: its image can't be pulled"

@@ -8,9 +8,9 @@ import pytest
 
 from raftudp.diagnosis.commands import NOWHERE, Site
 from raftudp.diagnosis.own_state import LEADER_MISSED_US, OwnStateJudge
-from raftudp.runtime.log.telemetry import Telemetry
-from raftudp.runtime.marker_file.marker_watch import MarkerWatch
-from tests.runtime.server_statuses import LEADER as ALONE
+from raftudp.server.runtime.log.telemetry import Telemetry
+from raftudp.server.runtime.marker_file.marker_watch import MarkerWatch
+from tests.server.runtime.server_statuses import LEADER as ALONE
 from tests.shell.fakes import ADDRESSES
 
 SITE = Site([*ADDRESSES.items()], NOWHERE)

@@ -12,26 +12,26 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.cluster_creation import (
-    CreatedCluster,
-    create_cluster,
-    replace_lost_cluster,
-)
-from raftudp.administration.quorum_recovery import Recovered, recover
 from raftudp.client.inspection import explanation
 from raftudp.client.session.roster import AnswerSource, Roster
-from raftudp.consensus.vocabulary import ServerId
+from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.own_state import LEADER_MISSED_US, OwnStateJudge
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError
-from raftudp.runtime.log.telemetry import Telemetry
-from raftudp.runtime.marker_file.marker_watch import MarkerWatch
-from raftudp.wire.client_messages import RefusalReason
+from raftudp.formats.wire.client_messages import RefusalReason
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.administration.cluster_creation import (
+    CreatedCluster,
+    create_cluster,
+    replace_lost_cluster,
+)
+from raftudp.operations.administration.quorum_recovery import Recovered, recover
+from raftudp.server.runtime.log.telemetry import Telemetry
+from raftudp.server.runtime.marker_file.marker_watch import MarkerWatch
 from raftudp_shell.commands import server_status, why
 from tests.diagnosis.situation import Situation
-from tests.runtime.server_statuses import LEADER
+from tests.server.runtime.server_statuses import LEADER
 from tests.shell.fakes import ADDRESSES, CLUSTER, context_for
 
 FILE = Path(__file__).with_name("situations.txt")

@@ -10,13 +10,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.consensus.vocabulary import Cluster, ServerId
+from raftudp.core.consensus.vocabulary import Cluster, ServerId
+from raftudp.core.store.commands import Outcome
 from raftudp.errors import RaftudpError
-from raftudp.limits import REPLAY_WINDOW_BITS, SENDING_PROCESSES_MAXIMUM
-from raftudp.native import ReplayWindow as NativeReplayWindow
-from raftudp.store.commands import Outcome
-from raftudp.wire import batches, codec
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire import batches, codec
+from raftudp.formats.wire.client_messages import (
     GetRequest,
     Hello,
     HelloAnswer,
@@ -28,14 +26,16 @@ from raftudp.wire.client_messages import (
     WriteRefused,
     WriteResult,
 )
-from raftudp.wire.envelope import (
+from raftudp.formats.wire.envelope import (
     DatagramDecryptor,
     DatagramEncryptor,
     KeyRing,
     Kind,
 )
-from raftudp.wire.replay_window import ReplayWindow
-from tests.wire.test_replay_window import steps
+from raftudp.formats.wire.replay_window import ReplayWindow
+from raftudp.limits import REPLAY_WINDOW_BITS, SENDING_PROCESSES_MAXIMUM
+from raftudp.native import ReplayWindow as NativeReplayWindow
+from tests.formats.wire.test_replay_window import steps
 
 pytestmark = pytest.mark.skipif(batches.CODEC is None, reason="the native module is not active")
 
@@ -162,7 +162,7 @@ def test_no_more_prefixes_are_stored_than_clients() -> None:
 def test_a_forked_process_cannot_encrypt_answers(monkeypatch: pytest.MonkeyPatch) -> None:
     """It would use the same key and nonces as its parent."""
     encryptor = DatagramEncryptor(None, b"p" * 16)
-    monkeypatch.setattr("raftudp.wire.envelope.fork_count", lambda: 99)
+    monkeypatch.setattr("raftudp.formats.wire.envelope.fork_count", lambda: 99)
     with pytest.raises(RaftudpError, match="forked"):
         batches.encrypt_answers(
             encryptor, SERVER, None, [((ADDRESS, b"a" * 16), WriteAnswer(KEY, ()))]

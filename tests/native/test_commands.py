@@ -10,12 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftudp import native
-from raftudp.encoding import cbor, keyspace
-from raftudp.encoding.records import decode_command, encode_command
-from raftudp.errors import DecodeError
-from raftudp.limits import KEY_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM, VALUE_BYTES_MAXIMUM
-from raftudp.store.commands import Command, OpenSession, Put
-from raftudp.store.keys.commands import (
+from raftudp.core.store.commands import Command, OpenSession, Put
+from raftudp.core.store.keys.commands import (
     Compare,
     DeleteRange,
     GetRange,
@@ -25,7 +21,11 @@ from raftudp.store.keys.commands import (
     Target,
     Txn,
 )
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.errors import DecodeError
+from raftudp.formats.encoding import cbor, keyspace
+from raftudp.formats.encoding.records import decode_command, encode_command
+from raftudp.limits import KEY_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM, VALUE_BYTES_MAXIMUM
 
 pytestmark = pytest.mark.skipif(not native.IS_ACTIVE, reason="the native module is not active")
 

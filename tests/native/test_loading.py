@@ -14,10 +14,10 @@ from unittest.mock import Mock
 import pytest
 
 from raftudp import limits, native
-from raftudp.compat.limits import KEY_BYTES_OLD
-from raftudp.congestion import runs
-from raftudp.store import sessions
-from raftudp.store.keys import records
+from raftudp.common.compat.limits import KEY_BYTES_OLD
+from raftudp.core.congestion import runs
+from raftudp.core.store import sessions
+from raftudp.core.store.keys import records
 
 FOLDER = Path(native.__file__).parent
 

@@ -11,18 +11,18 @@ from typing import Any
 
 import pytest
 
-from raftudp.congestion.runs import Run
-from raftudp.encoding.records import decode_command
-from raftudp.network.udp import UdpSocket
-from raftudp.store.keys.history import HistoryLimits
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire import batches
-from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, Kind
+from raftudp.core.congestion.runs import Run
+from raftudp.core.store.keys.history import HistoryLimits
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.records import decode_command
+from raftudp.formats.wire import batches
+from raftudp.formats.wire.envelope import DatagramDecryptor, DatagramEncryptor, Kind
+from raftudp.system.network.udp import UdpSocket
+from tests.core.store.test_state_machine import COMMAND, apply_plainly, entries_of
 from tests.native.test_batches import ADDRESS, ANYBODY, SERVER
 from tests.native.test_messages import COMMON, FAMILIES
 from tests.native.test_runs import encrypt, parts
-from tests.network.test_udp import take
-from tests.store.test_state_machine import COMMAND, apply_plainly, entries_of
+from tests.system.network.test_udp import take
 
 pytestmark = pytest.mark.skipif(batches.CODEC is None, reason="the native module is not active")
 

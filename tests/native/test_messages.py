@@ -10,17 +10,17 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from raftudp import limits
-from raftudp.consensus import messages as m
-from raftudp.consensus.vocabulary import Entry, EntryKind
-from raftudp.encoding import cbor
+from raftudp.core.consensus import messages as m
+from raftudp.core.consensus.vocabulary import Entry, EntryKind
+from raftudp.core.store.commands import Outcome
+from raftudp.core.store.keys.commands import Failure, Page
 from raftudp.errors import DecodeError
-from raftudp.store.commands import Outcome
-from raftudp.store.keys.commands import Failure, Page
-from raftudp.wire import client_messages as w
-from raftudp.wire import codec
-from raftudp.wire.envelope import Kind
-from raftudp.wire.native_codec import CODEC
-from tests.wire import strategies
+from raftudp.formats.encoding import cbor
+from raftudp.formats.wire import client_messages as w
+from raftudp.formats.wire import codec
+from raftudp.formats.wire.envelope import Kind
+from raftudp.formats.wire.native_codec import CODEC
+from tests.formats.wire import strategies
 
 pytestmark = pytest.mark.skipif(CODEC is None, reason="the native module is not active")
 

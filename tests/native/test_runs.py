@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from raftudp.congestion.runs import (
+from raftudp.core.congestion.runs import (
     RUN_BYTES_MAXIMUM,
     RUN_PIECES_MAXIMUM,
     Run,
@@ -17,11 +17,11 @@ from raftudp.congestion.runs import (
     datagram_count,
     split_segments,
 )
-from raftudp.consensus.messages import EntryPiece, InstallSnapshot
+from raftudp.core.consensus.messages import EntryPiece, InstallSnapshot
+from raftudp.formats.wire import batches
+from raftudp.formats.wire.client_messages import Part
+from raftudp.formats.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
 from raftudp.limits import GSO_BYTES_MAXIMUM, GSO_DATAGRAMS_MAXIMUM, REPLAY_WINDOW_BITS
-from raftudp.wire import batches
-from raftudp.wire.client_messages import Part
-from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
 from tests.native.test_batches import ADDRESS, CLUSTER, SERVER, modes, python_code
 
 pytestmark = pytest.mark.skipif(batches.CODEC is None, reason="the native module is not active")

@@ -9,10 +9,7 @@ from random import Random
 import pytest
 
 from raftudp import native
-from raftudp.encoding.records import decode_command, encode_command
-from raftudp.feature_level import SERVING_LEVEL
-from raftudp.limits import RESERVED_PREFIX, SMALL_WRITE_PARTS_MAXIMUM
-from raftudp.store.commands import (
+from raftudp.core.store.commands import (
     Command,
     CompareAndSet,
     Delete,
@@ -22,10 +19,13 @@ from raftudp.store.commands import (
     PutWithTtl,
     Transaction,
 )
-from raftudp.store.keys import commands as k
-from raftudp.store.keys.history import HistoryLimits
-from raftudp.store.state_machine import AppliedWrite, ReplicatedState
-from tests.store.applying import CLIENT, opening
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys.history import HistoryLimits
+from raftudp.core.store.state_machine import AppliedWrite, ReplicatedState
+from raftudp.feature_level import SERVING_LEVEL
+from raftudp.formats.encoding.records import decode_command, encode_command
+from raftudp.limits import RESERVED_PREFIX, SMALL_WRITE_PARTS_MAXIMUM
+from tests.core.store.applying import CLIENT, opening
 
 pytestmark = pytest.mark.skipif(not native.IS_ACTIVE, reason="the native module is not active")
 

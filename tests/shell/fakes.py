@@ -13,9 +13,6 @@ from unittest import mock
 
 import pytest
 
-from raftudp.administration.administrative_command import Confirm
-from raftudp.administration.cluster_creation import CreatedCluster
-from raftudp.administration.quorum_recovery import Recovered
 from raftudp.client.inspection.comparison import Comparison, ServerDigest
 from raftudp.client.inspection.data_use import DataUse
 from raftudp.client.results import (
@@ -28,12 +25,11 @@ from raftudp.client.results import (
     Transacted,
     Written,
 )
-from raftudp.consensus.vocabulary import Cluster, Member, Membership
+from raftudp.core.consensus.vocabulary import Cluster, Member, Membership
+from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.commands import NOWHERE, Places
 from raftudp.errors import ClientError, NoAnswer
-from raftudp.local.process_failure import ProcessFailure
-from raftudp.store.keys.items import Item
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire.client_messages import (
     DiagnosisAnswer,
     Figure,
     Follower,
@@ -42,6 +38,10 @@ from raftudp.wire.client_messages import (
     LogEntry,
     StatusAnswer,
 )
+from raftudp.operations.administration.administrative_command import Confirm
+from raftudp.operations.administration.cluster_creation import CreatedCluster
+from raftudp.operations.administration.quorum_recovery import Recovered
+from raftudp.operations.local.process_failure import ProcessFailure
 from raftudp_shell.command_results import ExitStatus
 from raftudp_shell.command_table import command_tree
 from raftudp_shell.context import CommandContext

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.regular_backups import recorded_run
 from raftudp.errors import BackupError
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.administration.regular_backups import recorded_run
 from raftudp_shell.command_results import ExitStatus
 from tests.shell.fakes import Captured, FakeCluster, run
 

@@ -13,9 +13,9 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from raftudp.common.user_text import decode_chunks
+from raftudp.core.store.keys.items import Item
 from raftudp.errors import NoAnswer
 from raftudp.limits import VALUE_BYTES_MAXIMUM
-from raftudp.store.keys.items import Item
 from raftudp_shell.commands import key_import
 from raftudp_shell.key_files.formats import FORMATS, lines_in, read_keys
 from tests.shell.fakes import Captured, FakeCluster, run

@@ -18,6 +18,7 @@ from hypothesis import strategies as st
 
 from raftudp.common import user_files
 from raftudp.common.user_text import decode, decode_chunks
+from raftudp.core.store.keys.items import Item
 from raftudp.errors import TextError
 from raftudp.limits import (
     IMPORT_ENTRY_CHARACTERS_MAXIMUM,
@@ -25,7 +26,6 @@ from raftudp.limits import (
     MIB,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.store.keys.items import Item
 from raftudp_shell import staged_keys
 from raftudp_shell.key_files import text_window
 from raftudp_shell.key_files.formats import FORMATS, lines_in, read_keys

@@ -6,8 +6,8 @@ from datetime import datetime
 
 import pytest
 
-from raftudp.consensus.trace import Action
-from raftudp.wire.client_messages import DiagnosisAnswer, Figure, HistoryAnswer, PastEvent
+from raftudp.core.consensus.trace import Action
+from raftudp.formats.wire.client_messages import DiagnosisAnswer, Figure, HistoryAnswer, PastEvent
 from raftudp_shell.live_view import LiveView
 from tests.shell.fakes import ADDRESSES, FakeCluster
 

@@ -7,7 +7,7 @@ from textwrap import dedent
 import pytest
 
 from raftudp.client.locks.lock_progress import key_of
-from raftudp.store.keys.items import Item
+from raftudp.core.store.keys.items import Item
 from raftudp_shell.command_results import ExitStatus, TableLayout
 from raftudp_shell.line_completion import complete
 from raftudp_shell.long_results import item_texts

@@ -8,8 +8,8 @@ from itertools import count, islice
 import pytest
 from rich.console import Console
 
+from raftudp.core.store.keys.items import Item
 from raftudp.errors import NoAnswer
-from raftudp.store.keys.items import Item
 from raftudp_shell import long_results
 from raftudp_shell.command_results import ExitStatus, TableLayout
 from raftudp_shell.item_table import ROWS_PER_PAGE

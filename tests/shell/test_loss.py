@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from raftudp.administration.quorum_recovery import Recovered
+from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.commands import Places
-from raftudp.store.keys.items import Item
+from raftudp.operations.administration.quorum_recovery import Recovered
 from raftudp_shell.command_results import CommandResult, ExitStatus
 from raftudp_shell.line_runner import Runner
 from raftudp_shell.output import Output

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.consensus.vocabulary import Membership
+from raftudp.core.consensus.vocabulary import Membership
 from raftudp.diagnosis.commands import Places
-from raftudp.marker.content import MarkerContent, MarkerState
-from raftudp.marker.file_marker import FileMarker
+from raftudp.system.marker.content import MarkerContent, MarkerState
+from raftudp.system.marker.file_marker import FileMarker
 from tests.shell.fakes import CLUSTER, MEMBERSHIP, Captured, FakeCluster, printed, run
 
 ID = CLUSTER.cluster_id.hex()

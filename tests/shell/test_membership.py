@@ -8,10 +8,10 @@ from textwrap import dedent
 import pytest
 
 from raftudp.client.results import ServerReport
-from raftudp.consensus.vocabulary import Member, Membership
+from raftudp.core.consensus.vocabulary import Member, Membership
 from raftudp.diagnosis.commands import Places
 from raftudp.errors import NotDone, OutcomeUnknown
-from raftudp.wire.client_messages import Follower
+from raftudp.formats.wire.client_messages import Follower
 from raftudp_shell.arguments import CommandCall, parse
 from raftudp_shell.command_results import ExitStatus
 from raftudp_shell.command_table import command_tree

@@ -11,14 +11,14 @@ from typing import TypeAlias
 
 import pytest
 
-from raftudp.administration.backup_file import BackupWriter
-from raftudp.administration.backup_places import NewFile
-from raftudp.store.keys.items import Item
-from raftudp.store.keys.slices import TtlsSlice
+from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.slices import TtlsSlice
+from raftudp.operations.administration.backup_file import BackupWriter
+from raftudp.operations.administration.backup_places import NewFile
 from raftudp_shell import launcher
 from raftudp_shell.program_arguments import separate
-from tests.administration import etcd_files
-from tests.administration.test_backup import stream
+from tests.operations.administration import etcd_files
+from tests.operations.administration.test_backup import stream
 
 Export: TypeAlias = Callable[..., tuple[int | None, list[object], str]]
 KEYS = (b"app/a", b"app/\xff", b"other", b"raftudp/lock/x", b"raftudp/system/x")

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from raftudp.consensus.vocabulary import Membership
+from raftudp.core.consensus.vocabulary import Membership
 from raftudp.diagnosis.commands import Places
 from raftudp_shell.command_results import ExitStatus
 from tests.shell.fakes import (

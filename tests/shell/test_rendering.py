@@ -8,7 +8,7 @@ import pytest
 from rich.cells import cell_len
 
 from raftudp.common.durations import duration_text
-from raftudp.store.keys.items import Item
+from raftudp.core.store.keys.items import Item
 from raftudp_shell.command_results import TableLayout
 from raftudp_shell.long_results import item_texts
 from raftudp_shell.output import Output

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftudp.client.results import ServerReport
-from raftudp.consensus.vocabulary import Membership
+from raftudp.core.consensus.vocabulary import Membership
 from raftudp.diagnosis.advice import HINT_NO_MEMBER
 from raftudp_shell.servers import Servers, UnknownServer, named_error
 from tests.shell.fakes import ADDRESSES, MEMBERSHIP, FakeCluster

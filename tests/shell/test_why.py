@@ -13,7 +13,7 @@ from raftudp.diagnosis.commands import Places, Prompt
 from raftudp.diagnosis.failed_request import Condition
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.limits import CERTIFICATE_REPORT_PREFIX
-from raftudp.local.process_failure import ProcessFailure
+from raftudp.operations.local.process_failure import ProcessFailure
 from raftudp_shell.command_results import ExitStatus
 from raftudp_shell.commands.why import reason_to_wait
 from tests.shell.fakes import Captured, FakeCluster, FakeProcessManager, context_for, run

@@ -8,15 +8,15 @@ from typing import Final
 
 from raftudp.client.requests import Get
 from raftudp.client.results import Value
-from raftudp.consensus.vocabulary import Cluster, Role
+from raftudp.core.consensus.vocabulary import Cluster, Role
+from raftudp.core.store.commands import Put
 from raftudp.errors import ClientError
-from raftudp.replica.snapshots.compaction import Compaction
+from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.simulation.clients import CallerEnvironment, SimulatedCaller
 from raftudp.simulation.links import Uplink, Uplinks
 from raftudp.simulation.process import Process
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.world import World
-from raftudp.store.commands import Put
 
 MBIT: Final = 125_000
 """In bytes."""

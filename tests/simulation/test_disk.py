@@ -9,12 +9,19 @@ from random import Random
 
 import pytest
 
-from raftudp.consensus.configuration import ServerConfiguration
-from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.recovered import RecoveredState
-from raftudp.consensus.state import State
-from raftudp.consensus.trace import Action, TraceEvent
-from raftudp.consensus.vocabulary import NOTHING, Cluster, Entry, EntryKind, HardState, ServerId
+from raftudp.core.consensus.configuration import ServerConfiguration
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.trace import Action, TraceEvent
+from raftudp.core.consensus.vocabulary import (
+    NOTHING,
+    Cluster,
+    Entry,
+    EntryKind,
+    HardState,
+    ServerId,
+)
 from raftudp.limits import SECTOR_BYTES
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation

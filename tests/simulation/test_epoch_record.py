@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import combinations, product
 
-from raftudp.consensus.vocabulary import Cluster, Entry, EntryKind, Member, Membership
+from raftudp.core.consensus.vocabulary import Cluster, Entry, EntryKind, Member, Membership
 from raftudp.simulation.checks.epoch_record import EpochRecord, is_before
 
 FIRST = Cluster(b"c" * 16, 1, b"e" * 16)

@@ -10,13 +10,13 @@ from typing import cast
 
 import pytest
 
-from raftudp.consensus.messages import AddressedMessage
+from raftudp.core.consensus.messages import AddressedMessage
+from raftudp.core.store.commands import Put
 from raftudp.diagnosis.path_figures import ROUND_TRIP, follower_losses, path_figures
-from raftudp.replica.snapshots.compaction import Compaction
+from raftudp.formats.wire.client_messages import DiagnosisAnswer, Figure
+from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.simulation.links import Uplink
 from raftudp.simulation.transport import PlainTransport
-from raftudp.store.commands import Put
-from raftudp.wire.client_messages import DiagnosisAnswer, Figure
 from tests.simulation.linked_cluster import MBIT, LinkedCluster
 
 pytestmark = pytest.mark.usefixtures("ethernet")

@@ -9,17 +9,17 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.backup import back_up
 from raftudp.client.requests import ClientOperation, Get, ListKeys, Question
 from raftudp.client.results import Fetched, Listing, Value
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.commands import Put
 from raftudp.errors import ClientError
+from raftudp.formats.wire.client_messages import Backup, BackupSaved
 from raftudp.limits import MIB
-from raftudp.replica.requests import large_messages
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.administration.backup import back_up
+from raftudp.server.replica.requests import large_messages
 from raftudp.simulation.links import Uplink
-from raftudp.store.commands import Put
-from raftudp.wire.client_messages import Backup, BackupSaved
 from tests.simulation.linked_cluster import MBIT, TIMEOUT_US, Caller, LinkedCluster
 
 pytestmark = pytest.mark.usefixtures("ethernet")

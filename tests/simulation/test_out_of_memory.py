@@ -9,17 +9,17 @@ from random import Random
 import pytest
 
 from raftudp.client.requests import Administer
-from raftudp.consensus import skipping
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import EntryKind
+from raftudp.core.consensus import skipping
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import EntryKind
+from raftudp.core.store.commands import CallAnswer
+from raftudp.core.store.machines.own_machine import OwnMachine
 from raftudp.errors import ClientError
+from raftudp.formats.wire.client_messages import SkipCommand
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.operators import Operator
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.world import World
-from raftudp.store.commands import CallAnswer
-from raftudp.store.machines.own_machine import OwnMachine
-from raftudp.wire.client_messages import SkipCommand
 from tests.simulation.test_own_machine import Counter
 
 FAULTS = ("amnesia", "compaction", "delay", "disks", "loss", "partitions", "transfers")

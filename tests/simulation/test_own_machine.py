@@ -14,6 +14,7 @@ from raftudp import Rejected
 from raftudp.cli.simulate import simulate
 from raftudp.client.requests import AskMachine
 from raftudp.client.results import Replied
+from raftudp.core.store.commands import Call, CallStatus
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import Done
 from raftudp.simulation.machine_replay import MachineReplay
@@ -21,7 +22,6 @@ from raftudp.simulation.machine_trial import try_machine
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.tested_machine import find_tested_machine
 from raftudp.simulation.world import World
-from raftudp.store.commands import Call, CallStatus
 from tests.command_runner import CommandRunner
 
 NUMBERS: Iterator[int] = count()

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.vocabulary import Entry, EntryKind
-from raftudp.encoding.records import encode_command
+from raftudp.core.consensus.vocabulary import Entry, EntryKind
+from raftudp.core.store.commands import Command, Put
+from raftudp.formats.encoding.records import encode_command
 from raftudp.simulation.bug_timeline import bug_timeline, catch, has_timeline
 from raftudp.simulation.checks.figure_3 import LEADER_APPEND_ONLY, Figure3, ServerView
 from raftudp.simulation.pictures.labels import entry_text
@@ -15,7 +16,6 @@ from raftudp.simulation.planted_bugs.planting import PlantedBug
 from raftudp.simulation.schedules.scenes import BUG_SCENES, SCENES
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.world import World
-from raftudp.store.commands import Command, Put
 from raftudp.timeline.details import LogEnd
 from raftudp.timeline.lanes import DOWN, FOLLOWER, JOINING, cuts, spans
 from raftudp.timeline.page import Timeline

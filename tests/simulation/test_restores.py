@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
+from raftudp.core.store.restores.commands import Source
 from raftudp.simulation.planted_bugs import holder_bugs, restore_bugs
 from raftudp.simulation.planted_bugs.all_bugs import find_planted_bug
 from raftudp.simulation.planted_bugs.planting import Caught, PlantedBug, run_planted_bug
@@ -18,7 +19,6 @@ from raftudp.simulation.schedules.restore_schedules import (
 )
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.world import Counts, World
-from raftudp.store.restores.commands import Source
 
 SCHEDULES = {
     bug.script: None

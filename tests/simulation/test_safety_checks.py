@@ -6,12 +6,12 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
-from raftudp.consensus import membership
-from raftudp.consensus.inputs import MemberRemovalRequested, OpenRequested, ReadRequested
-from raftudp.consensus.messages import AddressedMessage, RequestVoteResponse
-from raftudp.consensus.outputs import Outputs, ReadGrant
-from raftudp.consensus.trace import Action, TraceEvent
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus import membership
+from raftudp.core.consensus.inputs import MemberRemovalRequested, OpenRequested, ReadRequested
+from raftudp.core.consensus.messages import AddressedMessage, RequestVoteResponse
+from raftudp.core.consensus.outputs import Outputs, ReadGrant
+from raftudp.core.consensus.trace import Action, TraceEvent
+from raftudp.core.consensus.vocabulary import (
     Entry,
     EntryKind,
     HardState,
@@ -31,7 +31,7 @@ from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.planted_bugs.all_bugs import find_planted_bug
 from raftudp.simulation.planted_bugs.planting import planted
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, ScriptedCluster, opened
-from tests.consensus.one_server import head_of, identity, membership_of
+from tests.core.consensus.one_server import head_of, identity, membership_of
 
 VACANT = membership.vacated(membership_of("abc"), identity("c"))
 SWAPPED = Membership(

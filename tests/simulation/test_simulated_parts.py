@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.consensus.vocabulary import Role
+from raftudp.core.consensus.vocabulary import Role
 from raftudp.simulation import event_queue
 from raftudp.simulation.checks.violations import Stuck
 from raftudp.simulation.event_queue import EventQueue

@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from raftudp.client.results import Change, Written
-from raftudp.consensus.vocabulary import Entry, EntryKind
-from raftudp.encoding.records import encode_command
+from raftudp.core.consensus.vocabulary import Entry, EntryKind
+from raftudp.core.store.commands import Command, OpenSession, Put
+from raftudp.formats.encoding.records import encode_command
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import Done
@@ -18,7 +19,6 @@ from raftudp.simulation.lockers import Resource
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, opened
 from raftudp.simulation.watchers import Watched
 from raftudp.simulation.witness import Model, check_history, check_watch
-from raftudp.store.commands import Command, OpenSession, Put
 
 CLIENT_ID = b"c" * 16
 REQUEST_ID = f"{CLIENT_ID[:CLIENT_ID_BYTES_SHOWN].hex()}-1"

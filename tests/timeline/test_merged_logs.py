@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from raftudp.runtime.log.text_lines import text_line
+from raftudp.server.runtime.log.text_lines import text_line
 from raftudp.timeline import merged_logs
 from raftudp.timeline.merged_logs import NEW_WAIT_S, PAST_WAIT_S, LogMerger, parsed
 

@@ -12,7 +12,7 @@ from typing import Final
 
 from raftudp.common.connection import ConnectionSettings, up_at
 from raftudp.errors import RaftudpError
-from raftudp.wire.forks import fork_count
+from raftudp.formats.wire.forks import fork_count
 
 CHECK_S: Final = 0.1
 """The time between two checks while `raftudp up` runs. A restart takes longer."""

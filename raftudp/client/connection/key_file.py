@@ -8,8 +8,8 @@ from typing import Final
 from raftudp.common.user_files import absolute_path, read_limited, stamp_of, why_odd
 from raftudp.common.user_text import decode
 from raftudp.errors import ConfigurationError, TextError
+from raftudp.formats.wire.envelope import KeyRing
 from raftudp.limits import KEY_FILE_BYTES_MAXIMUM
-from raftudp.wire.envelope import KeyRing
 
 CHECK_US: Final = 1_000_000
 """The shortest time between two checks of the key file."""

@@ -21,11 +21,29 @@ from raftudp.client.session.request_transport import Outgoing
 from raftudp.client.session.roster import AnswerSource
 from raftudp.common.allocator import reuse_large_blocks
 from raftudp.common.clock import monotonic_us
-from raftudp.congestion.path import NEVER
-from raftudp.congestion.runs import Run, split_segments
-from raftudp.consensus.vocabulary import Cluster, ServerId
+from raftudp.core.congestion.path import NEVER
+from raftudp.core.congestion.runs import Run, split_segments
+from raftudp.core.consensus.vocabulary import Cluster, ServerId
 from raftudp.diagnosis.commands import Places
 from raftudp.errors import NotDone, RemoteError
+from raftudp.formats.wire.batches import decrypt_batch, encrypt_requests
+from raftudp.formats.wire.client_messages import (
+    PROBE,
+    Part,
+    PartsArrived,
+    RefusalReason,
+    Request,
+    probe_arrived,
+)
+from raftudp.formats.wire.envelope import (
+    ANY_SERVER,
+    CLIENT_NAME,
+    DatagramDecryptor,
+    DatagramEncryptor,
+    DecryptedDatagram,
+    Kind,
+)
+from raftudp.formats.wire.forks import fork_count
 from raftudp.limits import (
     CLIENT_ID_BYTES_SHOWN,
     DATAGRAM_BYTES_LOOPBACK,
@@ -34,29 +52,11 @@ from raftudp.limits import (
     IDENTIFIER_BYTES,
     LARGE_DATAGRAM_BYTES,
 )
-from raftudp.network.addresses import look_up_for
-from raftudp.network.udp import Datagram, SocketAddress, UdpSocket
-from raftudp.wire.batches import decrypt_batch, encrypt_requests
-from raftudp.wire.client_messages import (
-    PROBE,
-    Part,
-    PartsArrived,
-    RefusalReason,
-    Request,
-    probe_arrived,
-)
-from raftudp.wire.envelope import (
-    ANY_SERVER,
-    CLIENT_NAME,
-    DatagramDecryptor,
-    DatagramEncryptor,
-    DecryptedDatagram,
-    Kind,
-)
-from raftudp.wire.forks import fork_count
+from raftudp.system.network.addresses import look_up_for
+from raftudp.system.network.udp import Datagram, SocketAddress, UdpSocket
 
 if TYPE_CHECKING:
-    from raftudp.network.paths import Paths
+    from raftudp.system.network.paths import Paths
 
 HELD_MAXIMUM: Final = 64
 """Requests that are kept until their server's name is resolved for the first time."""
@@ -180,7 +180,7 @@ class Link:
         """Start to measure the path for large datagrams."""
         # Only a client that sends large datagrams measures its paths, and loads that module.
         if self._paths is None:
-            from raftudp.network.paths import Paths
+            from raftudp.system.network.paths import Paths
 
             self._paths = Paths(self.socket, DATAGRAM_BYTES_LOOPBACK, self._encrypt_probe)
         self._paths.note_sent(address, size_bytes)

@@ -13,8 +13,8 @@ from typing import Final, NamedTuple
 
 from raftudp.common.user_text import split_list
 from raftudp.errors import ConfigurationError
-from raftudp.network.addresses import LookUp, Starter, parse_host_port, start_thread
-from raftudp.network.udp import SocketAddress
+from raftudp.system.network.addresses import LookUp, Starter, parse_host_port, start_thread
+from raftudp.system.network.udp import SocketAddress
 
 LOOK_UP_US: Final = 1_000_000
 """The shortest time between two lookups of the name of a server that does not answer."""

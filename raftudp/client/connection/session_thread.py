@@ -27,7 +27,7 @@ from raftudp.client.requests import ClientOperation, Release, changes_nothing, c
 from raftudp.client.results import Value
 from raftudp.common.clock import monotonic_us
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
-from raftudp.wire.forks import fork_count, keep_inherited
+from raftudp.formats.wire.forks import fork_count, keep_inherited
 
 if TYPE_CHECKING:
     from raftudp.client.connection.link import Link

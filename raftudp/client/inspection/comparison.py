@@ -14,10 +14,10 @@ from typing import Final, NamedTuple
 
 from raftudp.client.requests import Question, TimedQuestions
 from raftudp.client.results import ServerReport, Value
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError, NoAnswer
+from raftudp.formats.wire.client_messages import DigestAnswer, DigestRequest
 from raftudp.version import parse_reported_version
-from raftudp.wire.client_messages import DigestAnswer, DigestRequest
 
 ANSWER_TIMEOUT_S: Final = 1.0
 """A running replica answers at once."""

@@ -9,8 +9,8 @@ from raftudp.client.requests import Question, TimedQuestions
 from raftudp.client.results import ServerReport, Value
 from raftudp.diagnosis.reports import failure_report
 from raftudp.errors import ClientError, InvalidRequest, NoAnswer, NotDone
-from raftudp.network.addresses import is_short_form
-from raftudp.wire.client_messages import Status, StatusAnswer
+from raftudp.formats.wire.client_messages import Status, StatusAnswer
+from raftudp.system.network.addresses import is_short_form
 
 SILENT_TIMEOUT_S = 0.3
 """The timeout of a status request to a server that did not answer the last one."""

@@ -10,6 +10,7 @@ from typing import Final, Protocol, TypeVar
 
 from raftudp.client.connection.listening import listening
 from raftudp.common.clock import monotonic_s
+from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.advice import ELECTION
 from raftudp.diagnosis.backup_reports import decode_backups
 from raftudp.diagnosis.certificate_reports import decode_refused, decode_reports
@@ -21,14 +22,13 @@ from raftudp.diagnosis.reports import Explanation, ServerReport
 from raftudp.diagnosis.scaled_down import with_missing_pods
 from raftudp.diagnosis.server_lines import explanation_of
 from raftudp.errors import ClientError, ConfigurationError, FoundingError, KubernetesError
-from raftudp.kubernetes.api import KubernetesApi
-from raftudp.kubernetes.config_map_names import namespace_of
-from raftudp.kubernetes.replica_pods import stuck_pods, without_pods
+from raftudp.formats.wire.client_messages import DiagnosisAnswer, HistoryAnswer
 from raftudp.limits import CERTIFICATE_REPORT_PREFIX, CERTIFICATE_REPORTS_MAXIMUM
-from raftudp.marker.locations import marker_at
-from raftudp.marker.search import unused_marker
-from raftudp.store.keys.items import Item
-from raftudp.wire.client_messages import DiagnosisAnswer, HistoryAnswer
+from raftudp.system.kubernetes.api import KubernetesApi
+from raftudp.system.kubernetes.config_map_names import namespace_of
+from raftudp.system.kubernetes.replica_pods import stuck_pods, without_pods
+from raftudp.system.marker.locations import marker_at
+from raftudp.system.marker.search import unused_marker
 
 ELECTION_S: Final = 2.0
 """An election takes about a second."""

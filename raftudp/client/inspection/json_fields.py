@@ -11,8 +11,8 @@ if TYPE_CHECKING:
     from raftudp.client.keys.types import LeaseInfo
     from raftudp.client.locks.lock_progress import Holder
     from raftudp.client.results import Change
+    from raftudp.core.store.keys.items import Item
     from raftudp.diagnosis.reports import Explanation
-    from raftudp.store.keys.items import Item
 
 JsonObject: TypeAlias = dict[str, Any]
 

@@ -7,7 +7,7 @@ from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import ServerReport
 from raftudp.diagnosis.path_figures import datagram_bytes, follower_losses
 from raftudp.diagnosis.restore_report import restore_report
-from raftudp.wire.client_messages import DiagnosisAnswer, Follower, StatusAnswer
+from raftudp.formats.wire.client_messages import DiagnosisAnswer, Follower, StatusAnswer
 
 
 def status_fields(report: ServerReport, diagnosis: DiagnosisAnswer | None) -> JsonObject:

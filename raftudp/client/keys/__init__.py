@@ -18,9 +18,9 @@ from raftudp.client.keys.types import (
     StepResult,
     TxnResult,
 )
+from raftudp.core.store.keys.commands import Compare, DeleteRange, PutKey, Relation, Target, Txn
+from raftudp.core.store.keys.records import KeyValue
 from raftudp.errors import Compacted, FutureRevision, KeyNotFound, LeaseNotFound, StoreFull
-from raftudp.store.keys.commands import Compare, DeleteRange, PutKey, Relation, Target, Txn
-from raftudp.store.keys.records import KeyValue
 
 __all__ = [
     "Compacted",

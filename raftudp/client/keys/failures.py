@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from raftudp.core.store.keys.commands import Failure
 from raftudp.errors import (
     ClientError,
     Compacted,
@@ -16,7 +17,6 @@ from raftudp.errors import (
 )
 from raftudp.errors import LeaseExists as LeaseExists  # noqa: PLC0414  # exported
 from raftudp.limits import RESERVED_PREFIX
-from raftudp.store.keys.commands import Failure
 
 
 class LeaseForbidden(NotDone):

@@ -50,26 +50,10 @@ from raftudp.client.results import (
     Written,
 )
 from raftudp.client.session.range_reads import STARTS_MAXIMUM, too_many_changes
-from raftudp.consensus.vocabulary import Cluster
-from raftudp.errors import (
-    ChangesLost,
-    ClientError,
-    Compacted,
-    FutureRevision,
-    InvalidRequest,
-    NoAnswer,
-    NotDone,
-    RestoreInProgress,
-)
-from raftudp.limits import (
-    INTEGER_MAXIMUM,
-    KEY_BYTES_MAXIMUM,
-    LEASE_TTL_MS_MAXIMUM,
-    TTL_MS_MINIMUM,
-)
-from raftudp.store.commands import Transaction
-from raftudp.store.keys import commands
-from raftudp.store.keys.commands import (
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.commands import Transaction
+from raftudp.core.store.keys import commands
+from raftudp.core.store.keys.commands import (
     ANY_KEY,
     DeleteRange,
     Failure,
@@ -80,12 +64,28 @@ from raftudp.store.keys.commands import (
     RevokeLease,
     Txn,
 )
-from raftudp.store.keys.intervals import ABOVE_ALL_KEYS, prefix_end
-from raftudp.store.keys.items import Item
-from raftudp.store.keys.leases import lease_name
-from raftudp.store.keys.records import KeyValue
-from raftudp.store.keys.visibility import USER_KEYS
-from raftudp.wire import client_messages as wire
+from raftudp.core.store.keys.intervals import ABOVE_ALL_KEYS, prefix_end
+from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.leases import lease_name
+from raftudp.core.store.keys.records import KeyValue
+from raftudp.core.store.keys.visibility import USER_KEYS
+from raftudp.errors import (
+    ChangesLost,
+    ClientError,
+    Compacted,
+    FutureRevision,
+    InvalidRequest,
+    NoAnswer,
+    NotDone,
+    RestoreInProgress,
+)
+from raftudp.formats.wire import client_messages as wire
+from raftudp.limits import (
+    INTEGER_MAXIMUM,
+    KEY_BYTES_MAXIMUM,
+    LEASE_TTL_MS_MAXIMUM,
+    TTL_MS_MINIMUM,
+)
 
 Outcomes: TypeAlias = Sequence[Value | ClientError]
 ResultReceiver: TypeAlias = Callable[[Value | ClientError], None]

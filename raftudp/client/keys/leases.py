@@ -30,11 +30,11 @@ from raftudp.client.not_copied import NotCopied
 from raftudp.client.requests import Question, Release
 from raftudp.client.results import Executed, Value
 from raftudp.common.clock import boot_us
+from raftudp.core.store.keys.commands import Failure, GrantLease, KeepLease, Receipt, RevokeLease
+from raftudp.core.store.keys.leases import lease_name
 from raftudp.errors import ClientError, InvalidRequest, LeaseNotFound, NotDone
-from raftudp.store.keys.commands import Failure, GrantLease, KeepLease, Receipt, RevokeLease
-from raftudp.store.keys.leases import lease_name
-from raftudp.wire.client_messages import RenewalAnswer, renewal_of
-from raftudp.wire.forks import fork_count
+from raftudp.formats.wire.client_messages import RenewalAnswer, renewal_of
+from raftudp.formats.wire.forks import fork_count
 
 if TYPE_CHECKING:  # a blocking program does not load it
     import asyncio

@@ -13,11 +13,11 @@ from typing import NamedTuple
 from raftudp.client.keys.types import Range, RangeResult
 from raftudp.client.requests import PageSink
 from raftudp.client.results import RangeKeys
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.keys import commands
+from raftudp.core.store.keys.commands import FIELDS, Page, Target
+from raftudp.core.store.keys.records import KeyValue, key_value_of
 from raftudp.limits import KEY_BYTES_MAXIMUM
-from raftudp.store.keys import commands
-from raftudp.store.keys.commands import FIELDS, Page, Target
-from raftudp.store.keys.records import KeyValue, key_value_of
 
 
 class Pages:

@@ -9,7 +9,7 @@ from typing import Final
 from raftudp.client.keys.keyspace import Keyspace
 from raftudp.client.keys.types import LeaseInfo
 from raftudp.errors import ClientError
-from raftudp.wire.client_messages import RENEWALS_MAXIMUM
+from raftudp.formats.wire.client_messages import RENEWALS_MAXIMUM
 
 REQUESTS_MAXIMUM: Final = 32
 """So many are on their way at a time. Meanwhile the next ones fill up."""

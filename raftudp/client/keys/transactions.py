@@ -17,11 +17,8 @@ from raftudp.client.keys.failures import error_of
 from raftudp.client.keys.types import StepResult, TxnResult
 from raftudp.client.requests import Question, ReadRange, check_limits
 from raftudp.client.results import Executed, Value
-from raftudp.encoding.keyspace import encode_operation
-from raftudp.errors import ClientError, InvalidRequest
-from raftudp.limits import RESERVED_PREFIX
-from raftudp.store.commands import Transaction
-from raftudp.store.keys.commands import (
+from raftudp.core.store.commands import Transaction
+from raftudp.core.store.keys.commands import (
     Compare,
     DeleteRange,
     GetRange,
@@ -33,8 +30,11 @@ from raftudp.store.keys.commands import (
     Target,
     Txn,
 )
-from raftudp.store.keys.visibility import USER_KEYS
-from raftudp.wire.client_messages import TxnRequest
+from raftudp.core.store.keys.visibility import USER_KEYS
+from raftudp.errors import ClientError, InvalidRequest
+from raftudp.formats.encoding.keyspace import encode_operation
+from raftudp.formats.wire.client_messages import TxnRequest
+from raftudp.limits import RESERVED_PREFIX
 
 RangeReads: TypeAlias = dict[int, ReadRange]
 """What reads the keys of each range that a transaction has executed, by the number of its step."""

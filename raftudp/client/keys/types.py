@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from raftudp.store.keys.commands import Target
-from raftudp.store.keys.records import KeyValue
+from raftudp.core.store.keys.commands import Target
+from raftudp.core.store.keys.records import KeyValue
 
 
 class Range(NamedTuple):

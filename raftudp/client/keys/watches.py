@@ -26,11 +26,11 @@ from raftudp.client.requests import (
 )
 from raftudp.client.results import Change, Changes, Listing, RangeKeys, Value
 from raftudp.client.shared_changes import SharedChanges
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.keys.commands import Failure, GetRange
+from raftudp.core.store.keys.items import Item
 from raftudp.errors import ChangesLost, InvalidRequest
 from raftudp.limits import INTEGER_MAXIMUM, RESERVED_PREFIX
-from raftudp.store.keys.commands import Failure, GetRange
-from raftudp.store.keys.items import Item
 
 BUSY_WAIT_MS: Final = 100
 """Replaces `WAIT_MS` after a change, so that a lost answer does not delay the next ones long."""

@@ -26,9 +26,9 @@ from raftudp.client.locks.new_lock import new_lock
 from raftudp.client.locks.thread_keeper import LostEvent, ThreadKeeper
 from raftudp.client.not_copied import NotCopied
 from raftudp.common.clock import boot_us
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError, InvalidRequest, LockHeld, LockLost, OutcomeUnknown
-from raftudp.wire.forks import fork_count
+from raftudp.formats.wire.forks import fork_count
 
 if TYPE_CHECKING:  # a blocking program does not load them
     import asyncio

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from raftudp.client.requests import ClientOperation
 from raftudp.errors import ClientError, OutcomeUnknown
-from raftudp.wire.forks import fork_count
+from raftudp.formats.wire.forks import fork_count
 
 RELEASE_TIMEOUT_S: Final = 5.0
 """How long a release waits for its answer. Without a release, the time to live ends by itself."""

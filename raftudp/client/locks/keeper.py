@@ -23,10 +23,10 @@ from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.requests import ClientOperation, Question
 from raftudp.client.results import Value
 from raftudp.common.clock import boot_us
+from raftudp.core.store.keys.leases import lease_name
 from raftudp.errors import ClientError
-from raftudp.store.keys.leases import lease_name
-from raftudp.wire.client_messages import RENEWALS_MAXIMUM, RenewalAnswer, renewal_of
-from raftudp.wire.forks import fork_count
+from raftudp.formats.wire.client_messages import RENEWALS_MAXIMUM, RenewalAnswer, renewal_of
+from raftudp.formats.wire.forks import fork_count
 
 CHECK_S: Final = 1.0
 """The keeper looks at the clock so often, because timers stand still in a suspended machine."""

@@ -10,9 +10,9 @@ from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.requests import ClientOperation, ReadChanges
 from raftudp.client.results import Value
 from raftudp.common.clock import boot_us
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.commands import PutWithTtl
 from raftudp.errors import ChangesLost, ClientError, LockHeld, NoAnswer, NotDone, OutcomeUnknown
-from raftudp.store.commands import PutWithTtl
 
 ATTEMPT_S: Final = 0.1
 """How long the last attempt of a client that waits may take at least. Otherwise it would often be

@@ -27,12 +27,12 @@ from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.client.requests import WAIT_MS, Get, ReadChanges, Release
 from raftudp.client.results import Changes, Found, Renewed, Swapped, Value
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.commands import PutWithTtl, RenewTtl, Transaction
+from raftudp.core.store.keys.items import Item
 from raftudp.errors import ChangesLost, ClientError, InvalidRequest
 from raftudp.limits import KEY_BYTES_MAXIMUM, OWNER_BYTES_MAXIMUM, TTL_MS_MINIMUM
 from raftudp.limits import LOCK_PREFIX as LOCK_PREFIX  # noqa: PLC0414  # exported
-from raftudp.store.commands import PutWithTtl, RenewTtl, Transaction
-from raftudp.store.keys.items import Item
 
 RENEWALS_PER_TTL: Final = 3
 RETRY_US: Final = 100_000

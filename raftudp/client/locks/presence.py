@@ -21,8 +21,8 @@ from raftudp.client.locks.lock_progress import RENEWALS_PER_TTL
 from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Swapped, Value, Written
 from raftudp.common.clock import boot_us
+from raftudp.core.store.commands import RenewTtl, Transaction
 from raftudp.errors import ClientError, OutcomeUnknown
-from raftudp.store.commands import RenewTtl, Transaction
 
 RETRY_S: Final = 1.0
 """The longest pause after a failed request."""

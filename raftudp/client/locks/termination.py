@@ -17,7 +17,7 @@ from contextlib import suppress
 from types import FrameType
 from typing import Final, Protocol
 
-from raftudp.wire.forks import fork_count
+from raftudp.formats.wire.forks import fork_count
 
 EARLIER_HANDLER_S: Final = 5.0
 """An earlier handler is called after this time at the latest. The function may be waiting for it,

@@ -17,11 +17,11 @@ from raftudp.client.client_base import ClientBase, keyspace_of
 from raftudp.client.keys.transactions import exists, matches, require_user_key
 from raftudp.client.keys.watches import Position
 from raftudp.client.typed.typed_keys import TypedKeys, key_bytes, key_text
+from raftudp.core.store.keys.commands import DeleteRange, GetRange, PutKey, Txn
+from raftudp.core.store.keys.intervals import prefix_end
+from raftudp.core.store.keys.items import Item
 from raftudp.errors import InvalidRequest
 from raftudp.limits import TTL_MS_MAXIMUM, TTL_MS_MINIMUM
-from raftudp.store.keys.commands import DeleteRange, GetRange, PutKey, Txn
-from raftudp.store.keys.intervals import prefix_end
-from raftudp.store.keys.items import Item
 
 T = TypeVar("T")
 _OWN_NAMES: Final = (b"waiting", b"running", b"failed", b"claims", b"idle")

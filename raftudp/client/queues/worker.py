@@ -18,6 +18,7 @@ from raftudp.client.queues.job_search import JobSearch
 from raftudp.client.queues.queue_keys import JobClaim, QueueKeys
 from raftudp.client.results import Executed, Transacted
 from raftudp.client.typed.typed_keys import key_text
+from raftudp.core.store.commands import Transaction
 from raftudp.errors import (
     ClientError,
     InvalidRequest,
@@ -28,8 +29,7 @@ from raftudp.errors import (
     NotDone,
     OutcomeUnknown,
 )
-from raftudp.store.commands import Transaction
-from raftudp.wire.forks import fork_count
+from raftudp.formats.wire.forks import fork_count
 
 GIVE_BACK_S: Final = 2.0
 """How long a worker that stops tries to return its job. Otherwise the attempt counts."""

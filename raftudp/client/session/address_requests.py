@@ -10,7 +10,7 @@ from typing import Final, NamedTuple, TypeVar
 
 from raftudp.client.session.pending import PendingRequests
 from raftudp.client.session.roster import AnswerSource
-from raftudp.wire.client_messages import AddressAnswer, AddressRequest
+from raftudp.formats.wire.client_messages import AddressAnswer, AddressRequest
 
 K = TypeVar("K")
 V = TypeVar("V")

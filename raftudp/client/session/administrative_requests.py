@@ -23,7 +23,7 @@ from raftudp.client.session.request_table import REQUESTS
 from raftudp.client.session.response_timer import ResponseTimer
 from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.errors import NoAnswer, NotDone, OutcomeUnknown
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire.client_messages import (
     AddMember,
     Admin,
     AdminAction,

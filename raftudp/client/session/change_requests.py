@@ -32,13 +32,12 @@ from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.client.session.timers import Deadlines
 from raftudp.client.session.window import RequestWindow
 from raftudp.client.shared_changes import SharedChanges
-from raftudp.consensus.vocabulary import Cluster
-from raftudp.encoding.changes import decode_page
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.keys.changes import KeyChange, Loss, Place, change_of
+from raftudp.core.store.keys.commands import Failure
 from raftudp.errors import ChangesLost, ClientError, NoAnswer, NotDone
-from raftudp.limits import INTEGER_MAXIMUM, WATCH_WAIT_MS_MAXIMUM
-from raftudp.store.keys.changes import KeyChange, Loss, Place, change_of
-from raftudp.store.keys.commands import Failure
-from raftudp.wire.client_messages import (
+from raftudp.formats.encoding.changes import decode_page
+from raftudp.formats.wire.client_messages import (
     Answer,
     ChangesRequest,
     EventsAnswer,
@@ -51,6 +50,7 @@ from raftudp.wire.client_messages import (
     WatchPage,
     watch_of,
 )
+from raftudp.limits import INTEGER_MAXIMUM, WATCH_WAIT_MS_MAXIMUM
 
 MARGIN_US: Final = 150_000
 """A replica with many watches answers up to this much later than it was asked to."""

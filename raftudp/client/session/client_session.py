@@ -50,14 +50,13 @@ from raftudp.client.session.response_timer import ResponseTimers
 from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
 from raftudp.client.session.timers import Deadlines, Timers
 from raftudp.client.session.writes import RECOVERED, RENEWALS, PendingWrite, Writes
-from raftudp.compat.releases import PREVIOUS_PROTOCOL, is_too_old
-from raftudp.congestion.runs import Run
+from raftudp.common.compat.releases import PREVIOUS_PROTOCOL, is_too_old
+from raftudp.core.congestion.runs import Run
+from raftudp.core.store.commands import Outcome, Put, Transaction
+from raftudp.core.store.keys.commands import PlainPut, Txn
 from raftudp.diagnosis.commands import NOWHERE, Places
 from raftudp.errors import ClientError, NoAnswer, NotDone
-from raftudp.limits import CLIENT_ID_BYTES_SHOWN, IDENTIFIER_BYTES
-from raftudp.store.commands import Outcome, Put, Transaction
-from raftudp.store.keys.commands import PlainPut, Txn
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire.client_messages import (
     AddressAnswer,
     Answer,
     Ask,
@@ -76,7 +75,8 @@ from raftudp.wire.client_messages import (
     WriteRefused,
     WriteResult,
 )
-from raftudp.wire.codec import decode_answer, encode_request
+from raftudp.formats.wire.codec import decode_answer, encode_request
+from raftudp.limits import CLIENT_ID_BYTES_SHOWN, IDENTIFIER_BYTES
 
 Completion: TypeAlias = tuple[int, Value | ClientError]
 """The handle that `submit` returned for an operation that has ended, and its outcome."""

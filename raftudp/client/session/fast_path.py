@@ -18,13 +18,13 @@ from raftudp.client.session.request_transport import Delivery, Outgoing
 from raftudp.client.session.response_timer import SentRequest
 from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.client.session.writes import WriteSession
-from raftudp.consensus.vocabulary import Cluster, ServerId
-from raftudp.encoding.records import encode_put
+from raftudp.core.consensus.vocabulary import Cluster, ServerId
+from raftudp.core.store.commands import Outcome, Put
+from raftudp.core.store.keys.commands import PlainPut
+from raftudp.formats.encoding.records import encode_put
+from raftudp.formats.wire import client_messages as messages
+from raftudp.formats.wire.client_messages import Answer, GetRequest, Read, ReadAnswer
 from raftudp.limits import BODY_BYTES_MINIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
-from raftudp.store.commands import Outcome, Put
-from raftudp.store.keys.commands import PlainPut
-from raftudp.wire import client_messages as messages
-from raftudp.wire.client_messages import Answer, GetRequest, Read, ReadAnswer
 
 SMALL_BYTES: Final = 768
 """The greatest total size of a key and its value. Every datagram has room for it."""

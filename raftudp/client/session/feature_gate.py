@@ -16,10 +16,10 @@ from raftudp.client.requests import Administer
 from raftudp.client.results import Value
 from raftudp.client.session.administrative_requests import PendingAction
 from raftudp.client.session.pending import PendingRequests, Submission
+from raftudp.core.store.commands import Call, Operation, RestoreMachine, level_of
+from raftudp.core.store.restores.commands import BeginRestore
 from raftudp.errors import ClientError, NoAnswer, NotDone
-from raftudp.store.commands import Call, Operation, RestoreMachine, level_of
-from raftudp.store.restores.commands import BeginRestore
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire.client_messages import (
     AdminAction,
     RaiseLevel,
     SessionOpened,

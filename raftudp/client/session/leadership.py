@@ -15,7 +15,7 @@ from typing import Final, NamedTuple, TypeAlias
 from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
 from raftudp.client.session.timers import RoundTrips, Timer, Timers, retry_us
 from raftudp.diagnosis.failed_request import Condition
-from raftudp.wire.client_messages import Hello, HelloAnswer, LeaderHint, RefusalReason
+from raftudp.formats.wire.client_messages import Hello, HelloAnswer, LeaderHint, RefusalReason
 
 ASKED_AT_A_TIME: Final = 3
 """Servers that are asked in one round. One that is down then costs no time."""

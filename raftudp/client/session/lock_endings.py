@@ -13,8 +13,8 @@ from __future__ import annotations
 from typing import Final, TypeGuard
 
 from raftudp.client.results import Swapped, Value
+from raftudp.core.store.commands import PutWithTtl, Transaction
 from raftudp.errors import ClientError
-from raftudp.store.commands import PutWithTtl, Transaction
 
 ENDING_US: Final = 600_000_000
 """For how long the session asks for the outcome after the caller's time is over. Without an answer,

@@ -12,7 +12,7 @@ from typing import Final
 from raftudp.client.session.pending import PendingRequests
 from raftudp.client.session.roster import KnownServer
 from raftudp.client.session.timers import Timer, Timers
-from raftudp.wire.client_messages import Status, StatusAnswer
+from raftudp.formats.wire.client_messages import Status, StatusAnswer
 
 ENOUGH_SERVERS: Final = 3
 """A client that was given so many servers does not ask: two of them can fail."""

@@ -11,7 +11,7 @@ from raftudp.client import results
 from raftudp.client.session.roster import KnownServer, Roster
 from raftudp.client.session.terms import Terms
 from raftudp.errors import NoAnswer
-from raftudp.wire import client_messages as wire
+from raftudp.formats.wire import client_messages as wire
 
 REVISION_FIELDS: Final[dict[type, str]] = {
     results.Written: "revision",

@@ -15,10 +15,10 @@ from raftudp.client.session.pending import PendingRequest, PendingRequests
 from raftudp.client.session.request_table import REQUESTS, Scope
 from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.client.session.writes import PendingWrite
-from raftudp.compat.releases import too_old_text
+from raftudp.common.compat.releases import too_old_text
 from raftudp.errors import NotDone
-from raftudp.wire import client_messages as wire
-from raftudp.wire.replica_states import CATCHING_UP
+from raftudp.formats.wire import client_messages as wire
+from raftudp.formats.wire.replica_states import CATCHING_UP
 
 _FOR_FEATURES: Final = (wire.RaiseLevel, wire.ForceLevel, wire.OpenForRestore, wire.StartMachine)
 

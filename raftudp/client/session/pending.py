@@ -22,7 +22,13 @@ from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
 from raftudp.client.session.terms import Terms
 from raftudp.client.session.window import RequestWindow
 from raftudp.errors import ClientError, NoAnswer
-from raftudp.wire.client_messages import Answer, RefusalReason, Request, RequestRefused, Status
+from raftudp.formats.wire.client_messages import (
+    Answer,
+    RefusalReason,
+    Request,
+    RequestRefused,
+    Status,
+)
 
 ASK_VERSION_AGAIN_US: Final = 100_000
 GROWTH_MAXIMUM: Final = 4

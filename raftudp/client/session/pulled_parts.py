@@ -9,7 +9,7 @@ from random import Random
 from typing import Final
 
 from raftudp.client.session.timers import Timer, Timers, retry_us
-from raftudp.wire.parts import PartReceiver, TransferKey, Unacknowledged
+from raftudp.formats.wire.parts import PartReceiver, TransferKey, Unacknowledged
 
 UNANSWERED_MAXIMUM: Final = 6
 """How often an acknowledgement is repeated for a replica up to version 0.4."""

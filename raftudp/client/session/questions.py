@@ -24,12 +24,11 @@ from raftudp.client.session.refusals import (
 from raftudp.client.session.request_table import REQUESTS, Scope
 from raftudp.client.session.request_transport import Delivery
 from raftudp.client.session.roster import AnswerSource, KnownServer
-from raftudp.encoding.keyspace import decode_result
+from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.records import NUMBERS
 from raftudp.errors import BackupGone, NoAnswer, NotDone
-from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM, RIGHTS_PREFIXES
-from raftudp.store.keys.items import Item
-from raftudp.store.keys.records import NUMBERS
-from raftudp.wire.client_messages import (
+from raftudp.formats.encoding.keyspace import decode_result
+from raftudp.formats.wire.client_messages import (
     Answer,
     Ask,
     AskAnswer,
@@ -44,6 +43,7 @@ from raftudp.wire.client_messages import (
     StatusAnswer,
     TxnAnswer,
 )
+from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM, RIGHTS_PREFIXES
 
 READ_OVERHEAD_BYTES: Final = 16
 """The fields of a Read beside its gets."""

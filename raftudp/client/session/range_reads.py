@@ -13,7 +13,12 @@ from raftudp.client.session.request_table import REQUESTS
 from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.client.session.timers import Deadlines
 from raftudp.client.session.window import RequestWindow
+from raftudp.core.store.keys.commands import Failure, GetRange, Page
+from raftudp.core.store.keys.intervals import range_after
+from raftudp.core.store.keys.items import item_of
+from raftudp.core.store.keys.records import index_of, key_value_of, page_bytes, revision_of
 from raftudp.errors import ClientError, Compacted, FutureRevision, NoAnswer
+from raftudp.formats.wire import client_messages as wire
 from raftudp.limits import (
     INTEGER_MAXIMUM,
     LIST_ITEMS_MAXIMUM,
@@ -21,11 +26,6 @@ from raftudp.limits import (
     LONG_CALLS_AT_A_TIME,
     SHORT_READ_KEYS,
 )
-from raftudp.store.keys.commands import Failure, GetRange, Page
-from raftudp.store.keys.intervals import range_after
-from raftudp.store.keys.items import item_of
-from raftudp.store.keys.records import index_of, key_value_of, page_bytes, revision_of
-from raftudp.wire import client_messages as wire
 
 STARTS_MAXIMUM: Final = 5
 """How often a read begins, if the history loses its revision meanwhile."""

@@ -13,9 +13,9 @@ from weakref import ref
 from raftudp.client.requests import WAIT_MS, ListKeys, ReadChanges, WatchKey
 from raftudp.client.results import Changes, Listing, Value
 from raftudp.client.session.timers import Timer, Timers
+from raftudp.core.store.keys.changes import KeyChange
 from raftudp.errors import ClientError, NoAnswer
 from raftudp.limits import KEY_MEMORY_BYTES, KIB, MIB
-from raftudp.store.keys.changes import KeyChange
 
 CHECK_US: Final = 250_000
 """How often it is checked whether a consumer has stopped asking."""

@@ -6,7 +6,7 @@ from typing import Final
 
 from raftudp.client.session.roster import KnownServer
 from raftudp.errors import NoAnswer, RestoreInProgress
-from raftudp.wire.client_messages import RefusalReason
+from raftudp.formats.wire.client_messages import RefusalReason
 
 RETRY_LATER: Final = frozenset(
     {

@@ -6,7 +6,7 @@ A row is all that a session needs for a new question. `refusals` says what each 
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
-from raftudp.wire import client_messages as wire
+from raftudp.formats.wire import client_messages as wire
 
 
 class Receiver(Enum):

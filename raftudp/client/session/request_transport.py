@@ -10,15 +10,15 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raftudp.client.session.request_table import SCOPES, Scope
 from raftudp.client.session.timers import Timer, Timers
-from raftudp.congestion.path import NEVER
-from raftudp.congestion.runs import Run
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.congestion.path import NEVER
+from raftudp.core.congestion.runs import Run
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.formats.wire.client_messages import Part, PartsArrived, Request
+from raftudp.formats.wire.codec import encode_request
+from raftudp.formats.wire.compat.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged
+from raftudp.formats.wire.part_sender import OutgoingParts, PartSender
+from raftudp.formats.wire.parts import first_part
 from raftudp.limits import TRANSFER_BYTES_PER_PEER_MAXIMUM, TRANSFER_SILENCE_US
-from raftudp.wire.client_messages import Part, PartsArrived, Request
-from raftudp.wire.codec import encode_request
-from raftudp.wire.compat.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged
-from raftudp.wire.part_sender import OutgoingParts, PartSender
-from raftudp.wire.parts import first_part
 
 if TYPE_CHECKING:
     from raftudp.client.session.pulled_parts import PulledParts

@@ -3,12 +3,12 @@
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from raftudp.consensus.vocabulary import Cluster, Membership, ServerId
+from raftudp.core.consensus.vocabulary import Cluster, Membership, ServerId
 from raftudp.diagnosis.commands import NOWHERE, Places
 from raftudp.diagnosis.failed_request import Condition, FailedRequest
 from raftudp.errors import NoAnswer
+from raftudp.formats.wire.client_messages import HelloAnswer, LeaderHint, RefusalReason
 from raftudp.limits import MEMBERS_MAXIMUM
-from raftudp.wire.client_messages import HelloAnswer, LeaderHint, RefusalReason
 
 UNANSWERED_MAXIMUM: Final = 8
 """A server that was only named by a hint is dropped after this many unanswered questions, unless it

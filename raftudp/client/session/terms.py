@@ -9,8 +9,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from raftudp.client.session.roster import KnownServer, Roster
-from raftudp.consensus.vocabulary import FIRST_EPOCH, Cluster
-from raftudp.wire.client_messages import StatusAnswer
+from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Cluster
+from raftudp.formats.wire.client_messages import StatusAnswer
 
 TERMS_PER_EPOCH: Final = 1_000_000_000
 INTERVAL_US: Final = 100_000

@@ -41,24 +41,7 @@ from raftudp.client.session.request_transport import Delivery
 from raftudp.client.session.response_timer import ResponseTimer, SentRequest
 from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.client.session.window import RequestWindow
-from raftudp.encoding.keyspace import decode_result
-from raftudp.encoding.records import encode_command, encode_put
-from raftudp.errors import (
-    ClientError,
-    DecodeError,
-    NoAnswer,
-    NotDone,
-    OutcomeUnknown,
-    SessionExpired,
-    StoreFull,
-)
-from raftudp.limits import (
-    CLIENT_ID_BYTES_SHOWN,
-    COMMANDS_PER_REQUEST_MAXIMUM,
-    LONG_CALLS_AT_A_TIME,
-    SESSION_OUTSTANDING_MAXIMUM,
-)
-from raftudp.store.commands import (
+from raftudp.core.store.commands import (
     Call,
     CallStatus,
     Command,
@@ -76,7 +59,7 @@ from raftudp.store.commands import (
     Transaction,
     UseMachine,
 )
-from raftudp.store.keys.commands import (
+from raftudp.core.store.keys.commands import (
     Compare,
     KeepLease,
     PlainPut,
@@ -84,10 +67,32 @@ from raftudp.store.keys.commands import (
     Txn,
     is_keyspace_operation,
 )
-from raftudp.store.restores.commands import BeginRestore, CancelRestore, RestoreBlock, SwitchRestore
-from raftudp.wire import client_messages as messages
-from raftudp.wire.client_messages import Called, RefusalReason, WriteRefused, WriteResult
-from raftudp.wire.part_sender import SHORT_BYTES
+from raftudp.core.store.restores.commands import (
+    BeginRestore,
+    CancelRestore,
+    RestoreBlock,
+    SwitchRestore,
+)
+from raftudp.errors import (
+    ClientError,
+    DecodeError,
+    NoAnswer,
+    NotDone,
+    OutcomeUnknown,
+    SessionExpired,
+    StoreFull,
+)
+from raftudp.formats.encoding.keyspace import decode_result
+from raftudp.formats.encoding.records import encode_command, encode_put
+from raftudp.formats.wire import client_messages as messages
+from raftudp.formats.wire.client_messages import Called, RefusalReason, WriteRefused, WriteResult
+from raftudp.formats.wire.part_sender import SHORT_BYTES
+from raftudp.limits import (
+    CLIENT_ID_BYTES_SHOWN,
+    COMMANDS_PER_REQUEST_MAXIMUM,
+    LONG_CALLS_AT_A_TIME,
+    SESSION_OUTSTANDING_MAXIMUM,
+)
 
 WRITE_OVERHEAD_BYTES: Final = 48
 """The bytes of a Write without its commands."""

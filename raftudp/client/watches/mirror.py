@@ -19,7 +19,7 @@ from raftudp.client.watches.mirror_form import NO_VALUE, K, MirrorForm, NoValue,
 from raftudp.client.watches.watch_iterator import Watch, WatchState
 from raftudp.common.clock import monotonic_us
 from raftudp.errors import ChangesLost, ClientError, InvalidRequest, NoAnswer, NotDone
-from raftudp.wire.forks import fork_count
+from raftudp.formats.wire.forks import fork_count
 
 if TYPE_CHECKING:  # a blocking program does not load it
     import asyncio

@@ -13,7 +13,7 @@ from raftudp.client.keys.watches import WatchProgress, WatchStep
 from raftudp.client.not_copied import NotCopied
 from raftudp.client.results import Change, Value
 from raftudp.errors import ClientError
-from raftudp.wire.forks import fork_count
+from raftudp.formats.wire.forks import fork_count
 
 
 class WatchState(NotCopied, ABC):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from typing import Final
 
-from raftudp.compat.levels import KEYSPACE, ONE_REVISION
+from raftudp.common.compat.levels import KEYSPACE, ONE_REVISION
 
 _FORMAT_LEVELS: Final = (0, KEYSPACE, ONE_REVISION)
 """The feature levels at which the formats 1, 2 and 3 begin. So older versions can restore a backup

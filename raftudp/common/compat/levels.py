@@ -13,7 +13,7 @@ MACHINES: Final = 3
 SKIPS: Final = 4
 """From this level on, the log may have SKIP entries."""
 KEYSPACE: Final = 5
-"""From this level on, the log may have the commands of `store.keys.commands`, and keys count
+"""From this level on, the log may have the commands of `core.store.keys.commands`, and keys count
 their versions.
 """
 ONE_REVISION: Final = 6

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from operator import attrgetter
 from typing import Final
 
-from raftudp.congestion.path import NEVER, TIMER_US, Path, Sent
+from raftudp.core.congestion.path import NEVER, TIMER_US, Path, Sent
 
 OVERTAKEN_BY: Final = 3
 """A datagram is lost when one has arrived that was sent so many datagrams later."""

@@ -4,12 +4,12 @@ For example, an entry of 3,000 bytes can travel as the pieces 0, 1 and 2, with 1
 bytes. Only the last piece may be shorter. If piece 1 is lost, only piece 1 is sent again.
 
 This module records which pieces were sent, lost and received. The fragments of clients' messages
-(`wire.parts`) use it too.
+(`formats.wire.parts`) use it too.
 """
 
 from __future__ import annotations
 
-from raftudp.congestion.ranges import Ranges
+from raftudp.core.congestion.ranges import Ranges
 
 
 class PieceProgress:

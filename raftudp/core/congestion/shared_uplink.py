@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.congestion.path import QUEUE_US_MINIMUM, Path
+from raftudp.core.congestion.path import QUEUE_US_MINIMUM, Path
 
 STARTING_MAXIMUM: Final = 4
 TURN_US: Final = 1_000_000

@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from raftudp.congestion.runs import Run
-from raftudp.consensus.inputs import Input
-from raftudp.consensus.messages import AddressedMessage, AppendEntries, EntryPiece
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import Entry, EntryKind
+from raftudp.core.congestion.runs import Run
+from raftudp.core.consensus.inputs import Input
+from raftudp.core.consensus.messages import AddressedMessage, AppendEntries, EntryPiece
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import Entry, EntryKind
 
 
 def joined(state: State, inputs: Sequence[Input]) -> Iterator[Input]:

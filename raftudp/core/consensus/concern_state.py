@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from raftudp.congestion.path import NEVER
-from raftudp.consensus.incoming_entries import IncomingEntries
-from raftudp.consensus.reorder_buffer import ReorderBuffer
-from raftudp.consensus.snapshot_transfer import IncomingSnapshot
-from raftudp.consensus.vocabulary import (
+from raftudp.core.congestion.path import NEVER
+from raftudp.core.consensus.incoming_entries import IncomingEntries
+from raftudp.core.consensus.reorder_buffer import ReorderBuffer
+from raftudp.core.consensus.snapshot_transfer import IncomingSnapshot
+from raftudp.core.consensus.vocabulary import (
     Cluster,
     Index,
     ObservedState,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus.vocabulary import (
     ServerId,
 )
 from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED

@@ -1,6 +1,6 @@
 """Discovery messages: how servers without a leader find each other.
 
-See raftudp/consensus/README.md#finding-the-other-servers.
+See raftudp/core/consensus/README.md#finding-the-other-servers.
 
 A server without a leader regularly sends a `DiscoveryMessage` to all names that it knows. From the
 answers, an empty server learns that a cluster exists, and a removed server that it was removed.
@@ -9,12 +9,12 @@ Surviving members learn which members lost their data.
 
 from __future__ import annotations
 
-from raftudp.consensus import rollback_detection
-from raftudp.consensus.messages import DiscoveryMessage, DiscoveryResponse, Removed
-from raftudp.consensus.quorum import quorum_size
-from raftudp.consensus.state import NEVER, State
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus import rollback_detection
+from raftudp.core.consensus.messages import DiscoveryMessage, DiscoveryResponse, Removed
+from raftudp.core.consensus.quorum import quorum_size
+from raftudp.core.consensus.state import NEVER, State
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import (
     ANY_INSTANCE,
     Cluster,
     MembershipPosition,

@@ -12,15 +12,15 @@ membership of the server that counts. It may take longer than the election timeo
 
 from __future__ import annotations
 
-from raftudp.consensus.messages import (
+from raftudp.core.consensus.messages import (
     RequestPreVote,
     RequestPreVoteResponse,
     RequestVote,
     RequestVoteResponse,
 )
-from raftudp.consensus.quorum import is_quorum
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import Role, ServerId
+from raftudp.core.consensus.quorum import is_quorum
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import Role, ServerId
 
 
 def request(state: State, now_us: int) -> tuple[RequestPreVote | RequestVote, list[ServerId]]:

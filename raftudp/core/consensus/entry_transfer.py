@@ -13,12 +13,12 @@ from __future__ import annotations
 from collections import OrderedDict
 from typing import Final
 
-from raftudp.congestion.flight import Flight, single
-from raftudp.congestion.path import NEVER, Path
-from raftudp.congestion.ranges import Ranges
-from raftudp.congestion.runs import RUN_BYTES_MAXIMUM, RUN_PIECES_MAXIMUM
-from raftudp.consensus.messages import EntryPiecesReceived
-from raftudp.consensus.vocabulary import Index
+from raftudp.core.congestion.flight import Flight, single
+from raftudp.core.congestion.path import NEVER, Path
+from raftudp.core.congestion.ranges import Ranges
+from raftudp.core.congestion.runs import RUN_BYTES_MAXIMUM, RUN_PIECES_MAXIMUM
+from raftudp.core.consensus.messages import EntryPiecesReceived
+from raftudp.core.consensus.vocabulary import Index
 from raftudp.limits import (
     APPEND_ENTRIES_OVERHEAD_BYTES,
     DATAGRAM_BYTES_MINIMUM,

@@ -1,6 +1,6 @@
 """Creating a cluster: how an empty server gets its first membership.
 
-See raftudp/consensus/README.md#the-first-membership.
+See raftudp/core/consensus/README.md#the-first-membership.
 
 The first membership lists the instances that join the cluster. Members forward it to others that
 may not have received it.
@@ -8,11 +8,18 @@ may not have received it.
 
 from __future__ import annotations
 
-from raftudp.consensus.log import entry_bytes
-from raftudp.consensus.messages import FirstMembership
-from raftudp.consensus.outputs import Refusal
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import FIRST_TERM, Cluster, Entry, EntryKind, Membership, ServerId
+from raftudp.core.consensus.log import entry_bytes
+from raftudp.core.consensus.messages import FirstMembership
+from raftudp.core.consensus.outputs import Refusal
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import (
+    FIRST_TERM,
+    Cluster,
+    Entry,
+    EntryKind,
+    Membership,
+    ServerId,
+)
 
 
 def message_to_forward(state: State) -> FirstMembership | None:

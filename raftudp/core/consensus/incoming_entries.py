@@ -11,9 +11,9 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import Final
 
-from raftudp.congestion.pieces import Joiner
-from raftudp.consensus.messages import AppendEntries, EntryPiece, EntryPiecesReceived
-from raftudp.consensus.vocabulary import Entry, EntryKind, Index, Term
+from raftudp.core.congestion.pieces import Joiner
+from raftudp.core.consensus.messages import AppendEntries, EntryPiece, EntryPiecesReceived
+from raftudp.core.consensus.vocabulary import Entry, EntryKind, Index, Term
 from raftudp.limits import ENTRY_RUNS_MAXIMUM, REORDER_BYTES_MAXIMUM
 
 RECORD_BYTES: Final = 512

@@ -9,8 +9,15 @@ from collections.abc import Hashable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple, TypeAlias
 
-from raftudp.consensus.messages import AddressedMessage
-from raftudp.consensus.vocabulary import Cluster, Index, Membership, ServerId, SnapshotHead, Term
+from raftudp.core.consensus.messages import AddressedMessage
+from raftudp.core.consensus.vocabulary import (
+    Cluster,
+    Index,
+    Membership,
+    ServerId,
+    SnapshotHead,
+    Term,
+)
 
 
 class CommandsProposed(NamedTuple):

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from raftudp.consensus.role_state import Leadership
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import Cluster, Index, Role, ServerId, Term
+from raftudp.core.consensus.role_state import Leadership
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import Cluster, Index, Role, ServerId, Term
 from raftudp.limits import LEARNERS_MAXIMUM, REORDER_BYTES_MAXIMUM
 
 

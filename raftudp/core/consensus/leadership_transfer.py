@@ -6,12 +6,12 @@ TimeoutNow.
 
 from __future__ import annotations
 
-from raftudp.consensus.messages import TimeoutNow
-from raftudp.consensus.outputs import Refusal
-from raftudp.consensus.role_state import LeadershipTransfer
-from raftudp.consensus.state import State
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import Role, ServerId
+from raftudp.core.consensus.messages import TimeoutNow
+from raftudp.core.consensus.outputs import Refusal
+from raftudp.core.consensus.role_state import LeadershipTransfer
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import Role, ServerId
 
 
 def begin(state: State, target: str | None, now_us: int) -> Refusal | None:

@@ -1,18 +1,18 @@
 """Raises the feature level of the log above the floor, if the members support it.
 
-See raftudp/consensus/README.md#feature-levels.
+See raftudp/core/consensus/README.md#feature-levels.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from raftudp.consensus.outputs import Refusal
-from raftudp.consensus.quorum import quorum_size
-from raftudp.consensus.state import State
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import ANY_INSTANCE, ServerId
-from raftudp.machines.numbers import can_replace
+from raftudp.core.consensus.outputs import Refusal
+from raftudp.core.consensus.quorum import quorum_size
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import ANY_INSTANCE, ServerId
+from raftudp.core.state_machines.numbers import can_replace
 
 FIRST_WAIT_US: Final = 2_000_000
 """After its election, the leader of a new cluster waits so long for silent members."""

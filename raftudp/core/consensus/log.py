@@ -10,7 +10,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Sequence
 
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus.vocabulary import (
     NOTHING,
     Cluster,
     Entry,

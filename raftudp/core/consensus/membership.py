@@ -1,6 +1,6 @@
 """The possible changes of a membership. Each changes only one member.
 
-See raftudp/consensus/README.md#rules-for-membership-changes.
+See raftudp/core/consensus/README.md#rules-for-membership-changes.
 
 No change replaces one instance by another in one step. So any two quorums of successive memberships
 have a server in common. `membership_change` decides *when* a change is made.
@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from raftudp.consensus.vocabulary import Member, Membership, ServerId
+from raftudp.core.consensus.vocabulary import Member, Membership, ServerId
 from raftudp.limits import DISMISSED_MAXIMUM, MEMBERS_MAXIMUM
 
 

@@ -1,6 +1,6 @@
 """How a leader changes the membership.
 
-See raftudp/consensus/README.md#how-a-server-returns.
+See raftudp/core/consensus/README.md#how-a-server-returns.
 
 A replica that lost its data comes back as a new instance under the same name:
 1. The leader challenges it, so that it proves that it is running.
@@ -22,14 +22,14 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import NamedTuple
 
-from raftudp.consensus import membership
-from raftudp.consensus.log import entry_bytes
-from raftudp.consensus.outputs import Refusal
-from raftudp.consensus.quorum import quorum_size
-from raftudp.consensus.role_state import Newcomer, Removal, UnconfirmedAnswer
-from raftudp.consensus.state import NEVER, State
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import Entry, EntryKind, Member, Membership, Role, ServerId
+from raftudp.core.consensus import membership
+from raftudp.core.consensus.log import entry_bytes
+from raftudp.core.consensus.outputs import Refusal
+from raftudp.core.consensus.quorum import quorum_size
+from raftudp.core.consensus.role_state import Newcomer, Removal, UnconfirmedAnswer
+from raftudp.core.consensus.state import NEVER, State
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import Entry, EntryKind, Member, Membership, Role, ServerId
 from raftudp.limits import VOTERS_MAXIMUM
 
 REQUEST_ELECTION_TIMEOUTS = 16

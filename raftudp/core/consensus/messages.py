@@ -1,4 +1,4 @@
-"""The messages between servers, one class each. `wire.codec` encodes and decodes them.
+"""The messages between servers, one class each. `formats.wire.codec` encodes and decodes them.
 
 Sender, receiver and cluster are in the envelope (`AddressedMessage`) and encrypted with the
 message. A response names the term, ballot or round that it answers. Each message can be understood
@@ -7,8 +7,8 @@ alone, and may be lost, repeated, reordered or delayed for any time.
 
 from typing import NamedTuple, TypeAlias
 
-from raftudp.congestion.runs import Run
-from raftudp.consensus.vocabulary import (
+from raftudp.core.congestion.runs import Run
+from raftudp.core.consensus.vocabulary import (
     NOTHING_SEEN,
     Cluster,
     Entry,
@@ -97,7 +97,7 @@ class AppendEntriesResponse(NamedTuple):
     """If `round` is not 0: the highest feature level that the follower supports."""
     machine: int = 0
     """In an acceptance: the number of the state machine that the follower runs
-    (`raftudp.machines.numbers`).
+    (`raftudp.core.state_machines.numbers`).
     """
 
 

@@ -6,12 +6,12 @@ instance was running after the challenge was sent. A replayed discovery message 
 
 from __future__ import annotations
 
-from raftudp.consensus.messages import Challenge, ChallengeResponse, DiscoveryMessage
-from raftudp.consensus.progress import Mode
-from raftudp.consensus.role_state import Newcomer
-from raftudp.consensus.state import NEVER, NONCE_BITS, State
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import MembershipPosition, Role, ServerId
+from raftudp.core.consensus.messages import Challenge, ChallengeResponse, DiscoveryMessage
+from raftudp.core.consensus.progress import Mode
+from raftudp.core.consensus.role_state import Newcomer
+from raftudp.core.consensus.state import NEVER, NONCE_BITS, State
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import MembershipPosition, Role, ServerId
 from raftudp.limits import LEARNERS_MAXIMUM
 
 SILENCE_ELECTION_TIMEOUTS = 10

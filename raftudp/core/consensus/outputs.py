@@ -14,10 +14,10 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from typing import NamedTuple
 
-from raftudp.congestion.runs import Run
-from raftudp.consensus.messages import AddressedMessage, InstallSnapshot
-from raftudp.consensus.trace import TraceEvent
-from raftudp.consensus.vocabulary import (
+from raftudp.core.congestion.runs import Run
+from raftudp.core.consensus.messages import AddressedMessage, InstallSnapshot
+from raftudp.core.consensus.trace import TraceEvent
+from raftudp.core.consensus.vocabulary import (
     Cluster,
     Entry,
     HardState,
@@ -51,7 +51,7 @@ class Refusal(IntEnum):
     NOT_READY = 8
     """The new leader has not committed an entry of its own term yet."""
     OVERLOADED = 9
-    # 10 to 12 and 14 are refusals by the runtime (`wire.client_messages.RefusalReason`).
+    # 10 to 12 and 14 are refusals by the runtime (`formats.wire.client_messages.RefusalReason`).
     PENDING_LOST = 13
     """Leadership was lost before the change was committed. It may still be committed."""
     UNKNOWN_MEMBER = 15

@@ -11,10 +11,10 @@ from __future__ import annotations
 
 from enum import IntEnum
 
-from raftudp.congestion.path import Path
-from raftudp.consensus.entry_transfer import EntryTransfer
-from raftudp.consensus.snapshot_transfer import Cut, SnapshotTransfer
-from raftudp.consensus.vocabulary import Index
+from raftudp.core.congestion.path import Path
+from raftudp.core.consensus.entry_transfer import EntryTransfer
+from raftudp.core.consensus.snapshot_transfer import Cut, SnapshotTransfer
+from raftudp.core.consensus.vocabulary import Index
 from raftudp.limits import DATAGRAM_BYTES_MAXIMUM, REORDER_BYTES_MAXIMUM
 
 DELAY_STEP_US = 10_000

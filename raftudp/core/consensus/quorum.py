@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from raftudp.consensus.vocabulary import Membership, ServerId
+from raftudp.core.consensus.vocabulary import Membership, ServerId
 
 
 def quorum_size(membership: Membership) -> int:

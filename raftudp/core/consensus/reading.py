@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Collection, Hashable
 from typing import Final
 
-from raftudp.consensus.outputs import ReadGrant, Refusal
-from raftudp.consensus.quorum import quorum_size, quorum_value
-from raftudp.consensus.role_state import Leadership, WaitingRead
-from raftudp.consensus.state import NEVER, State
-from raftudp.consensus.vocabulary import ServerId
+from raftudp.core.consensus.outputs import ReadGrant, Refusal
+from raftudp.core.consensus.quorum import quorum_size, quorum_value
+from raftudp.core.consensus.role_state import Leadership, WaitingRead
+from raftudp.core.consensus.state import NEVER, State
+from raftudp.core.consensus.vocabulary import ServerId
 
 ROUND_WAIT_US: Final = 3_000
 """A round that takes longer is late. Reads then no longer wait for it alone."""

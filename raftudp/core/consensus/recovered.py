@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from raftudp.consensus.vocabulary import Cluster, Entry, HardState, SnapshotHead
+from raftudp.core.consensus.vocabulary import Cluster, Entry, HardState, SnapshotHead
 
 
 class RecoveredState(NamedTuple):

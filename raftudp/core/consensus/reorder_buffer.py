@@ -10,9 +10,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from raftudp.consensus.log import entry_bytes
-from raftudp.consensus.messages import AppendEntries
-from raftudp.consensus.vocabulary import Index, Term
+from raftudp.core.consensus.log import entry_bytes
+from raftudp.core.consensus.messages import AppendEntries
+from raftudp.core.consensus.vocabulary import Index, Term
 from raftudp.limits import REORDER_BYTES_MAXIMUM
 
 

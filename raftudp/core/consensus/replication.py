@@ -15,9 +15,9 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import TypeAlias
 
-from raftudp.congestion.runs import datagram_count, run_of
-from raftudp.consensus.entry_transfer import SentMessage
-from raftudp.consensus.messages import (
+from raftudp.core.congestion.runs import datagram_count, run_of
+from raftudp.core.consensus.entry_transfer import SentMessage
+from raftudp.core.consensus.messages import (
     AppendEntries,
     AppendEntriesResponse,
     EntryPiece,
@@ -28,12 +28,12 @@ from raftudp.consensus.messages import (
     acceptance,
     rejection,
 )
-from raftudp.consensus.progress import Mode, Progress
-from raftudp.consensus.quorum import quorum_value
-from raftudp.consensus.role_state import Leadership
-from raftudp.consensus.state import NEVER, State
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import Entry, EntryKind, Index, Role, ServerId, Term
+from raftudp.core.consensus.progress import Mode, Progress
+from raftudp.core.consensus.quorum import quorum_value
+from raftudp.core.consensus.role_state import Leadership
+from raftudp.core.consensus.state import NEVER, State
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import Entry, EntryKind, Index, Role, ServerId, Term
 from raftudp.limits import (
     APPEND_ENTRIES_OVERHEAD_BYTES,
     ENTRIES_PER_MESSAGE_MAXIMUM,

@@ -11,10 +11,10 @@ from collections.abc import Hashable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from raftudp.congestion.path import NEVER
-from raftudp.consensus.outputs import Refusal
-from raftudp.consensus.progress import Progress
-from raftudp.consensus.vocabulary import (
+from raftudp.core.congestion.path import NEVER
+from raftudp.core.consensus.outputs import Refusal
+from raftudp.core.consensus.progress import Progress
+from raftudp.core.consensus.vocabulary import (
     Index,
     ServerId,
 )

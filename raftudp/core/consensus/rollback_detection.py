@@ -1,6 +1,6 @@
 """Detects that a server's data directory was replaced by an older copy.
 
-See raftudp/disk/README.md#old-copies-of-a-data-directory.
+See raftudp/system/disk/README.md#old-copies-of-a-data-directory.
 
 Each server remembers what it observed of the others while its process runs: the highest term, the
 vote in that term, and the acknowledged part of the log. All of this was durable at the other server
@@ -13,10 +13,10 @@ elections nor votes.
 
 from __future__ import annotations
 
-from raftudp.consensus.messages import RequestPreVoteResponse, RequestVote, RequestVoteResponse
-from raftudp.consensus.quorum import quorum_size
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import NOTHING_SEEN, ObservedState, ServerId
+from raftudp.core.consensus.messages import RequestPreVoteResponse, RequestVote, RequestVoteResponse
+from raftudp.core.consensus.quorum import quorum_size
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import NOTHING_SEEN, ObservedState, ServerId
 from raftudp.limits import MEMBERS_MAXIMUM
 
 WITHHOLD_ELECTION_TIMEOUTS = 10

@@ -15,8 +15,8 @@ from collections.abc import Collection, Hashable, Sequence
 from random import Random
 from typing import assert_never
 
-from raftudp.congestion.runs import message_of, piece_of
-from raftudp.consensus import (
+from raftudp.core.congestion.runs import message_of, piece_of
+from raftudp.core.consensus import (
     bursts,
     discovery,
     election,
@@ -35,8 +35,8 @@ from raftudp.consensus import (
     timeouts,
     transitions,
 )
-from raftudp.consensus.configuration import ServerConfiguration
-from raftudp.consensus.inputs import (
+from raftudp.core.consensus.configuration import ServerConfiguration
+from raftudp.core.consensus.inputs import (
     CommandsProposed,
     CreateRequested,
     EntriesApplied,
@@ -63,8 +63,8 @@ from raftudp.consensus.inputs import (
     TransferRequested,
     VoteSaving,
 )
-from raftudp.consensus.membership_change import ChangeDecision, NextMembership
-from raftudp.consensus.messages import (
+from raftudp.core.consensus.membership_change import ChangeDecision, NextMembership
+from raftudp.core.consensus.messages import (
     AddressedMessage,
     AppendEntries,
     AppendEntriesResponse,
@@ -94,7 +94,7 @@ from raftudp.consensus.messages import (
     TimeoutNow,
     rejection,
 )
-from raftudp.consensus.outputs import (
+from raftudp.core.consensus.outputs import (
     FollowerStatus,
     Outputs,
     Proposal,
@@ -102,10 +102,10 @@ from raftudp.consensus.outputs import (
     Refusal,
     ServerStatus,
 )
-from raftudp.consensus.recovered import RecoveredState
-from raftudp.consensus.state import NEVER, State
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.state import NEVER, State
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import (
     ANY_INSTANCE,
     FIRST_EPOCH,
     Cluster,
@@ -400,7 +400,7 @@ class Server:
 
     def _accepts(self, addressed: AddressedMessage) -> bool:
         """Whether cluster, epoch and instance match. An empty server accepts only some kinds of
-        messages (raftudp/consensus/README.md#an-instance-is-the-raft-server).
+        messages (raftudp/core/consensus/README.md#an-instance-is-the-raft-server).
         """
         state = self._state
         message = addressed.message

@@ -2,7 +2,7 @@
 
 Servers with such a machine don't apply an entry as soon as it is committed. The leader applies it
 first, and reports only applied entries as committed. So it can still append a SKIP entry if the
-command fails. See raftudp/machines/README.md.
+command fails. See raftudp/core/state_machines/README.md.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import Entry, Index, Role
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import Entry, Index, Role
 from raftudp.limits import COMMITTED_PER_STEP_MAXIMUM
 
 

@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections import deque
 from typing import Final, NamedTuple
 
-from raftudp.congestion.flight import Flight, single
-from raftudp.congestion.path import Path
-from raftudp.congestion.pieces import PieceProgress
-from raftudp.congestion.ranges import Ranges
-from raftudp.congestion.runs import RUN_BYTES_MAXIMUM, RUN_PIECES_MAXIMUM
-from raftudp.consensus.messages import PiecesReceived
-from raftudp.consensus.vocabulary import Index, ServerId
+from raftudp.core.congestion.flight import Flight, single
+from raftudp.core.congestion.path import Path
+from raftudp.core.congestion.pieces import PieceProgress
+from raftudp.core.congestion.ranges import Ranges
+from raftudp.core.congestion.runs import RUN_BYTES_MAXIMUM, RUN_PIECES_MAXIMUM
+from raftudp.core.consensus.messages import PiecesReceived
+from raftudp.core.consensus.vocabulary import Index, ServerId
 from raftudp.limits import (
     REORDER_BYTES_MAXIMUM,
     SNAPSHOT_PIECES_AHEAD_MAXIMUM,

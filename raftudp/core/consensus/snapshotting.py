@@ -7,27 +7,27 @@ Once the snapshot is complete, the core replaces store and log by it.
 
 from __future__ import annotations
 
-from raftudp.congestion.runs import Run, only, piece_of
-from raftudp.consensus.inputs import SnapshotArrived, SnapshotDamaged, SnapshotProduced
-from raftudp.consensus.messages import (
+from raftudp.core.congestion.runs import Run, only, piece_of
+from raftudp.core.consensus.inputs import SnapshotArrived, SnapshotDamaged, SnapshotProduced
+from raftudp.core.consensus.messages import (
     AppendEntriesResponse,
     InstallSnapshot,
     Message,
     PiecesReceived,
     acceptance,
 )
-from raftudp.consensus.outputs import PieceReceived, PieceToSend
-from raftudp.consensus.progress import Mode, Progress
-from raftudp.consensus.role_state import Leadership, OwnSnapshot
-from raftudp.consensus.snapshot_transfer import (
+from raftudp.core.consensus.outputs import PieceReceived, PieceToSend
+from raftudp.core.consensus.progress import Mode, Progress
+from raftudp.core.consensus.role_state import Leadership, OwnSnapshot
+from raftudp.core.consensus.snapshot_transfer import (
     Cut,
     IncomingSnapshot,
     SnapshotTransfer,
     pieces_ahead,
 )
-from raftudp.consensus.state import State
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import Index, Role, ServerId, SnapshotHead
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import Index, Role, ServerId, SnapshotHead
 from raftudp.limits import (
     ENVELOPE_BYTES_MAXIMUM,
     SNAPSHOT_PIECE_OVERHEAD_BYTES,

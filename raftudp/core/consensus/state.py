@@ -9,8 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from random import Random
 
-from raftudp.congestion.path import NEVER as NEVER  # noqa: PLC0414  # exported
-from raftudp.consensus.concern_state import (
+from raftudp.core.congestion.path import NEVER as NEVER  # noqa: PLC0414  # exported
+from raftudp.core.consensus.concern_state import (
     DiscoveryState,
     ElectionState,
     LevelState,
@@ -22,12 +22,12 @@ from raftudp.consensus.concern_state import (
     SnapshotState,
     TimeoutState,
 )
-from raftudp.consensus.configuration import ServerConfiguration
-from raftudp.consensus.log import Log
-from raftudp.consensus.progress import Progress
-from raftudp.consensus.role_state import Candidacy, Leadership
-from raftudp.consensus.trace import Action, TraceEvent
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus.configuration import ServerConfiguration
+from raftudp.core.consensus.log import Log
+from raftudp.core.consensus.progress import Progress
+from raftudp.core.consensus.role_state import Candidacy, Leadership
+from raftudp.core.consensus.trace import Action, TraceEvent
+from raftudp.core.consensus.vocabulary import (
     FIRST_EPOCH,
     Cluster,
     Index,

@@ -1,6 +1,6 @@
 """Graceful stops: a server asks the leader for permission to stop.
 
-See raftudp/consensus/README.md#stopping-and-coming-back.
+See raftudp/core/consensus/README.md#stopping-and-coming-back.
 
 Its instance stays a member, because a vacant member and a stopped server count alike. The leader
 starts a new round of heartbeats after the request. It gives permission if a quorum of all members
@@ -10,10 +10,10 @@ servers are told to stop at once, the second one stops when the first is back.
 
 from __future__ import annotations
 
-from raftudp.consensus.messages import MayStop, Stopping
-from raftudp.consensus.quorum import quorum_size
-from raftudp.consensus.state import NEVER, State
-from raftudp.consensus.vocabulary import Role, ServerId
+from raftudp.core.consensus.messages import MayStop, Stopping
+from raftudp.core.consensus.quorum import quorum_size
+from raftudp.core.consensus.state import NEVER, State
+from raftudp.core.consensus.vocabulary import Role, ServerId
 
 
 def begin(state: State, now_us: int) -> None:

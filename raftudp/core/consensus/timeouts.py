@@ -1,6 +1,6 @@
 """How the timeouts follow slow disks, long round trips and pauses of the process.
 
-See raftudp/consensus/README.md#timeouts-that-adapt. Nothing here affects safety.
+See raftudp/core/consensus/README.md#timeouts-that-adapt. Nothing here affects safety.
 
 A follower always waits for its leader as long as the settings say, because heartbeats wait neither
 for a disk nor for an answer. So a dead leader is noticed equally fast, whatever was before.
@@ -10,9 +10,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.consensus.quorum import quorum_value
-from raftudp.consensus.state import NEVER, State
-from raftudp.consensus.vocabulary import Role
+from raftudp.core.consensus.quorum import quorum_value
+from raftudp.core.consensus.state import NEVER, State
+from raftudp.core.consensus.vocabulary import Role
 
 BALLOTS_KEPT: Final = 32
 SPREAD_ROUND_TRIPS: Final = 4

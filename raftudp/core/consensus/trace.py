@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from enum import StrEnum
 
-from raftudp.consensus.vocabulary import Index, ServerId, Term
+from raftudp.core.consensus.vocabulary import Index, ServerId, Term
 
 
 class Action(StrEnum):

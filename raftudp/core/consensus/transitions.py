@@ -2,7 +2,7 @@
 `current_term`, `voted_for`, `cluster` and `instance_ended`.
 
 The roles are those of figure 4 of the paper, with pre-vote (dissertation, section 9.6) and servers
-without data (raftudp/consensus/README.md#how-a-server-returns)::
+without data (raftudp/core/consensus/README.md#how-a-server-returns)::
 
           join               timeout            a quorum would          a quorum votes
     EMPTY -----> FOLLOWER ------------> PRE_CANDIDATE --------> CANDIDATE -----------> LEADER
@@ -19,14 +19,14 @@ higher term resets the vote.
 
 from __future__ import annotations
 
-from raftudp.consensus import rollback_detection, timeouts
-from raftudp.consensus.concern_state import QuorumLossState, RollbackCheck
-from raftudp.consensus.membership import allowed
-from raftudp.consensus.recovered import RecoveredState
-from raftudp.consensus.role_state import Candidacy, Leadership
-from raftudp.consensus.state import NEVER, NONCE_BITS, State
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus import rollback_detection, timeouts
+from raftudp.core.consensus.concern_state import QuorumLossState, RollbackCheck
+from raftudp.core.consensus.membership import allowed
+from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.role_state import Candidacy, Leadership
+from raftudp.core.consensus.state import NEVER, NONCE_BITS, State
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import (
     FIRST_TERM,
     Cluster,
     Entry,

@@ -3,7 +3,7 @@
 Names are those of the Raft paper (Ongaro and Ousterhout, "In Search of an Understandable Consensus
 Algorithm", 2014, figure 2). A server in the sense of the paper is one *instance* of a replica. A
 replica that lost its data is a new instance
-(raftudp/consensus/README.md#an-instance-is-the-raft-server).
+(raftudp/core/consensus/README.md#an-instance-is-the-raft-server).
 """
 
 from enum import IntEnum
@@ -85,7 +85,7 @@ class EntryKind(IntEnum):
     Versions that don't support the level can't decode this entry, so they never get past it.
     """
     SKIP = 6
-    """No server executes the command that this entry names (`consensus.skipping`)."""
+    """No server executes the command that this entry names (`core.consensus.skipping`)."""
 
 
 class Skip(NamedTuple):

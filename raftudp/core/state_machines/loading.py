@@ -10,8 +10,8 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
 
+from raftudp.core.state_machines.protocol import StateMachine
 from raftudp.errors import ConfigurationError
-from raftudp.machines.protocol import StateMachine
 
 METHODS: Final = ("apply", "read", "save", "load")
 HOW: Final = "give MODULE:CLASS, for example bank:Bank for the class Bank in bank.py"

@@ -3,8 +3,7 @@
 from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.feature_level import KEPT_LEASES, RESTORES
-from raftudp.store.keys.commands import (
+from raftudp.core.store.keys.commands import (
     DECLARATIONS,
     AdvanceEpoch,
     ExpireLease,
@@ -13,14 +12,15 @@ from raftudp.store.keys.commands import (
     Txn,
     declared_fields,
 )
-from raftudp.store.keys.items import Item as Item  # noqa: PLC0414  # pickles of 0.5.0 name it here
-from raftudp.store.restores.commands import (
+from raftudp.core.store.keys.items import Item as Item  # noqa: PLC0414  # pickles of 0.5.0 name it here
+from raftudp.core.store.restores.commands import (
     NOTHING_KEPT,
     RESTORE_OPERATIONS,
     BeginRestore,
     RestoreBlock,
     RestoreOperation,
 )
+from raftudp.feature_level import KEPT_LEASES, RESTORES
 
 
 class Put(NamedTuple):
@@ -192,7 +192,7 @@ def changed_keys(operation: Operation) -> list[tuple[bytes, bool]]:
 
 
 def decoding_work(operation: Operation) -> int:
-    """The work to decode the parts of a transaction or a block (`store.work`); otherwise 0."""
+    """The work to decode the parts of a transaction or a block (`core.store.work`); otherwise 0."""
     if type(operation) is Transaction:
         return sum(map(len, operation))
     if type(operation) is RestoreBlock:

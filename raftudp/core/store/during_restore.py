@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
+from raftudp.core.store import commands
+from raftudp.core.store.keys import commands as keyspace
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.keys.records import lease_of
+from raftudp.core.store.restores.commands import RESTORE_OPERATIONS, Keeping
+from raftudp.core.store.restores.kept_keys import OPEN_PREFIXES, has_kept_prefix
 from raftudp.limits import TOKEN_RECORD_PREFIX
-from raftudp.store import commands
-from raftudp.store.keys import commands as keyspace
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.records import lease_of
-from raftudp.store.restores.commands import RESTORE_OPERATIONS, Keeping
-from raftudp.store.restores.kept_keys import OPEN_PREFIXES, has_kept_prefix
 
 _ALWAYS_EXECUTED: Final = frozenset(
     {*RESTORE_OPERATIONS, *commands.OF_LEADERS, commands.OpenSession}

@@ -1,4 +1,7 @@
-"""The part of a snapshot that has a user's own state machine. `store.slices` has the others."""
+"""The part of a snapshot that has a user's own state machine.
+
+`core.store.slices` has the others.
+"""
 
 from typing import NamedTuple
 

@@ -8,6 +8,9 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Iterator, Sequence
 
+from raftudp.core.store.commands import Command, Outcome, Result
+from raftudp.core.store.slices import CallResultsSlice, FrozenSession, SessionsSlice
+from raftudp.core.store.work import PASSED_PER_KEY
 from raftudp.limits import (
     CALL_RESULT_OVERHEAD_BYTES,
     CALL_RESULTS_BYTES_MAXIMUM,
@@ -15,9 +18,6 @@ from raftudp.limits import (
     SESSION_RESULTS_MAXIMUM,
     SESSIONS_MAXIMUM,
 )
-from raftudp.store.commands import Command, Outcome, Result
-from raftudp.store.slices import CallResultsSlice, FrozenSession, SessionsSlice
-from raftudp.store.work import PASSED_PER_KEY
 
 _OUTCOMES = tuple(Outcome)
 OUTCOME_BITS = 4

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from itertools import islice
 
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.slices import RecordsSlice
-from raftudp.store.restores.commands import RestoreBlock
-from raftudp.store.restores.pending import PendingRestore
-from raftudp.store.slices import Slice
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.restores.commands import RestoreBlock
+from raftudp.core.store.restores.pending import PendingRestore
+from raftudp.core.store.slices import Slice
 
 
 def shared(arrived: Slice, store: KeyValueStore, restore: PendingRestore | None) -> Slice:

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
-from raftudp.store.commands import (
+from raftudp.core.store.commands import (
     CompareAndSet,
     Delete,
     ExpireKey,
@@ -24,10 +24,10 @@ from raftudp.store.commands import (
     RenewTtl,
     Transaction,
 )
-from raftudp.store.keys.commands import PlainPut
-from raftudp.store.keys.executor import KeyspaceExecutor, KeyWrites
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.work import CHANGE_WORK, Stepwise
+from raftudp.core.store.keys.commands import PlainPut
+from raftudp.core.store.keys.executor import KeyspaceExecutor, KeyWrites
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.work import CHANGE_WORK, Stepwise
 
 if TYPE_CHECKING:
     from typing_extensions import TypeIs

@@ -1,15 +1,13 @@
 """Finds out whether skipping a call can change the result of a later write of keys.
 
-See raftudp/machines/README.md#sessions.
+See raftudp/core/state_machines/README.md#sessions.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from raftudp.feature_level import LEVEL_SUPPORTED
-from raftudp.limits import CALL_RESULT_BYTES_MAXIMUM
-from raftudp.store.commands import (
+from raftudp.core.store.commands import (
     OF_LEADERS,
     Call,
     Command,
@@ -18,9 +16,11 @@ from raftudp.store.commands import (
     RestoreMachine,
     Result,
 )
-from raftudp.store.restores.commands import BeginRestore, SwitchRestore
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import COMMAND_WORK, Stepwise
+from raftudp.core.store.restores.commands import BeginRestore, SwitchRestore
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import COMMAND_WORK, Stepwise
+from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.limits import CALL_RESULT_BYTES_MAXIMUM
 
 _LARGEST_RESULT: Final = bytes(1 + CALL_RESULT_BYTES_MAXIMUM)
 """With the byte of the status."""

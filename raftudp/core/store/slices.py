@@ -13,10 +13,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple, TypeAlias
 
-from raftudp.store.keys.revisions import Revisions
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
-from raftudp.store.machine_slice import MachineSlice
-from raftudp.store.restores.commands import BeginRestore, RestoreBlock
+from raftudp.core.store.keys.revisions import Revisions
+from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
+from raftudp.core.store.machine_slice import MachineSlice
+from raftudp.core.store.restores.commands import BeginRestore, RestoreBlock
 
 __all__ = [
     "CallResultsSlice",

@@ -11,11 +11,10 @@ from collections.abc import Iterable, Sequence
 from itertools import chain
 from typing import Final, assert_never
 
-from raftudp.compat.formats import format_at
-from raftudp.feature_level import RESTORES
-from raftudp.store.keys.slices import RecordsSlice, TtlsSlice
-from raftudp.store.restores.commands import RestoreBlock
-from raftudp.store.slices import (
+from raftudp.common.compat.formats import format_at
+from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
+from raftudp.core.store.restores.commands import RestoreBlock
+from raftudp.core.store.slices import (
     CallResultsSlice,
     FrozenSession,
     LeasesSlice,
@@ -26,6 +25,7 @@ from raftudp.store.slices import (
     SessionsSlice,
     Slice,
 )
+from raftudp.feature_level import RESTORES
 
 _LENGTH_BYTES: Final = 8
 

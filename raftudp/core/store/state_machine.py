@@ -9,21 +9,9 @@ from itertools import chain
 from typing import Any, Final, TypeAlias, assert_never
 
 from raftudp import native
-from raftudp.compat.formats import format_at
-from raftudp.errors import DecodeError
-from raftudp.feature_level import SERVING_LEVEL
-from raftudp.limits import (
-    COMMAND_BYTES_MAXIMUM,
-    KEY_MEMORY_BYTES,
-    LIST_ITEMS_MAXIMUM,
-    REVISION_BYTES,
-    SESSION_OUTSTANDING_MAXIMUM,
-    SESSION_RESULTS_MAXIMUM,
-    SNAPSHOT_SLICE_BYTES,
-    SNAPSHOT_SLICE_RESULTS,
-)
-from raftudp.store import short_commands
-from raftudp.store.commands import (
+from raftudp.common.compat.formats import format_at
+from raftudp.core.store import short_commands
+from raftudp.core.store.commands import (
     Call,
     CallAnswer,
     CallStatus,
@@ -40,25 +28,25 @@ from raftudp.store.commands import (
     decoding_work,
     level_of,
 )
-from raftudp.store.compat.entries import CommandParts, raise_level
-from raftudp.store.during_restore import is_executed, is_release, revoked_token
-from raftudp.store.keys.commands import (
+from raftudp.core.store.compat.entries import CommandParts, raise_level
+from raftudp.core.store.during_restore import is_executed, is_release, revoked_token
+from raftudp.core.store.keys.commands import (
     AdvanceEpoch,
     Failure,
     PlainPut,
     Receipt,
     is_keyspace_operation,
 )
-from raftudp.store.keys.executor import KeyspaceExecutor
-from raftudp.store.keys.history import ChangeHistory, HistoryLimits
-from raftudp.store.keys.items import Item
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.slices import RecordsSlice, TtlsSlice
-from raftudp.store.keys.times_to_live import TimesToLive
-from raftudp.store.keys.visibility import RESTORE_LOCK
-from raftudp.store.machines.own_machine import OwnMachine
-from raftudp.store.machines.runner import MachineOutOfMemory, MachineRunner
-from raftudp.store.restores.commands import (
+from raftudp.core.store.keys.executor import KeyspaceExecutor
+from raftudp.core.store.keys.history import ChangeHistory, HistoryLimits
+from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
+from raftudp.core.store.keys.times_to_live import TimesToLive
+from raftudp.core.store.keys.visibility import RESTORE_LOCK
+from raftudp.core.store.machines.own_machine import OwnMachine
+from raftudp.core.store.machines.runner import MachineOutOfMemory, MachineRunner
+from raftudp.core.store.restores.commands import (
     RESTORE_OPERATIONS,
     BeginRestore,
     CancelRestore,
@@ -66,14 +54,14 @@ from raftudp.store.restores.commands import (
     RestoreOperation,
     SwitchRestore,
 )
-from raftudp.store.restores.dropped import DroppedData
-from raftudp.store.restores.kept_changes import KeptChanges
-from raftudp.store.restores.kept_keys import has_data
-from raftudp.store.restores.pending import PendingRestore
-from raftudp.store.restores.switch import Switch, beyond_lost_switch, work_of_switch
-from raftudp.store.sessions import Sessions
-from raftudp.store.short_commands import is_short
-from raftudp.store.slices import (
+from raftudp.core.store.restores.dropped import DroppedData
+from raftudp.core.store.restores.kept_changes import KeptChanges
+from raftudp.core.store.restores.kept_keys import has_data
+from raftudp.core.store.restores.pending import PendingRestore
+from raftudp.core.store.restores.switch import Switch, beyond_lost_switch, work_of_switch
+from raftudp.core.store.sessions import Sessions
+from raftudp.core.store.short_commands import is_short
+from raftudp.core.store.slices import (
     CallResultsSlice,
     LeasesSlice,
     MachineSlice,
@@ -83,8 +71,20 @@ from raftudp.store.slices import (
     SessionsSlice,
     Slice,
 )
-from raftudp.store.state_digest import StateDigest
-from raftudp.store.work import CHANGE_WORK, STEP_WORK, Stepwise, finish, work_of
+from raftudp.core.store.state_digest import StateDigest
+from raftudp.core.store.work import CHANGE_WORK, STEP_WORK, Stepwise, finish, work_of
+from raftudp.errors import DecodeError
+from raftudp.feature_level import SERVING_LEVEL
+from raftudp.limits import (
+    COMMAND_BYTES_MAXIMUM,
+    KEY_MEMORY_BYTES,
+    LIST_ITEMS_MAXIMUM,
+    REVISION_BYTES,
+    SESSION_OUTSTANDING_MAXIMUM,
+    SESSION_RESULTS_MAXIMUM,
+    SNAPSHOT_SLICE_BYTES,
+    SNAPSHOT_SLICE_RESULTS,
+)
 
 _FOR_MACHINES: Final = (Call, RestoreMachine)
 AppliedWrite: TypeAlias = tuple[CommandKey, int, Receipt | None]

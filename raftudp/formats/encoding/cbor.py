@@ -6,7 +6,7 @@ and arrays.
 
 It also accepts floats and "simple values", although no message contains them. Checking for them
 here would need a second pass over each message. They still end in a `DecodeError`, because
-`encoding.fields` checks the exact type of every field.
+`formats.encoding.fields` checks the exact type of every field.
 """
 
 from __future__ import annotations

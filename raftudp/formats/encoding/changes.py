@@ -12,10 +12,10 @@ from collections.abc import Sequence
 from itertools import repeat
 from types import NoneType
 
-from raftudp.encoding import cbor
+from raftudp.core.store.keys.changes import KeyChange
 from raftudp.errors import DecodeError
+from raftudp.formats.encoding import cbor
 from raftudp.limits import INTEGER_MAXIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
-from raftudp.store.keys.changes import KeyChange
 
 
 def encode_page(changes: Sequence[KeyChange]) -> bytes:

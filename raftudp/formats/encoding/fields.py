@@ -10,7 +10,7 @@ import re
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from raftudp.consensus.vocabulary import ANY_INSTANCE
+from raftudp.core.consensus.vocabulary import ANY_INSTANCE
 from raftudp.errors import DecodeError
 from raftudp.limits import (
     ADDRESS_BYTES_MAXIMUM,

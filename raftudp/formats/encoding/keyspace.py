@@ -1,4 +1,4 @@
-"""Encodes the commands of `store.keys.commands`, and their results.
+"""Encodes the commands of `core.store.keys.commands`, and their results.
 
 A command is a CBOR array of its fields. A transaction is one flat array, because CBOR's depth is
 limited. Each element is an array with its kind and its fields. For a transaction these are the
@@ -13,10 +13,24 @@ from collections.abc import Callable, Iterator, Sequence
 from operator import call
 from typing import Any, Final, TypeAlias
 
-from raftudp.encoding import cbor
-from raftudp.encoding.fields import array, array_up_to, boolean, each, integer, key, octets
-from raftudp.encoding.fields import stored_value as value_from
+from raftudp.core.store.keys import commands
+from raftudp.core.store.keys.commands import (
+    Compare,
+    Failure,
+    KeyspaceOperation,
+    Page,
+    Prefixes,
+    Receipt,
+    Relation,
+    RevokeLease,
+    Target,
+    Txn,
+)
+from raftudp.core.store.keys.records import LONG_HEAD_BYTES, head_bytes
 from raftudp.errors import DecodeError, EncodeError
+from raftudp.formats.encoding import cbor
+from raftudp.formats.encoding.fields import array, array_up_to, boolean, each, integer, key, octets
+from raftudp.formats.encoding.fields import stored_value as value_from
 from raftudp.limits import (
     INTEGER_MAXIMUM,
     KEY_BYTES_MAXIMUM,
@@ -32,20 +46,6 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
 )
 from raftudp.native import decode_transaction
-from raftudp.store.keys import commands
-from raftudp.store.keys.commands import (
-    Compare,
-    Failure,
-    KeyspaceOperation,
-    Page,
-    Prefixes,
-    Receipt,
-    Relation,
-    RevokeLease,
-    Target,
-    Txn,
-)
-from raftudp.store.keys.records import LONG_HEAD_BYTES, head_bytes
 
 _Checks: TypeAlias = tuple[Callable[[object], object], ...]
 _FAILURES: Final = tuple(Failure)

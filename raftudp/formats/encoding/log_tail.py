@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from raftudp.consensus.log import entry_bytes
-from raftudp.consensus.vocabulary import Entry, Index
-from raftudp.encoding import cbor
-from raftudp.encoding.fields import integer
-from raftudp.encoding.records import entries_from
+from raftudp.core.consensus.log import entry_bytes
+from raftudp.core.consensus.vocabulary import Entry, Index
 from raftudp.errors import DecodeError
+from raftudp.formats.encoding import cbor
+from raftudp.formats.encoding.fields import integer
+from raftudp.formats.encoding.records import entries_from
 from raftudp.limits import DISK_RECORD_BYTES_MAXIMUM, SNAPSHOT_SLICE_BYTES
 
 RECORD_ENTRIES: Final = 256

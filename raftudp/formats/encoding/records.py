@@ -25,8 +25,8 @@ The rest depends on the operation:
   or revision of each, the keys to write, the value of each, and the keys to delete
 - put, renew and expire with a time to live: a CBOR array of the fields after the key
 - plain assign: the value
-- all others of `store.keys.commands`: see `encoding.keyspace`; the key is empty
-- the commands of a restore: see `encoding.restores`; the key is empty
+- all others of `core.store.keys.commands`: see `formats.encoding.keyspace`; the key is empty
+- the commands of a restore: see `formats.encoding.restores`; the key is empty
 """
 
 from __future__ import annotations
@@ -35,8 +35,8 @@ import struct
 from collections.abc import Sequence
 from typing import Any, Final
 
-from raftudp.compat.formats import COMMAND_PART_BYTES_MAXIMUM
-from raftudp.consensus.vocabulary import (
+from raftudp.common.compat.formats import COMMAND_PART_BYTES_MAXIMUM
+from raftudp.core.consensus.vocabulary import (
     Cluster,
     Entry,
     EntryKind,
@@ -45,8 +45,30 @@ from raftudp.consensus.vocabulary import (
     ServerId,
     Skip,
 )
-from raftudp.encoding import cbor, restores
-from raftudp.encoding.fields import (
+from raftudp.core.store.commands import (
+    OF_LEADERS,
+    TTL_OPERATIONS,
+    Call,
+    Command,
+    CompareAndSet,
+    CompareMachines,
+    Delete,
+    ExpireKey,
+    OpenSession,
+    Operation,
+    Put,
+    PutWithTtl,
+    RenewTtl,
+    RestoreMachine,
+    Transaction,
+    UseMachine,
+)
+from raftudp.core.store.keys import commands as keyspace
+from raftudp.core.store.restores.commands import RESTORE_OPERATIONS, BeginRestore
+from raftudp.errors import DecodeError
+from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.formats.encoding import cbor, restores
+from raftudp.formats.encoding.fields import (
     address,
     array,
     array_up_to,
@@ -59,9 +81,7 @@ from raftudp.encoding.fields import (
     stored_value,
     text,
 )
-from raftudp.encoding.keyspace import decode_operation, encode_operation, has_deletion
-from raftudp.errors import DecodeError
-from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.formats.encoding.keyspace import decode_operation, encode_operation, has_deletion
 from raftudp.limits import (
     CALL_BYTES_MAXIMUM,
     COMMAND_BYTES_MAXIMUM,
@@ -81,26 +101,6 @@ from raftudp.limits import (
     TTL_MS_MINIMUM,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.store.commands import (
-    OF_LEADERS,
-    TTL_OPERATIONS,
-    Call,
-    Command,
-    CompareAndSet,
-    CompareMachines,
-    Delete,
-    ExpireKey,
-    OpenSession,
-    Operation,
-    Put,
-    PutWithTtl,
-    RenewTtl,
-    RestoreMachine,
-    Transaction,
-    UseMachine,
-)
-from raftudp.store.keys import commands as keyspace
-from raftudp.store.restores.commands import RESTORE_OPERATIONS, BeginRestore
 
 _OPEN_SESSION, _PUT, _DELETE, _COMPARE_AND_SET, _TRANSACTION = range(5)
 _PUT_WITH_TTL, _RENEW_TTL, _EXPIRE_KEY = range(5, 8)

@@ -1,7 +1,7 @@
 """Encodes the commands of a restore, for the log and for snapshots.
 
 A command is a CBOR array of its fields. In a block, the slices follow the number directly. Each is
-an array of its kind and its fields, like a record of a snapshot (`encoding.snapshots`).
+an array of its kind and its fields, like a record of a snapshot (`formats.encoding.snapshots`).
 
 Replicas check thousands of keys for each block, so the checks work on whole arrays.
 """
@@ -12,8 +12,23 @@ from collections.abc import Callable
 from operator import lt
 from typing import Any, Final
 
-from raftudp.encoding.fields import array, array_up_to, boolean, integer, octets
+from raftudp.core.store.keys.records import LONG_HEAD_BYTES, are_valid
+from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
+from raftudp.core.store.machine_slice import MachineSlice
+from raftudp.core.store.restores.commands import (
+    NOTHING_KEPT,
+    BeginRestore,
+    CancelRestore,
+    DataSlice,
+    Keeping,
+    LeaseRule,
+    RestoreBlock,
+    RestoreOperation,
+    Source,
+    SwitchRestore,
+)
 from raftudp.errors import DecodeError
+from raftudp.formats.encoding.fields import array, array_up_to, boolean, integer, octets
 from raftudp.limits import (
     KEY_BYTES_MAXIMUM,
     LEASE_ID_BYTES,
@@ -30,21 +45,6 @@ from raftudp.limits import (
     TTL_MS_MAXIMUM,
     TTL_MS_MINIMUM,
     VALUE_BYTES_MAXIMUM,
-)
-from raftudp.store.keys.records import LONG_HEAD_BYTES, are_valid
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
-from raftudp.store.machine_slice import MachineSlice
-from raftudp.store.restores.commands import (
-    NOTHING_KEPT,
-    BeginRestore,
-    CancelRestore,
-    DataSlice,
-    Keeping,
-    LeaseRule,
-    RestoreBlock,
-    RestoreOperation,
-    Source,
-    SwitchRestore,
 )
 
 _KINDS: Final = {RecordsSlice: 2, TtlsSlice: 5, MachineSlice: 6, LeasesSlice: 8}

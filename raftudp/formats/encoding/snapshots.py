@@ -9,19 +9,19 @@ The kinds come in this order:
     1  sessions   for each session its client, opened_at, first_incomplete and results
     6  machine    name, version and a piece of a user's own state machine
     7  results    an array of log indexes, and an array of the results of its commands
-    2  keys       an array of keys, and an array of their records (`store.keys.records`)
+    2  keys       an array of keys, and an array of their records (`core.store.keys.records`)
     5  ttls       the latest fencing token, an array of the keys that have a time to live, and an
                   array with the index of the latest renewal and the time to live of each
     8  leases     an array of the IDs of leases in 8 bytes each, and an array as in 5
     10 restore    if one is pending: the array of its BeginRestore, the index of that, whether the
                   store is closed, and the keys of revoked tokens; from feature level 7 on
-    11 block      the fields of one of its blocks (`encoding.restores`), in the order of the log
+    11 block      the fields of one of its blocks (`formats.encoding.restores`), in log order
     9  revisions  an array with `Revisions.numbers`, and the index of the current revision; exactly
                   once
     3  parts      term, size and data of an incomplete command in several entries; exactly once
     4  end        the SHA-256 of all bytes before this record; the last record
 
-A snapshot from below the floor lacks some of this: see `compat.formats`.
+A snapshot from below the floor lacks some of this: see `common.compat.formats`.
 
 The decoder accepts bytes as they arrive and returns slices for a new state machine. It accepts only
 what a store can contain, in the store's order.
@@ -34,10 +34,28 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import pairwise
 from typing import Final
 
-from raftudp.compat.formats import StateFormat, format_at
-from raftudp.consensus.vocabulary import SnapshotHead
-from raftudp.encoding import cbor, restores
-from raftudp.encoding.fields import (
+from raftudp.common.compat.formats import StateFormat, format_at
+from raftudp.core.consensus.vocabulary import SnapshotHead
+from raftudp.core.store.commands import CallStatus, Outcome
+from raftudp.core.store.keys.records import LONG_HEAD_BYTES, head_bytes, long_start
+from raftudp.core.store.keys.revisions import Revisions
+from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
+from raftudp.core.store.restores.commands import RestoreBlock
+from raftudp.core.store.slices import (
+    CallResultsSlice,
+    FrozenSession,
+    LeasesSlice,
+    MachineSlice,
+    PartsSlice,
+    RestoreSlice,
+    RevisionsSlice,
+    SessionsSlice,
+    Slice,
+)
+from raftudp.errors import DecodeError, EncodeError
+from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.formats.encoding import cbor, restores
+from raftudp.formats.encoding.fields import (
     array,
     array_up_to,
     boolean,
@@ -47,10 +65,8 @@ from raftudp.encoding.fields import (
     octets,
     text,
 )
-from raftudp.encoding.fields import key as key_from
-from raftudp.encoding.records import cluster_from, machine_from, membership_from
-from raftudp.errors import DecodeError, EncodeError
-from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.formats.encoding.fields import key as key_from
+from raftudp.formats.encoding.records import cluster_from, machine_from, membership_from
 from raftudp.limits import (
     ADVANCES_KEPT,
     CALL_BYTES_MAXIMUM,
@@ -68,22 +84,6 @@ from raftudp.limits import (
     TTL_MS_MAXIMUM,
     TTL_MS_MINIMUM,
     VALUE_BYTES_MAXIMUM,
-)
-from raftudp.store.commands import CallStatus, Outcome
-from raftudp.store.keys.records import LONG_HEAD_BYTES, head_bytes, long_start
-from raftudp.store.keys.revisions import Revisions
-from raftudp.store.keys.slices import RecordsSlice, TtlsSlice
-from raftudp.store.restores.commands import RestoreBlock
-from raftudp.store.slices import (
-    CallResultsSlice,
-    FrozenSession,
-    LeasesSlice,
-    MachineSlice,
-    PartsSlice,
-    RestoreSlice,
-    RevisionsSlice,
-    SessionsSlice,
-    Slice,
 )
 
 FORMAT_VERSION: Final = 1

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
-from raftudp.congestion.runs import (
+from raftudp.core.congestion.runs import (
     RUN_BYTES_MAXIMUM,
     RUN_PIECES_MAXIMUM,
     AddressT,
@@ -21,18 +21,24 @@ from raftudp.congestion.runs import (
     split_segments,
     with_message,
 )
-from raftudp.consensus.messages import EntryPiece, InstallSnapshot, Message
-from raftudp.consensus.vocabulary import Cluster, ServerId
+from raftudp.core.consensus.messages import EntryPiece, InstallSnapshot, Message
+from raftudp.core.consensus.vocabulary import Cluster, ServerId
 from raftudp.errors import EnvelopeError
-from raftudp.wire.client_messages import Answer, Part, Request
-from raftudp.wire.codec import code_of, decode_body, encode_answer, encode_message, encode_request
-from raftudp.wire.envelope import (
+from raftudp.formats.wire.client_messages import Answer, Part, Request
+from raftudp.formats.wire.codec import (
+    code_of,
+    decode_body,
+    encode_answer,
+    encode_message,
+    encode_request,
+)
+from raftudp.formats.wire.envelope import (
     DatagramDecryptor,
     DatagramEncryptor,
     DecryptedDatagram,
     Route,
 )
-from raftudp.wire.native_codec import CODEC
+from raftudp.formats.wire.native_codec import CODEC
 
 JOINED: Final[tuple[Any, ...]] = (
     Part,

@@ -6,7 +6,13 @@ The tables at the end have a row for each type code. Fields that a row does not 
 
 from __future__ import annotations
 
-from raftudp.encoding.fields import (
+from raftudp.core.store.commands import CallStatus, Outcome
+from raftudp.core.store.keys.changes import Loss, Place
+from raftudp.core.store.keys.commands import StoredEvent
+from raftudp.core.store.keys.records import NUMBERS
+from raftudp.core.store.restores.commands import LeaseRule
+from raftudp.errors import DecodeError
+from raftudp.formats.encoding.fields import (
     address,
     array,
     boolean,
@@ -19,7 +25,7 @@ from raftudp.encoding.fields import (
     stored_value,
     text,
 )
-from raftudp.encoding.keyspace import (
+from raftudp.formats.encoding.keyspace import (
     bound,
     failure_from,
     fetch_from,
@@ -27,8 +33,19 @@ from raftudp.encoding.keyspace import (
     record_from,
     signed,
 )
-from raftudp.encoding.records import cluster_from, membership_from, membership_or_empty_from
-from raftudp.errors import DecodeError
+from raftudp.formats.encoding.records import cluster_from, membership_from, membership_or_empty_from
+from raftudp.formats.wire import client_messages as wire
+from raftudp.formats.wire.client_messages import LeaderHint, RefusalReason
+from raftudp.formats.wire.field_checks import (
+    DecoderRow,
+    array_of,
+    bytes_up_to,
+    in_range,
+    or_empty,
+    or_none,
+    record,
+    row,
+)
 from raftudp.limits import (
     BACKUP_BLOCK_BYTES,
     CALL_BYTES_MAXIMUM,
@@ -55,23 +72,6 @@ from raftudp.limits import (
     SUMMARY_CHARACTERS,
     TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM,
     WATCH_WAIT_MS_MAXIMUM,
-)
-from raftudp.store.commands import CallStatus, Outcome
-from raftudp.store.keys.changes import Loss, Place
-from raftudp.store.keys.commands import StoredEvent
-from raftudp.store.keys.records import NUMBERS
-from raftudp.store.restores.commands import LeaseRule
-from raftudp.wire import client_messages as wire
-from raftudp.wire.client_messages import LeaderHint, RefusalReason
-from raftudp.wire.field_checks import (
-    DecoderRow,
-    array_of,
-    bytes_up_to,
-    in_range,
-    or_empty,
-    or_none,
-    record,
-    row,
 )
 
 _OUTCOMES = tuple(Outcome)

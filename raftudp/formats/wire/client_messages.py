@@ -11,11 +11,11 @@ requests that are not answered.
 from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.consensus.vocabulary import Cluster, Membership
-from raftudp.store.commands import CallStatus, Outcome
-from raftudp.store.keys.changes import Loss, Place
-from raftudp.store.keys.commands import Failure, GetRange, Page, StoredEvent
-from raftudp.store.keys.intervals import range_after
+from raftudp.core.consensus.vocabulary import Cluster, Membership
+from raftudp.core.store.commands import CallStatus, Outcome
+from raftudp.core.store.keys.changes import Loss, Place
+from raftudp.core.store.keys.commands import Failure, GetRange, Page, StoredEvent
+from raftudp.core.store.keys.intervals import range_after
 
 PROTOCOL: Final = 3
 """The version of these messages. It rises with each release that adds a request or an answer."""
@@ -24,7 +24,7 @@ PROTOCOL: Final = 3
 class RefusalReason(IntEnum):
     """Why a replica refused a request.
 
-    The numbers 1 to 9, 13, 15 to 20 and 23 to 26 are those of `consensus.outputs.Refusal`.
+    The numbers 1 to 9, 13, 15 to 20 and 23 to 26 are those of `core.consensus.outputs.Refusal`.
     """
 
     UNKNOWN = 0
@@ -57,7 +57,7 @@ class RefusalReason(IntEnum):
     """The request does not name the replica's cluster in its current recovery epoch.
 
     So it was not executed. The client can send Hello to learn cluster and epoch. For administrative
-    requests, see `consensus.outputs.Refusal`.
+    requests, see `core.consensus.outputs.Refusal`.
     """
     QUORUM_LOST = 20
     TOTAL_LOSS = 21
@@ -83,7 +83,7 @@ class RefusalReason(IntEnum):
     UNKNOWN_REQUEST = 34
     """The version of the replica does not have this request or administrative action."""
     RESTORING = 35
-    """A restore has begun and not ended. See `replica.guards.restore_refusals`."""
+    """A restore has begun and not ended. See `server.replica.guards.restore_refusals`."""
     NOT_ENCODED = 36
     """Only for requests that change nothing: the replica can't encode its answer."""
 
@@ -129,7 +129,7 @@ class HelloAnswer(NamedTuple):
 
 
 class Write(NamedTuple):
-    """Encoded commands of one client (`encoding.records.encode_command`).
+    """Encoded commands of one client (`formats.encoding.records.encode_command`).
 
     Each command is written to the log as one or more entries.
     """
@@ -183,7 +183,7 @@ class Called(NamedTuple):
     """The answer of a user's own state machine to one command, after it was committed and applied.
 
     It takes the place of a `WriteResult`. It also answers the commands of etcd's API, with data in
-    the format of `encoding.keyspace`.
+    the format of `formats.encoding.keyspace`.
     """
 
     client_id: bytes
@@ -297,7 +297,8 @@ class Backup(NamedTuple):
 class MemberBackup(NamedTuple):
     """Like `Backup`, for the receiver's own copy of the data. It needs no leader and no quorum.
 
-    The blocks have the entries that are not applied yet (`encoding.log_tail`), and then the store.
+    The blocks have the entries that are not applied yet (`formats.encoding.log_tail`), and then the
+    store.
     """
 
     request: int
@@ -306,7 +307,7 @@ class MemberBackup(NamedTuple):
 
 
 class BackupBlock(NamedTuple):
-    """One block of a snapshot stream (`encoding.snapshots`)."""
+    """One block of a snapshot stream (`formats.encoding.snapshots`)."""
 
     request: int
     index: int  # type: ignore[assignment]  # hides tuple.index, which is not used
@@ -366,7 +367,10 @@ class WatchPage(NamedTuple):
     place: Place
     """The next request must continue here."""
     changes: bytes
-    """Encoded by `encoding.changes`, with the numbers of the keys. Empty if there were none."""
+    """Encoded by `formats.encoding.changes`, with the numbers of the keys.
+
+    Empty if there were none.
+    """
 
 
 class LockWait(NamedTuple):
@@ -431,7 +435,7 @@ class TxnRequest(NamedTuple):
     request: int
     stale: bool
     transaction: bytes
-    """Encoded by `encoding.keyspace`."""
+    """Encoded by `formats.encoding.keyspace`."""
 
 
 class TxnAnswer(NamedTuple):
@@ -684,7 +688,7 @@ class DigestAnswer(NamedTuple):
     is_expected: bool
     """Whether there is a digest, or will be: ask again. If not, ask for another index."""
     digest: bytes
-    """32 bytes: SHA-256 (`store.state_digest`). Empty if it is not computed."""
+    """32 bytes: SHA-256 (`core.store.state_digest`). Empty if it is not computed."""
     keys_count: int
     """The number of keys at the index. 0 if the digest is not computed."""
 
@@ -741,7 +745,7 @@ class PastEvent(NamedTuple):
 
     ago_us: int
     action: str
-    """`consensus.trace.Action`. Later versions may have more actions."""
+    """`core.consensus.trace.Action`. Later versions may have more actions."""
     term: int
     other: str
     """The name of the other server concerned, or empty."""

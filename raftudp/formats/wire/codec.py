@@ -10,17 +10,17 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, TypeVar, cast
 
-from raftudp.consensus.messages import Message
-from raftudp.encoding import cbor
-from raftudp.encoding.fields import integer
+from raftudp.core.consensus.messages import Message
 from raftudp.errors import DecodeError, EncodeError
-from raftudp.wire import client_decoders, server_decoders
-from raftudp.wire.client_decoders import ACTIONS
-from raftudp.wire.client_messages import Admin, Answer, Request, UnknownRequest
-from raftudp.wire.compat import messages as earlier
-from raftudp.wire.envelope import Kind
-from raftudp.wire.field_checks import DecoderRow
-from raftudp.wire.native_codec import CODEC, GROWN
+from raftudp.formats.encoding import cbor
+from raftudp.formats.encoding.fields import integer
+from raftudp.formats.wire import client_decoders, server_decoders
+from raftudp.formats.wire.client_decoders import ACTIONS
+from raftudp.formats.wire.client_messages import Admin, Answer, Request, UnknownRequest
+from raftudp.formats.wire.compat import messages as earlier
+from raftudp.formats.wire.envelope import Kind
+from raftudp.formats.wire.field_checks import DecoderRow
+from raftudp.formats.wire.native_codec import CODEC, GROWN
 
 T = TypeVar("T")
 

@@ -20,9 +20,13 @@ from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
 from cryptography.exceptions import InvalidTag
 
-from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
-from raftudp.encoding.fields import is_name
+from raftudp.core.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.errors import EnvelopeError, RaftudpError
+from raftudp.formats.encoding.fields import is_name
+from raftudp.formats.wire.client_messages import PROTOCOL
+from raftudp.formats.wire.forks import fork_count
+from raftudp.formats.wire.keys import PLAIN_KEY_ID, Checksum, Cipher, KeyRing
+from raftudp.formats.wire.replay_window import new_replay_window
 from raftudp.limits import (
     ENVELOPE_BYTES_MAXIMUM,
     IDENTIFIER_BYTES,
@@ -30,10 +34,6 @@ from raftudp.limits import (
     NAME_BYTES_MAXIMUM,
     SENDING_PROCESSES_MAXIMUM,
 )
-from raftudp.wire.client_messages import PROTOCOL
-from raftudp.wire.forks import fork_count
-from raftudp.wire.keys import PLAIN_KEY_ID, Checksum, Cipher, KeyRing
-from raftudp.wire.replay_window import new_replay_window
 
 __all__ = [
     "KEY_ID",
@@ -72,7 +72,7 @@ class Kind(IntEnum):
     """What the body contains."""
 
     SERVER = 1
-    """A `consensus.messages.Message`."""
+    """A `core.consensus.messages.Message`."""
     REQUEST = 2
     """A client's `client_messages.Request`."""
     ANSWER = 3

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from operator import call
 from typing import Any, TypeAlias, TypeVar
 
-from raftudp.encoding.fields import array, each, integer, octets
 from raftudp.errors import DecodeError
+from raftudp.formats.encoding.fields import array, each, integer, octets
 from raftudp.limits import INTEGER_MAXIMUM
 
 T = TypeVar("T")

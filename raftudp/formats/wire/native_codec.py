@@ -8,18 +8,18 @@ from zlib import crc32
 from cryptography.exceptions import InvalidTag
 
 from raftudp import limits, native
-from raftudp.congestion.runs import Run, Segments
-from raftudp.consensus.messages import (
+from raftudp.core.congestion.runs import Run, Segments
+from raftudp.core.consensus.messages import (
     AppendEntries,
     AppendEntriesResponse,
     EntryPiece,
     EntryPiecesReceived,
 )
-from raftudp.consensus.vocabulary import Entry, EntryKind
-from raftudp.store.commands import Outcome
-from raftudp.store.keys.commands import Failure, Page
-from raftudp.wire.client_decoders import ANSWERS, REQUESTS
-from raftudp.wire.client_messages import (
+from raftudp.core.consensus.vocabulary import Entry, EntryKind
+from raftudp.core.store.commands import Outcome
+from raftudp.core.store.keys.commands import Failure, Page
+from raftudp.formats.wire.client_decoders import ANSWERS, REQUESTS
+from raftudp.formats.wire.client_messages import (
     Admin,
     ArrivedParts,
     GetRequest,
@@ -37,9 +37,9 @@ from raftudp.wire.client_messages import (
     WriteAnswer,
     WriteResult,
 )
-from raftudp.wire.envelope import DecryptedDatagram
-from raftudp.wire.keys import Checksum
-from raftudp.wire.server_decoders import MESSAGES
+from raftudp.formats.wire.envelope import DecryptedDatagram
+from raftudp.formats.wire.keys import Checksum
+from raftudp.formats.wire.server_decoders import MESSAGES
 
 if TYPE_CHECKING:
     from raftudp.native import _native
@@ -84,7 +84,7 @@ _LIMITS: Final = (
 GROWN: Final = (HelloAnswer, RequestRefused, LifetimeAnswer)
 """Their last field is sent only if it is set."""
 _ENCODED_IN_PYTHON: Final = (Admin, *GROWN)
-"""`wire.codec` changes these before it encodes them."""
+"""`formats.wire.codec` changes these before it encodes them."""
 
 
 def make_codec() -> _native.Codec | None:

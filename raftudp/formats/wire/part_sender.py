@@ -10,11 +10,13 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from raftudp.congestion.flight import Flight, single
-from raftudp.congestion.path import LOSSY_FROM, NEVER, Path
-from raftudp.congestion.pieces import PieceProgress
-from raftudp.congestion.ranges import Ranges
-from raftudp.congestion.runs import RUN_BYTES_MAXIMUM, RUN_PIECES_MAXIMUM, Run, run_of
+from raftudp.core.congestion.flight import Flight, single
+from raftudp.core.congestion.path import LOSSY_FROM, NEVER, Path
+from raftudp.core.congestion.pieces import PieceProgress
+from raftudp.core.congestion.ranges import Ranges
+from raftudp.core.congestion.runs import RUN_BYTES_MAXIMUM, RUN_PIECES_MAXIMUM, Run, run_of
+from raftudp.formats.wire.client_messages import Part, PartsArrived
+from raftudp.formats.wire.parts import ranges_in
 from raftudp.limits import (
     KIB,
     MESSAGE_BYTES_MAXIMUM,
@@ -23,8 +25,6 @@ from raftudp.limits import (
     PARTS_MAXIMUM,
     TRANSFER_SILENCE_US,
 )
-from raftudp.wire.client_messages import Part, PartsArrived
-from raftudp.wire.parts import ranges_in
 
 SHORT_BYTES: Final = 64 * KIB
 """Messages up to this size take turns with longer ones, so that they don't wait for a backup."""

@@ -1,7 +1,8 @@
 """A *part* is a fragment of a client's request, or of an answer, that fits into one datagram.
 
 For example, a put of 1 MiB crosses Ethernet as about 800 `Part` messages. The leader joins them,
-and then decodes one `Write`. Between servers, fragments are called pieces (`congestion.pieces`).
+and then decodes one `Write`. Between servers, fragments are called pieces
+(`core.congestion.pieces`).
 
 This module joins and acknowledges parts, for clients and replicas. It does no I/O, and the caller
 passes the time.
@@ -13,10 +14,11 @@ from collections import Counter, OrderedDict
 from collections.abc import Iterable, Iterator
 from typing import Final, Generic, TypeAlias, TypeVar
 
-from raftudp.congestion.path import NEVER
-from raftudp.congestion.pieces import Joiner
-from raftudp.congestion.runs import Run, piece_of
+from raftudp.core.congestion.path import NEVER
+from raftudp.core.congestion.pieces import Joiner
+from raftudp.core.congestion.runs import Run, piece_of
 from raftudp.errors import DecodeError
+from raftudp.formats.wire.client_messages import ArrivedParts, Part, PartsArrived
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
     KIB,
@@ -26,7 +28,6 @@ from raftudp.limits import (
     TRANSFERS_MAXIMUM,
     TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM,
 )
-from raftudp.wire.client_messages import ArrivedParts, Part, PartsArrived
 
 TransferKey: TypeAlias = tuple[bytes, int]
 """The sender's process and the number of the transfer."""

@@ -5,23 +5,13 @@ They check the number, types and ranges of all fields, and raise `DecodeError` i
 
 from __future__ import annotations
 
-from raftudp.consensus import messages
-from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse, Message
-from raftudp.consensus.vocabulary import MembershipPosition, ObservedState
-from raftudp.encoding.fields import address, boolean
-from raftudp.encoding.records import entries_from, membership_from, server_id_from
+from raftudp.core.consensus import messages
+from raftudp.core.consensus.messages import AppendEntries, AppendEntriesResponse, Message
+from raftudp.core.consensus.vocabulary import MembershipPosition, ObservedState
 from raftudp.errors import DecodeError
-from raftudp.limits import (
-    COMMAND_BYTES_MAXIMUM,
-    DATAGRAM_BYTES_MAXIMUM,
-    ENTRY_PIECES_MAXIMUM,
-    ENTRY_RUNS_MAXIMUM,
-    INTEGER_MAXIMUM,
-    SNAPSHOT_PIECE_BYTES_MAXIMUM,
-    SNAPSHOT_PIECES_MAXIMUM,
-    SNAPSHOT_RUNS_MAXIMUM,
-)
-from raftudp.wire.field_checks import (
+from raftudp.formats.encoding.fields import address, boolean
+from raftudp.formats.encoding.records import entries_from, membership_from, server_id_from
+from raftudp.formats.wire.field_checks import (
     DecoderRow,
     array_of,
     bytes_up_to,
@@ -31,6 +21,16 @@ from raftudp.wire.field_checks import (
     or_none,
     record,
     row,
+)
+from raftudp.limits import (
+    COMMAND_BYTES_MAXIMUM,
+    DATAGRAM_BYTES_MAXIMUM,
+    ENTRY_PIECES_MAXIMUM,
+    ENTRY_RUNS_MAXIMUM,
+    INTEGER_MAXIMUM,
+    SNAPSHOT_PIECE_BYTES_MAXIMUM,
+    SNAPSHOT_PIECES_MAXIMUM,
+    SNAPSHOT_RUNS_MAXIMUM,
 )
 
 

@@ -16,31 +16,31 @@ from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
 from raftudp.errors import ClientError
-from raftudp.etcd.calls.batches import Batches
-from raftudp.etcd.calls.call_limits import CallLimits
-from raftudp.etcd.calls.methods import BY_JSON_PATH, Method, grpc_method, unimplemented
-from raftudp.etcd.calls.stream_limits import StreamLimits
-from raftudp.etcd.calls.submissions import Submissions
-from raftudp.etcd.calls.unary_call import UnaryCall, UnaryCallInTask, only_request
-from raftudp.etcd.context.etcd_caller import CallOrigin, EtcdCaller
-from raftudp.etcd.context.shared_state import SharedState
-from raftudp.etcd.etcd_metrics import EtcdMetrics
-from raftudp.etcd.etcd_probes import CHECK_PATHS, probe_routes
-from raftudp.etcd.etcd_settings import EtcdSettings
-from raftudp.etcd.protocol import failures
-from raftudp.etcd.protocol.failures import Code, EtcdError, etcd_error
-from raftudp.etcd.protocol.streams import MessageStream
-from raftudp.etcd.transport.grpc_call import GrpcCall
-from raftudp.etcd.transport.http2_request import Http2Request
-from raftudp.etcd.transport.json_call import JsonCall, error_response
-from raftudp.serving.application import Application
-from raftudp.serving.connections import CONNECTION
-from raftudp.serving.gateway import Gateway
-from raftudp.serving.probes import Gauges
-from raftudp.serving.proxies import public_url
-from raftudp.serving.requests import address_of, header
-from raftudp.serving.responses import HttpError
-from raftudp.serving.turns import CALL_WORK
+from raftudp.gateways.etcd.calls.batches import Batches
+from raftudp.gateways.etcd.calls.call_limits import CallLimits
+from raftudp.gateways.etcd.calls.methods import BY_JSON_PATH, Method, grpc_method, unimplemented
+from raftudp.gateways.etcd.calls.stream_limits import StreamLimits
+from raftudp.gateways.etcd.calls.submissions import Submissions
+from raftudp.gateways.etcd.calls.unary_call import UnaryCall, UnaryCallInTask, only_request
+from raftudp.gateways.etcd.context.etcd_caller import CallOrigin, EtcdCaller
+from raftudp.gateways.etcd.context.shared_state import SharedState
+from raftudp.gateways.etcd.etcd_metrics import EtcdMetrics
+from raftudp.gateways.etcd.etcd_probes import CHECK_PATHS, probe_routes
+from raftudp.gateways.etcd.etcd_settings import EtcdSettings
+from raftudp.gateways.etcd.protocol import failures
+from raftudp.gateways.etcd.protocol.failures import Code, EtcdError, etcd_error
+from raftudp.gateways.etcd.protocol.streams import MessageStream
+from raftudp.gateways.etcd.transport.grpc_call import GrpcCall
+from raftudp.gateways.etcd.transport.http2_request import Http2Request
+from raftudp.gateways.etcd.transport.json_call import JsonCall, error_response
+from raftudp.gateways.shared.application import Application
+from raftudp.gateways.shared.connections import CONNECTION
+from raftudp.gateways.shared.gateway import Gateway
+from raftudp.gateways.shared.probes import Gauges
+from raftudp.gateways.shared.proxies import public_url
+from raftudp.gateways.shared.requests import address_of, header
+from raftudp.gateways.shared.responses import HttpError
+from raftudp.gateways.shared.turns import CALL_WORK
 
 INTERVAL_S: Final = 1.0
 

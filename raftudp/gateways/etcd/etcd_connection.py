@@ -11,20 +11,20 @@ from typing import Final
 
 from starlette.requests import Request
 
-from raftudp.etcd.api import EtcdApi
-from raftudp.etcd.context.etcd_caller import CallOrigin
-from raftudp.etcd.etcd_settings import EtcdSettings
-from raftudp.etcd.transport.grpc_call import GrpcCall, is_grpc
-from raftudp.etcd.transport.http2.heads import Head
-from raftudp.etcd.transport.http2.stream import Stream
-from raftudp.etcd.transport.http2_request import Http2Request
-from raftudp.etcd.transport.http2_socket import Http2Socket, StreamCall
+from raftudp.gateways.etcd.api import EtcdApi
+from raftudp.gateways.etcd.context.etcd_caller import CallOrigin
+from raftudp.gateways.etcd.etcd_settings import EtcdSettings
+from raftudp.gateways.etcd.transport.grpc_call import GrpcCall, is_grpc
+from raftudp.gateways.etcd.transport.http2.heads import Head
+from raftudp.gateways.etcd.transport.http2.stream import Stream
+from raftudp.gateways.etcd.transport.http2_request import Http2Request
+from raftudp.gateways.etcd.transport.http2_socket import Http2Socket, StreamCall
+from raftudp.gateways.shared.connections import Connection, Connections
+from raftudp.gateways.shared.gateway import Gateway
+from raftudp.gateways.shared.proxies import caller_address
+from raftudp.gateways.shared.responses import HttpError
 from raftudp.limits import HTTP_TRANSFER_TIMEOUT_S, KIB
-from raftudp.network.addresses import HostPort
-from raftudp.serving.connections import Connection, Connections
-from raftudp.serving.gateway import Gateway
-from raftudp.serving.proxies import caller_address
-from raftudp.serving.responses import HttpError
+from raftudp.system.network.addresses import HostPort
 
 _HTTP2_START: Final = b"PRI "
 _HOST: Final = re.compile(r"([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\]):[0-9]{1,5}")

@@ -11,7 +11,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
 from raftudp.client.inspection.data_use import DataUse, data_use
-from raftudp.serving.gateway import Gateway
+from raftudp.gateways.shared.gateway import Gateway
 
 INTERVAL_S: Final = 1.0
 

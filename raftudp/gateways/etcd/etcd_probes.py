@@ -10,10 +10,10 @@ from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 
 from raftudp.errors import ClientError
-from raftudp.etcd.services.cluster_service import CLUSTER_VERSION, VERSION
-from raftudp.serving.gateway import Gateway
-from raftudp.serving.responses import json_response
-from raftudp.serving.routes import open_route
+from raftudp.gateways.etcd.services.cluster_service import CLUSTER_VERSION, VERSION
+from raftudp.gateways.shared.gateway import Gateway
+from raftudp.gateways.shared.responses import json_response
+from raftudp.gateways.shared.routes import open_route
 
 HEALTH_TIMEOUT_S: Final = 2.0
 CHECK_PATHS: Final = (

@@ -10,9 +10,9 @@ from raftudp.common.machine_memory import RESERVED_BYTES, memory_maximum
 from raftudp.common.sizes import parse_size, size_text
 from raftudp.common.user_text import split_list
 from raftudp.errors import ConfigurationError
+from raftudp.gateways.shared.access.tokens import ADMINISTRATOR, NAME, name_in
 from raftudp.limits import ETCD_ANSWER_BYTES_MAXIMUM, ETCD_OPERATIONS_MAXIMUM, MIB
-from raftudp.network.addresses import HostPort
-from raftudp.serving.access.tokens import ADMINISTRATOR, NAME, name_in
+from raftudp.system.network.addresses import HostPort
 
 PORT: Final = 2379
 ANSWER_BYTES_MINIMUM: Final = 8 * MIB

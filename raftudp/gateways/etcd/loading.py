@@ -7,17 +7,17 @@ from typing import TYPE_CHECKING
 
 from raftudp.common.extras import how_to_install
 from raftudp.errors import ConfigurationError
-from raftudp.etcd.etcd_settings import EtcdSettings
-from raftudp.serving.settings import require_extra
+from raftudp.gateways.etcd.etcd_settings import EtcdSettings
+from raftudp.gateways.shared.settings import require_extra
 
 if TYPE_CHECKING:
-    from raftudp.serving.running import Api
+    from raftudp.gateways.shared.running import Api
 
 
 def etcd_api(settings: EtcdSettings) -> Api:
     """The API of the etcd gateway. Raises ConfigurationError."""
     try:
-        from raftudp.etcd.etcd_connection import EtcdConnections  # noqa: PLC0415  # see above
+        from raftudp.gateways.etcd.etcd_connection import EtcdConnections  # noqa: PLC0415  # see above
     except ModuleNotFoundError as error:
         raise ConfigurationError(
             f"the packages for etcd's API are missing ({error.name}). {how_to_install('etcd')}"

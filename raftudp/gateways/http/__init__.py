@@ -1,1 +1,1 @@
-"""The HTTP gateway. See raftudp/docs/guides/use/http.md and raftudp/gateway/README.md."""
+"""The HTTP gateway. See raftudp/docs/guides/use/http.md and raftudp/gateways/http/README.md."""

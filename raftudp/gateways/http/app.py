@@ -10,8 +10,8 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import Scope
 
-from raftudp.gateway.responses import EVENT_STREAM, RECONNECT, error_event
-from raftudp.gateway.routes import (
+from raftudp.gateways.http.responses import EVENT_STREAM, RECONNECT, error_event
+from raftudp.gateways.http.routes import (
     key_values,
     leases,
     locks,
@@ -22,11 +22,11 @@ from raftudp.gateway.routes import (
     transaction,
     watch,
 )
-from raftudp.gateway.shared_state import HttpState
-from raftudp.serving.application import Application
-from raftudp.serving.probes import Gauges
-from raftudp.serving.requests import address_of
-from raftudp.serving.responses import TEMPORARY, HttpError
+from raftudp.gateways.http.shared_state import HttpState
+from raftudp.gateways.shared.application import Application
+from raftudp.gateways.shared.probes import Gauges
+from raftudp.gateways.shared.requests import address_of
+from raftudp.gateways.shared.responses import TEMPORARY, HttpError
 
 ROUTES: Final = [
     route

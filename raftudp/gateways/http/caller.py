@@ -6,7 +6,6 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final, Literal, NamedTuple
 
-from raftudp.administration.restore_lock import LOCK as RESTORE_LOCK
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.inspection.json_fields import text_or_base64
 from raftudp.client.keys import LeaseForbidden, LeaseInfo, LeaseList
@@ -14,20 +13,21 @@ from raftudp.client.keys.watches import Position
 from raftudp.client.locks.held_lock import AsyncLock
 from raftudp.client.locks.lock_progress import LOCK_PREFIX, holder_of, key_of
 from raftudp.common.clock import boot_us
+from raftudp.core.store.keys.commands import Prefixes
+from raftudp.core.store.keys.items import Item
 from raftudp.errors import ClientError, LockHeld, NoAnswer
-from raftudp.gateway.responses import http_error, quoted
-from raftudp.gateway.shared_state import HttpState
-from raftudp.gateway.versioned_keys import Expectation, Lifetime, Versioned, VersionedPage
-from raftudp.gateway.watches import INCOMPLETE, LOST, SendEvents, Start, position_event
+from raftudp.gateways.http.responses import http_error, quoted
+from raftudp.gateways.http.shared_state import HttpState
+from raftudp.gateways.http.versioned_keys import Expectation, Lifetime, Versioned, VersionedPage
+from raftudp.gateways.http.watches import INCOMPLETE, LOST, SendEvents, Start, position_event
+from raftudp.gateways.shared.access.rights import KeySet, Right
+from raftudp.gateways.shared.authentication import ValidToken
+from raftudp.gateways.shared.connections import Connection
+from raftudp.gateways.shared.known_caller import KnownCaller
+from raftudp.gateways.shared.responses import UNKNOWN, HttpError
+from raftudp.gateways.shared.turns import MESSAGE_WORK, work_of
 from raftudp.limits import HTTP_SMALL_BYTES, KEY_BYTES_MAXIMUM, SHORT_READ_KEYS
-from raftudp.serving.access.rights import KeySet, Right
-from raftudp.serving.authentication import ValidToken
-from raftudp.serving.connections import Connection
-from raftudp.serving.known_caller import KnownCaller
-from raftudp.serving.responses import UNKNOWN, HttpError
-from raftudp.serving.turns import MESSAGE_WORK, work_of
-from raftudp.store.keys.commands import Prefixes
-from raftudp.store.keys.items import Item
+from raftudp.operations.administration.restore_lock import LOCK as RESTORE_LOCK
 
 RENEWAL_ATTEMPTS_MAXIMUM: Final = 16
 

@@ -20,8 +20,8 @@ from starlette.responses import Response
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.errors import ClientError, OutcomeUnknown, StoreFull
+from raftudp.gateways.shared.responses import MAY_STILL_CHANGE, TEMPORARY, UNKNOWN, HttpError
 from raftudp.limits import HTTP_REQUEST_RECORD_S, REQUEST_RECORD_PREFIX
-from raftudp.serving.responses import MAY_STILL_CHANGE, TEMPORARY, UNKNOWN, HttpError
 
 POLL_S: Final = 0.1
 """How often an attempt looks for the answer of another one."""

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, TypeAlias
 
-from raftudp.serving.settings import NO_LIMITS, TokenLimits, require_extra
+from raftudp.gateways.shared.settings import NO_LIMITS, TokenLimits, require_extra
 
 if TYPE_CHECKING:
     from starlette.routing import Route
 
-    from raftudp.gateway.shared_state import HttpState
-    from raftudp.serving.connections import Connections
-    from raftudp.serving.gateway import Gateway
-    from raftudp.serving.running import Api
+    from raftudp.gateways.http.shared_state import HttpState
+    from raftudp.gateways.shared.connections import Connections
+    from raftudp.gateways.shared.gateway import Gateway
+    from raftudp.gateways.shared.running import Api
 
 MoreRoutes: TypeAlias = "Callable[[HttpState], Iterable[Route]]"
 
@@ -25,9 +25,9 @@ def gateway_api(
     require_extra()
 
     def load(gateway: Gateway) -> Connections:
-        from raftudp.gateway.app import GatewayApi  # noqa: PLC0415  # in the thread of the gateway
-        from raftudp.gateway.shared_state import HttpState  # noqa: PLC0415  # likewise
-        from raftudp.serving.connections import Connections  # noqa: PLC0415  # likewise
+        from raftudp.gateways.http.app import GatewayApi  # noqa: PLC0415  # in the thread of the gateway
+        from raftudp.gateways.http.shared_state import HttpState  # noqa: PLC0415  # likewise
+        from raftudp.gateways.shared.connections import Connections  # noqa: PLC0415  # likewise
 
         shared = HttpState(gateway, waiting_locks_per_token)
         return Connections(GatewayApi(shared, more_routes(shared) if more_routes else ()))

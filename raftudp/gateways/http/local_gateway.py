@@ -6,16 +6,16 @@ import secrets
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
-from raftudp.gateway.gateway_settings import PORT, sign_in_url
-from raftudp.gateway.loading import MoreRoutes, gateway_api
-from raftudp.local.local_cluster import LocalCluster
-from raftudp.serving.gateway_thread import GatewayThread
+from raftudp.gateways.http.gateway_settings import PORT, sign_in_url
+from raftudp.gateways.http.loading import MoreRoutes, gateway_api
+from raftudp.gateways.shared.gateway_thread import GatewayThread
+from raftudp.operations.local.local_cluster import LocalCluster
 
 if TYPE_CHECKING:
     from starlette.routing import Route
 
-    from raftudp.gateway.shared_state import HttpState
-    from raftudp.serving.gateway import Gateway
+    from raftudp.gateways.http.shared_state import HttpState
+    from raftudp.gateways.shared.gateway import Gateway
 
 CODE_S: Final = 7 * 24 * 3_600
 """The link that `raftudp up` prints may be needed much later."""

@@ -13,7 +13,11 @@ from starlette.requests import ClientDisconnect, Request
 
 from raftudp.client.inspection.json_fields import parse_lease
 from raftudp.common.durations import parse_duration
-from raftudp.gateway.responses import quoted
+from raftudp.gateways.http.responses import quoted
+from raftudp.gateways.shared.connections import CONNECTION
+from raftudp.gateways.shared.requests import read_body
+from raftudp.gateways.shared.responses import HttpError
+from raftudp.gateways.shared.turns import JSON_BYTES_PER_WORK
 from raftudp.limits import (
     HTTP_JSON_BYTES_MAXIMUM,
     HTTP_SMALL_BYTES,
@@ -22,10 +26,6 @@ from raftudp.limits import (
     TTL_MS_MAXIMUM,
     TTL_MS_MINIMUM,
 )
-from raftudp.serving.connections import CONNECTION
-from raftudp.serving.requests import read_body
-from raftudp.serving.responses import HttpError
-from raftudp.serving.turns import JSON_BYTES_PER_WORK
 
 ResultT = TypeVar("ResultT")
 _INTEGER: Final = re.compile(rb"[0-9]{1,19}")

@@ -19,7 +19,7 @@ from raftudp.errors import (
     RestoreInProgress,
     StoreFull,
 )
-from raftudp.serving.responses import (
+from raftudp.gateways.shared.responses import (
     MAY_STILL_CHANGE,
     TEMPORARY,
     UNKNOWN,

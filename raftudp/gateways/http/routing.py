@@ -14,16 +14,16 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from raftudp.errors import ClientError
-from raftudp.gateway.caller import Caller
-from raftudp.gateway.idempotency import raise_for_all_attempts
-from raftudp.gateway.shared_state import HttpState
-from raftudp.gateway.unsupported_headers import refuse_unsupported_headers
-from raftudp.serving.authentication import ValidToken
-from raftudp.serving.connections import CONNECTION
-from raftudp.serving.proxies import caller_address
-from raftudp.serving.requests import address_of, header
-from raftudp.serving.responses import HttpError
-from raftudp.serving.routes import OpenHandler, open_route
+from raftudp.gateways.http.caller import Caller
+from raftudp.gateways.http.idempotency import raise_for_all_attempts
+from raftudp.gateways.http.shared_state import HttpState
+from raftudp.gateways.http.unsupported_headers import refuse_unsupported_headers
+from raftudp.gateways.shared.authentication import ValidToken
+from raftudp.gateways.shared.connections import CONNECTION
+from raftudp.gateways.shared.proxies import caller_address
+from raftudp.gateways.shared.requests import address_of, header
+from raftudp.gateways.shared.responses import HttpError
+from raftudp.gateways.shared.routes import OpenHandler, open_route
 
 RouteHandler: TypeAlias = Callable[[Request, Caller], Awaitable[Response]]
 

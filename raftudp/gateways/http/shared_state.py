@@ -5,10 +5,14 @@ from __future__ import annotations
 from typing import Final
 
 from raftudp.client.slots import Slots
-from raftudp.gateway.idempotency import RequestRecords
-from raftudp.gateway.sign_in import SignIn
-from raftudp.gateway.versioned_keys import VersionedKeys
-from raftudp.gateway.watches import SharedWatches
+from raftudp.gateways.http.idempotency import RequestRecords
+from raftudp.gateways.http.sign_in import SignIn
+from raftudp.gateways.http.versioned_keys import VersionedKeys
+from raftudp.gateways.http.watches import SharedWatches
+from raftudp.gateways.shared.access_housekeeping import start_housekeeping
+from raftudp.gateways.shared.gateway import Gateway
+from raftudp.gateways.shared.quota import Quota
+from raftudp.gateways.shared.settings import TokenLimits
 from raftudp.limits import (
     HTTP_LOCK_WAITS_MAXIMUM,
     HTTP_TOKEN_LOCK_WAITS_MAXIMUM,
@@ -16,10 +20,6 @@ from raftudp.limits import (
     HTTP_WATCHES_MAXIMUM,
     LONG_CALLS_AT_A_TIME,
 )
-from raftudp.serving.access_housekeeping import start_housekeeping
-from raftudp.serving.gateway import Gateway
-from raftudp.serving.quota import Quota
-from raftudp.serving.settings import TokenLimits
 
 LISTS_MAXIMUM: Final = 32
 """So many pages of lists are read at a time. Each may have a MiB."""

@@ -12,12 +12,12 @@ from typing import Final, NamedTuple
 from urllib.parse import quote, unquote
 
 from raftudp.client.async_client import AsyncClient
+from raftudp.core.store.login_record import LoginRecord
 from raftudp.errors import ClientError
+from raftudp.gateways.shared.access.tokens import NAME, hash_of
+from raftudp.gateways.shared.authentication import SESSION_ENDED, Authenticator, ValidToken
+from raftudp.gateways.shared.responses import HttpError
 from raftudp.limits import CODE_PREFIX, HTTP_CODES_MAXIMUM
-from raftudp.serving.access.tokens import NAME, hash_of
-from raftudp.serving.authentication import SESSION_ENDED, Authenticator, ValidToken
-from raftudp.serving.responses import HttpError
-from raftudp.store.login_record import LoginRecord
 
 CODE_S: Final = 300
 SESSION_S: Final = 12 * 3_600

@@ -8,7 +8,7 @@ from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from urllib.parse import urlsplit
 
 from raftudp.errors import ConfigurationError, RaftudpError
-from raftudp.gateway.gateway_settings import sign_in_url
+from raftudp.gateways.http.gateway_settings import sign_in_url
 from raftudp.limits import HTTP_SMALL_BYTES, HTTP_TRANSFER_TIMEOUT_S
 
 

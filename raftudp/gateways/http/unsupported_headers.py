@@ -6,7 +6,7 @@ from typing import Final
 
 from starlette.requests import Request
 
-from raftudp.serving.responses import HttpError
+from raftudp.gateways.shared.responses import HttpError
 
 _ETAGS: Final = (
     "only GET, PUT and DELETE of one key take it. A transaction has its conditions in `expect`"

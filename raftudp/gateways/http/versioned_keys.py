@@ -18,13 +18,13 @@ from raftudp.client.client_base import keyspace_of
 from raftudp.client.keys.watches import Position
 from raftudp.client.long_lists import ListCursor, read_with_restarts
 from raftudp.client.results import Swapped
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.keys.commands import Prefixes
+from raftudp.core.store.keys.items import Item
+from raftudp.gateways.shared.access.rights import KeySet
+from raftudp.gateways.shared.shared_reads import SharedReads
 from raftudp.limits import KEY_BYTES_MAXIMUM, LIST_BYTES_MAXIMUM, TTL_MS_MAXIMUM
-from raftudp.replica.expiry.ttl_expiry import MARGIN_DIVISOR
-from raftudp.serving.access.rights import KeySet
-from raftudp.serving.shared_reads import SharedReads
-from raftudp.store.keys.commands import Prefixes
-from raftudp.store.keys.items import Item
+from raftudp.server.replica.expiry.ttl_expiry import MARGIN_DIVISOR
 
 Expectation: TypeAlias = bytes | int | Position | None
 """A value, a revision, a version, or None: the key is absent."""

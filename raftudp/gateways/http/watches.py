@@ -21,17 +21,17 @@ from raftudp.client.keys.watches import Position
 from raftudp.client.long_lists import read_with_restarts
 from raftudp.client.results import Changes
 from raftudp.client.shared_changes import as_change
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.keys.changes import KeyChange
+from raftudp.core.store.keys.intervals import NO_END
 from raftudp.errors import ChangesLost
-from raftudp.gateway.responses import encode_event
-from raftudp.gateway.versioned_keys import VersionedKeys
+from raftudp.gateways.http.responses import encode_event
+from raftudp.gateways.http.versioned_keys import VersionedKeys
+from raftudp.gateways.shared.access.rights import KeySet
+from raftudp.gateways.shared.change_feed import Batch, ChangeFeed, FeedReader
+from raftudp.gateways.shared.quota import Quota
+from raftudp.gateways.shared.turns import MESSAGE_WORK, Share, Turns, pieces, work_of
 from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_SMALL_BYTES, KIB
-from raftudp.serving.access.rights import KeySet
-from raftudp.serving.change_feed import Batch, ChangeFeed, FeedReader
-from raftudp.serving.quota import Quota
-from raftudp.serving.turns import MESSAGE_WORK, Share, Turns, pieces, work_of
-from raftudp.store.keys.changes import KeyChange
-from raftudp.store.keys.intervals import NO_END
 
 UNSENT_BYTES_PER_WATCHER: Final = 64 * KIB
 UNSENT_BATCHES_MAXIMUM: Final = 64

@@ -1,1 +1,1 @@
-"""What the HTTP gateway and the etcd gateway share. See raftudp/serving/README.md."""
+"""What the HTTP gateway and the etcd gateway share. See raftudp/gateways/shared/README.md."""

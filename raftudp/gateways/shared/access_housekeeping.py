@@ -7,10 +7,10 @@ from functools import partial
 from typing import Final
 
 from raftudp.errors import ClientError, StoreFull
+from raftudp.gateways.shared.access.tokens import decode_record
+from raftudp.gateways.shared.authentication import name_conflict
+from raftudp.gateways.shared.gateway import Gateway
 from raftudp.limits import TOKEN_RECORD_PREFIX
-from raftudp.serving.access.tokens import decode_record
-from raftudp.serving.authentication import name_conflict
-from raftudp.serving.gateway import Gateway
 
 INTERVAL_S: Final = 0.5
 FULL_PAUSE_S: Final = 30.0

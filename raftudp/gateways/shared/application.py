@@ -13,12 +13,12 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from raftudp.runtime.log.telemetry import LINES_PER_SECOND
-from raftudp.serving.foreign_pages import refuse_foreign_pages
-from raftudp.serving.gateway import Gateway
-from raftudp.serving.probes import Gauges, Probes
-from raftudp.serving.responses import UNKNOWN, BytesResponse, HttpError
-from raftudp.serving.routes import Endpoint, RouteTable
+from raftudp.gateways.shared.foreign_pages import refuse_foreign_pages
+from raftudp.gateways.shared.gateway import Gateway
+from raftudp.gateways.shared.probes import Gauges, Probes
+from raftudp.gateways.shared.responses import UNKNOWN, BytesResponse, HttpError
+from raftudp.gateways.shared.routes import Endpoint, RouteTable
+from raftudp.server.runtime.log.telemetry import LINES_PER_SECOND
 
 DEFAULT_HEADERS: Final = {
     b"x-content-type-options": b"nosniff",

@@ -12,9 +12,9 @@ from typing import Final, NamedTuple
 from raftudp.client.async_client import AsyncClient
 from raftudp.common.clock import boot_us
 from raftudp.errors import ClientError, RestoreInProgress
-from raftudp.serving.access.rights import ALL_RIGHTS, Rights
-from raftudp.serving.access.token_file import read_token_file
-from raftudp.serving.access.tokens import (
+from raftudp.gateways.shared.access.rights import ALL_RIGHTS, Rights
+from raftudp.gateways.shared.access.token_file import read_token_file
+from raftudp.gateways.shared.access.tokens import (
     ADMINISTRATOR,
     NAME,
     TokenHash,
@@ -24,13 +24,13 @@ from raftudp.serving.access.tokens import (
     name_in,
     record_key,
 )
-from raftudp.serving.access.users_file import User
-from raftudp.serving.limited_names import LimitedNames
-from raftudp.serving.login_records import LoginRecords, StartTask
-from raftudp.serving.password_checks import AttemptSource
-from raftudp.serving.responses import HttpError
-from raftudp.serving.settings import GatewaySettings
-from raftudp.serving.users import LoginKeys, Users, name_in_login
+from raftudp.gateways.shared.access.users_file import User
+from raftudp.gateways.shared.limited_names import LimitedNames
+from raftudp.gateways.shared.login_records import LoginRecords, StartTask
+from raftudp.gateways.shared.password_checks import AttemptSource
+from raftudp.gateways.shared.responses import HttpError
+from raftudp.gateways.shared.settings import GatewaySettings
+from raftudp.gateways.shared.users import LoginKeys, Users, name_in_login
 
 RECORD_AGE_US_MAXIMUM: Final = 500_000
 """A check uses a record that was asked for at most this long before the check began."""

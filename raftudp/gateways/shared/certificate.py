@@ -17,10 +17,15 @@ from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_der_private_key
 
 from raftudp.common import pem
-from raftudp.serving.client_rules import Revoked, first_revoked, has_allowed_name, read_revoked
-from raftudp.serving.settings import GatewaySettings
-from raftudp.serving.tls_files import as_path, is_same_file, read_blocks, refusal
-from raftudp.serving.tls_refusals import TlsReason, TlsRefusal
+from raftudp.gateways.shared.client_rules import (
+    Revoked,
+    first_revoked,
+    has_allowed_name,
+    read_revoked,
+)
+from raftudp.gateways.shared.settings import GatewaySettings
+from raftudp.gateways.shared.tls_files import as_path, is_same_file, read_blocks, refusal
+from raftudp.gateways.shared.tls_refusals import TlsReason, TlsRefusal
 
 WARNING_TIME_MAXIMUM: Final = timedelta(days=30)
 _PAIR_ADVICE: Final = "give a certificate and its key in PEM format, without a password"

@@ -15,11 +15,11 @@ from functools import cached_property
 from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
 from raftudp.client.results import Changes
+from raftudp.core.store.keys.changes import KeyChange
+from raftudp.core.store.keys.revisions import STEP
 from raftudp.errors import ClientError
-from raftudp.serving.key_ranges import KeyRange, RangeIndex
-from raftudp.serving.turns import PIECE_WORK, Share, pieces
-from raftudp.store.keys.changes import KeyChange
-from raftudp.store.keys.revisions import STEP
+from raftudp.gateways.shared.key_ranges import KeyRange, RangeIndex
+from raftudp.gateways.shared.turns import PIECE_WORK, Share, pieces
 
 LATE_BATCHES_MAXIMUM: Final = 64
 READERS_PER_LATE_BATCH: Final = 4

@@ -16,7 +16,7 @@ from typing import TypeAlias
 from cryptography import x509
 
 from raftudp.common import pem
-from raftudp.serving.tls_files import ALL_LABELS, read_file, refusal
+from raftudp.gateways.shared.tls_files import ALL_LABELS, read_file, refusal
 
 Revoked: TypeAlias = dict[x509.Name, set[int]]
 """Serial numbers, by the issuer of their list."""

@@ -10,7 +10,7 @@ from prometheus_client import Metric
 from prometheus_client.core import CounterMetricFamily
 from prometheus_client.registry import Collector
 
-from raftudp.serving.gateway_log import GatewayLog
+from raftudp.gateways.shared.gateway_log import GatewayLog
 
 CloseReason: TypeAlias = Literal["protocol", "flood", "stalled", "memory", "connections"]
 

@@ -20,6 +20,23 @@ from urllib.parse import unquote
 import httptools
 from starlette.types import Message, Scope
 
+from raftudp.gateways.shared.application import Application
+from raftudp.gateways.shared.certificate import Certificate
+from raftudp.gateways.shared.closed_connections import CloseReason
+from raftudp.gateways.shared.password_checks import AttemptSource
+from raftudp.gateways.shared.request_heads import (
+    check_head,
+    head_too_large,
+    invalid_request,
+    through_empty_line,
+    version_of,
+    with_cr_lf,
+)
+from raftudp.gateways.shared.requests import BODY
+from raftudp.gateways.shared.responses import HttpError
+from raftudp.gateways.shared.stall_timer import CHECKS_PER_TIMEOUT, PAUSE_S
+from raftudp.gateways.shared.tls_refusals import TlsReason
+from raftudp.gateways.shared.turns import CALL_WORK, Share
 from raftudp.limits import (
     HTTP_BUFFER_BYTES_MAXIMUM,
     HTTP_CONNECTIONS_MAXIMUM,
@@ -29,23 +46,6 @@ from raftudp.limits import (
     HTTP_SMALL_BYTES,
     HTTP_TRANSFER_TIMEOUT_S,
 )
-from raftudp.serving.application import Application
-from raftudp.serving.certificate import Certificate
-from raftudp.serving.closed_connections import CloseReason
-from raftudp.serving.password_checks import AttemptSource
-from raftudp.serving.request_heads import (
-    check_head,
-    head_too_large,
-    invalid_request,
-    through_empty_line,
-    version_of,
-    with_cr_lf,
-)
-from raftudp.serving.requests import BODY
-from raftudp.serving.responses import HttpError
-from raftudp.serving.stall_timer import CHECKS_PER_TIMEOUT, PAUSE_S
-from raftudp.serving.tls_refusals import TlsReason
-from raftudp.serving.turns import CALL_WORK, Share
 
 CONNECTION: Final = "raftudp.connection"
 """The key of the `Connection` in the scope of a request."""

@@ -8,8 +8,8 @@ from typing import Final
 
 from starlette.requests import Request
 
-from raftudp.serving.proxies import ip_address_in
-from raftudp.serving.responses import HttpError
+from raftudp.gateways.shared.proxies import ip_address_in
+from raftudp.gateways.shared.responses import HttpError
 
 _PORT: Final = re.compile(r":[0-9]*\Z")
 

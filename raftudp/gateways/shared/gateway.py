@@ -11,21 +11,21 @@ from typing import Any, Final
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.client_base import begin_anew, keyspace_of
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.diagnosis.versions import stopped_rollout, unusable_cluster
+from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp.gateways.shared.authentication import Authenticator
+from raftudp.gateways.shared.certificate import Certificate
+from raftudp.gateways.shared.closed_connections import ClosedConnections
+from raftudp.gateways.shared.gateway_log import GatewayLog
+from raftudp.gateways.shared.quota import Memory
+from raftudp.gateways.shared.settings import GatewaySettings, require_cluster_key
+from raftudp.gateways.shared.tls_refusals import TlsRefusals
+from raftudp.gateways.shared.turns import Turns
+from raftudp.gateways.shared.watched_files import CHECK_INTERVAL_S, WatchedFiles
 from raftudp.limits import (
     HTTP_BUFFER_BYTES_MAXIMUM,
 )
-from raftudp.serving.authentication import Authenticator
-from raftudp.serving.certificate import Certificate
-from raftudp.serving.closed_connections import ClosedConnections
-from raftudp.serving.gateway_log import GatewayLog
-from raftudp.serving.quota import Memory
-from raftudp.serving.settings import GatewaySettings, require_cluster_key
-from raftudp.serving.tls_refusals import TlsRefusals
-from raftudp.serving.turns import Turns
-from raftudp.serving.watched_files import CHECK_INTERVAL_S, WatchedFiles
-from raftudp.wire.client_messages import StatusAnswer
 
 MONITOR_INTERVAL_S: Final = 1.0
 RESTART_PAUSE_S: Final = 5.0

@@ -11,7 +11,7 @@ from json.encoder import encode_basestring_ascii as quoted
 from select import PIPE_BUF
 
 from raftudp.client.inspection.json_fields import text_or_base64
-from raftudp.runtime.log.telemetry import LogOutput, is_console, new_logger, standard_output
+from raftudp.server.runtime.log.telemetry import LogOutput, is_console, new_logger, standard_output
 
 
 class GatewayLog:

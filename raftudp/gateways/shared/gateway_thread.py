@@ -7,15 +7,15 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, Self
 
-from raftudp.local.local_cluster import LocalCluster
-from raftudp.local.ports import HOST
-from raftudp.network.addresses import HostPort
-from raftudp.serving.access.token_file import create_token_file, read_token_file
-from raftudp.serving.settings import GatewaySettings, listen_on
+from raftudp.gateways.shared.access.token_file import create_token_file, read_token_file
+from raftudp.gateways.shared.settings import GatewaySettings, listen_on
+from raftudp.operations.local.local_cluster import LocalCluster
+from raftudp.operations.local.ports import HOST
+from raftudp.system.network.addresses import HostPort
 
 if TYPE_CHECKING:
-    from raftudp.serving.gateway import Gateway
-    from raftudp.serving.running import Api
+    from raftudp.gateways.shared.gateway import Gateway
+    from raftudp.gateways.shared.running import Api
 
 TOKEN_FILE: Final = "token"  # noqa: S105  # the name of a file
 STOP_TIMEOUT_S: Final = 2.0
@@ -67,8 +67,8 @@ class GatewayThread:
     def _run(self) -> None:
         import asyncio  # noqa: PLC0415  # the prompt does not wait for these imports
 
-        from raftudp.serving.gateway_log import GatewayLog  # noqa: PLC0415  # likewise
-        from raftudp.serving.running import run, serve  # noqa: PLC0415  # likewise
+        from raftudp.gateways.shared.gateway_log import GatewayLog  # noqa: PLC0415  # likewise
+        from raftudp.gateways.shared.running import run, serve  # noqa: PLC0415  # likewise
 
         def on_start(gateway: Gateway) -> None:
             loop = asyncio.get_running_loop()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TypeAlias
 
-from raftudp.store.keys.intervals import NO_END, common_prefix
+from raftudp.core.store.keys.intervals import NO_END, common_prefix
 
 KeyRange: TypeAlias = tuple[bytes, bytes]
 

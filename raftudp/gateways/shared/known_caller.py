@@ -9,11 +9,15 @@ from starlette.requests import ClientDisconnect
 
 from raftudp.common.clock import boot_us
 from raftudp.errors import ClientError, OutcomeUnknown
-from raftudp.serving.authentication import CHECK_AGE_US_MAXIMUM, CHECK_INTERVAL_S, ValidToken
-from raftudp.serving.connections import Connection
-from raftudp.serving.gateway import Gateway
-from raftudp.serving.responses import DONE, NOT_DONE, UNKNOWN, HttpError
-from raftudp.serving.turns import MESSAGE_WORK
+from raftudp.gateways.shared.authentication import (
+    CHECK_AGE_US_MAXIMUM,
+    CHECK_INTERVAL_S,
+    ValidToken,
+)
+from raftudp.gateways.shared.connections import Connection
+from raftudp.gateways.shared.gateway import Gateway
+from raftudp.gateways.shared.responses import DONE, NOT_DONE, UNKNOWN, HttpError
+from raftudp.gateways.shared.turns import MESSAGE_WORK
 
 
 class KnownCaller:

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from raftudp.client.async_client import AsyncClient
+from raftudp.gateways.shared.access.tokens import TokenRecord, hash_of
 from raftudp.limits import TOKEN_MARK_PREFIX, USER_MARK_PREFIX
-from raftudp.serving.access.tokens import TokenRecord, hash_of
 
 
 class LimitedNames:

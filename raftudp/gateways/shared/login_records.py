@@ -15,9 +15,9 @@ from math import inf
 from typing import Any, Final, TypeAlias
 
 from raftudp.client.async_client import AsyncClient
+from raftudp.core.store.login_record import LoginRecord, decode_logins, encode_logins
 from raftudp.errors import ClientError, StoreFull
 from raftudp.limits import LOGIN_RECORD_PREFIX
-from raftudp.store.login_record import LoginRecord, decode_logins, encode_logins
 
 StartTask: TypeAlias = Callable[[Coroutine[Any, Any, None]], asyncio.Task[None]]
 PATIENCE_S: Final = 1.0

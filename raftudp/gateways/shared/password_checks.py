@@ -23,8 +23,8 @@ from typing import Final, NamedTuple
 
 from starlette.requests import ClientDisconnect
 
-from raftudp.serving.access.passwords import Password, slow_hash
-from raftudp.serving.responses import HttpError
+from raftudp.gateways.shared.access.passwords import Password, slow_hash
+from raftudp.gateways.shared.responses import HttpError
 
 FREE_FAILURES: Final = 5
 PAUSE_S: Final = 0.5

@@ -26,10 +26,10 @@ from starlette.requests import Request
 from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 
-from raftudp.serving.certificate import Certificate
-from raftudp.serving.gateway import Gateway
-from raftudp.serving.quota import Memory
-from raftudp.serving.routes import open_route
+from raftudp.gateways.shared.certificate import Certificate
+from raftudp.gateways.shared.gateway import Gateway
+from raftudp.gateways.shared.quota import Memory
+from raftudp.gateways.shared.routes import open_route
 
 BOUNDS_S: Final = Histogram.DEFAULT_BUCKETS
 """The longest duration of each bucket. The last one is infinite."""

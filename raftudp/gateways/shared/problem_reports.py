@@ -12,9 +12,9 @@ from typing import Final
 from raftudp.diagnosis.certificate_reports import CertificateReport, RefusedFile
 from raftudp.diagnosis.judgement import expiring_certificate
 from raftudp.errors import ClientError
+from raftudp.gateways.shared.certificate import Expiry
+from raftudp.gateways.shared.gateway import MONITOR_INTERVAL_S, Gateway
 from raftudp.limits import CERTIFICATE_REPORT_PREFIX, CERTIFICATE_REPORT_S
-from raftudp.serving.certificate import Expiry
-from raftudp.serving.gateway import MONITOR_INTERVAL_S, Gateway
 
 LOG_INTERVAL_S: Final = 3_600
 WRITE_INTERVAL_S: Final = CERTIFICATE_REPORT_S / 3

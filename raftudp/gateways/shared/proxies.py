@@ -13,8 +13,8 @@ from typing import Final
 
 from starlette.requests import Request
 
-from raftudp.network.addresses import HostPort
-from raftudp.serving.settings import IpNetwork
+from raftudp.gateways.shared.settings import IpNetwork
+from raftudp.system.network.addresses import HostPort
 
 _SCHEME: Final = re.compile(r"https?")
 _HOST: Final = re.compile(r"([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?")

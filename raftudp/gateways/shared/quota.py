@@ -9,8 +9,8 @@ from contextlib import contextmanager
 from itertools import count
 from weakref import WeakValueDictionary
 
-from raftudp.serving.responses import HttpError
-from raftudp.serving.settings import NO_LIMITS, TokenLimits
+from raftudp.gateways.shared.responses import HttpError
+from raftudp.gateways.shared.settings import NO_LIMITS, TokenLimits
 
 
 class Quota:

@@ -7,8 +7,8 @@ from typing import Final
 
 import httptools
 
+from raftudp.gateways.shared.responses import HttpError
 from raftudp.limits import HTTP_HEAD_BYTES_MAXIMUM
-from raftudp.serving.responses import HttpError
 
 _EMPTY_LINE: Final = re.compile(rb"\n\r?\n")
 _WHOLE_URL: Final = re.compile(rb"https?://([^/?#:][^/?#]*)/?(.*)", re.IGNORECASE)

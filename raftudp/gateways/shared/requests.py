@@ -7,12 +7,12 @@ from typing import Final
 from starlette.requests import ClientDisconnect, Request
 from starlette.types import Message
 
+from raftudp.gateways.shared.gateway import Gateway
+from raftudp.gateways.shared.proxies import caller_address
+from raftudp.gateways.shared.quota import Reservation
+from raftudp.gateways.shared.responses import HttpError
+from raftudp.gateways.shared.stall_timer import StallTimer
 from raftudp.limits import HTTP_PROGRESS_BYTES, HTTP_SMALL_BYTES, HTTP_TRANSFER_TIMEOUT_S
-from raftudp.serving.gateway import Gateway
-from raftudp.serving.proxies import caller_address
-from raftudp.serving.quota import Reservation
-from raftudp.serving.responses import HttpError
-from raftudp.serving.stall_timer import StallTimer
 
 BODY: Final = "raftudp.body"
 """The key of the whole body in a scope. A connection may set it if the body is small."""

@@ -13,16 +13,16 @@ from typing import Any, Final, TypeAlias
 import uvloop
 
 from raftudp.client.async_client import AsyncClient
+from raftudp.gateways.shared.certificate import Certificate
+from raftudp.gateways.shared.connections import Connections
+from raftudp.gateways.shared.gateway import Gateway
+from raftudp.gateways.shared.gateway_log import GatewayLog
+from raftudp.gateways.shared.problem_reports import ProblemReports
+from raftudp.gateways.shared.settings import GatewaySettings
+from raftudp.gateways.shared.tls_listener import TlsListener
+from raftudp.gateways.shared.watched_files import CHECK_INTERVAL_S
 from raftudp.limits import HTTP_CONNECTIONS_MAXIMUM
-from raftudp.network.addresses import HostPort
-from raftudp.serving.certificate import Certificate
-from raftudp.serving.connections import Connections
-from raftudp.serving.gateway import Gateway
-from raftudp.serving.gateway_log import GatewayLog
-from raftudp.serving.problem_reports import ProblemReports
-from raftudp.serving.settings import GatewaySettings
-from raftudp.serving.tls_listener import TlsListener
-from raftudp.serving.watched_files import CHECK_INTERVAL_S
+from raftudp.system.network.addresses import HostPort
 from raftudp.version import __version__
 
 Api: TypeAlias = Callable[[Gateway], Connections]

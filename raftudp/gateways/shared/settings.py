@@ -14,9 +14,9 @@ from raftudp.client.connection.key_file import key_ring
 from raftudp.common.extras import how_to_install
 from raftudp.common.user_text import split_list
 from raftudp.errors import ConfigurationError
-from raftudp.network.addresses import HostPort
-from raftudp.network.binding import bind
-from raftudp.serving.access.tokens import ADMINISTRATOR, NAME
+from raftudp.gateways.shared.access.tokens import ADMINISTRATOR, NAME
+from raftudp.system.network.addresses import HostPort
+from raftudp.system.network.binding import bind
 
 TIMEOUT_S: Final = 10.0
 IpNetwork: TypeAlias = IPv4Network | IPv6Network

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM, ChaCha20Poly1305
 from cryptography.hazmat.primitives.hashes import SHA256, SHA384
 from cryptography.hazmat.primitives.kdf.hkdf import HKDFExpand
 
-from raftudp.serving.tls_refusals import TlsReason
+from raftudp.gateways.shared.tls_refusals import TlsReason
 
 _DESCRIPTIONS: Final = {
     TlsReason.EXPIRED: ssl.ALERT_DESCRIPTION_CERTIFICATE_EXPIRED,

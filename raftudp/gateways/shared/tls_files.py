@@ -12,8 +12,8 @@ from typing import Final
 from raftudp.common import pem
 from raftudp.common.user_files import read_limited
 from raftudp.errors import ConfigurationError
+from raftudp.gateways.shared.watched_files import InvalidContents
 from raftudp.limits import REVOCATION_LIST_BYTES_MAXIMUM
-from raftudp.serving.watched_files import InvalidContents
 
 ALL_LABELS: Final = (*pem.CERTIFICATES, *pem.KEYS, *pem.KEY_DETAILS, pem.REVOCATION_LIST)
 

@@ -16,10 +16,10 @@ from contextlib import nullcontext, suppress
 from contextvars import ContextVar
 from typing import Any, Final
 
-from raftudp.serving.certificate import Certificate
-from raftudp.serving.gateway_log import GatewayLog
-from raftudp.serving.tls_alerts import AlertWriter
-from raftudp.serving.tls_refusals import WITHOUT_TLS, TlsRefusal, TlsRefusals, refusal_of
+from raftudp.gateways.shared.certificate import Certificate
+from raftudp.gateways.shared.gateway_log import GatewayLog
+from raftudp.gateways.shared.tls_alerts import AlertWriter
+from raftudp.gateways.shared.tls_refusals import WITHOUT_TLS, TlsRefusal, TlsRefusals, refusal_of
 
 LINGER_S: Final = 1.0
 """A refused client may still be sending. A close would cause a reset, which discards the alert."""

@@ -7,7 +7,7 @@ from collections import defaultdict
 from enum import StrEnum, auto
 from typing import Final, NamedTuple
 
-from raftudp.serving.gateway_log import GatewayLog
+from raftudp.gateways.shared.gateway_log import GatewayLog
 
 LOG_INTERVAL_S: Final = 60
 LOGGED_ADDRESSES_MAXIMUM: Final = 10

@@ -12,12 +12,12 @@ from urllib.parse import quote, unquote
 
 from raftudp.client.connection.key_file import ClientKeys
 from raftudp.common.clock import boot_us
-from raftudp.serving.access.passwords import Password
-from raftudp.serving.access.tokens import hash_of
-from raftudp.serving.access.users_file import User, read_users_file
-from raftudp.serving.login_records import LoginRecords
-from raftudp.serving.password_checks import PasswordChecks
-from raftudp.store.login_record import LoginRecord
+from raftudp.core.store.login_record import LoginRecord
+from raftudp.gateways.shared.access.passwords import Password
+from raftudp.gateways.shared.access.tokens import hash_of
+from raftudp.gateways.shared.access.users_file import User, read_users_file
+from raftudp.gateways.shared.login_records import LoginRecords
+from raftudp.gateways.shared.password_checks import PasswordChecks
 
 _LOGIN: Final = re.compile(r"raftudp-login\.([\w.~%-]+)\.([0-9a-f]{64})", re.ASCII)
 _PURPOSE: Final = b"raftudp logins of users"

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Final
 
 from raftudp.errors import ConfigurationError
+from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.limits import MIB
-from raftudp.serving.gateway_log import GatewayLog
 
 CHECK_INTERVAL_S: Final = 0.4
 """A change is used at the second check that sees it, so within a second."""

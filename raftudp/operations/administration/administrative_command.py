@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 from raftudp.client.results import Administered, Reported
 from raftudp.common.clock import monotonic_s
-from raftudp.consensus.vocabulary import Cluster, Membership
+from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.commands import Prompt, Site
 from raftudp.diagnosis.environment import places_of, programs_directory
@@ -21,8 +21,8 @@ from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.plans import RepairPlan
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.errors import ClientError, NameNotResolved, OutcomeUnknown
-from raftudp.marker.content import Marker, MarkerContent, MarkerState
-from raftudp.wire.client_messages import StatusAnswer
+from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp.system.marker.content import Marker, MarkerContent, MarkerState
 
 TIMEOUT_S: Final = 60.0
 OPEN_AGAIN_TIMEOUT_S: Final = 5.0

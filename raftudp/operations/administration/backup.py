@@ -15,15 +15,15 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, Protocol
 
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.backup_file import BackupFacts, BackupWriter
-from raftudp.administration.backup_places import STANDARD_STREAM, Destination, NewFile
 from raftudp.client.results import Fetched
-from raftudp.congestion.backlog import Backlog
+from raftudp.core.congestion.backlog import Backlog
 from raftudp.diagnosis.advice import RUN_AGAIN
 from raftudp.diagnosis.commands import kubectl_command
 from raftudp.errors import BackupError, BackupGone, ClientError, DecodeError, NoAnswer, NotDone
 from raftudp.limits import BACKUP_BLOCKS_AHEAD, BACKUP_TIMEOUT_US, IDENTIFIER_BYTES, MIB
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.administration.backup_file import BackupFacts, BackupWriter
+from raftudp.operations.administration.backup_places import STANDARD_STREAM, Destination, NewFile
 
 PAUSE_S: Final = 0.01
 """Wait before a block is requested again that was not ready."""
@@ -119,7 +119,7 @@ def writing(place: Path | Destination, advice: str | None = None) -> Iterator[De
 
 def _other_places() -> str:
     """Where a backup can be written instead."""
-    from raftudp.kubernetes import api  # noqa: PLC0415 (it loads HTTP and TLS)
+    from raftudp.system.kubernetes import api  # noqa: PLC0415 (it loads HTTP and TLS)
 
     command = f"raftudp backup {STANDARD_STREAM} > FILE"
     if api.HOST_VARIABLE in os.environ:

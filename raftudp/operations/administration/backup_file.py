@@ -1,5 +1,5 @@
 """The format of a backup: a header line in JSON, then the stream of a snapshot
-(`encoding.snapshots`).
+(`formats.encoding.snapshots`).
 
 The last record of the stream is a digest of everything before it, so a reader can tell a complete
 backup from a part of one.
@@ -16,17 +16,17 @@ from datetime import UTC, datetime
 from hashlib import sha256
 from typing import BinaryIO, Final, NamedTuple, Protocol
 
-from raftudp.administration.backup_places import BackupSource, Destination
-from raftudp.compat import backups
-from raftudp.consensus.vocabulary import Cluster
-from raftudp.encoding.snapshots import SnapshotDecoder, times_to_live
+from raftudp.common.compat import backups
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.records import key_value_of, page_bytes
+from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
+from raftudp.core.store.slices import LeasesSlice, MachineSlice, RevisionsSlice, Slice
 from raftudp.errors import BackupError, DecodeError
 from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.formats.encoding.snapshots import SnapshotDecoder, times_to_live
 from raftudp.limits import KEY_MEMORY_BYTES, KIB, RESERVED_PREFIX
-from raftudp.store.keys.items import Item
-from raftudp.store.keys.records import key_value_of, page_bytes
-from raftudp.store.keys.slices import RecordsSlice, TtlsSlice
-from raftudp.store.slices import LeasesSlice, MachineSlice, RevisionsSlice, Slice
+from raftudp.operations.administration.backup_places import BackupSource, Destination
 from raftudp.version import __version__
 
 FORMAT: Final = backups.format_at(LEVEL_SUPPORTED)

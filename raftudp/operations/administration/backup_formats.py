@@ -9,11 +9,11 @@ from io import BufferedReader
 from pathlib import Path
 from typing import IO
 
-from raftudp.administration.backup_file import FIRST_BYTES, CheckedBackup, OwnBackup
-from raftudp.administration.backup_places import BackupSource, ReadOnce
-from raftudp.administration.etcd_files.bolt import RECOGNISED_BYTES, is_bolt
 from raftudp.common.sqlite import NO_SQLITE, has_sqlite
 from raftudp.errors import BackupError
+from raftudp.operations.administration.backup_file import FIRST_BYTES, CheckedBackup, OwnBackup
+from raftudp.operations.administration.backup_places import BackupSource, ReadOnce
+from raftudp.operations.administration.etcd_files.bolt import RECOGNISED_BYTES, is_bolt
 
 
 @contextmanager
@@ -27,7 +27,7 @@ def open_backup(source: BackupSource) -> Iterator[CheckedBackup]:
             return
         if not has_sqlite():
             raise BackupError(f"{source} can't be read: {NO_SQLITE}.")
-        from raftudp.administration.etcd_files.snapshot import open_snapshot  # noqa: PLC0415  # it needs sqlite3
+        from raftudp.operations.administration.etcd_files.snapshot import open_snapshot  # noqa: PLC0415  # it needs sqlite3
 
         if isinstance(source, ReadOnce):
             file = source.as_file()

@@ -18,7 +18,6 @@ from raftudp.common.clock import monotonic_s
 from raftudp.common.machine_memory import default_data_bytes_maximum, memory_maximum
 from raftudp.common.sizes import size_text
 from raftudp.common.system import IS_LINUX
-from raftudp.disk.durability import sync
 from raftudp.errors import BackupError
 from raftudp.limits import (
     BACKUP_BLOCK_BYTES,
@@ -27,6 +26,7 @@ from raftudp.limits import (
     MIB,
     SNAPSHOT_SYNC_BYTES,
 )
+from raftudp.system.disk.durability import sync
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer

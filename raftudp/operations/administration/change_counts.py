@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from raftudp.administration.backup_file import shown_key
 from raftudp.client.requests import ConditionalChange
+from raftudp.operations.administration.backup_file import shown_key
 
 EXAMPLES: Final = 5
 """Keys that are shown for each kind of change."""

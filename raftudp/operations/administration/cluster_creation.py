@@ -1,6 +1,6 @@
 """Creates a cluster out of empty servers, once.
 
-See raftudp/administration/README.md#creating-a-cluster.
+See raftudp/operations/administration/README.md#creating-a-cluster.
 
 The order of the steps makes it safe. The marker file says *founding* before any replica is told,
 and *founded* only after the first membership is committed. Clients are let in after that. If a run
@@ -13,16 +13,8 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
-from raftudp.administration.administrative_command import (
-    ASK_TIMEOUT_S,
-    DEFAULT_SETTINGS,
-    AdministrativeCommand,
-    CommandSettings,
-    Confirm,
-    Replicas,
-)
 from raftudp.common.sentences import Names, listed
-from raftudp.consensus.vocabulary import FIRST_EPOCH, Cluster, Member, Membership
+from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Cluster, Member, Membership
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.commands import Prompt, Site
 from raftudp.diagnosis.evidence import Evidence
@@ -30,9 +22,17 @@ from raftudp.diagnosis.finding import for_prompt
 from raftudp.diagnosis.judgement import SAFE_MEMBERS, judge
 from raftudp.diagnosis.plans import Init, InitAfterLoss
 from raftudp.errors import ClientError, FoundingError
+from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.limits import IDENTIFIER_BYTES
-from raftudp.marker.content import Marker, MarkerContent, MarkerState
-from raftudp.wire.client_messages import StatusAnswer
+from raftudp.operations.administration.administrative_command import (
+    ASK_TIMEOUT_S,
+    DEFAULT_SETTINGS,
+    AdministrativeCommand,
+    CommandSettings,
+    Confirm,
+    Replicas,
+)
+from raftudp.system.marker.content import Marker, MarkerContent, MarkerState
 
 FIRST_MEMBERSHIP_COMMITTED_INDEX: Final = 2
 """Index 1 is the first membership. A leader commits it with the first entry of its own term."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from raftudp.administration.administrative_command import Confirm
 from raftudp.client.steps import AdminSteps
 from raftudp.client.udp_client import Client
 from raftudp.diagnosis.evidence import Evidence
@@ -10,7 +9,8 @@ from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.plans import SkipIndex
 from raftudp.diagnosis.stopped_machine import stopped_machine
 from raftudp.errors import NotDone
-from raftudp.wire.client_messages import StatusAnswer
+from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp.operations.administration.administrative_command import Confirm
 
 
 def skip_command(

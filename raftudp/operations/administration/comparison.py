@@ -11,24 +11,30 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain, filterfalse
 from typing import Final, NamedTuple
 
-from raftudp.administration.backup_file import BackupFacts, CheckedBackup
-from raftudp.administration.change_counts import ChangeCount
-from raftudp.administration.restore_blocks import without_ended_leases
-from raftudp.administration.unused_prefixes import UnusedPrefixes
-from raftudp.limits import ACCESS_PREFIX, KEY_MEMORY_BYTES, RESERVED_PREFIX
-from raftudp.store.keys.intervals import prefix_end
-from raftudp.store.keys.leases import lease_name
-from raftudp.store.keys.records import KeyValue, key_value_of, lease_of, leased_keys, page_bytes
-from raftudp.store.keys.revisions import ETCD_LEAD, STEP
-from raftudp.store.keys.slices import RecordsSlice
-from raftudp.store.restores.commands import NOTHING_KEPT, Keeping, LeaseRule, Source
-from raftudp.store.restores.kept_keys import (
+from raftudp.core.store.keys.intervals import prefix_end
+from raftudp.core.store.keys.leases import lease_name
+from raftudp.core.store.keys.records import (
+    KeyValue,
+    key_value_of,
+    lease_of,
+    leased_keys,
+    page_bytes,
+)
+from raftudp.core.store.keys.revisions import ETCD_LEAD, STEP
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.restores.commands import NOTHING_KEPT, Keeping, LeaseRule, Source
+from raftudp.core.store.restores.kept_keys import (
     has_kept_prefix,
     is_kept,
     merged_access,
     returns_with_lease,
 )
-from raftudp.store.slices import LeasesSlice
+from raftudp.core.store.slices import LeasesSlice
+from raftudp.limits import ACCESS_PREFIX, KEY_MEMORY_BYTES, RESERVED_PREFIX
+from raftudp.operations.administration.backup_file import BackupFacts, CheckedBackup
+from raftudp.operations.administration.change_counts import ChangeCount
+from raftudp.operations.administration.restore_blocks import without_ended_leases
+from raftudp.operations.administration.unused_prefixes import UnusedPrefixes
 
 _LIVE: Final = Keeping(LeaseRule.LIVE)
 

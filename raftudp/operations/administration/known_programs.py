@@ -8,10 +8,10 @@ from bisect import bisect
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.administration.backup_file import CheckedBackup, shown_key
+from raftudp.core.store.keys.records import key_value_of
+from raftudp.core.store.keys.slices import RecordsSlice
 from raftudp.errors import BackupError
-from raftudp.store.keys.records import key_value_of
-from raftudp.store.keys.slices import RecordsSlice
+from raftudp.operations.administration.backup_file import CheckedBackup, shown_key
 
 
 class KnownProgram(NamedTuple):

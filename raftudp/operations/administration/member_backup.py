@@ -12,30 +12,30 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.backup import Download, writing
-from raftudp.administration.backup_file import BackupFacts, BackupWriter
-from raftudp.administration.backup_places import HELD_BYTES_MAXIMUM, Destination
 from raftudp.client.session.refusals import TEXTS
 from raftudp.client.steps import AdminSteps
 from raftudp.client.udp_client import Client
 from raftudp.common.machine_memory import free_in_container
-from raftudp.consensus.vocabulary import NOTHING, Entry, SnapshotHead
-from raftudp.disk import manifest
-from raftudp.disk.disk_log import SET_ASIDE
-from raftudp.disk.files import ReadOnlyFiles
-from raftudp.disk.inspection import inspect, replay_directory
-from raftudp.disk.replay import Replay
-from raftudp.encoding.log_tail import TailDecoder
-from raftudp.encoding.snapshots import SnapshotDecoder
+from raftudp.core.consensus.vocabulary import NOTHING, Entry, SnapshotHead
+from raftudp.core.state_machines.loading import find_machine
+from raftudp.core.state_machines.protocol import StateMachine
+from raftudp.core.store.machines.runner import MachineRunner
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import BackupError, DamageError, MachineError
+from raftudp.formats.encoding.log_tail import TailDecoder
+from raftudp.formats.encoding.snapshots import SnapshotDecoder
+from raftudp.formats.wire.client_messages import RefusalReason, StatusAnswer
 from raftudp.limits import MIB
-from raftudp.machines.loading import find_machine
-from raftudp.machines.protocol import StateMachine
-from raftudp.replica.snapshots.backup_requests import backup_source
-from raftudp.store.machines.runner import MachineRunner
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import RefusalReason, StatusAnswer
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.administration.backup import Download, writing
+from raftudp.operations.administration.backup_file import BackupFacts, BackupWriter
+from raftudp.operations.administration.backup_places import HELD_BYTES_MAXIMUM, Destination
+from raftudp.server.replica.snapshots.backup_requests import backup_source
+from raftudp.system.disk import manifest
+from raftudp.system.disk.disk_log import SET_ASIDE
+from raftudp.system.disk.files import ReadOnlyFiles
+from raftudp.system.disk.inspection import inspect, replay_directory
+from raftudp.system.disk.replay import Replay
 
 READ_ATTEMPTS: Final = 3
 """A running replica may write or delete a file while it is read, which looks like damage."""

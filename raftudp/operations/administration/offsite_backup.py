@@ -6,13 +6,13 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from raftudp.administration import restic
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.backup import BlockSource, back_up
-from raftudp.administration.backup_file import BackupFacts, OwnBackup
+from raftudp.core.store.slices import RevisionsSlice
 from raftudp.errors import BackupError, ClientError
 from raftudp.limits import IDENTIFIER_BYTES
-from raftudp.store.slices import RevisionsSlice
+from raftudp.operations.administration import restic
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.administration.backup import BlockSource, back_up
+from raftudp.operations.administration.backup_file import BackupFacts, OwnBackup
 
 NOT_UPLOADED_DAYS: Final = 3
 

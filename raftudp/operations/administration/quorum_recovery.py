@@ -1,7 +1,7 @@
 """Recovers a cluster that has lost its quorum: it continues with the data of one surviving server,
 in a new recovery epoch.
 
-See raftudp/administration/README.md#recovery.
+See raftudp/operations/administration/README.md#recovery.
 
 1. The marker file changes to *recovering* by compare-and-set, before the surviving server is told.
    So only one of two recoveries at the same time succeeds.
@@ -19,15 +19,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
-from raftudp.administration.administrative_command import (
-    ASK_TIMEOUT_S,
-    DEFAULT_SETTINGS,
-    AdministrativeCommand,
-    CommandSettings,
-    Confirm,
-    Replicas,
-)
-from raftudp.consensus.vocabulary import Cluster, Member, Membership
+from raftudp.core.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.diagnosis import advice
 from raftudp.diagnosis.commands import Prompt
 from raftudp.diagnosis.evidence import Evidence, log_end
@@ -35,7 +27,15 @@ from raftudp.diagnosis.judgement import Voters, judge
 from raftudp.diagnosis.plans import FinishRecovery, Recover
 from raftudp.errors import ClientError, RecoveryError
 from raftudp.limits import IDENTIFIER_BYTES
-from raftudp.marker.content import Marker, MarkerContent, MarkerState
+from raftudp.operations.administration.administrative_command import (
+    ASK_TIMEOUT_S,
+    DEFAULT_SETTINGS,
+    AdministrativeCommand,
+    CommandSettings,
+    Confirm,
+    Replicas,
+)
+from raftudp.system.marker.content import Marker, MarkerContent, MarkerState
 
 SURVEY_TIMEOUT_S: Final = 2.0
 """Longer than for other questions: a server that does not answer in time counts as silent."""

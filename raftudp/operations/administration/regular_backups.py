@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from raftudp.administration.administrative_command import CommandSettings
 from raftudp.client.udp_client import Client
 from raftudp.diagnosis.backup_reports import BackupReport, decode_backups, report_key
 from raftudp.errors import ClientError
 from raftudp.limits import TTL_MS_MAXIMUM
+from raftudp.operations.administration.administrative_command import CommandSettings
 
 
 @contextmanager

@@ -9,20 +9,20 @@ from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from raftudp.administration.administrative_command import CommandSettings, Confirm
-from raftudp.administration.backup import BlockSource, back_up
-from raftudp.administration.backup_file import CheckedBackup, OwnBackup
-from raftudp.administration.backup_places import (
+from raftudp.common.standard_streams import surviving_lost_output
+from raftudp.diagnosis.advice import SAVED_OTHER_CLUSTER
+from raftudp.errors import BackupError, RestoreInProgress
+from raftudp.limits import KIB
+from raftudp.operations.administration.administrative_command import CommandSettings, Confirm
+from raftudp.operations.administration.backup import BlockSource, back_up
+from raftudp.operations.administration.backup_file import CheckedBackup, OwnBackup
+from raftudp.operations.administration.backup_places import (
     NewFile,
     StandardOutput,
     TemporaryCopy,
     temporary_directory,
 )
-from raftudp.administration.comparison import BackupComparison
-from raftudp.common.standard_streams import surviving_lost_output
-from raftudp.diagnosis.advice import SAVED_OTHER_CLUSTER
-from raftudp.errors import BackupError, RestoreInProgress
-from raftudp.limits import KIB
+from raftudp.operations.administration.comparison import BackupComparison
 
 _PIECE_BYTES: Final = 64 * KIB
 """Small, so that a slow reader of standard output counts as progress."""

@@ -10,41 +10,22 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.administration.administrative_command import (
-    AdministrativeCommand,
-    CommandSettings,
-    Confirm,
-)
-from raftudp.administration.backup_file import BackupFacts, CheckedBackup
-from raftudp.administration.backup_formats import open_backup
-from raftudp.administration.backup_places import BackupSource
-from raftudp.administration.cluster_creation import (
-    CreatedCluster,
-    create_cluster,
-    replace_lost_cluster,
-)
-from raftudp.administration.known_programs import PROGRAMS
-from raftudp.administration.replacement import PresentData, Replacement
-from raftudp.administration.restore_lock import LOCK, RestoreLock, Superseded, dismiss_command
-from raftudp.administration.restore_plan import RestoreOptions, RestorePlanner
-from raftudp.administration.restore_steps import (
-    KEYS_ONLY,
-    AskToReplace,
-    FetchPresent,
-    RestoreStage,
-    RestoreStep,
-    RestoreSteps,
-    SavePresent,
-    SendBlocks,
-    ShowPreview,
-)
 from raftudp.client.inspection.data_use import data_use
 from raftudp.client.restore_requests import RestoreRequests
 from raftudp.client.steps import AdminSteps
 from raftudp.client.udp_client import Client
 from raftudp.common.sentences import Names
 from raftudp.common.sizes import size_text
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.commands import Outcome
+from raftudp.core.store.restores.commands import (
+    PLACEHOLDER,
+    BeginRestore,
+    CancelRestore,
+    LeaseRule,
+    RestoreBlock,
+)
+from raftudp.core.store.restores.pending import memory_of
 from raftudp.diagnosis import advice, commands
 from raftudp.diagnosis.commands import NamedAddresses
 from raftudp.diagnosis.environment import places_of
@@ -58,18 +39,42 @@ from raftudp.errors import (
     StoreFull,
 )
 from raftudp.feature_level import FLOOR
+from raftudp.formats.wire.client_messages import RestoreAnswer
 from raftudp.limits import SYSTEM_RESERVE_BYTES
-from raftudp.marker.content import Marker
-from raftudp.store.commands import Outcome
-from raftudp.store.restores.commands import (
-    PLACEHOLDER,
-    BeginRestore,
-    CancelRestore,
-    LeaseRule,
-    RestoreBlock,
+from raftudp.operations.administration.administrative_command import (
+    AdministrativeCommand,
+    CommandSettings,
+    Confirm,
 )
-from raftudp.store.restores.pending import memory_of
-from raftudp.wire.client_messages import RestoreAnswer
+from raftudp.operations.administration.backup_file import BackupFacts, CheckedBackup
+from raftudp.operations.administration.backup_formats import open_backup
+from raftudp.operations.administration.backup_places import BackupSource
+from raftudp.operations.administration.cluster_creation import (
+    CreatedCluster,
+    create_cluster,
+    replace_lost_cluster,
+)
+from raftudp.operations.administration.known_programs import PROGRAMS
+from raftudp.operations.administration.replacement import PresentData, Replacement
+from raftudp.operations.administration.restore_lock import (
+    LOCK,
+    RestoreLock,
+    Superseded,
+    dismiss_command,
+)
+from raftudp.operations.administration.restore_plan import RestoreOptions, RestorePlanner
+from raftudp.operations.administration.restore_steps import (
+    KEYS_ONLY,
+    AskToReplace,
+    FetchPresent,
+    RestoreStage,
+    RestoreStep,
+    RestoreSteps,
+    SavePresent,
+    SendBlocks,
+    ShowPreview,
+)
+from raftudp.system.marker.content import Marker
 
 BEGIN_TIMEOUT_S: Final = 10.0
 """How long to wait for silent members, without which a user's state machine can't be started."""

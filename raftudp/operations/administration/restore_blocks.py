@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from raftudp.core.store.restores.commands import BeginRestore, DataSlice, RestoreBlock
+from raftudp.core.store.slices import LeasesSlice, MachineSlice, Slice
 from raftudp.limits import (
     MIB,
     RESTORE_BLOCK_RECORDS_MAXIMUM,
     RESTORE_BLOCK_SLICES_MAXIMUM,
     REVISION_BYTES,
 )
-from raftudp.store.restores.commands import BeginRestore, DataSlice, RestoreBlock
-from raftudp.store.slices import LeasesSlice, MachineSlice, Slice
 
 BLOCK_BYTES: Final = 1 * MIB
 

@@ -1,6 +1,6 @@
 """Decides which command may restore, and shows the cluster whether it makes progress.
 
-See raftudp/administration/README.md#a-blocked-command.
+See raftudp/operations/administration/README.md#a-blocked-command.
 """
 
 from __future__ import annotations
@@ -11,13 +11,13 @@ from contextlib import ExitStack, contextmanager, suppress
 from math import inf
 from typing import Final
 
-from raftudp.administration.administrative_command import CommandSettings
 from raftudp.client.calls import LOCK_TTL_S
 from raftudp.client.locks.held_lock import Held
 from raftudp.client.udp_client import Client
+from raftudp.core.store.keys.visibility import RESTORE_LOCK
 from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, RaftudpError, StoreFull
 from raftudp.limits import IDENTIFIER_BYTES, REQUEST_RECORD_PREFIX
-from raftudp.store.keys.visibility import RESTORE_LOCK
+from raftudp.operations.administration.administrative_command import CommandSettings
 
 LOCK: Final = "raftudp-restore"
 """The lock that a restore holds."""

@@ -9,21 +9,21 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
 from typing import Final, NamedTuple
 
-from raftudp.administration.backup_file import BackupFacts, CheckedBackup, shown_key
-from raftudp.administration.change_counts import EXAMPLES
-from raftudp.administration.comparison import BackupComparison, source_of
-from raftudp.administration.known_programs import (
+from raftudp.common.durations import duration_text
+from raftudp.core.store.restores.commands import Keeping, LeaseRule, Source
+from raftudp.core.store.slices import Slice
+from raftudp.errors import BackupError
+from raftudp.limits import RESTORE_KEPT_BYTES_MAXIMUM, RESTORE_KEPT_PREFIXES_MAXIMUM
+from raftudp.operations.administration.backup_file import BackupFacts, CheckedBackup, shown_key
+from raftudp.operations.administration.change_counts import EXAMPLES
+from raftudp.operations.administration.comparison import BackupComparison, source_of
+from raftudp.operations.administration.known_programs import (
     PROGRAMS,
     Folders,
     find_folders,
     prefixes_for,
     shortened,
 )
-from raftudp.common.durations import duration_text
-from raftudp.errors import BackupError
-from raftudp.limits import RESTORE_KEPT_BYTES_MAXIMUM, RESTORE_KEPT_PREFIXES_MAXIMUM
-from raftudp.store.restores.commands import Keeping, LeaseRule, Source
-from raftudp.store.slices import Slice
 
 
 class RestoreOptions(NamedTuple):

@@ -1,6 +1,6 @@
 """The order of the steps of a restore, without I/O. The command and the simulator both use it.
 
-See raftudp/administration/README.md#restore.
+See raftudp/operations/administration/README.md#restore.
 """
 
 from __future__ import annotations
@@ -9,20 +9,24 @@ from collections.abc import Generator, Iterator, Sequence
 from enum import Enum, auto
 from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
 
-from raftudp.administration.backup_file import CheckedBackup
-from raftudp.administration.comparison import has_keys, source_of
-from raftudp.administration.restore_blocks import BLOCK_BYTES, blocks_of, without_ended_leases
-from raftudp.administration.restore_plan import RestorePlan, RestorePlanner
-from raftudp.errors import BackupError, ClientError, InvalidRequest, NotDone, StoreFull
-from raftudp.limits import RESTORE_NAME_BYTES_MAXIMUM
-from raftudp.store.commands import Outcome
-from raftudp.store.restores.commands import (
+from raftudp.core.store.commands import Outcome
+from raftudp.core.store.restores.commands import (
     BeginRestore,
     CancelRestore,
     RestoreBlock,
     Source,
     SwitchRestore,
 )
+from raftudp.errors import BackupError, ClientError, InvalidRequest, NotDone, StoreFull
+from raftudp.limits import RESTORE_NAME_BYTES_MAXIMUM
+from raftudp.operations.administration.backup_file import CheckedBackup
+from raftudp.operations.administration.comparison import has_keys, source_of
+from raftudp.operations.administration.restore_blocks import (
+    BLOCK_BYTES,
+    blocks_of,
+    without_ended_leases,
+)
+from raftudp.operations.administration.restore_plan import RestorePlan, RestorePlanner
 
 KEYS_ONLY: Final = "To restore only the keys, add this to the same command:\n--keys-only"
 

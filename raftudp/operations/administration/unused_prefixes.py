@@ -7,8 +7,8 @@ from collections.abc import Iterable, Sequence
 from difflib import get_close_matches
 from typing import Final
 
-from raftudp.administration.backup_file import shown_key
-from raftudp.store.keys.intervals import prefix_end
+from raftudp.core.store.keys.intervals import prefix_end
+from raftudp.operations.administration.backup_file import shown_key
 
 CANDIDATES_MAXIMUM: Final = 2_000
 """For each prefix. Keys without a slash could otherwise give a million."""

@@ -18,8 +18,6 @@ from itertools import islice
 from pathlib import Path
 from typing import Final
 
-from raftudp.benchmark.latencies import Latencies
-from raftudp.benchmark.workload import LoadOperation
 from raftudp.client.connection.link import Link
 from raftudp.client.requests import Get
 from raftudp.client.session.client_session import Completion
@@ -28,6 +26,8 @@ from raftudp.common.system import IS_LINUX
 from raftudp.diagnosis.environment import places_of
 from raftudp.errors import ClientError, ConfigurationError
 from raftudp.limits import DATAGRAMS_PER_WAKEUP
+from raftudp.operations.benchmark.latencies import Latencies
+from raftudp.operations.benchmark.workload import LoadOperation
 
 SWEEP_US: Final = 20_000
 """How often clients without new datagrams are checked, for timeouts and to replace failed

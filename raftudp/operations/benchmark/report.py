@@ -10,8 +10,8 @@ from rich.console import Console
 from rich.table import Table
 
 from raftudp import native
-from raftudp.benchmark.latencies import Bar
-from raftudp.benchmark.load import Level, Tally
+from raftudp.operations.benchmark.latencies import Bar
+from raftudp.operations.benchmark.load import Level, Tally
 
 PERCENTILES: Final = (("p50", 0.5), ("p99", 0.99), ("p999", 0.999))
 BAR_COLUMNS: Final = 40

@@ -8,8 +8,8 @@ from random import Random
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.client.requests import Get
+from raftudp.core.store.commands import Put
 from raftudp.errors import ConfigurationError
-from raftudp.store.commands import Put
 
 KEY_PREFIX: Final = b"benchmark-"
 """The benchmark's keys begin with this, so users' keys are not changed. Short keys have only a part

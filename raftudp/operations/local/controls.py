@@ -8,14 +8,14 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
-from raftudp.administration.administrative_command import say_nothing
 from raftudp.common.clock import monotonic_us
 from raftudp.diagnosis.commands import Prompt
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.errors import ConfigurationError, RaftudpError
-from raftudp.local.local_cluster import LocalCluster
-from raftudp.local.process_evidence import process_evidence
-from raftudp.local.process_manager import ProcessManager
+from raftudp.operations.administration.administrative_command import say_nothing
+from raftudp.operations.local.local_cluster import LocalCluster
+from raftudp.operations.local.process_evidence import process_evidence
+from raftudp.operations.local.process_manager import ProcessManager
 
 
 class Faults(NamedTuple):

@@ -18,13 +18,13 @@ from typing import Final, NamedTuple
 
 from raftudp.common.user_files import read_limited
 from raftudp.diagnosis.commands import Places, shell_command
-from raftudp.disk.directory_lock import prevent_cleaning, take_lock
-from raftudp.disk.disk_log import SET_ASIDE
-from raftudp.disk.durability import make_directory, sync
 from raftudp.errors import ConfigurationError
 from raftudp.limits import KIB, VOTERS_MAXIMUM
-from raftudp.local.ports import HOST, consecutive
-from raftudp.runtime.key_files.key_creation import create_key_file
+from raftudp.operations.local.ports import HOST, consecutive
+from raftudp.server.runtime.key_files.key_creation import create_key_file
+from raftudp.system.disk.directory_lock import prevent_cleaning, take_lock
+from raftudp.system.disk.disk_log import SET_ASIDE
+from raftudp.system.disk.durability import make_directory, sync
 
 FORMAT: Final = 1
 REPLICAS: Final = 3

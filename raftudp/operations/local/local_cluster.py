@@ -9,22 +9,22 @@ from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Final, Self, TypeVar
 
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.cluster_creation import CreatedCluster, create_cluster
 from raftudp.client.calls import TIMEOUT_S as CALL_TIMEOUT_S
 from raftudp.client.results import Reported
 from raftudp.client.steps import AdminSteps
 from raftudp.client.udp_client import Client
 from raftudp.common.clock import monotonic_s
 from raftudp.common.user_files import why_not_new
-from raftudp.consensus.quorum import quorum_size
+from raftudp.core.consensus.quorum import quorum_size
 from raftudp.errors import ConfigurationError, FoundingError, RaftudpError
+from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.limits import VOTERS_MAXIMUM
-from raftudp.local.ports import ReservedPorts, consecutive
-from raftudp.local.replica_processes import ReplicaProcesses
-from raftudp.local.temporary_directory import TemporaryDirectory, remove_abandoned
-from raftudp.marker.file_marker import FileMarker
-from raftudp.wire.client_messages import StatusAnswer
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.administration.cluster_creation import CreatedCluster, create_cluster
+from raftudp.operations.local.ports import ReservedPorts, consecutive
+from raftudp.operations.local.replica_processes import ReplicaProcesses
+from raftudp.operations.local.temporary_directory import TemporaryDirectory, remove_abandoned
+from raftudp.system.marker.file_marker import FileMarker
 
 REPLICAS: Final = 3
 TIMEOUT_S: Final = 30.0

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from raftudp.diagnosis.evidence import LocalProcesses
-from raftudp.local.process_failure import ProcessFailure
+from raftudp.operations.local.process_failure import ProcessFailure
 
 
 def process_evidence(

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from raftudp.common.program import WRONG_SETTINGS
 from raftudp.limits import KIB
-from raftudp.runtime.log.log_messages import FINAL_EVENTS
+from raftudp.server.runtime.log.log_messages import FINAL_EVENTS
 
 _END_BYTES: Final = 64 * KIB
 """How much of a log is read, from its end."""

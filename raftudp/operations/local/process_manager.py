@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 
-from raftudp.administration import quorum_recovery as recovery
-from raftudp.administration.administrative_command import CommandSettings, Confirm
-from raftudp.administration.cluster_creation import (
+from raftudp.client.steps import AdminSteps
+from raftudp.client.udp_client import Client
+from raftudp.diagnosis.commands import Prompt
+from raftudp.operations.administration import quorum_recovery as recovery
+from raftudp.operations.administration.administrative_command import CommandSettings, Confirm
+from raftudp.operations.administration.cluster_creation import (
     CreatedCluster,
     create_cluster,
     replace_lost_cluster,
 )
-from raftudp.administration.quorum_recovery import Recovered
-from raftudp.client.steps import AdminSteps
-from raftudp.client.udp_client import Client
-from raftudp.diagnosis.commands import Prompt
-from raftudp.local.local_cluster import LocalCluster
-from raftudp.marker.file_marker import FileMarker
+from raftudp.operations.administration.quorum_recovery import Recovered
+from raftudp.operations.local.local_cluster import LocalCluster
+from raftudp.system.marker.file_marker import FileMarker
 
 CREATION_TIMEOUT_S = 30.0
 

@@ -16,12 +16,12 @@ from raftudp import native
 from raftudp.common.clock import monotonic_s
 from raftudp.common.machine_memory import default_data_bytes_maximum, memory_maximum
 from raftudp.errors import ConfigurationError, RaftudpError
-from raftudp.local import kept_directory
-from raftudp.local.partition import Partition
-from raftudp.local.ports import HOST, require_free
-from raftudp.local.process_failure import ProcessFailure, end_of, last_error
-from raftudp.runtime.key_files.key_creation import create_key_file
-from raftudp.runtime.stopping.parent_death_signal import PARENT_VARIABLE
+from raftudp.operations.local import kept_directory
+from raftudp.operations.local.partition import Partition
+from raftudp.operations.local.ports import HOST, require_free
+from raftudp.operations.local.process_failure import ProcessFailure, end_of, last_error
+from raftudp.server.runtime.key_files.key_creation import create_key_file
+from raftudp.server.runtime.stopping.parent_death_signal import PARENT_VARIABLE
 
 STOP_TIMEOUT_S = 0.5
 """How long a stopping replica waits for the others. It is short, because in the end all of them
@@ -312,7 +312,7 @@ def import_path_options() -> tuple[str, ...]:
     the working directory. They are omitted in a checkout that is not installed, which must be
     imported from there.
     """
-    is_checkout = Path(__file__).parents[2] == Path.cwd()
+    is_checkout = Path(__file__).parents[3] == Path.cwd()
     return () if is_checkout else ("-P",)
 
 

@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from raftudp.disk.directory_lock import prevent_cleaning
+from raftudp.system.disk.directory_lock import prevent_cleaning
 
 PREFIX = "raftudp-"
 _LOCK = "lock"

@@ -15,9 +15,15 @@ from pathlib import Path
 from tempfile import NamedTemporaryFile
 from typing import Final
 
-from raftudp.disk.durability import sync
 from raftudp.errors import ConfigurationError, RaftudpError
-from raftudp.systemd.machine_files import GATEWAY_UNITS, UNITS, USER, MachineFile, MachineSettings
+from raftudp.operations.systemd.machine_files import (
+    GATEWAY_UNITS,
+    UNITS,
+    USER,
+    MachineFile,
+    MachineSettings,
+)
+from raftudp.system.disk.durability import sync
 
 HIDDEN: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108  # nothing is put there
 """The units hide these directories from the services."""

@@ -11,12 +11,12 @@ from importlib import resources
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from raftudp.administration.restic import missing_settings
 from raftudp.common.user_text import decode
 from raftudp.errors import ConfigurationError
-from raftudp.network.addresses import HostPort, parse_host_port
-from raftudp.runtime.key_files.key_creation import new_key_text
-from raftudp.wire.envelope import KeyRing
+from raftudp.formats.wire.envelope import KeyRing
+from raftudp.operations.administration.restic import missing_settings
+from raftudp.server.runtime.key_files.key_creation import new_key_text
+from raftudp.system.network.addresses import HostPort, parse_host_port
 
 USER: Final = "raftudp"
 SETTINGS: Final = "etc/raftudp"
@@ -129,7 +129,7 @@ def machine_files(root: Path, wanted: MachineSettings) -> dict[str, MachineFile]
         files[path] = MachineFile(_with_values(text, values), SECRET_MODE)
     for unit in units:
         _require_unmasked(root / UNITS / unit)
-        text = (resources.files("raftudp.systemd") / "units" / unit).read_text("utf-8")
+        text = (resources.files("raftudp.operations.systemd") / "units" / unit).read_text("utf-8")
         text = text.replace(PROGRAMS_IN_UNITS, str(wanted.programs))
         files[f"{UNITS}/{unit}"] = MachineFile(text)
     for program in ("raftudp", "raftudp-shell"):

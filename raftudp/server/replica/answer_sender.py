@@ -5,35 +5,39 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from raftudp.core.store.keys.range_reads import ITEM_OVERHEAD_BYTES
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import DecodeError, EncodeError
-from raftudp.limits import (
-    MESSAGE_BYTES_MAXIMUM,
-)
-from raftudp.replica.compat.translator import Translator, translate_answers, with_plain_number
-from raftudp.replica.guards.availability import Availability
-from raftudp.replica.received import (
-    AnswerTo,
-    Observer,
-    Origin,
-    RequestReport,
-    Transport,
-)
-from raftudp.replica.requests.history_release import HistoryRelease
-from raftudp.replica.requests.large_messages import LargeMessages
-from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.store.keys.range_reads import ITEM_OVERHEAD_BYTES
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire import client_messages as wire
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire import client_messages as wire
+from raftudp.formats.wire.client_messages import (
     Answer,
     Called,
     HelloAnswer,
     PartsArrived,
     ReadAnswer,
 )
-from raftudp.wire.codec import decode_answer, encode_answer
-from raftudp.wire.compat.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged
+from raftudp.formats.wire.codec import decode_answer, encode_answer
+from raftudp.formats.wire.compat.parts import FIRST_TRANSFER, PartReceiver, Unacknowledged
+from raftudp.limits import (
+    MESSAGE_BYTES_MAXIMUM,
+)
+from raftudp.server.replica.compat.translator import (
+    Translator,
+    translate_answers,
+    with_plain_number,
+)
+from raftudp.server.replica.guards.availability import Availability
+from raftudp.server.replica.received import (
+    AnswerTo,
+    Observer,
+    Origin,
+    RequestReport,
+    Transport,
+)
+from raftudp.server.replica.requests.history_release import HistoryRelease
+from raftudp.server.replica.requests.large_messages import LargeMessages
+from raftudp.server.replica.response_batcher import ResponseBatcher
+from raftudp.server.replica.scheduling.budget import WorkBudget
 
 SMALL: Final = frozenset(
     {

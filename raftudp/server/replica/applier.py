@@ -10,12 +10,12 @@ from collections.abc import Sequence
 from operator import itemgetter
 from typing import Final
 
-from raftudp.consensus.vocabulary import Entry, EntryKind, Index
-from raftudp.replica.requests.write_requests import WriteRequests
-from raftudp.replica.snapshots.snapshot_work import SnapshotWork
-from raftudp.store.commands import Command, Result
-from raftudp.store.state_machine import AppliedWrite, ReplicatedState
-from raftudp.store.work import COMMAND_WORK, Stepwise, work_of
+from raftudp.core.consensus.vocabulary import Entry, EntryKind, Index
+from raftudp.core.store.commands import Command, Result
+from raftudp.core.store.state_machine import AppliedWrite, ReplicatedState
+from raftudp.core.store.work import COMMAND_WORK, Stepwise, work_of
+from raftudp.server.replica.requests.write_requests import WriteRequests
+from raftudp.server.replica.snapshots.snapshot_work import SnapshotWork
 
 PUT_WORK: Final = 2
 """The least work of a small write: to apply a put and to answer it, without its bytes."""

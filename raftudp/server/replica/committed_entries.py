@@ -4,20 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from raftudp.consensus.inputs import (
+from raftudp.core.consensus.inputs import (
     Input,
 )
-from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.server import Server
-from raftudp.consensus.vocabulary import Entry, Index
-from raftudp.replica.applier import Applier
-from raftudp.replica.housekeeping import Housekeeping
-from raftudp.replica.machine_pacing import MachinePacing
-from raftudp.replica.scheduling.alarms import NOW
-from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.replica.service import ClientService
-from raftudp.replica.snapshots.snapshot_work import SnapshotWork
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.server import Server
+from raftudp.core.consensus.vocabulary import Entry, Index
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.server.replica.applier import Applier
+from raftudp.server.replica.housekeeping import Housekeeping
+from raftudp.server.replica.machine_pacing import MachinePacing
+from raftudp.server.replica.scheduling.alarms import NOW
+from raftudp.server.replica.scheduling.budget import WorkBudget
+from raftudp.server.replica.service import ClientService
+from raftudp.server.replica.snapshots.snapshot_work import SnapshotWork
 
 
 class CommittedEntries:

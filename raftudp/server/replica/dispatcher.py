@@ -5,29 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import assert_never
 
-from raftudp.congestion.runs import Run
-from raftudp.consensus.inputs import Input
-from raftudp.consensus.vocabulary import Cluster, Role
+from raftudp.core.congestion.runs import Run
+from raftudp.core.consensus.inputs import Input
+from raftudp.core.consensus.vocabulary import Cluster, Role
+from raftudp.core.store.keys.changes import Place
+from raftudp.core.store.work import CHANGE_WORK
 from raftudp.errors import DecodeError
-from raftudp.replica.admin.admin_requests import Administration
-from raftudp.replica.answer_sender import AnswerSender
-from raftudp.replica.compat.translator import TRANSLATED
-from raftudp.replica.guards.application_rights import ApplicationRights
-from raftudp.replica.guards.availability import Availability, OnStore
-from raftudp.replica.received import Origin, ReceivedRequest, UnversionedOrigin
-from raftudp.replica.requests.group_commit import GroupCommit
-from raftudp.replica.requests.intake import Intake, intake_work
-from raftudp.replica.requests.lock_queues import LockQueues
-from raftudp.replica.requests.read_requests import Reads
-from raftudp.replica.requests.watch_requests import Watches
-from raftudp.replica.requests.write_requests import WriteRequests
-from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.replica.scheduling.log_work import LogWork
-from raftudp.replica.self_report import SelfReport
-from raftudp.store.keys.changes import Place
-from raftudp.store.work import CHANGE_WORK
-from raftudp.wire import client_messages as wire
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire import client_messages as wire
+from raftudp.formats.wire.client_messages import (
     AddressRequest,
     Admin,
     Ask,
@@ -46,6 +31,21 @@ from raftudp.wire.client_messages import (
     Status,
     Write,
 )
+from raftudp.server.replica.admin.admin_requests import Administration
+from raftudp.server.replica.answer_sender import AnswerSender
+from raftudp.server.replica.compat.translator import TRANSLATED
+from raftudp.server.replica.guards.application_rights import ApplicationRights
+from raftudp.server.replica.guards.availability import Availability, OnStore
+from raftudp.server.replica.received import Origin, ReceivedRequest, UnversionedOrigin
+from raftudp.server.replica.requests.group_commit import GroupCommit
+from raftudp.server.replica.requests.intake import Intake, intake_work
+from raftudp.server.replica.requests.lock_queues import LockQueues
+from raftudp.server.replica.requests.read_requests import Reads
+from raftudp.server.replica.requests.watch_requests import Watches
+from raftudp.server.replica.requests.write_requests import WriteRequests
+from raftudp.server.replica.scheduling.budget import WorkBudget
+from raftudp.server.replica.scheduling.log_work import LogWork
+from raftudp.server.replica.self_report import SelfReport
 
 
 class Dispatcher:

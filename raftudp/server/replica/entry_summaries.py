@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from raftudp.consensus.vocabulary import Entry, EntryKind, Membership, Skip
-from raftudp.encoding.records import decode_command, operation_key, operation_type
+from raftudp.core.consensus.vocabulary import Entry, EntryKind, Membership, Skip
+from raftudp.core.store.commands import Put, Transaction, changed_keys
+from raftudp.core.store.keys.commands import DeletePrefix, DeleteRange, PlainPut, PutKey, Step, Txn
+from raftudp.core.store.keys.visibility import APPLICATION_KEYS
 from raftudp.errors import DecodeError
+from raftudp.formats.encoding.records import decode_command, operation_key, operation_type
+from raftudp.formats.wire.client_messages import SummarisedEntry
 from raftudp.limits import SUMMARY_CHARACTERS, SUMMARY_DECODED_BYTES
-from raftudp.store.commands import Put, Transaction, changed_keys
-from raftudp.store.keys.commands import DeletePrefix, DeleteRange, PlainPut, PutKey, Step, Txn
-from raftudp.store.keys.visibility import APPLICATION_KEYS
-from raftudp.wire.client_messages import SummarisedEntry
 
 _VERBS: Final[dict[type, str]] = {Put: "put", PlainPut: "put", Txn: "transaction"}
 """Other operations are named after their class."""

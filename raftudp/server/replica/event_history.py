@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.consensus.trace import Action, TraceEvent
+from raftudp.core.consensus.trace import Action, TraceEvent
+from raftudp.formats.wire.client_messages import PastEvent
 from raftudp.limits import EVENT_DETAIL_CHARACTERS, EVENTS_MAXIMUM
-from raftudp.wire.client_messages import PastEvent
 
 _LEFT_OUT: Final = frozenset({Action.UPDATE_TERM, Action.MEMBERSHIP, Action.TRUNCATE})
 """They follow from other events."""

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
+from raftudp.core.store.commands import CallStatus
 from raftudp.errors import EncodeError
-from raftudp.replica.received import FormatFault
-from raftudp.store.commands import CallStatus
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire.client_messages import (
     AdminAnswer,
     Answer,
     Called,
@@ -14,6 +13,7 @@ from raftudp.wire.client_messages import (
     RefusalReason,
     RequestRefused,
 )
+from raftudp.server.replica.received import FormatFault
 
 
 def fault_of(answer: Answer, error: EncodeError) -> FormatFault:

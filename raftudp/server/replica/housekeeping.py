@@ -9,13 +9,13 @@ from __future__ import annotations
 from functools import partial
 from itertools import cycle
 
-from raftudp.consensus.inputs import Input
-from raftudp.consensus.state import NEVER
-from raftudp.replica.expiry.ttl_expiry import TtlExpiry
-from raftudp.replica.scheduling.alarms import NOW, Alarm, WorkStage
-from raftudp.replica.service import ClientService
-from raftudp.replica.snapshots.snapshot_work import SnapshotWork
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.core.consensus.inputs import Input
+from raftudp.core.consensus.state import NEVER
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.server.replica.expiry.ttl_expiry import TtlExpiry
+from raftudp.server.replica.scheduling.alarms import NOW, Alarm, WorkStage
+from raftudp.server.replica.service import ClientService
+from raftudp.server.replica.snapshots.snapshot_work import SnapshotWork
 
 
 class Housekeeping:

@@ -1,21 +1,21 @@
 """Decides when a replica with a user's state machine applies committed entries, and what it does
-while a command lacks memory. See raftudp/machines/README.md.
+while a command lacks memory. See raftudp/core/state_machines/README.md.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from raftudp.consensus.inputs import EntriesApplied, Input, TransferRequested
-from raftudp.consensus.server import Server
-from raftudp.consensus.state import NEVER
-from raftudp.consensus.vocabulary import Index
-from raftudp.replica.admin.skip_requests import SkipRequests
-from raftudp.replica.applier import AT_ONCE, Applier
-from raftudp.replica.requests.write_requests import WriteRequests
-from raftudp.store.machines.runner import MachineOutOfMemory
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import RefusalReason
+from raftudp.core.consensus.inputs import EntriesApplied, Input, TransferRequested
+from raftudp.core.consensus.server import Server
+from raftudp.core.consensus.state import NEVER
+from raftudp.core.consensus.vocabulary import Index
+from raftudp.core.store.machines.runner import MachineOutOfMemory
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.wire.client_messages import RefusalReason
+from raftudp.server.replica.admin.skip_requests import SkipRequests
+from raftudp.server.replica.applier import AT_ONCE, Applier
+from raftudp.server.replica.requests.write_requests import WriteRequests
 
 RETRY_US_MINIMUM: Final = 1_000_000
 RETRY_US_MAXIMUM: Final = 60_000_000

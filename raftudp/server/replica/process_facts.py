@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftudp.consensus.inputs import (
+from raftudp.core.consensus.inputs import (
     Input,
     LeaveRequested,
     PathMeasured,

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
-from raftudp.consensus.messages import AddressedMessage
-from raftudp.consensus.trace import TraceEvent
-from raftudp.consensus.vocabulary import Cluster, ServerId
+from raftudp.core.consensus.messages import AddressedMessage
+from raftudp.core.consensus.trace import TraceEvent
+from raftudp.core.consensus.vocabulary import Cluster, ServerId
 from raftudp.errors import DecodeError, EncodeError
+from raftudp.formats.wire.client_messages import Answer, Request
 from raftudp.limits import IDENTIFIER_BYTES
-from raftudp.network.udp import SocketAddress
-from raftudp.wire.client_messages import Answer, Request
+from raftudp.system.network.udp import SocketAddress
 
 
 class Origin(NamedTuple):

@@ -10,41 +10,41 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
-from raftudp.congestion.runs import Run
-from raftudp.consensus.inputs import (
+from raftudp.core.congestion.runs import Run
+from raftudp.core.consensus.inputs import (
     Input,
     LeaveRequested,
     ProcessPaused,
     StopRequested,
     TransferRequested,
 )
-from raftudp.consensus.messages import (
+from raftudp.core.consensus.messages import (
     AddressedMessage,
     AppendEntries,
     EntryPiece,
 )
-from raftudp.consensus.outputs import Outputs, ServerStatus
-from raftudp.consensus.server import Server
-from raftudp.consensus.trace import TraceEvent
-from raftudp.consensus.vocabulary import Index, Role
+from raftudp.core.consensus.outputs import Outputs, ServerStatus
+from raftudp.core.consensus.server import Server
+from raftudp.core.consensus.trace import TraceEvent
+from raftudp.core.consensus.vocabulary import Index, Role
+from raftudp.core.store.keys.history import HistoryReach
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.limits import ITERATION_SHARE_WORK
-from raftudp.replica.committed_entries import CommittedEntries
-from raftudp.replica.event_history import EventHistory
-from raftudp.replica.guards.data_limit import UNLIMITED, DataLimit
-from raftudp.replica.housekeeping import Housekeeping
-from raftudp.replica.process_facts import ProcessFacts
-from raftudp.replica.received import Observer, Origin, ReceivedRequest, Transport
-from raftudp.replica.scheduling.alarms import Alarm, Schedule
-from raftudp.replica.scheduling.budget import Load, WorkBudget
-from raftudp.replica.self_report import Identity, SelfReport
-from raftudp.replica.service import ClientService
-from raftudp.replica.snapshots.compaction import Compaction
-from raftudp.replica.snapshots.snapshot_saving import SnapshotFiles
-from raftudp.replica.snapshots.snapshot_work import SnapshotWork
-from raftudp.replica.storage import Storage
-from raftudp.replica.write_barrier import WriteBarrier
-from raftudp.store.keys.history import HistoryReach
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.server.replica.committed_entries import CommittedEntries
+from raftudp.server.replica.event_history import EventHistory
+from raftudp.server.replica.guards.data_limit import UNLIMITED, DataLimit
+from raftudp.server.replica.housekeeping import Housekeeping
+from raftudp.server.replica.process_facts import ProcessFacts
+from raftudp.server.replica.received import Observer, Origin, ReceivedRequest, Transport
+from raftudp.server.replica.scheduling.alarms import Alarm, Schedule
+from raftudp.server.replica.scheduling.budget import Load, WorkBudget
+from raftudp.server.replica.self_report import Identity, SelfReport
+from raftudp.server.replica.service import ClientService
+from raftudp.server.replica.snapshots.compaction import Compaction
+from raftudp.server.replica.snapshots.snapshot_saving import SnapshotFiles
+from raftudp.server.replica.snapshots.snapshot_work import SnapshotWork
+from raftudp.server.replica.storage import Storage
+from raftudp.server.replica.write_barrier import WriteBarrier
 
 _WITH_ENTRIES: Final = frozenset({AppendEntries, EntryPiece, Run})
 

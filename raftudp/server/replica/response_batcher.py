@@ -7,15 +7,11 @@ from collections.abc import Callable, Iterator, Sequence
 from itertools import compress
 from typing import Final, TypeVar
 
-from raftudp.consensus.state import NEVER
+from raftudp.core.consensus.state import NEVER
+from raftudp.core.store.keys.records import NUMBERS
+from raftudp.core.store.work import Stepwise, work_of
 from raftudp.errors import EncodeError
-from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM, IDENTIFIER_BYTES
-from raftudp.replica.failed_answers import fault_of, substitute_for
-from raftudp.replica.received import AnswerTo, FormatFault, Origin
-from raftudp.replica.scheduling.alarms import NOW, Alarm
-from raftudp.store.keys.records import NUMBERS
-from raftudp.store.work import Stepwise, work_of
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire.client_messages import (
     Answer,
     AskAnswer,
     Called,
@@ -35,7 +31,11 @@ from raftudp.wire.client_messages import (
     WriteRefused,
     WriteResult,
 )
-from raftudp.wire.part_sender import SHORT_BYTES
+from raftudp.formats.wire.part_sender import SHORT_BYTES
+from raftudp.limits import BODY_BYTES_MINIMUM, COMMANDS_PER_REQUEST_MAXIMUM, IDENTIFIER_BYTES
+from raftudp.server.replica.failed_answers import fault_of, substitute_for
+from raftudp.server.replica.received import AnswerTo, FormatFault, Origin
+from raftudp.server.replica.scheduling.alarms import NOW, Alarm
 
 ANSWER_OVERHEAD_BYTES: Final = 64
 """An upper limit for everything in an answer except its results."""

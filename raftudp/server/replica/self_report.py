@@ -5,19 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, assert_never
 
-from raftudp.consensus.outputs import ServerStatus
-from raftudp.consensus.server import Server
-from raftudp.consensus.vocabulary import Index, Role
-from raftudp.replica.entry_summaries import summarised
-from raftudp.replica.event_history import EventHistory
-from raftudp.replica.guards.application_rights import visible_status
-from raftudp.replica.guards.availability import leader_hint
-from raftudp.replica.received import Origin
-from raftudp.replica.snapshots.digest_requests import Digests
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire import client_messages as wire
-from raftudp.wire import replica_states
-from raftudp.wire.client_messages import (
+from raftudp.core.consensus.outputs import ServerStatus
+from raftudp.core.consensus.server import Server
+from raftudp.core.consensus.vocabulary import Index, Role
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.wire import client_messages as wire
+from raftudp.formats.wire import replica_states
+from raftudp.formats.wire.client_messages import (
     Answer,
     DigestRequest,
     Follower,
@@ -27,6 +21,12 @@ from raftudp.wire.client_messages import (
     Status,
     StatusAnswer,
 )
+from raftudp.server.replica.entry_summaries import summarised
+from raftudp.server.replica.event_history import EventHistory
+from raftudp.server.replica.guards.application_rights import visible_status
+from raftudp.server.replica.guards.availability import leader_hint
+from raftudp.server.replica.received import Origin
+from raftudp.server.replica.snapshots.digest_requests import Digests
 
 ROLE_NAMES: Final = {
     Role.EMPTY: "blank",

@@ -8,45 +8,45 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Sequence
 
-from raftudp.consensus.inputs import Input
-from raftudp.consensus.outputs import Proposal, ReadGrant, ServerStatus
-from raftudp.consensus.server import Server
-from raftudp.consensus.vocabulary import Role
+from raftudp.core.consensus.inputs import Input
+from raftudp.core.consensus.outputs import Proposal, ReadGrant, ServerStatus
+from raftudp.core.consensus.server import Server
+from raftudp.core.consensus.vocabulary import Role
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.wire.client_messages import (
+    LeaderHint,
+    RefusalReason,
+)
 from raftudp.limits import (
     PENDING_READS_MAXIMUM,
 )
-from raftudp.replica.admin.admin_requests import Administration
-from raftudp.replica.admin.machine_comparison import MachineComparison
-from raftudp.replica.answer_sender import AnswerSender
-from raftudp.replica.dispatcher import Dispatcher
-from raftudp.replica.expiry.ttl_expiry import TtlExpiry
-from raftudp.replica.expiry.unapplied import LatestEntries, UnappliedCommands
-from raftudp.replica.guards.availability import Availability
-from raftudp.replica.guards.data_limit import DataLimit
-from raftudp.replica.received import (
+from raftudp.server.replica.admin.admin_requests import Administration
+from raftudp.server.replica.admin.machine_comparison import MachineComparison
+from raftudp.server.replica.answer_sender import AnswerSender
+from raftudp.server.replica.dispatcher import Dispatcher
+from raftudp.server.replica.expiry.ttl_expiry import TtlExpiry
+from raftudp.server.replica.expiry.unapplied import LatestEntries, UnappliedCommands
+from raftudp.server.replica.guards.availability import Availability
+from raftudp.server.replica.guards.data_limit import DataLimit
+from raftudp.server.replica.received import (
     Observer,
     Origin,
     ReceivedRequest,
     Transport,
 )
-from raftudp.replica.requests.history_release import HistoryRelease
-from raftudp.replica.requests.keyspace_requests import KeyspaceRequests
-from raftudp.replica.requests.lock_queues import LockQueues
-from raftudp.replica.requests.read_requests import Reads
-from raftudp.replica.requests.switch_renewals import SwitchRenewals
-from raftudp.replica.requests.watch_requests import Watches
-from raftudp.replica.requests.write_requests import PROPOSAL, WriteRequests
-from raftudp.replica.scheduling.alarms import Schedule, Work
-from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.replica.scheduling.log_work import LogWork
-from raftudp.replica.scheduling.turns import WorkQueues
-from raftudp.replica.self_report import SelfReport
-from raftudp.replica.snapshots.backup_requests import Backups
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import (
-    LeaderHint,
-    RefusalReason,
-)
+from raftudp.server.replica.requests.history_release import HistoryRelease
+from raftudp.server.replica.requests.keyspace_requests import KeyspaceRequests
+from raftudp.server.replica.requests.lock_queues import LockQueues
+from raftudp.server.replica.requests.read_requests import Reads
+from raftudp.server.replica.requests.switch_renewals import SwitchRenewals
+from raftudp.server.replica.requests.watch_requests import Watches
+from raftudp.server.replica.requests.write_requests import PROPOSAL, WriteRequests
+from raftudp.server.replica.scheduling.alarms import Schedule, Work
+from raftudp.server.replica.scheduling.budget import WorkBudget
+from raftudp.server.replica.scheduling.log_work import LogWork
+from raftudp.server.replica.scheduling.turns import WorkQueues
+from raftudp.server.replica.self_report import SelfReport
+from raftudp.server.replica.snapshots.backup_requests import Backups
 
 
 class ClientService:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from raftudp.consensus.outputs import Outputs
+from raftudp.core.consensus.outputs import Outputs
 
 
 class Storage(Protocol):

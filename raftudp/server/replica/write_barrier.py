@@ -6,21 +6,21 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from raftudp.consensus.inputs import (
+from raftudp.core.consensus.inputs import (
     EntriesPersisted,
     Input,
     VoteSaving,
 )
-from raftudp.consensus.messages import (
+from raftudp.core.consensus.messages import (
     INDEPENDENT_OF_LOG,
     AddressedMessage,
     AppendEntriesResponse,
     sign_of_life,
 )
-from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.server import Server
-from raftudp.replica.received import Transport
-from raftudp.replica.storage import Storage
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.server import Server
+from raftudp.server.replica.received import Transport
+from raftudp.server.replica.storage import Storage
 
 SIGNS_OF_LIFE_US: Final = range(50_000, 60_000_000)
 """A follower gives signs of life while its oldest write has taken so long. Before, they are not

@@ -15,7 +15,13 @@ from raftudp.common.program import variable
 from raftudp.common.sizes import parse_size, size_text
 from raftudp.common.user_files import read_limited, why_not_new, why_odd
 from raftudp.common.user_text import decode
+from raftudp.core.state_machines.loading import find_machine
+from raftudp.core.state_machines.protocol import StateMachine
+from raftudp.core.store.keys.history import default_history_bytes
+from raftudp.core.store.machines.runner import MachineRunner
 from raftudp.errors import ConfigurationError, KeyFileError, TextError
+from raftudp.formats.wire.envelope import KeyRing
+from raftudp.formats.wire.keys import COPY_ADVICE
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
     DATAGRAM_BYTES_LOOPBACK,
@@ -25,11 +31,10 @@ from raftudp.limits import (
     KEY_FILE_BYTES_MAXIMUM,
     MIB,
 )
-from raftudp.machines.loading import find_machine
-from raftudp.machines.protocol import StateMachine
-from raftudp.marker.content import Marker
-from raftudp.marker.locations import marker_at
-from raftudp.network.addresses import (
+from raftudp.server.replica.guards.data_limit import UNLIMITED
+from raftudp.system.marker.content import Marker
+from raftudp.system.marker.locations import marker_at
+from raftudp.system.network.addresses import (
     HostPort,
     check_name,
     is_loopback,
@@ -38,11 +43,6 @@ from raftudp.network.addresses import (
     parse_listening_place,
     parse_named_servers,
 )
-from raftudp.replica.guards.data_limit import UNLIMITED
-from raftudp.store.keys.history import default_history_bytes
-from raftudp.store.machines.runner import MachineRunner
-from raftudp.wire.envelope import KeyRing
-from raftudp.wire.keys import COPY_ADVICE
 
 T = TypeVar("T")
 

@@ -10,14 +10,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftudp.common.histogram import Histogram
-from raftudp.consensus.log import entry_sizes
-from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.vocabulary import Entry, Index, ServerId
-from raftudp.disk.data_directory import DataDirectory
-from raftudp.disk.log_records import writing_of
-from raftudp.disk.recovery import Recovery, StoredInstance, recover
-from raftudp.disk.snapshot_file import snapshot_name
-from raftudp.disk.writer import DiskWriter, SnapshotFileStream
+from raftudp.core.consensus.log import entry_sizes
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.vocabulary import Entry, Index, ServerId
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import ConfigurationError, StorageError
 from raftudp.limits import (
     DISK_ENTRY_COST_BYTES,
@@ -25,7 +21,11 @@ from raftudp.limits import (
     SNAPSHOT_LOG_BYTES,
     SNAPSHOT_LOG_WORK,
 )
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.system.disk.data_directory import DataDirectory
+from raftudp.system.disk.log_records import writing_of
+from raftudp.system.disk.recovery import Recovery, StoredInstance, recover
+from raftudp.system.disk.snapshot_file import snapshot_name
+from raftudp.system.disk.writer import DiskWriter, SnapshotFileStream
 
 
 class DiskStorage:

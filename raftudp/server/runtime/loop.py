@@ -11,20 +11,20 @@ from contextlib import closing
 from time import sleep, thread_time_ns
 from typing import Final, NamedTuple
 
-from raftudp.consensus.outputs import ServerStatus
+from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.diagnosis.level_figure import level_figure
 from raftudp.limits import DATAGRAMS_PER_WAKEUP
-from raftudp.network.addresses import AddressBook
-from raftudp.network.udp import UdpSocket, count_datagrams
-from raftudp.replica.replica import Replica
-from raftudp.runtime.disk_storage import DiskStorage
-from raftudp.runtime.log.telemetry import Telemetry
-from raftudp.runtime.stand_in import StandIn
-from raftudp.runtime.status.status_publisher import StatusPublisher
-from raftudp.runtime.stopping.graceful_shutdown import GracefulShutdown
-from raftudp.runtime.stopping.stop_intent import Intent, StopIntent
-from raftudp.runtime.transport.datagram_transport import DatagramTransport
-from raftudp.runtime.waker import Waker
+from raftudp.server.replica.replica import Replica
+from raftudp.server.runtime.disk_storage import DiskStorage
+from raftudp.server.runtime.log.telemetry import Telemetry
+from raftudp.server.runtime.stand_in import StandIn
+from raftudp.server.runtime.status.status_publisher import StatusPublisher
+from raftudp.server.runtime.stopping.graceful_shutdown import GracefulShutdown
+from raftudp.server.runtime.stopping.stop_intent import Intent, StopIntent
+from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
+from raftudp.server.runtime.waker import Waker
+from raftudp.system.network.addresses import AddressBook
+from raftudp.system.network.udp import UdpSocket, count_datagrams
 
 SLEEP_US_MAXIMUM: Final = 100_000
 """The longest time between two iterations, so that a pause of the process is noticed."""

@@ -23,49 +23,53 @@ from raftudp.common.allocator import reuse_large_blocks
 from raftudp.common.clock import monotonic_us, time_of_day_us
 from raftudp.common.program import FAILED
 from raftudp.common.start import start_again
-from raftudp.consensus.server import Server, ServerConfiguration
-from raftudp.consensus.vocabulary import ServerId
+from raftudp.core.consensus.server import Server, ServerConfiguration
+from raftudp.core.consensus.vocabulary import ServerId
+from raftudp.core.state_machines.numbers import machine_number
+from raftudp.core.store.keys.history import HistoryLimits
+from raftudp.core.store.machines.runner import MachineOutOfMemory, MachineRunner
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.diagnosis.commands import Places, Site
 from raftudp.diagnosis.environment import pod_for_commands
 from raftudp.diagnosis.own_state import OwnStateJudge
 from raftudp.diagnosis.stopped_machine import StoppedMachine
-from raftudp.disk.disk_log import next_folder, set_aside_folders
-from raftudp.disk.recovery import Recovery, StoredInstance
-from raftudp.encoding.records import decode_command
 from raftudp.errors import ConfigurationError, FoundingError
-from raftudp.kubernetes.api import HOST_VARIABLE, namespace_of_this_pod
-from raftudp.kubernetes.config_map_names import namespace_of
+from raftudp.formats.encoding.records import decode_command
 from raftudp.limits import BODY_BYTES_MINIMUM, IDENTIFIER_BYTES
-from raftudp.machines.numbers import machine_number
-from raftudp.marker.content import MarkerContent, MarkerState
-from raftudp.marker.file_marker import FileMarker
-from raftudp.marker.locations import marker_at
-from raftudp.marker.search import unused_marker
-from raftudp.network.addresses import AddressBook, HostPort, look_up_for
-from raftudp.network.udp import UdpSocket
-from raftudp.replica.replica import Instance, Replica
-from raftudp.replica.self_report import Identity
-from raftudp.replica.storage import MemoryStorage
-from raftudp.runtime.configuration import Configuration
-from raftudp.runtime.disk_storage import DiskStorage, open_disk
-from raftudp.runtime.file_worker import FileWorker
-from raftudp.runtime.key_files.replica_keys import ReplicaKeys
-from raftudp.runtime.log.silent_members import SILENT_US
-from raftudp.runtime.log.telemetry import LOG_LINES_WAITING_MAXIMUM, Telemetry, configure_logging
-from raftudp.runtime.loop import Loop, StopSettings
-from raftudp.runtime.marker_file.marker_updater import MarkerUpdater
-from raftudp.runtime.marker_file.marker_watch import MarkerWatch
-from raftudp.runtime.marker_file.superseded import is_superseded
-from raftudp.runtime.status.health import HealthState
-from raftudp.runtime.status.pod_events import pod_events
-from raftudp.runtime.status.status_publisher import StatusPublisher
-from raftudp.runtime.stopping.stop_intent import stop_intent
-from raftudp.runtime.stopping.stop_watchdog import StopWatchdog, watch_after_sigterm
-from raftudp.runtime.transport.datagram_transport import DatagramTransport
-from raftudp.runtime.waker import Waker
-from raftudp.store.keys.history import HistoryLimits
-from raftudp.store.machines.runner import MachineOutOfMemory, MachineRunner
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.server.replica.replica import Instance, Replica
+from raftudp.server.replica.self_report import Identity
+from raftudp.server.replica.storage import MemoryStorage
+from raftudp.server.runtime.configuration import Configuration
+from raftudp.server.runtime.disk_storage import DiskStorage, open_disk
+from raftudp.server.runtime.file_worker import FileWorker
+from raftudp.server.runtime.key_files.replica_keys import ReplicaKeys
+from raftudp.server.runtime.log.silent_members import SILENT_US
+from raftudp.server.runtime.log.telemetry import (
+    LOG_LINES_WAITING_MAXIMUM,
+    Telemetry,
+    configure_logging,
+)
+from raftudp.server.runtime.loop import Loop, StopSettings
+from raftudp.server.runtime.marker_file.marker_updater import MarkerUpdater
+from raftudp.server.runtime.marker_file.marker_watch import MarkerWatch
+from raftudp.server.runtime.marker_file.superseded import is_superseded
+from raftudp.server.runtime.status.health import HealthState
+from raftudp.server.runtime.status.pod_events import pod_events
+from raftudp.server.runtime.status.status_publisher import StatusPublisher
+from raftudp.server.runtime.stopping.stop_intent import stop_intent
+from raftudp.server.runtime.stopping.stop_watchdog import StopWatchdog, watch_after_sigterm
+from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
+from raftudp.server.runtime.waker import Waker
+from raftudp.system.disk.disk_log import next_folder, set_aside_folders
+from raftudp.system.disk.recovery import Recovery, StoredInstance
+from raftudp.system.kubernetes.api import HOST_VARIABLE, namespace_of_this_pod
+from raftudp.system.kubernetes.config_map_names import namespace_of
+from raftudp.system.marker.content import MarkerContent, MarkerState
+from raftudp.system.marker.file_marker import FileMarker
+from raftudp.system.marker.locations import marker_at
+from raftudp.system.marker.search import unused_marker
+from raftudp.system.network.addresses import AddressBook, HostPort, look_up_for
+from raftudp.system.network.udp import UdpSocket
 from raftudp.version import __version__, reported_version
 
 LAST_LINES_WAIT_S: Final = 2.0
@@ -459,7 +463,7 @@ def _bind(configuration: Configuration) -> UdpSocket:
 def _serve_http(configuration: Configuration, health: HealthState) -> None:
     if configuration.http is None:
         return
-    from raftudp.runtime.status.health_server import serve_health  # noqa: PLC0415  # slow to load
+    from raftudp.server.runtime.status.health_server import serve_health  # noqa: PLC0415  # slow to load
 
     try:
         serve_health(configuration.http, health)

@@ -5,9 +5,9 @@ Other traffic would hide a forgotten alarm. So each part is asked after each ite
 
 from __future__ import annotations
 
-from raftudp.replica.replica import Replica
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.server.replica.replica import Replica
 from raftudp.simulation.checks.violations import Violation
-from raftudp.store.state_machine import ReplicatedState
 
 
 def check_announced(server: str, replica: Replica, state: ReplicatedState, now_us: int) -> None:

@@ -2,9 +2,9 @@
 
 The checks are incremental: they look only at what the step changed.
 
-The core itself asserts the rules for a single server (`consensus/invariants.py`). Some of them are
-checked here again, with separate records, so that a bug planted in the core cannot disable its own
-check.
+The core itself asserts the rules for a single server (`core/consensus/invariants.py`). Some of them
+are checked here again, with separate records, so that a bug planted in the core cannot disable its
+own check.
 """
 
 from __future__ import annotations
@@ -12,14 +12,14 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
 
-from raftudp.consensus.inputs import ReadRequested
-from raftudp.consensus.messages import AddressedMessage
-from raftudp.consensus.outputs import Outputs, ReadGrant
-from raftudp.consensus.quorum import quorum_size
-from raftudp.consensus.recovered import RecoveredState
-from raftudp.consensus.state import State
-from raftudp.consensus.trace import Action, TraceEvent
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus.inputs import ReadRequested
+from raftudp.core.consensus.messages import AddressedMessage
+from raftudp.core.consensus.outputs import Outputs, ReadGrant
+from raftudp.core.consensus.quorum import quorum_size
+from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.trace import Action, TraceEvent
+from raftudp.core.consensus.vocabulary import (
     Cluster,
     Entry,
     EntryKind,
@@ -29,12 +29,12 @@ from raftudp.consensus.vocabulary import (
     ServerId,
     Term,
 )
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.simulation.checks.epoch_record import EpochRecord, is_before
 from raftudp.simulation.checks.incomplete_entries import IncompleteEntries
 from raftudp.simulation.checks.instance_state import InstanceState, Moment
 from raftudp.simulation.checks.membership_rules import MembershipChecks
 from raftudp.simulation.checks.violations import Violation, first_difference
-from raftudp.store.state_machine import ReplicatedState
 
 DIGEST_INTERVAL = 64
 """State machines are compared at every multiple of this index."""

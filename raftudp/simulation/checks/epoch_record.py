@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus.vocabulary import (
     NO_MEMBERSHIP,
     Cluster,
     Entry,

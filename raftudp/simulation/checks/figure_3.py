@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import combinations
 from typing import Final, NamedTuple
 
-from raftudp.consensus.vocabulary import Entry, Index, Term
+from raftudp.core.consensus.vocabulary import Entry, Index, Term
 
 ELECTION_SAFETY: Final = "Election Safety"
 LEADER_APPEND_ONLY: Final = "Leader Append-Only"

@@ -6,7 +6,7 @@ from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from raftudp.consensus.messages import (
+from raftudp.core.consensus.messages import (
     AddressedMessage,
     AppendEntries,
     AppendEntriesResponse,
@@ -14,11 +14,11 @@ from raftudp.consensus.messages import (
     RequestVote,
     RequestVoteResponse,
 )
-from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.progress import Progress
-from raftudp.consensus.recovered import RecoveredState
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.progress import Progress
+from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import (
     NOTHING,
     Cluster,
     Entry,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.replica.scheduling.budget import WorkBudget
+from raftudp.core.store.work import STEP_WORK
+from raftudp.server.replica.scheduling.budget import WorkBudget
 from raftudp.simulation.checks.violations import Violation
-from raftudp.store.work import STEP_WORK
 
 SHARES: Final = 6
 """Five kinds of work have one each, and small requests a second one."""

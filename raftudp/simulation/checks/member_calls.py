@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final
 
-from raftudp.consensus.vocabulary import Cluster, Index, Membership
+from raftudp.core.consensus.vocabulary import Cluster, Index, Membership
 from raftudp.errors import NotDone
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.epoch_record import EpochRecord

@@ -1,6 +1,6 @@
 """Checks of membership changes: what a leader may append, and what may be committed.
 
-See raftudp/consensus/README.md#rules-for-membership-changes.
+See raftudp/core/consensus/README.md#rules-for-membership-changes.
 
 The *rules* are checked when a leader appends a membership. The other checks see the consequences of
 a broken rule, if the run has any. A schedule that demonstrates why a rule exists switches the
@@ -12,9 +12,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 
-from raftudp.consensus.quorum import quorum_size
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import Entry, Index, Membership, ServerId
+from raftudp.core.consensus.quorum import quorum_size
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import Entry, Index, Membership, ServerId
 from raftudp.simulation.checks.epoch_record import EpochRecord, MemberChange, changes
 from raftudp.simulation.checks.violations import Violation
 

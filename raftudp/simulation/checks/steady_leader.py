@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from raftudp.consensus.trace import Action, TraceEvent
+from raftudp.core.consensus.trace import Action, TraceEvent
 from raftudp.simulation.checks.violations import Violation
 
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.consensus import messages
-from raftudp.consensus.messages import Message
-from raftudp.consensus.vocabulary import Entry, EntryKind
-from raftudp.encoding.records import decode_command
+from raftudp.core.consensus import messages
+from raftudp.core.consensus.messages import Message
+from raftudp.core.consensus.vocabulary import Entry, EntryKind
+from raftudp.core.store.commands import CompareAndSet, Delete, Put, PutWithTtl
 from raftudp.errors import DecodeError
-from raftudp.store.commands import CompareAndSet, Delete, Put, PutWithTtl
+from raftudp.formats.encoding.records import decode_command
 from raftudp.timeline.details import MessageKind
 
 CHARACTERS_MAXIMUM: Final = 16

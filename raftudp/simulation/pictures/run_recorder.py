@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from raftudp.consensus.vocabulary import Role
+from raftudp.core.consensus.vocabulary import Role
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.simulation.network import Network, message_in

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from raftudp.consensus.state import NEVER, State
-from raftudp.consensus.vocabulary import Role
+from raftudp.core.consensus.state import NEVER, State
+from raftudp.core.consensus.vocabulary import Role
 from raftudp.simulation.pictures.labels import entry_text
 from raftudp.timeline.details import LogEnd, Ramp
 from raftudp.timeline.events import OBSERVED, Event

@@ -5,9 +5,9 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable
 
-from raftudp.consensus.trace import TraceEvent
-from raftudp.runtime.log.log_messages import message_of
-from raftudp.runtime.log.telemetry import LEVELS, snake_case
+from raftudp.core.consensus.trace import TraceEvent
+from raftudp.server.runtime.log.log_messages import message_of
+from raftudp.server.runtime.log.telemetry import LEVELS, snake_case
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.trace_lines import Incident, TracedEvent
 from raftudp.timeline import events as timeline

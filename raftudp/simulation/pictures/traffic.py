@@ -7,8 +7,8 @@ from collections.abc import Hashable
 from dataclasses import dataclass, field
 from operator import attrgetter
 
-from raftudp.consensus import messages
-from raftudp.consensus.messages import AddressedMessage
+from raftudp.core.consensus import messages
+from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.simulation.pictures.labels import is_refusal, message_label, message_text
 from raftudp.timeline.details import Arrow, Mark, MessageKind
 

@@ -5,14 +5,24 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any, Final
 
-from raftudp.consensus.vocabulary import Entry
+from raftudp.core.consensus.vocabulary import Entry
+from raftudp.core.store.keys import event_reads
+from raftudp.core.store.keys import range_reads as keyspace_reads
+from raftudp.core.store.keys.change_log import ChangesMissing
+from raftudp.core.store.keys.changes import Place
+from raftudp.core.store.keys.history import _DELETED, ChangeHistory
+from raftudp.core.store.keys.intervals import Interval
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.keys.ordered_records import OrderedRecords
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import Stepwise
 from raftudp.limits import REVISION_BYTES
-from raftudp.replica.applier import AT_ONCE, Applier
-from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.replica.scheduling.log_work import LogWork
-from raftudp.replica.scheduling.turns import WorkQueues
-from raftudp.replica.service import ClientService
-from raftudp.replica.snapshots.snapshot_work import SnapshotWork
+from raftudp.server.replica.applier import AT_ONCE, Applier
+from raftudp.server.replica.scheduling.budget import WorkBudget
+from raftudp.server.replica.scheduling.log_work import LogWork
+from raftudp.server.replica.scheduling.turns import WorkQueues
+from raftudp.server.replica.service import ClientService
+from raftudp.server.replica.snapshots.snapshot_work import SnapshotWork
 from raftudp.simulation.checks import iteration_work
 from raftudp.simulation.planted_bugs.planting import (
     ASSERTION,
@@ -29,16 +39,6 @@ from raftudp.simulation.schedules.crowd_schedules import (
     snapshots_under_crowds,
     watches_resume_late,
 )
-from raftudp.store.keys import event_reads
-from raftudp.store.keys import range_reads as keyspace_reads
-from raftudp.store.keys.change_log import ChangesMissing
-from raftudp.store.keys.changes import Place
-from raftudp.store.keys.history import _DELETED, ChangeHistory
-from raftudp.store.keys.intervals import Interval
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.ordered_records import OrderedRecords
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import Stepwise
 
 _CROWDS: Final = SHORT._replace(seconds=2, rate=20, faults=("crowds",))
 _UNLIMITED: Final = 10**9

@@ -7,17 +7,10 @@ from collections.abc import Sequence
 from raftudp.client.session import writes as client_writes
 from raftudp.client.session.administrative_requests import PendingAction, _FinalRefusal
 from raftudp.client.session.writes import PendingWrite
-from raftudp.consensus.outputs import Proposal, ReadGrant, Refusal
-from raftudp.consensus.server import Server
-from raftudp.errors import ClientError, NotDone
-from raftudp.replica.requests.write_requests import PROPOSAL
-from raftudp.replica.service import ClientService
-from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, do_nothing, replaces
-from raftudp.simulation.previous_release import entries as old_entries
-from raftudp.simulation.process import WatchedStateMachine
-from raftudp.simulation.schedules import world_schedules
-from raftudp.store import short_commands
-from raftudp.store.commands import (
+from raftudp.core.consensus.outputs import Proposal, ReadGrant, Refusal
+from raftudp.core.consensus.server import Server
+from raftudp.core.store import short_commands
+from raftudp.core.store.commands import (
     Command,
     CompareAndSet,
     Delete,
@@ -26,11 +19,18 @@ from raftudp.store.commands import (
     Result,
     Transaction,
 )
-from raftudp.store.keys.executor import KeyspaceExecutor
-from raftudp.store.sessions import Sessions, StoredSession
-from raftudp.store.short_commands import ShortCommand
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import Stepwise
+from raftudp.core.store.keys.executor import KeyspaceExecutor
+from raftudp.core.store.sessions import Sessions, StoredSession
+from raftudp.core.store.short_commands import ShortCommand
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import Stepwise
+from raftudp.errors import ClientError, NotDone
+from raftudp.server.replica.requests.write_requests import PROPOSAL
+from raftudp.server.replica.service import ClientService
+from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, do_nothing, replaces
+from raftudp.simulation.previous_release import entries as old_entries
+from raftudp.simulation.process import WatchedStateMachine
+from raftudp.simulation.schedules import world_schedules
 
 _refuse_pending_requests = Server._refuse_pending_requests
 _handle_core_answers = ClientService.handle_core_answers

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
+from raftudp.core.store.commands import CommandKey, Operation
 from raftudp.limits import KEY_MEMORY_BYTES
-from raftudp.replica.guards.data_limit import DataLimit
+from raftudp.server.replica.guards.data_limit import DataLimit
 from raftudp.simulation.planted_bugs.planting import SHORT, STUCK, bug, replaces
-from raftudp.store.commands import CommandKey, Operation
 
 _admits = DataLimit.admits
 _SETTINGS: Final = SHORT._replace(rate=300, faults=("full-stores",))

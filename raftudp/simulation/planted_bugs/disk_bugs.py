@@ -7,14 +7,19 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from raftudp.consensus import rollback_detection, transitions
-from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.recovered import RecoveredState
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import ServerId
-from raftudp.disk import log_file
-from raftudp.disk.log_file import Segment
-from raftudp.disk.log_records import (
+from raftudp.core.consensus import rollback_detection, transitions
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import ServerId
+from raftudp.limits import SECTOR_BYTES
+from raftudp.server.runtime import disk_storage
+from raftudp.simulation.planted_bugs.planting import Patch, also, always, bug, replaces
+from raftudp.simulation.schedules import part_schedules, slow_schedules
+from raftudp.simulation.settings import Settings
+from raftudp.system.disk import log_file
+from raftudp.system.disk.log_file import Segment
+from raftudp.system.disk.log_records import (
     HEAD_BYTES,
     Record,
     RecordBoundary,
@@ -24,13 +29,8 @@ from raftudp.disk.log_records import (
     unframe,
     writing_of,
 )
-from raftudp.disk.sectors import to_sectors
-from raftudp.disk.snapshot_file import SnapshotWriter
-from raftudp.limits import SECTOR_BYTES
-from raftudp.runtime import disk_storage
-from raftudp.simulation.planted_bugs.planting import Patch, also, always, bug, replaces
-from raftudp.simulation.schedules import part_schedules, slow_schedules
-from raftudp.simulation.settings import Settings
+from raftudp.system.disk.sectors import to_sectors
+from raftudp.system.disk.snapshot_file import SnapshotWriter
 
 POWER: Final = Settings(seconds=5, faults=("disks",), is_exhaustive=False)
 ROT: Final = POWER._replace(faults=("disk-rot", "disks"))

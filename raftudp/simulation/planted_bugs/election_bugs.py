@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
-from raftudp.consensus import election, quorum, reading, replication, transitions
-from raftudp.consensus.log import Log
-from raftudp.consensus.messages import (
+from raftudp.core.consensus import election, quorum, reading, replication, transitions
+from raftudp.core.consensus.log import Log
+from raftudp.core.consensus.messages import (
     AddressedMessage,
     Message,
     RequestPreVoteResponse,
@@ -15,9 +15,9 @@ from raftudp.consensus.messages import (
     RequestVoteResponse,
     TimeoutNow,
 )
-from raftudp.consensus.server import Server
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import Membership, Role, ServerId
+from raftudp.core.consensus.server import Server
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import Membership, Role, ServerId
 from raftudp.simulation import process
 from raftudp.simulation.planted_bugs.planting import (
     SHORT,

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.administration.quorum_recovery import Recovered, _Recovery
-from raftudp.consensus import discovery, transitions
-from raftudp.consensus.log import Log
-from raftudp.consensus.messages import AddressedMessage, EpochNotice, FirstMembership
-from raftudp.consensus.server import Server
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus import discovery, transitions
+from raftudp.core.consensus.log import Log
+from raftudp.core.consensus.messages import AddressedMessage, EpochNotice, FirstMembership
+from raftudp.core.consensus.server import Server
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import (
     Cluster,
     Entry,
     EntryKind,
@@ -19,9 +18,10 @@ from raftudp.consensus.vocabulary import (
     Membership,
     SnapshotHead,
 )
+from raftudp.core.store.sessions import Sessions
 from raftudp.diagnosis.judgement import Voters
 from raftudp.errors import RecoveryError
-from raftudp.marker.content import MarkerContent, MarkerState
+from raftudp.operations.administration.quorum_recovery import Recovered, _Recovery
 from raftudp.simulation.operators import SimulatedMarker
 from raftudp.simulation.planted_bugs.planting import (
     ASSERTION,
@@ -35,7 +35,7 @@ from raftudp.simulation.planted_bugs.planting import (
     replaces,
 )
 from raftudp.simulation.schedules import world_schedules
-from raftudp.store.sessions import Sessions
+from raftudp.system.marker.content import MarkerContent, MarkerState
 
 DISASTER: Final = SHORT._replace(seconds=12, faults=("delay", "disaster", "holding"))
 SNAPSHOTS: Final = SHORT._replace(seconds=8, faults=("amnesia", "compaction", "stopping"))

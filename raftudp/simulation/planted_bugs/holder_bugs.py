@@ -5,25 +5,25 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from raftudp.administration import restore_steps
-from raftudp.administration.restore_plan import RestorePlanner
-from raftudp.replica.expiry.switch_lookahead import SwitchLookahead
-from raftudp.replica.expiry.unapplied import UnappliedCommands
-from raftudp.replica.requests.read_requests import Reads
-from raftudp.replica.requests.write_requests import WriteRequests
+from raftudp.core.store.commands import Delete, ExpireKey, Operation
+from raftudp.core.store.keys.commands import ExpireLease
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.keys.leases import lease_id
+from raftudp.core.store.keys.records import lease_of, restamped
+from raftudp.core.store.restores import kept_keys, switch
+from raftudp.core.store.restores.commands import Keeping, LeaseRule
+from raftudp.core.store.restores.switch import Switch
+from raftudp.core.store.work import Stepwise
+from raftudp.operations.administration import restore_steps
+from raftudp.operations.administration.restore_plan import RestorePlanner
+from raftudp.server.replica.expiry.switch_lookahead import SwitchLookahead
+from raftudp.server.replica.expiry.unapplied import UnappliedCommands
+from raftudp.server.replica.requests.read_requests import Reads
+from raftudp.server.replica.requests.write_requests import WriteRequests
 from raftudp.simulation.planted_bugs.planting import bug, replaces
 from raftudp.simulation.planted_bugs.restore_bugs import WRONG_DATA
 from raftudp.simulation.schedules import holder_schedules as schedules
 from raftudp.simulation.schedules.restore_schedules import falling_tokens
-from raftudp.store.commands import Delete, ExpireKey, Operation
-from raftudp.store.keys.commands import ExpireLease
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.leases import lease_id
-from raftudp.store.keys.records import lease_of, restamped
-from raftudp.store.restores import kept_keys, switch
-from raftudp.store.restores.commands import Keeping, LeaseRule
-from raftudp.store.restores.switch import Switch
-from raftudp.store.work import Stepwise
 
 EACH_KIND: Final = schedules.leases_of_each_kind
 _execute = SwitchLookahead._execute

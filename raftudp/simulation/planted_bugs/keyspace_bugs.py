@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.replica.expiry.ttl_expiry import LeaseExpiry
-from raftudp.replica.requests.keyspace_requests import KeyspaceRequests
+from raftudp.core.store.keys.changes import Place
+from raftudp.core.store.keys.commands import Prefixes
+from raftudp.core.store.keys.history import ChangeHistory
+from raftudp.core.store.keys.intervals import ABOVE_ALL_KEYS
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.keys.leases import Leases
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.keys.times_to_live import TimeToLive
+from raftudp.core.store.work import Stepwise
+from raftudp.server.replica.expiry.ttl_expiry import LeaseExpiry
+from raftudp.server.replica.requests.keyspace_requests import KeyspaceRequests
 from raftudp.simulation.planted_bugs.planting import SHORT, bug, replaces
-from raftudp.store.keys.changes import Place
-from raftudp.store.keys.commands import Prefixes
-from raftudp.store.keys.history import ChangeHistory
-from raftudp.store.keys.intervals import ABOVE_ALL_KEYS
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.leases import Leases
-from raftudp.store.keys.slices import RecordsSlice
-from raftudp.store.keys.times_to_live import TimeToLive
-from raftudp.store.work import Stepwise
 
 QUIET: Final = SHORT._replace(faults=(), uses_keyspace=True)
 _load = KeyValueStore.load

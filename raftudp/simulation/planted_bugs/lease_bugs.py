@@ -6,21 +6,26 @@ from typing import Final
 
 from raftudp.client.locks.lock_progress import LockProgress
 from raftudp.client.results import Value
-from raftudp.consensus import replication
-from raftudp.consensus.vocabulary import Cluster
-from raftudp.replica.expiry.ttl_expiry import LeaseExpiry, TtlExpiry
-from raftudp.replica.expiry.unapplied import UnappliedCommands
-from raftudp.replica.received import Origin
-from raftudp.replica.requests.read_requests import Reads
-from raftudp.replica.requests.write_requests import WriteRequests
+from raftudp.core.consensus import replication
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store import short_commands
+from raftudp.core.store.commands import Delete, ExpireKey, Operation, Outcome
+from raftudp.core.store.keys.executor import KeyspaceExecutor
+from raftudp.core.store.short_commands import ShortCommand
+from raftudp.core.store.work import Stepwise
+from raftudp.formats.wire.client_messages import (
+    LeaseRequest,
+    LeasesRequest,
+    LifetimeRequest,
+    RenewLeases,
+)
+from raftudp.server.replica.expiry.ttl_expiry import LeaseExpiry, TtlExpiry
+from raftudp.server.replica.expiry.unapplied import UnappliedCommands
+from raftudp.server.replica.received import Origin
+from raftudp.server.replica.requests.read_requests import Reads
+from raftudp.server.replica.requests.write_requests import WriteRequests
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, replaces
 from raftudp.simulation.schedules.renewal_schedules import renewals_behind_a_long_command
-from raftudp.store import short_commands
-from raftudp.store.commands import Delete, ExpireKey, Operation, Outcome
-from raftudp.store.keys.executor import KeyspaceExecutor
-from raftudp.store.short_commands import ShortCommand
-from raftudp.store.work import Stepwise
-from raftudp.wire.client_messages import LeaseRequest, LeasesRequest, LifetimeRequest, RenewLeases
 
 _begin = TtlExpiry._begin
 _receive = LockProgress.receive

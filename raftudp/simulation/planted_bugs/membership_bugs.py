@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.consensus import (
+from raftudp.core.consensus import (
     discovery,
     election,
     membership,
@@ -13,15 +13,16 @@ from raftudp.consensus import (
     stop_permission,
     transitions,
 )
-from raftudp.consensus.membership_change import NextMembership
-from raftudp.consensus.messages import ChallengeResponse, MayStop, RequestVote
-from raftudp.consensus.outputs import ServerStatus
-from raftudp.consensus.progress import Progress
-from raftudp.consensus.role_state import Candidacy, Newcomer
-from raftudp.consensus.state import State
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import Index, Membership, Role, ServerId
-from raftudp.replica.self_report import SelfReport
+from raftudp.core.consensus.membership_change import NextMembership
+from raftudp.core.consensus.messages import ChallengeResponse, MayStop, RequestVote
+from raftudp.core.consensus.outputs import ServerStatus
+from raftudp.core.consensus.progress import Progress
+from raftudp.core.consensus.role_state import Candidacy, Newcomer
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import Index, Membership, Role, ServerId
+from raftudp.formats.wire import replica_states
+from raftudp.server.replica.self_report import SelfReport
 from raftudp.simulation.planted_bugs.planting import (
     SHORT,
     STUCK,
@@ -33,7 +34,6 @@ from raftudp.simulation.planted_bugs.planting import (
     do_nothing,
     replaces,
 )
-from raftudp.wire import replica_states
 
 RETURNS: Final = SHORT._replace(
     seconds=8, faults=("amnesia", "delay", "holding", "loss", "stopping", "transfers")

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.congestion.flight import Flight
-from raftudp.consensus import replication, snapshotting
-from raftudp.consensus.entry_transfer import EntryTransfer
-from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse, acceptance
-from raftudp.consensus.progress import Progress
-from raftudp.consensus.role_state import OwnSnapshot
-from raftudp.consensus.snapshot_transfer import Cut, IncomingSnapshot, SnapshotTransfer
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import Index
+from raftudp.core.congestion.flight import Flight
+from raftudp.core.consensus import replication, snapshotting
+from raftudp.core.consensus.entry_transfer import EntryTransfer
+from raftudp.core.consensus.messages import AppendEntries, AppendEntriesResponse, acceptance
+from raftudp.core.consensus.progress import Progress
+from raftudp.core.consensus.role_state import OwnSnapshot
+from raftudp.core.consensus.snapshot_transfer import Cut, IncomingSnapshot, SnapshotTransfer
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import Index
 from raftudp.simulation.planted_bugs.planting import ASSERTION, SHORT, STUCK, bug, replaces
 
 _handle_append_entries = replication.handle_append_entries

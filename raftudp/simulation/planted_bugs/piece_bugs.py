@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-from raftudp.congestion.pieces import Joiner
-from raftudp.consensus import incoming_entries, replication
-from raftudp.consensus.entry_transfer import EntryTransfer
-from raftudp.consensus.incoming_entries import IncomingEntries
-from raftudp.consensus.messages import (
+from raftudp.core.congestion.pieces import Joiner
+from raftudp.core.consensus import incoming_entries, replication
+from raftudp.core.consensus.entry_transfer import EntryTransfer
+from raftudp.core.consensus.incoming_entries import IncomingEntries
+from raftudp.core.consensus.messages import (
     AddressedMessage,
     AppendEntries,
     EntryPiece,
     EntryPiecesReceived,
     Message,
 )
-from raftudp.consensus.progress import Progress
-from raftudp.consensus.role_state import Leadership
-from raftudp.consensus.server import Server
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import Index, ServerId
+from raftudp.core.consensus.progress import Progress
+from raftudp.core.consensus.role_state import Leadership
+from raftudp.core.consensus.server import Server
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import Index, ServerId
 from raftudp.simulation.planted_bugs.planting import ASSERTION, STUCK, bug, replaces
 
 _handle_pieces_received = replication.handle_pieces_received

@@ -14,10 +14,10 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.consensus import invariants
-from raftudp.consensus.messages import AddressedMessage, Message
-from raftudp.consensus.server import Server
-from raftudp.consensus.state import State
+from raftudp.core.consensus import invariants
+from raftudp.core.consensus.messages import AddressedMessage, Message
+from raftudp.core.consensus.server import Server
+from raftudp.core.consensus.state import State
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.schedules.script import schedule
 from raftudp.simulation.settings import BASIC_FAULTS, Settings

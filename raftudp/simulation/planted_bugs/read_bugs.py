@@ -6,18 +6,18 @@ from typing import Final
 
 from raftudp.client.session.monotonic_reads import StaleRead
 from raftudp.client.session.roster import KnownServer
-from raftudp.consensus import reading, replication
-from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse
-from raftudp.consensus.outputs import ReadGrant
-from raftudp.consensus.quorum import quorum_value
-from raftudp.consensus.role_state import Leadership, WaitingRead
-from raftudp.consensus.server import Server
-from raftudp.consensus.state import NEVER, State
-from raftudp.consensus.vocabulary import Role, ServerId
-from raftudp.replica.received import Origin
-from raftudp.replica.requests.read_requests import Reads
+from raftudp.core.consensus import reading, replication
+from raftudp.core.consensus.messages import AppendEntries, AppendEntriesResponse
+from raftudp.core.consensus.outputs import ReadGrant
+from raftudp.core.consensus.quorum import quorum_value
+from raftudp.core.consensus.role_state import Leadership, WaitingRead
+from raftudp.core.consensus.server import Server
+from raftudp.core.consensus.state import NEVER, State
+from raftudp.core.consensus.vocabulary import Role, ServerId
+from raftudp.formats.wire.client_messages import RangePages, Read
+from raftudp.server.replica.received import Origin
+from raftudp.server.replica.requests.read_requests import Reads
 from raftudp.simulation.planted_bugs.planting import SHORT, also, bug, replaces
-from raftudp.wire.client_messages import RangePages, Read
 
 _confirmed = reading.confirmed
 _take_response = replication.handle_response

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.consensus import first_membership, quorum, replication, transitions
-from raftudp.consensus.inputs import EntriesPersisted
-from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse
-from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.progress import Mode, Progress
-from raftudp.consensus.role_state import Leadership
-from raftudp.consensus.state import State
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import Index
-from raftudp.replica import write_barrier
-from raftudp.replica.write_barrier import WriteBarrier
+from raftudp.core.consensus import first_membership, quorum, replication, transitions
+from raftudp.core.consensus.inputs import EntriesPersisted
+from raftudp.core.consensus.messages import AppendEntries, AppendEntriesResponse
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.progress import Mode, Progress
+from raftudp.core.consensus.role_state import Leadership
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import Index
+from raftudp.server.replica import write_barrier
+from raftudp.server.replica.write_barrier import WriteBarrier
 from raftudp.simulation.planted_bugs.planting import (
     ASSERTION,
     SHORT,

@@ -5,18 +5,32 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from raftudp.administration import restore_steps
-from raftudp.administration.restore_blocks import blocks_of
-from raftudp.administration.restore_steps import RestoreSteps, SavePresent
-from raftudp.consensus import replication
-from raftudp.consensus.inputs import OpenRequested
-from raftudp.consensus.server import Server
-from raftudp.consensus.vocabulary import Entry, EntryKind
+from raftudp.core.consensus import replication
+from raftudp.core.consensus.inputs import OpenRequested
+from raftudp.core.consensus.server import Server
+from raftudp.core.consensus.vocabulary import Entry, EntryKind
+from raftudp.core.store import state_machine
+from raftudp.core.store.commands import Outcome
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.keys.records import restamped
+from raftudp.core.store.keys.revisions import Revisions
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.keys.times_to_live import TimeToLive
+from raftudp.core.store.restores import kept_keys, switch
+from raftudp.core.store.restores.commands import BeginRestore, RestoreBlock, Source, SwitchRestore
+from raftudp.core.store.restores.pending import PendingRestore
+from raftudp.core.store.restores.switch import Switch
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import Stepwise
 from raftudp.feature_level import FLOOR, SERVING_LEVEL
+from raftudp.formats.wire.client_messages import RangePages
 from raftudp.limits import ACCESS_PREFIX, LOCK_PREFIX
-from raftudp.replica.expiry.ttl_expiry import TtlExpiry
-from raftudp.replica.guards.availability import Availability
-from raftudp.replica.requests import read_requests
+from raftudp.operations.administration import restore_steps
+from raftudp.operations.administration.restore_blocks import blocks_of
+from raftudp.operations.administration.restore_steps import RestoreSteps, SavePresent
+from raftudp.server.replica.expiry.ttl_expiry import TtlExpiry
+from raftudp.server.replica.guards.availability import Availability
+from raftudp.server.replica.requests import read_requests
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.planted_bugs.planting import (
     STUCK,
@@ -27,20 +41,6 @@ from raftudp.simulation.planted_bugs.planting import (
     replaces,
 )
 from raftudp.simulation.schedules import restore_schedules as schedules
-from raftudp.store import state_machine
-from raftudp.store.commands import Outcome
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.records import restamped
-from raftudp.store.keys.revisions import Revisions
-from raftudp.store.keys.slices import RecordsSlice
-from raftudp.store.keys.times_to_live import TimeToLive
-from raftudp.store.restores import kept_keys, switch
-from raftudp.store.restores.commands import BeginRestore, RestoreBlock, Source, SwitchRestore
-from raftudp.store.restores.pending import PendingRestore
-from raftudp.store.restores.switch import Switch
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import Stepwise
-from raftudp.wire.client_messages import RangePages
 
 WRONG_DATA: Final = ("backup", "one moment", "stale read", "store")
 """The checks that compare keys with the model."""

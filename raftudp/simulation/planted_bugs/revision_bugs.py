@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.administration.cluster_creation import _Creation
-from raftudp.consensus.vocabulary import FIRST_EPOCH
-from raftudp.marker.content import MarkerContent
-from raftudp.replica.requests.keyspace_requests import KeyspaceRequests
+from raftudp.core.consensus.vocabulary import FIRST_EPOCH
+from raftudp.core.store.keys.records import index_of
+from raftudp.core.store.keys.revisions import Revisions
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp.operations.administration.cluster_creation import _Creation
+from raftudp.server.replica.requests.keyspace_requests import KeyspaceRequests
 from raftudp.simulation.planted_bugs.planting import SHORT, bug, replaces
-from raftudp.store.keys.records import index_of
-from raftudp.store.keys.revisions import Revisions
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import StatusAnswer
+from raftudp.system.marker.content import MarkerContent
 
 DISASTERS: Final = SHORT._replace(seconds=20, rate=20, faults=("disaster",), uses_keyspace=False)
 _new_content = _Creation._new_content

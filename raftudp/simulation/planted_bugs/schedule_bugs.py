@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-from raftudp.administration.cluster_creation import _Creation, _MemberProgress
-from raftudp.administration.quorum_recovery import _Recovery
-from raftudp.consensus import election
-from raftudp.consensus.messages import AddressedMessage, EpochNotice
-from raftudp.consensus.server import Server
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import Cluster, Role
+from raftudp.core.consensus import election
+from raftudp.core.consensus.messages import AddressedMessage, EpochNotice
+from raftudp.core.consensus.server import Server
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import Cluster, Role
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.errors import FoundingError
-from raftudp.marker.content import MarkerContent
+from raftudp.operations.administration.cluster_creation import _Creation, _MemberProgress
+from raftudp.operations.administration.quorum_recovery import _Recovery
 from raftudp.simulation.planted_bugs.epoch_bugs import finish_blindly
 from raftudp.simulation.planted_bugs.planting import STUCK, Patch, also, bug, replaces
 from raftudp.simulation.schedules import world_schedules
+from raftudp.system.marker.content import MarkerContent
 
 _has_won = election.has_won
 _check_epoch = Server._check_epoch

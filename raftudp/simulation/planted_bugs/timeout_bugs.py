@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.consensus import election, newcomers, timeouts, transitions
-from raftudp.consensus.messages import (
+from raftudp.core.consensus import election, newcomers, timeouts, transitions
+from raftudp.core.consensus.messages import (
     AppendEntriesResponse,
     RequestPreVoteResponse,
     RequestVoteResponse,
 )
-from raftudp.consensus.progress import Progress
-from raftudp.consensus.role_state import Newcomer
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import ServerId
-from raftudp.replica import write_barrier
-from raftudp.replica.write_barrier import WriteBarrier
+from raftudp.core.consensus.progress import Progress
+from raftudp.core.consensus.role_state import Newcomer
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import ServerId
+from raftudp.server.replica import write_barrier
+from raftudp.server.replica.write_barrier import WriteBarrier
 from raftudp.simulation.planted_bugs.planting import (
     SHORT,
     STUCK,

@@ -7,14 +7,14 @@ from collections.abc import Callable
 from raftudp.client.session.range_reads import PendingRange
 from raftudp.client.session.roster import AnswerSource
 from raftudp.client.session.writes import PendingWrite, Writes
-from raftudp.replica.requests import range_requests
+from raftudp.core.store.keys.visibility import View
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import Stepwise
+from raftudp.formats.wire.client_messages import RangePage, RangePages
+from raftudp.formats.wire.part_sender import OutgoingParts, PartSender
+from raftudp.server.replica.requests import range_requests
 from raftudp.simulation.planted_bugs.planting import SHORT, STUCK, bug, replaces
 from raftudp.simulation.schedules import transfer_schedules
-from raftudp.store.keys.visibility import View
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import Stepwise
-from raftudp.wire.client_messages import RangePage, RangePages
-from raftudp.wire.part_sender import OutgoingParts, PartSender
 
 _read = range_requests._read
 _resize = PartSender.resize

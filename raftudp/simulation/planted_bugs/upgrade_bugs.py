@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.consensus import levels
-from raftudp.consensus.inputs import LevelRequested, OpenRequested
-from raftudp.consensus.state import State
-from raftudp.encoding.records import decode_command, encode_command
+from raftudp.core.consensus import levels
+from raftudp.core.consensus.inputs import LevelRequested, OpenRequested
+from raftudp.core.consensus.state import State
+from raftudp.core.store.commands import Command, OpenSession, Operation, Put
+from raftudp.core.store.keys.commands import AdvanceRevision
+from raftudp.core.store.keys.revisions import Revisions
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.feature_level import FLOOR, SERVING_LEVEL
-from raftudp.replica.guards import availability
+from raftudp.formats.encoding.records import decode_command, encode_command
+from raftudp.server.replica.guards import availability
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.planted_bugs.planting import (
     SHORT,
@@ -23,10 +27,6 @@ from raftudp.simulation.planted_bugs.planting import (
 )
 from raftudp.simulation.previous_release import entries
 from raftudp.simulation.schedules.scripted_cluster import ScriptedCluster, opened
-from raftudp.store.commands import Command, OpenSession, Operation, Put
-from raftudp.store.keys.commands import AdvanceRevision
-from raftudp.store.keys.revisions import Revisions
-from raftudp.store.state_machine import ReplicatedState
 
 LATE: Final = SHORT._replace(faults=("late-upgrade",))
 CROWDED: Final = LATE._replace(faults=("crowds", "late-upgrade"))

@@ -7,11 +7,11 @@ from raftudp.client.requests import ListKeys
 from raftudp.client.results import Changes, Value
 from raftudp.client.session.change_requests import PendingChanges
 from raftudp.client.session.pending import PendingRequest
-from raftudp.consensus import replication
+from raftudp.core.consensus import replication
+from raftudp.core.store.keys.key_value_store import KeyValueStore
 from raftudp.errors import ClientError
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, do_nothing, replaces
 from raftudp.simulation.schedules import part_schedules, world_schedules
-from raftudp.store.keys.key_value_store import KeyValueStore
 
 _finish = PendingRequest.finish
 _next_request = WatchProgress.next_request

@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from raftudp.administration.restore_steps import RestoreStage
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.commands import Outcome
+from raftudp.core.store.restores.commands import LeaseRule, Source, SwitchRestore
 from raftudp.limits import TTL_MS_MINIMUM
+from raftudp.operations.administration.restore_steps import RestoreStage
 from raftudp.simulation.checks.history import KnownEffect, OperationKind, Recorded
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.restore_model import Switched
 from raftudp.simulation.restores.commands import RestoreCommand, SentCommand, SimulatedCommand
 from raftudp.simulation.restores.files import ETCD_NAME, SimulatedBackup
 from raftudp.simulation.witness import Model
-from raftudp.store.commands import Outcome
-from raftudp.store.restores.commands import LeaseRule, Source, SwitchRestore
 
 
 def check_commands(commands: Sequence[SimulatedCommand], models: Mapping[Cluster, Model]) -> None:

@@ -11,32 +11,32 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
-from raftudp.administration import restore_steps
-from raftudp.administration.backup_file import BackupWriter, OwnBackup
-from raftudp.administration.backup_places import InMemory
-from raftudp.administration.restore_plan import RestoreOptions, RestorePlanner
 from raftudp.client.locks.lock_progress import LockProgress
 from raftudp.client.requests import Administer, ClientOperation, Question
 from raftudp.client.results import Fetched, RestoreResult, Value
-from raftudp.consensus.vocabulary import Cluster
-from raftudp.errors import BackupError, ClientError, NotDone, RestoreInProgress
-from raftudp.limits import TTL_MS_MINIMUM
-from raftudp.simulation.checks.between_servers import Checks
-from raftudp.simulation.checks.instance_state import Moment
-from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment
-from raftudp.simulation.coroutine_caller import CoroutineCaller, suspend
-from raftudp.simulation.keyspace_users import SECOND_US_MINIMUM
-from raftudp.simulation.restores.files import SimulatedBackup
-from raftudp.store.commands import Outcome, RenewTtl, level_of
-from raftudp.store.keys.visibility import RESTORE_LOCK
-from raftudp.store.restores.commands import (
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.commands import Outcome, RenewTtl, level_of
+from raftudp.core.store.keys.visibility import RESTORE_LOCK
+from raftudp.core.store.restores.commands import (
     CancelRestore,
     LeaseRule,
     RestoreBlock,
     RestoreOperation,
     SwitchRestore,
 )
-from raftudp.wire.client_messages import Backup, ForceLevel
+from raftudp.errors import BackupError, ClientError, NotDone, RestoreInProgress
+from raftudp.formats.wire.client_messages import Backup, ForceLevel
+from raftudp.limits import TTL_MS_MINIMUM
+from raftudp.operations.administration import restore_steps
+from raftudp.operations.administration.backup_file import BackupWriter, OwnBackup
+from raftudp.operations.administration.backup_places import InMemory
+from raftudp.operations.administration.restore_plan import RestoreOptions, RestorePlanner
+from raftudp.simulation.checks.between_servers import Checks
+from raftudp.simulation.checks.instance_state import Moment
+from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment
+from raftudp.simulation.coroutine_caller import CoroutineCaller, suspend
+from raftudp.simulation.keyspace_users import SECOND_US_MINIMUM
+from raftudp.simulation.restores.files import SimulatedBackup
 
 BLOCK_BYTES: Final = 300
 POLL_US: Final = 10_000

@@ -9,7 +9,9 @@ from functools import partial
 from random import Random
 from typing import Any, Final, TypeVar
 
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.commands import Outcome
+from raftudp.core.store.restores.commands import CancelRestore, LeaseRule, Source
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.clients import CallerEnvironment, SimulatedCaller
 from raftudp.simulation.event_queue import EventQueue
@@ -26,8 +28,6 @@ from raftudp.simulation.restores.commands import (
 )
 from raftudp.simulation.restores.users import AccessGateway, Reader, RestoreUser
 from raftudp.simulation.witness import Model
-from raftudp.store.commands import Outcome
-from raftudp.store.restores.commands import CancelRestore, LeaseRule, Source
 
 INTERVAL_US: Final = 1_500_000
 """The longest time between two decisions."""

@@ -6,17 +6,17 @@ from collections.abc import Iterable, Iterator
 from random import Random
 from typing import Final
 
-from raftudp.administration.backup_file import BackupFacts, EtcdFacts
-from raftudp.consensus.vocabulary import FIRST_EPOCH, Cluster
+from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Cluster
+from raftudp.core.store.keys.leases import lease_name
+from raftudp.core.store.keys.records import KeyValue, record_of
+from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
+from raftudp.core.store.slices import Slice
 from raftudp.limits import KEY_MEMORY_BYTES, TTL_MS_MINIMUM
+from raftudp.operations.administration.backup_file import BackupFacts, EtcdFacts
 from raftudp.simulation.backup_contents import contents_of
 from raftudp.simulation.clients import KEYS, LARGE_VALUE_BYTES, enlarged
 from raftudp.simulation.lockers import LOCK
 from raftudp.simulation.restore_model import LOGINS, TOKENS, logins_value
-from raftudp.store.keys.leases import lease_name
-from raftudp.store.keys.records import KeyValue, record_of
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
-from raftudp.store.slices import Slice
 
 SLICE_KEYS: Final = 4
 """Slices are short, so that even a small store needs several blocks."""

@@ -10,7 +10,10 @@ from typing import Final
 from raftudp.client import keys as api
 from raftudp.client.requests import ClientOperation, Get, Question
 from raftudp.client.results import Found, Renewed, Transacted, Value
+from raftudp.core.store.commands import Outcome, PutWithTtl, RenewTtl
+from raftudp.core.store.restores.commands import LeaseRule
 from raftudp.errors import ClientError
+from raftudp.formats.wire.client_messages import LifetimeAnswer, LifetimeRequest
 from raftudp.limits import LOCK_PREFIX
 from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.checks.rising_revisions import Told
@@ -18,9 +21,6 @@ from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.keyspace_model import KeysAt, KeyspaceModel, select
 from raftudp.simulation.keyspace_users import KeyspaceUser
 from raftudp.simulation.witness import Model
-from raftudp.store.commands import Outcome, PutWithTtl, RenewTtl
-from raftudp.store.restores.commands import LeaseRule
-from raftudp.wire.client_messages import LifetimeAnswer, LifetimeRequest
 
 TTL_S: Final = 2
 TTL_MS: Final = 1_000 * TTL_S

@@ -9,7 +9,9 @@ from typing import Final
 
 from raftudp.client.requests import ClientOperation, Get, ListKeys, ReadRange
 from raftudp.client.results import Found, Listing, RangeKeys, Value
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.commands import Delete, Put, PutWithTtl
+from raftudp.core.store.keys.commands import Failure, GetRange
 from raftudp.errors import ClientError, RestoreInProgress
 from raftudp.limits import ETCD_GATEWAY_PREFIX, TOKEN_MARK_PREFIX, TTL_MS_MINIMUM
 from raftudp.simulation.checks.between_servers import Checks
@@ -20,8 +22,6 @@ from raftudp.simulation.keyspace_model import select
 from raftudp.simulation.restore_model import logins_value
 from raftudp.simulation.restores.files import LOGINS_KEY, TOKEN_KEY
 from raftudp.simulation.witness import Model
-from raftudp.store.commands import Delete, Put, PutWithTtl
-from raftudp.store.keys.commands import Failure, GetRange
 
 _ALL: Final = (b"\0", b"\0")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from random import Random
 
-from raftudp.replica.snapshots.compaction import Compaction
+from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.simulation.crowds import SERVED_US, Rush
 from raftudp.simulation.schedules.world_schedules import ScriptedWorld
 from raftudp.simulation.settings import SHORT_HISTORY, SLOW_PROCESSORS, DrawnFaults

@@ -7,6 +7,9 @@ from functools import partial
 from typing import Any, Final
 
 from raftudp.client.requests import ClientOperation
+from raftudp.core.store.commands import CompareAndSet, Delete, Put, PutWithTtl, Transaction
+from raftudp.core.store.keys.commands import GrantLease, PutKey, RevokeLease, Txn
+from raftudp.core.store.restores.commands import LeaseRule, Source
 from raftudp.errors import ClientError
 from raftudp.limits import LOCK_PREFIX
 from raftudp.simulation.checks.rising_revisions import Told
@@ -17,9 +20,6 @@ from raftudp.simulation.restores.holders import TTL_S, EtcdHolder, LockHolder, R
 from raftudp.simulation.schedules.renewal_schedules import ScriptedCaller
 from raftudp.simulation.schedules.restore_schedules import RestoreWorld
 from raftudp.simulation.simulated_clock import MILLION
-from raftudp.store.commands import CompareAndSet, Delete, Put, PutWithTtl, Transaction
-from raftudp.store.keys.commands import GrantLease, PutKey, RevokeLease, Txn
-from raftudp.store.restores.commands import LeaseRule, Source
 
 HOUR_MS: Final = 3_600_000
 OLD, ENDED, NEW, WITHOUT_KEYS = 26, 27, 28, 29

@@ -7,16 +7,16 @@ from random import Random
 from raftudp.client.keys.watches import WatchProgress
 from raftudp.client.requests import ListKeys
 from raftudp.client.results import Listing
-from raftudp.consensus.outputs import Outputs
-from raftudp.disk.log_file import segment_name
-from raftudp.disk.log_records import writing_of
-from raftudp.disk.recovery import recover
-from raftudp.encoding.records import decode_command
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.store.keys.items import Item
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.records import decode_command
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.disk import SimulatedFiles
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, ScriptedCluster, opened
-from raftudp.store.keys.items import Item
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.system.disk.log_file import segment_name
+from raftudp.system.disk.log_records import writing_of
+from raftudp.system.disk.recovery import recover
 
 
 def changed_bit_on_a_disk(seed: int) -> None:

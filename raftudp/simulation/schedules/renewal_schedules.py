@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from raftudp.client.requests import ClientOperation, Get, Question
 from raftudp.client.results import Found, Value
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.commands import Delete, Put
+from raftudp.core.store.keys.commands import DeleteRange, GrantLease, RevokeLease, Txn
+from raftudp.core.store.keys.leases import lease_name
 from raftudp.errors import ClientError
+from raftudp.formats.wire.client_messages import RenewalAnswer, renewal_of
 from raftudp.limits import TOKEN_RECORD_PREFIX
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
 from raftudp.simulation.schedules.crowd_schedules import CrowdedWorld
-from raftudp.store.commands import Delete, Put
-from raftudp.store.keys.commands import DeleteRange, GrantLease, RevokeLease, Txn
-from raftudp.store.keys.leases import lease_name
-from raftudp.wire.client_messages import RenewalAnswer, renewal_of
 
 TOKEN = TOKEN_RECORD_PREFIX + b"app"
 KEPT, REVOKED, GRANTED = 1, 2, 3

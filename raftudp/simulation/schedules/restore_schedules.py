@@ -8,10 +8,11 @@ from functools import partial
 from itertools import count
 from random import Random
 
-from raftudp.administration.restore_steps import RestoreStage
-from raftudp.consensus.vocabulary import Role
-from raftudp.marker.content import MarkerState
-from raftudp.replica.snapshots.compaction import Compaction
+from raftudp.core.consensus.vocabulary import Role
+from raftudp.core.store.restores.commands import LeaseRule, Source
+from raftudp.formats.wire.client_messages import OpenForRestore
+from raftudp.operations.administration.restore_steps import RestoreStage
+from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.operators import Operator, creation, recovery
 from raftudp.simulation.restores.commands import BackupCommand, CancelCommand, RestoreCommand
@@ -21,8 +22,7 @@ from raftudp.simulation.schedules.world_schedules import ScriptedWorld
 from raftudp.simulation.settings import DrawnFaults
 from raftudp.simulation.simulated_clock import MILLION
 from raftudp.simulation.world import Counts
-from raftudp.store.restores.commands import LeaseRule, Source
-from raftudp.wire.client_messages import OpenForRestore
+from raftudp.system.marker.content import MarkerState
 
 
 class Victim(Enum):

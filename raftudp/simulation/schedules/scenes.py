@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from raftudp.consensus.log import entry_bytes
-from raftudp.consensus.vocabulary import Entry, EntryKind
+from raftudp.core.consensus.log import entry_bytes
+from raftudp.core.consensus.vocabulary import Entry, EntryKind
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES
 from raftudp.simulation.schedules.script import LARGE_COMMAND_BYTES, read_script

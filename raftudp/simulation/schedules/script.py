@@ -10,14 +10,15 @@ from itertools import groupby
 from pathlib import Path
 from typing import Final
 
-from raftudp.congestion.runs import cut_runs
-from raftudp.consensus import inputs, messages
-from raftudp.consensus.messages import AddressedMessage
-from raftudp.consensus.recovered import RecoveredState
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import EntryKind, Role
-from raftudp.encoding.records import encode_command
+from raftudp.core.congestion.runs import cut_runs
+from raftudp.core.consensus import inputs, messages
+from raftudp.core.consensus.messages import AddressedMessage
+from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import EntryKind, Role
+from raftudp.core.store.commands import Command, OpenSession, Put
 from raftudp.feature_level import SERVING_LEVEL
+from raftudp.formats.encoding.records import encode_command
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.clients import enlarged
 from raftudp.simulation.late_upgrade import append_in_parts
@@ -29,7 +30,6 @@ from raftudp.simulation.schedules.scripted_cluster import (
     MessageType,
     ScriptedCluster,
 )
-from raftudp.store.commands import Command, OpenSession, Put
 
 SCRIPTS: Final = Path(__file__).with_name("scripts")
 SEPARATOR: Final = "\n----\n"

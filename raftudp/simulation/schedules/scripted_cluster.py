@@ -14,8 +14,8 @@ from random import Random
 from types import UnionType
 from typing import Any
 
-from raftudp.congestion.runs import cut_runs, piece_of
-from raftudp.consensus.inputs import (
+from raftudp.core.congestion.runs import cut_runs, piece_of
+from raftudp.core.consensus.inputs import (
     CommandsProposed,
     CreateRequested,
     EntriesPersisted,
@@ -27,8 +27,8 @@ from raftudp.consensus.inputs import (
     RecoverRequested,
     SnapshotDamaged,
 )
-from raftudp.consensus.log import entry_bytes
-from raftudp.consensus.messages import (
+from raftudp.core.consensus.log import entry_bytes
+from raftudp.core.consensus.messages import (
     AddressedMessage,
     AppendEntries,
     EntryPiece,
@@ -37,11 +37,11 @@ from raftudp.consensus.messages import (
     RequestVote,
     RequestVoteResponse,
 )
-from raftudp.consensus.outputs import Outputs, Proposal, ReadGrant, ServerStatus
-from raftudp.consensus.recovered import RecoveredState
-from raftudp.consensus.server import ServerConfiguration
-from raftudp.consensus.trace import Action, TraceEvent
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus.outputs import Outputs, Proposal, ReadGrant, ServerStatus
+from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.server import ServerConfiguration
+from raftudp.core.consensus.trace import Action, TraceEvent
+from raftudp.core.consensus.vocabulary import (
     ANY_INSTANCE,
     Cluster,
     Entry,
@@ -53,17 +53,17 @@ from raftudp.consensus.vocabulary import (
     Role,
     ServerId,
 )
-from raftudp.encoding.records import decode_command
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.records import decode_command
+from raftudp.formats.wire.batches import join_runs
+from raftudp.formats.wire.codec import encode_message
 from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES, ITERATION_SHARE_WORK
-from raftudp.replica.snapshots.snapshot_steps import IncomingSnapshots, OutgoingSnapshots
+from raftudp.server.replica.snapshots.snapshot_steps import IncomingSnapshots, OutgoingSnapshots
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.process import WatchedStateMachine
 from raftudp.simulation.watched_server import WatchedServer
 from raftudp.simulation.witness import Model
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.batches import join_runs
-from raftudp.wire.codec import encode_message
 
 CLUSTER = Cluster(b"the-one-cluster!", 1, b"the-first-epoch!")
 BODY_BYTES = 944

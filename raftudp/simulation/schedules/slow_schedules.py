@@ -1,6 +1,6 @@
 """Schedules with slow or failing disks, long round trips and pauses. Each seed draws who is slow.
 
-See raftudp/consensus/README.md#timeouts-that-adapt.
+See raftudp/core/consensus/README.md#timeouts-that-adapt.
 """
 
 from __future__ import annotations

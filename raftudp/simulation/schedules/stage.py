@@ -9,12 +9,12 @@ from collections.abc import Sequence
 from operator import attrgetter
 from typing import Final
 
-from raftudp.congestion.runs import Run, cut_runs
-from raftudp.consensus.inputs import EntriesPersisted, Input
-from raftudp.consensus.messages import AddressedMessage, DiscoveryMessage, FirstMembership
-from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import Role, ServerId
+from raftudp.core.congestion.runs import Run, cut_runs
+from raftudp.core.consensus.inputs import EntriesPersisted, Input
+from raftudp.core.consensus.messages import AddressedMessage, DiscoveryMessage, FirstMembership
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import Role, ServerId
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.figure_3 import Breach, Figure3, ServerView
 from raftudp.simulation.checks.violations import Violation

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from raftudp.consensus import messages
-from raftudp.consensus.messages import AddressedMessage, Message
-from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus import messages
+from raftudp.core.consensus.messages import AddressedMessage, Message
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.vocabulary import (
     FIRST_TERM,
     Entry,
     EntryKind,

@@ -11,19 +11,19 @@ from raftudp.client.results import Listing
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.request_transport import Outgoing
 from raftudp.client.session.roster import AnswerSource
-from raftudp.congestion.runs import Run, cut_runs
-from raftudp.consensus.vocabulary import ServerId
+from raftudp.core.congestion.runs import Run, cut_runs
+from raftudp.core.consensus.vocabulary import ServerId
+from raftudp.core.store.commands import Put
+from raftudp.core.store.keys.commands import Failure, Page
 from raftudp.errors import DecodeError, NotDone
 from raftudp.feature_level import FLOOR
+from raftudp.formats.wire import client_messages as wire
+from raftudp.formats.wire.client_messages import PROTOCOL
+from raftudp.formats.wire.codec import decode_request
+from raftudp.formats.wire.parts import PartReceiver, first_part
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.clients import enlarged
 from raftudp.simulation.schedules.scripted_cluster import BODY_BYTES, CLUSTER
-from raftudp.store.commands import Put
-from raftudp.store.keys.commands import Failure, Page
-from raftudp.wire import client_messages as wire
-from raftudp.wire.client_messages import PROTOCOL
-from raftudp.wire.codec import decode_request
-from raftudp.wire.parts import PartReceiver, first_part
 
 _LEADER = AnswerSource("a:6000", ServerId("a", b"i" * 16), b"p" * 16, CLUSTER)
 _CLIENT_ID = b"c" * 16

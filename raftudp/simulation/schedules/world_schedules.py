@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Self
 
-from raftudp.consensus.vocabulary import Role
-from raftudp.marker.content import MarkerState
+from raftudp.core.consensus.vocabulary import Role
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.operators import creation, recovery
 from raftudp.simulation.process import Process
@@ -14,6 +13,7 @@ from raftudp.simulation.settings import Settings
 from raftudp.simulation.simulated_clock import MILLION
 from raftudp.simulation.watchers import Watcher
 from raftudp.simulation.world import World
+from raftudp.system.marker.content import MarkerState
 
 
 def paused_recovery(seed: int) -> None:
@@ -24,7 +24,7 @@ def paused_recovery(seed: int) -> None:
     ss-0 continues, and pauses. The second one chooses ss-1, which ss-0 cannot reach. Then the first
     administrator continues.
 
-    See raftudp/consensus/README.md#recover-without-two-marker-states.
+    See raftudp/core/consensus/README.md#recover-without-two-marker-states.
     """
     with ScriptedWorld(5, seed) as world:
         world.create_cluster()
@@ -90,7 +90,7 @@ def members_replaced_during_creation(seed: int) -> None:
     """`init` stops before the marker file says *founded*. Two members are replaced, one after the
     other. Then `init` runs again, and must finish.
 
-    See raftudp/consensus/README.md#resume-a-creation-only-with-its-first-instances.
+    See raftudp/core/consensus/README.md#resume-a-creation-only-with-its-first-instances.
     """
     with ScriptedWorld(3, seed) as world:
         world.pods.start_all()

@@ -1,1 +1,1 @@
-"""The data directory, with a segmented log and snapshots. See raftudp/disk/README.md."""
+"""The data directory, with a segmented log and snapshots. See raftudp/system/disk/README.md."""

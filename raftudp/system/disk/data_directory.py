@@ -14,10 +14,10 @@ import os
 from pathlib import Path
 from typing import Final
 
-from raftudp.disk.directory_lock import prevent_cleaning, take_lock
-from raftudp.disk.durability import make_directory
-from raftudp.disk.files import RealFiles
 from raftudp.errors import ConfigurationError
+from raftudp.system.disk.directory_lock import prevent_cleaning, take_lock
+from raftudp.system.disk.durability import make_directory
+from raftudp.system.disk.files import RealFiles
 
 _LOCK: Final = "lock"
 

@@ -11,13 +11,19 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from raftudp.consensus.vocabulary import Cluster, HardState, Index, ServerId
-from raftudp.disk.files import ASIDE_PREFIX, Files
-from raftudp.disk.log_file import Segment, make_segment, segment_name, segment_number, size_for
-from raftudp.disk.log_records import Header, Record, RecordBoundary, Writing
-from raftudp.disk.manifest import Manifest, write_manifest
-from raftudp.disk.snapshot_file import snapshot_index, snapshot_name
+from raftudp.core.consensus.vocabulary import Cluster, HardState, Index, ServerId
 from raftudp.limits import SECTOR_BYTES, SEGMENT_BYTES, SET_ASIDE_MAXIMUM
+from raftudp.system.disk.files import ASIDE_PREFIX, Files
+from raftudp.system.disk.log_file import (
+    Segment,
+    make_segment,
+    segment_name,
+    segment_number,
+    size_for,
+)
+from raftudp.system.disk.log_records import Header, Record, RecordBoundary, Writing
+from raftudp.system.disk.manifest import Manifest, write_manifest
+from raftudp.system.disk.snapshot_file import snapshot_index, snapshot_name
 
 ASIDE: Final = f"{ASIDE_PREFIX}log"
 SNAPSHOTS_KEPT: Final = 2

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from raftudp.common.system import IS_LINUX
-from raftudp.disk.durability import sync, sync_descriptor
+from raftudp.system.disk.durability import sync, sync_descriptor
 
 ASIDE_PREFIX: Final = "aside-"
 """The prefix of unfinished files. Such files are deleted at the next start."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus.vocabulary import (
     NOTHING,
     EntryKind,
     HardState,
@@ -14,24 +14,30 @@ from raftudp.consensus.vocabulary import (
     SnapshotHead,
     Term,
 )
-from raftudp.disk.disk_log import set_aside_folders
-from raftudp.disk.files import Files
-from raftudp.disk.log_file import read_segment, segment_name, segment_number
-from raftudp.disk.log_records import Header, Record, RecordBoundary, RecordType, entries_record_from
-from raftudp.disk.manifest import read_manifest
-from raftudp.disk.recovery import (
+from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.slices import Slice
+from raftudp.errors import DamageError, DecodeError
+from raftudp.system.disk.disk_log import set_aside_folders
+from raftudp.system.disk.files import Files
+from raftudp.system.disk.log_file import read_segment, segment_name, segment_number
+from raftudp.system.disk.log_records import (
+    Header,
+    Record,
+    RecordBoundary,
+    RecordType,
+    entries_record_from,
+)
+from raftudp.system.disk.manifest import read_manifest
+from raftudp.system.disk.recovery import (
     LogContent,
     read_covered,
     read_log,
     snapshot_mismatch,
     unannounced_segments,
 )
-from raftudp.disk.replay import Replay
-from raftudp.disk.snapshot_file import read_snapshot, snapshot_index, snapshot_name
-from raftudp.errors import DamageError, DecodeError
-from raftudp.store.keys.items import Item
-from raftudp.store.keys.slices import RecordsSlice
-from raftudp.store.slices import Slice
+from raftudp.system.disk.replay import Replay
+from raftudp.system.disk.snapshot_file import read_snapshot, snapshot_index, snapshot_name
 
 
 class SegmentFacts(NamedTuple):

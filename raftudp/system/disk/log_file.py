@@ -11,8 +11,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from raftudp.disk.files import File, Files, number_in_name
-from raftudp.disk.log_records import (
+from raftudp.errors import DamageError, DecodeError
+from raftudp.limits import LARGE_BATCH_BYTES, MIB, SECTOR_BYTES, SEGMENT_NUMBER_MAXIMUM
+from raftudp.system.disk.files import File, Files, number_in_name
+from raftudp.system.disk.log_records import (
     HEAD_BYTES,
     BadRecord,
     Header,
@@ -24,9 +26,7 @@ from raftudp.disk.log_records import (
     header_record,
     unframe,
 )
-from raftudp.disk.sectors import ROOM, Sectors, sectors_of, to_sectors
-from raftudp.errors import DamageError, DecodeError
-from raftudp.limits import LARGE_BATCH_BYTES, MIB, SECTOR_BYTES, SEGMENT_NUMBER_MAXIMUM
+from raftudp.system.disk.sectors import ROOM, Sectors, sectors_of, to_sectors
 
 PREFIX: Final = "log-"
 _DIGITS: Final = len(str(SEGMENT_NUMBER_MAXIMUM))

@@ -28,13 +28,13 @@ from enum import IntEnum
 from itertools import accumulate
 from typing import Final, NamedTuple
 
-from raftudp.consensus.log import entry_sizes
-from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.vocabulary import Cluster, Entry, HardState, Index, Membership, ServerId
-from raftudp.encoding import cbor
-from raftudp.encoding.fields import array, boolean, identifier, instance_id, integer, name
-from raftudp.encoding.records import cluster_from, entries_from, server_id_from
+from raftudp.core.consensus.log import entry_sizes
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.vocabulary import Cluster, Entry, HardState, Index, Membership, ServerId
 from raftudp.errors import DecodeError
+from raftudp.formats.encoding import cbor
+from raftudp.formats.encoding.fields import array, boolean, identifier, instance_id, integer, name
+from raftudp.formats.encoding.records import cluster_from, entries_from, server_id_from
 from raftudp.limits import (
     DISK_ENTRIES_PER_RECORD,
     DISK_RECORD_BYTES_MAXIMUM,

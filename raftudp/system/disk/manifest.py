@@ -15,12 +15,12 @@ import json
 import zlib
 from typing import Final, NamedTuple
 
-from raftudp.disk.files import ASIDE_PREFIX, Files
-from raftudp.disk.log_records import FORMAT
-from raftudp.encoding.fields import is_name
 from raftudp.errors import ConfigurationError, DamageError
 from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.formats.encoding.fields import is_name
 from raftudp.limits import KIB, SEGMENT_NUMBER_MAXIMUM
+from raftudp.system.disk.files import ASIDE_PREFIX, Files
+from raftudp.system.disk.log_records import FORMAT
 
 NAME: Final = "manifest"
 ASIDE: Final = f"{ASIDE_PREFIX}manifest"

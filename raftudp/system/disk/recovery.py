@@ -12,8 +12,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from raftudp.consensus.recovered import RecoveredState
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.vocabulary import (
     NOTHING,
     Cluster,
     Entry,
@@ -23,17 +23,20 @@ from raftudp.consensus.vocabulary import (
     SnapshotHead,
     Term,
 )
-from raftudp.disk import disk_log, manifest
-from raftudp.disk.disk_log import DiskLog, LogState, first_segment_for
-from raftudp.disk.files import ASIDE_PREFIX, Files
-from raftudp.disk.log_file import (
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.errors import ConfigurationError, DamageError, DecodeError
+from raftudp.limits import SEGMENT_BYTES
+from raftudp.system.disk import disk_log, manifest
+from raftudp.system.disk.disk_log import DiskLog, LogState, first_segment_for
+from raftudp.system.disk.files import ASIDE_PREFIX, Files
+from raftudp.system.disk.log_file import (
     SegmentContent,
     read_header,
     read_segment,
     segment_name,
     segment_number,
 )
-from raftudp.disk.log_records import (
+from raftudp.system.disk.log_records import (
     Header,
     Record,
     RecordBoundary,
@@ -46,11 +49,8 @@ from raftudp.disk.log_records import (
     hard_state_from,
     index_from,
 )
-from raftudp.disk.manifest import Manifest, read_manifest, write_manifest
-from raftudp.disk.snapshot_file import load_snapshot, snapshot_index, snapshot_name
-from raftudp.errors import ConfigurationError, DamageError, DecodeError
-from raftudp.limits import SEGMENT_BYTES
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.system.disk.manifest import Manifest, read_manifest, write_manifest
+from raftudp.system.disk.snapshot_file import load_snapshot, snapshot_index, snapshot_name
 
 
 class StoredInstance(NamedTuple):

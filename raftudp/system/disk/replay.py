@@ -9,15 +9,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from raftudp.consensus.log import Log
-from raftudp.consensus.vocabulary import Entry, EntryKind, Index, SnapshotHead
-from raftudp.disk.without_machine import KeysDecoder, for_keys_only
-from raftudp.encoding.records import decode_command
+from raftudp.core.consensus.log import Log
+from raftudp.core.consensus.vocabulary import Entry, EntryKind, Index, SnapshotHead
+from raftudp.core.store.keys.history import HistoryLimits
+from raftudp.core.store.machines.runner import MachineRunner
+from raftudp.core.store.slices import MachineSlice, RestoreSlice, Slice
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.records import decode_command
 from raftudp.limits import MIB
-from raftudp.store.keys.history import HistoryLimits
-from raftudp.store.machines.runner import MachineRunner
-from raftudp.store.slices import MachineSlice, RestoreSlice, Slice
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.system.disk.without_machine import KeysDecoder, for_keys_only
 
 
 class Replay:

@@ -1,5 +1,5 @@
-"""Reads and writes snapshot files. A file has the stream of `encoding.snapshots` without changes.
-Its last record is a digest of everything before.
+"""Reads and writes snapshot files. A file has the stream of `formats.encoding.snapshots` without
+changes. Its last record is a digest of everything before.
 
 The file is written under a temporary name, with a sync from time to time. It gets its final name
 when all of it is durable.
@@ -10,13 +10,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from raftudp.consensus.vocabulary import Index, SnapshotHead
-from raftudp.disk.files import File, Files, number_in_name
-from raftudp.encoding.snapshots import SnapshotDecoder
+from raftudp.core.consensus.vocabulary import Index, SnapshotHead
+from raftudp.core.store.slices import Slice
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import DamageError, DecodeError
+from raftudp.formats.encoding.snapshots import SnapshotDecoder
 from raftudp.limits import INTEGER_MAXIMUM, SNAPSHOT_BLOCK_BYTES, SNAPSHOT_SYNC_BYTES
-from raftudp.store.slices import Slice
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.system.disk.files import File, Files, number_in_name
 
 PREFIX: Final = "snapshot-"
 _DIGITS: Final = len(str(INTEGER_MAXIMUM))

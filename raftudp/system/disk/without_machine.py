@@ -9,11 +9,16 @@ from __future__ import annotations
 from collections.abc import Iterable
 from contextlib import suppress
 
-from raftudp.consensus.vocabulary import Entry, EntryKind
-from raftudp.encoding.records import decode_command
+from raftudp.core.consensus.vocabulary import Entry, EntryKind
+from raftudp.core.store.commands import MACHINE_OPERATIONS, Command
+from raftudp.core.store.restores.commands import (
+    BeginRestore,
+    CancelRestore,
+    RestoreBlock,
+    SwitchRestore,
+)
 from raftudp.errors import DecodeError
-from raftudp.store.commands import MACHINE_OPERATIONS, Command
-from raftudp.store.restores.commands import BeginRestore, CancelRestore, RestoreBlock, SwitchRestore
+from raftudp.formats.encoding.records import decode_command
 
 
 def for_keys_only(begin: BeginRestore) -> BeginRestore:

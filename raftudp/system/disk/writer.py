@@ -22,11 +22,7 @@ from typing import Final, TypeAlias
 
 from raftudp.common.clock import monotonic_us
 from raftudp.common.histogram import Durations, Histogram
-from raftudp.consensus.vocabulary import Index, ServerId
-from raftudp.disk.disk_log import DiskLog
-from raftudp.disk.files import ASIDE_PREFIX, Files
-from raftudp.disk.log_records import Writing
-from raftudp.disk.snapshot_file import SnapshotWriter
+from raftudp.core.consensus.vocabulary import Index, ServerId
 from raftudp.errors import StorageError
 from raftudp.limits import (
     BATCH_BYTES_MAXIMUM,
@@ -34,6 +30,10 @@ from raftudp.limits import (
     SYNC_QUICK_US,
     WRITTEN_AT_ONCE_BYTES_MAXIMUM,
 )
+from raftudp.system.disk.disk_log import DiskLog
+from raftudp.system.disk.files import ASIDE_PREFIX, Files
+from raftudp.system.disk.log_records import Writing
+from raftudp.system.disk.snapshot_file import SnapshotWriter
 
 DiskJob: TypeAlias = Callable[[], None]
 RECENT_WRITE_US: Final = 30_000_000

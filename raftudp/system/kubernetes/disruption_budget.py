@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from raftudp.errors import ConfigurationError, KubernetesError
-from raftudp.kubernetes.api import NOT_FOUND, KubernetesApi, Object, object_path
+from raftudp.system.kubernetes.api import NOT_FOUND, KubernetesApi, Object, object_path
 
 VERSIONS: Final = ("policy/v1", "policy/v1beta1")
 NAME: Final = "raftudp"

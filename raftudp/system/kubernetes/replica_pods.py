@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
-from raftudp.kubernetes.api import KubernetesApi, Object, object_path
-from raftudp.kubernetes.pod_names import set_and_ordinal
+from raftudp.system.kubernetes.api import KubernetesApi, Object, object_path
+from raftudp.system.kubernetes.pod_names import set_and_ordinal
 
 REVISION_LABEL: Final = "controller-revision-hash"
 """Kubernetes sets it on each pod of a StatefulSet: the revision from which the pod was made."""

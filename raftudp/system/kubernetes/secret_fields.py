@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 from typing import Final, NamedTuple
 
-from raftudp.kubernetes.api import KubernetesApi, object_path
+from raftudp.system.kubernetes.api import KubernetesApi, object_path
 
 DATA_KEY: Final = "key"
 """The name of the key in the Secret, and of the file where the Secret is mounted."""

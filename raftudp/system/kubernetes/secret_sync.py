@@ -13,9 +13,9 @@ import structlog
 
 from raftudp.common.user_text import decode
 from raftudp.errors import ConfigurationError, KubernetesError, TextError
-from raftudp.kubernetes.api import KubernetesApi
-from raftudp.kubernetes.secret_fields import DATA_KEY, Secret, SecretName
-from raftudp.wire.keys import application_key_text
+from raftudp.formats.wire.keys import application_key_text
+from raftudp.system.kubernetes.api import KubernetesApi
+from raftudp.system.kubernetes.secret_fields import DATA_KEY, Secret, SecretName
 
 TOKEN_FIELD: Final = "token"  # noqa: S105  # a name, not a password
 TOKEN_BYTES: Final = 32

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 
 from raftudp.errors import KubernetesError
-from raftudp.kubernetes.api import KubernetesApi
-from raftudp.kubernetes.config_map_names import namespace_of
-from raftudp.kubernetes.replica_pods import remove_stuck
+from raftudp.system.kubernetes.api import KubernetesApi
+from raftudp.system.kubernetes.config_map_names import namespace_of
+from raftudp.system.kubernetes.replica_pods import remove_stuck
 
 
 def replace_stuck_pods(place: str | None) -> Callable[[Collection[str]], Sequence[str]]:

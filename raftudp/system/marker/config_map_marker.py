@@ -16,10 +16,10 @@ from contextlib import contextmanager
 from typing import Final
 
 from raftudp.errors import FoundingError, KubernetesError
-from raftudp.kubernetes.api import KubernetesApi, Object, object_path
-from raftudp.kubernetes.pod_names import set_and_ordinal
-from raftudp.kubernetes.replica_pods import read_stateful_set
-from raftudp.marker.content import MarkerContent, content_read, content_to_json
+from raftudp.system.kubernetes.api import KubernetesApi, Object, object_path
+from raftudp.system.kubernetes.pod_names import set_and_ordinal
+from raftudp.system.kubernetes.replica_pods import read_stateful_set
+from raftudp.system.marker.content import MarkerContent, content_read, content_to_json
 
 DATA_KEY: Final = "marker"
 """The key in the ConfigMap, and the file's name where the ConfigMap is mounted."""

@@ -14,7 +14,7 @@ from enum import Enum
 from typing import NamedTuple, Protocol
 
 from raftudp.common.user_text import decode, without_mark
-from raftudp.consensus.vocabulary import Cluster, Member, Membership
+from raftudp.core.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.errors import FoundingError
 from raftudp.limits import IDENTIFIER_BYTES
 

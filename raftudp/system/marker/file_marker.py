@@ -11,10 +11,10 @@ from tempfile import NamedTemporaryFile
 from typing import Final
 
 from raftudp.common.user_files import read_limited
-from raftudp.disk.durability import sync
 from raftudp.errors import FoundingError
 from raftudp.limits import MARKER_BYTES_MAXIMUM
-from raftudp.marker.content import MarkerContent, content_read, content_to_json
+from raftudp.system.disk.durability import sync
+from raftudp.system.marker.content import MarkerContent, content_read, content_to_json
 
 NEW_MODE: Final = 0o644
 """The file has no secret, and the replicas may run as another user than `init`."""

@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import Final
 
 from raftudp.errors import ConfigurationError
-from raftudp.kubernetes.api import KubernetesApi
-from raftudp.kubernetes.config_map_names import CONFIG_MAP
-from raftudp.marker.config_map_marker import ConfigMapMarker
-from raftudp.marker.content import Marker
-from raftudp.marker.file_marker import FileMarker
+from raftudp.system.kubernetes.api import KubernetesApi
+from raftudp.system.kubernetes.config_map_names import CONFIG_MAP
+from raftudp.system.marker.config_map_marker import ConfigMapMarker
+from raftudp.system.marker.content import Marker
+from raftudp.system.marker.file_marker import FileMarker
 
 _LIKE_CONFIG_MAP: Final = re.compile(r"config[-_ ]?maps?\s*:", re.IGNORECASE)
 

@@ -12,10 +12,10 @@ from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.common.user_text import split_list, unusual_characters
-from raftudp.consensus.vocabulary import ANY_INSTANCE, ServerId
+from raftudp.core.consensus.vocabulary import ANY_INSTANCE, ServerId
 from raftudp.errors import ConfigurationError
 from raftudp.limits import ADDRESS_BYTES_MAXIMUM, MEMBERS_MAXIMUM, NAME_BYTES_MAXIMUM
-from raftudp.network.udp import SocketAddress
+from raftudp.system.network.udp import SocketAddress
 
 SILENCE_US: Final = 2_000_000
 """If a peer was not heard for this long, its name is resolved again, and again after each such

@@ -13,10 +13,10 @@ from collections.abc import Callable, Hashable
 from itertools import count
 from typing import Final, Generic, NamedTuple, TypeVar
 
-from raftudp.congestion.path import NEVER
+from raftudp.core.congestion.path import NEVER
+from raftudp.formats.wire.client_messages import PROBE, Part, PartsArrived
 from raftudp.limits import BODY_BYTES_MINIMUM, DATAGRAM_BYTES_MINIMUM, PATHS_MAXIMUM
-from raftudp.network.udp import Datagram, UdpSocket
-from raftudp.wire.client_messages import PROBE, Part, PartsArrived
+from raftudp.system.network.udp import Datagram, UdpSocket
 
 SMALL_PROBE_BYTES: Final = 512
 """Every path carries this much (RFC 791: 576 bytes with their headers)."""

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from raftudp import native
 from raftudp.common.system import IS_LINUX
-from raftudp.congestion.runs import Segments, split_segments
+from raftudp.core.congestion.runs import Segments, split_segments
 from raftudp.limits import (
     DATAGRAM_BYTES_MAXIMUM,
     DATAGRAM_BYTES_MINIMUM,
@@ -22,7 +22,7 @@ from raftudp.limits import (
     GSO_DATAGRAMS_MAXIMUM,
     MIB,
 )
-from raftudp.network.binding import (
+from raftudp.system.network.binding import (
     ALL_IPV4,
     ALL_IPV6,
     PlainAddress,

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from raftudp.common.sentences import Names
 from raftudp.errors import NotDone
-from raftudp.local.controls import Controls
+from raftudp.operations.local.controls import Controls
 from raftudp_shell.command_results import DONE, CommandResult, failed_action
 from raftudp_shell.commands.processes import after_stop, confirm_stop
 from raftudp_shell.context import CommandContext

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
 from raftudp.client.inspection.json_fields import JsonObject
+from raftudp.core.store.keys.items import Item
 from raftudp.errors import ClientError, NotDone, RaftudpError
-from raftudp.store.keys.items import Item
 from raftudp_shell.arguments import WrongUsage, typed_revision
 from raftudp_shell.command_results import CommandResult, FailedCommand, LongResult
 from raftudp_shell.context import CommandContext, require_confirmation
@@ -80,9 +80,9 @@ class Export:
 
     def from_backup(self) -> CommandResult:
         """Export the keys of a backup. All of it is checked before the first key is written."""
-        from raftudp.administration.backup_file import items_of
-        from raftudp.administration.backup_formats import open_backup
-        from raftudp.administration.backup_places import source_at
+        from raftudp.operations.administration.backup_file import items_of
+        from raftudp.operations.administration.backup_formats import open_backup
+        from raftudp.operations.administration.backup_places import source_at
 
         prefix = self._prefix
         with open_backup(source_at(self._backup_path(), self._standard_input)) as backup:

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raftudp.client.inspection.json_fields import JsonObject, text_or_base64
 from raftudp.client.results import Change, Listing
+from raftudp.core.store.keys.items import Item
 from raftudp.errors import ChangesLost, NotDone
-from raftudp.store.keys.items import Item
 from raftudp_shell.arguments import CommandCall, WrongUsage
 from raftudp_shell.command_results import (
     DONE,

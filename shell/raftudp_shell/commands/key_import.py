@@ -9,7 +9,6 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from raftudp.administration.backup_file import FIRST_BYTES
 from raftudp.client.inspection.data_use import DataUse, data_use
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.common.sizes import size_text
@@ -21,6 +20,7 @@ from raftudp.limits import (
     KEY_BYTES_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
+from raftudp.operations.administration.backup_file import FIRST_BYTES
 from raftudp_shell.arguments import CommandCall, WrongUsage
 from raftudp_shell.command_results import DONE, NOT_DONE, CommandResult, FailedCommand
 from raftudp_shell.context import CommandContext

@@ -10,7 +10,7 @@ from rich.table import Table
 from raftudp.client.inspection.directory import numbers_in_order
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import ServerReport
-from raftudp.consensus.vocabulary import Member
+from raftudp.core.consensus.vocabulary import Member
 from raftudp.diagnosis.advice import START_WITH_DISK, WOULD_BE_FEW
 from raftudp.diagnosis.commands import (
     UNKNOWN_ADDRESS,
@@ -22,7 +22,7 @@ from raftudp.diagnosis.commands import (
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.judgement import SAFE_MEMBERS, tolerated_failures
 from raftudp.errors import NotDone
-from raftudp.wire.client_messages import StatusAnswer
+from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp_shell.command_results import CommandResult, FailedCommand, failed_action, server_action
 from raftudp_shell.context import CommandContext
 from raftudp_shell.rendering import OVERVIEW_WIDTH_MINIMUM, new_table

@@ -16,8 +16,8 @@ from raftudp.client.inspection.json_fields import JsonObject, text_or_base64
 from raftudp.client.long_lists import ListCursor
 from raftudp.common.clock import monotonic_s
 from raftudp.common.sizes import size_text
+from raftudp.core.store.keys.items import Item
 from raftudp.limits import KEY_BYTES_MAXIMUM, KEY_MEMORY_BYTES
-from raftudp.store.keys.items import Item
 from raftudp_shell.arguments import WrongUsage, typed_number
 from raftudp_shell.command_results import CommandResult, FailedCommand
 from raftudp_shell.context import CommandContext

@@ -20,9 +20,9 @@ from raftudp.diagnosis.path_figures import datagram_bytes, follower_losses
 from raftudp.diagnosis.reports import failure_report
 from raftudp.diagnosis.server_lines import hint_of
 from raftudp.errors import NotDone
+from raftudp.formats.wire.client_messages import DiagnosisAnswer, StatusAnswer
+from raftudp.formats.wire.replica_states import OUTDATED
 from raftudp.version import parse_reported_version
-from raftudp.wire.client_messages import DiagnosisAnswer, StatusAnswer
-from raftudp.wire.replica_states import OUTDATED
 from raftudp_shell.arguments import WrongUsage
 from raftudp_shell.command_results import CommandResult, ExitStatus, FailedCommand, TextPart
 from raftudp_shell.commands.live import show_live

@@ -10,7 +10,7 @@ from typing import Final
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import ServerReport
 from raftudp.errors import NotDone, RaftudpError
-from raftudp.wire.client_messages import StatusAnswer
+from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp_shell.command_results import (
     CommandResult,
     ExitStatus,

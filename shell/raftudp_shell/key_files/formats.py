@@ -11,7 +11,7 @@ from pathlib import PurePath
 from typing import Final, NamedTuple, Protocol
 
 from raftudp.client.inspection.json_fields import text_or_base64
-from raftudp.store.keys.items import Item
+from raftudp.core.store.keys.items import Item
 from raftudp_shell.arguments import WrongUsage
 from raftudp_shell.key_files import env_writer
 from raftudp_shell.key_files.env_reader import read_env

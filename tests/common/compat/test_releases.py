@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftudp.compat import releases
+from raftudp.common.compat import releases
 
 
 @pytest.mark.parametrize(

@@ -5,10 +5,10 @@ from __future__ import annotations
 from random import Random
 from typing import Final
 
-from raftudp.congestion.flight import Flight, single
-from raftudp.congestion.path import NEVER, Path
-from raftudp.congestion.pieces import PieceProgress
-from raftudp.congestion.ranges import Ranges
+from raftudp.core.congestion.flight import Flight, single
+from raftudp.core.congestion.path import NEVER, Path
+from raftudp.core.congestion.pieces import PieceProgress
+from raftudp.core.congestion.ranges import Ranges
 from raftudp.simulation.event_queue import EventQueue
 from raftudp.simulation.links import Uplink, Uplinks
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftudp.congestion.backlog import Backlog
+from raftudp.core.congestion.backlog import Backlog
 
 
 def test_a_job_asks_for_what_it_has_finished_in_the_last_second() -> None:

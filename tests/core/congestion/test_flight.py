@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.congestion.flight import OVERTAKEN_BY, Flight, single
-from raftudp.congestion.path import BACKOFF_US_MAXIMUM, NEVER, Path
+from raftudp.core.congestion.flight import OVERTAKEN_BY, Flight, single
+from raftudp.core.congestion.path import BACKOFF_US_MAXIMUM, NEVER, Path
 
 RTT_US = 80_000
 

@@ -6,7 +6,7 @@ from statistics import mean, median
 
 import pytest
 
-from raftudp.congestion.path import (
+from raftudp.core.congestion.path import (
     BURST_DATAGRAMS,
     FIRST_WINDOW_DATAGRAMS,
     NEVER,
@@ -15,7 +15,7 @@ from raftudp.congestion.path import (
 )
 from raftudp.limits import IN_FLIGHT_BYTES_MAXIMUM
 from raftudp.simulation.links import Uplink
-from tests.congestion.streams import DATAGRAM_BYTES, MBIT, Bottleneck, RenoStream, Stream
+from tests.core.congestion.streams import DATAGRAM_BYTES, MBIT, Bottleneck, RenoStream, Stream
 
 pytestmark = pytest.mark.thorough
 

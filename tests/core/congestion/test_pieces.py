@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.congestion.pieces import Joiner, PieceProgress
+from raftudp.core.congestion.pieces import Joiner, PieceProgress
 
 
 @given(st.binary(min_size=1, max_size=60), st.integers(1, 9), st.data())

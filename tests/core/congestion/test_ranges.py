@@ -7,7 +7,7 @@ from itertools import chain, pairwise
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.congestion.ranges import Ranges
+from raftudp.core.congestion.ranges import Ranges
 
 NUMBERS = st.builds(range, st.integers(0, 12), st.integers(0, 12))
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from raftudp.congestion.path import Path
-from raftudp.congestion.shared_uplink import STARTING_MAXIMUM, TURN_US, SharedUplink
-from tests.congestion.streams import DATAGRAM_BYTES
+from raftudp.core.congestion.path import Path
+from raftudp.core.congestion.shared_uplink import STARTING_MAXIMUM, TURN_US, SharedUplink
+from tests.core.congestion.streams import DATAGRAM_BYTES
 
 
 def test_silent_receivers_do_not_keep_their_places() -> None:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from raftudp.consensus.inputs import Input
-from raftudp.consensus.messages import Challenge, ChallengeResponse
-from raftudp.consensus.outputs import Outputs, Refusal
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import Entry, EntryKind, Membership, ServerId
+from raftudp.core.consensus.inputs import Input
+from raftudp.core.consensus.messages import Challenge, ChallengeResponse
+from raftudp.core.consensus.outputs import Outputs, Refusal
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import Entry, EntryKind, Membership, ServerId
 from raftudp.simulation.schedules.transcript import render_membership
-from tests.consensus.one_server import NO_POSITION, OneServer, identity
+from tests.core.consensus.one_server import NO_POSITION, OneServer, identity
 
 ELECTION_TIMEOUT_MS = 600
 HEARTBEAT_MS = 50

@@ -6,7 +6,7 @@ import heapq
 from collections.abc import Callable
 from random import Random
 
-from raftudp.consensus.messages import AddressedMessage
+from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.simulation.schedules.scripted_cluster import ScriptedCluster
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from random import Random
 from typing import TypeVar
 
-from raftudp.consensus.inputs import (
+from raftudp.core.consensus.inputs import (
     CommandsProposed,
     CreateRequested,
     EntriesPersisted,
@@ -14,7 +14,7 @@ from raftudp.consensus.inputs import (
     OpenRequested,
     ReadRequested,
 )
-from raftudp.consensus.messages import (
+from raftudp.core.consensus.messages import (
     AddressedMessage,
     AppendEntries,
     AppendEntriesResponse,
@@ -23,11 +23,11 @@ from raftudp.consensus.messages import (
     RequestPreVoteResponse,
     RequestVoteResponse,
 )
-from raftudp.consensus.outputs import Outputs, ServerStatus
-from raftudp.consensus.recovered import RecoveredState
-from raftudp.consensus.server import Server, ServerConfiguration
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus.outputs import Outputs, ServerStatus
+from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.server import Server, ServerConfiguration
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import (
     ANY_INSTANCE,
     NOTHING,
     Cluster,

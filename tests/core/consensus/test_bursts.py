@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from raftudp.congestion.runs import Run
-from raftudp.consensus import bursts
-from raftudp.consensus.messages import AddressedMessage, AppendEntries, EntryPiece
+from raftudp.core.congestion.runs import Run
+from raftudp.core.consensus import bursts
+from raftudp.core.consensus.messages import AddressedMessage, AppendEntries, EntryPiece
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER
-from tests.consensus.one_server import command, follower_of, identity
+from tests.core.consensus.one_server import command, follower_of, identity
 
 PIECES = EntryPiece(2, 5, 3, 2, 2, 2, entry_bytes=6, piece_bytes=2, number=0, data=b"pieces")
 MESSAGES: list[Any] = [

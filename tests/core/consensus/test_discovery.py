@@ -1,21 +1,21 @@
 """Discovery messages: what servers learn from them, and when a quorum is lost.
 
-See raftudp/consensus/README.md#finding-the-other-servers.
+See raftudp/core/consensus/README.md#finding-the-other-servers.
 """
 
 from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.configuration import DISCOVERY_INTERVAL_HEARTBEATS
-from raftudp.consensus.discovery import FRESH_INTERVALS
-from raftudp.consensus.inputs import (
+from raftudp.core.consensus.configuration import DISCOVERY_INTERVAL_HEARTBEATS
+from raftudp.core.consensus.discovery import FRESH_INTERVALS
+from raftudp.core.consensus.inputs import (
     CommandsProposed,
     LogCompacted,
     MemberRemovalRequested,
     ReadRequested,
 )
-from raftudp.consensus.messages import (
+from raftudp.core.consensus.messages import (
     AppendEntries,
     DiscoveryMessage,
     DiscoveryResponse,
@@ -23,9 +23,9 @@ from raftudp.consensus.messages import (
     Removed,
     RequestVote,
 )
-from raftudp.consensus.outputs import Refusal
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus.outputs import Refusal
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import (
     ANY_INSTANCE,
     Entry,
     EntryKind,
@@ -36,8 +36,8 @@ from raftudp.consensus.vocabulary import (
     ServerId,
 )
 from raftudp.limits import MEMBERS_MAXIMUM
-from tests.consensus.leading import ELECTION_TIMEOUT_MS, Leading
-from tests.consensus.one_server import (
+from tests.core.consensus.leading import ELECTION_TIMEOUT_MS, Leading
+from tests.core.consensus.one_server import (
     OneServer,
     command,
     follower_of,

@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftudp.compat.levels import WHOLE_COMMANDS
-from raftudp.congestion.runs import cut_runs, run_of
-from raftudp.consensus.incoming_entries import IncomingEntries
-from raftudp.consensus.inputs import LevelRequested, LogCompacted, PathMeasured
-from raftudp.consensus.messages import (
+from raftudp.common.compat.levels import WHOLE_COMMANDS
+from raftudp.core.congestion.runs import cut_runs, run_of
+from raftudp.core.consensus.incoming_entries import IncomingEntries
+from raftudp.core.consensus.inputs import LevelRequested, LogCompacted, PathMeasured
+from raftudp.core.consensus.messages import (
     AppendEntries,
     EntryPiece,
     EntryPiecesReceived,
@@ -20,10 +20,12 @@ from raftudp.consensus.messages import (
     acceptance,
     rejection,
 )
-from raftudp.consensus.progress import Mode
-from raftudp.consensus.vocabulary import Entry, EntryKind, Role
+from raftudp.core.consensus.progress import Mode
+from raftudp.core.consensus.vocabulary import Entry, EntryKind, Role
 from raftudp.diagnosis.path_figures import LAG_BYTES, path_figures
 from raftudp.errors import DecodeError
+from raftudp.formats.wire.batches import join_runs
+from raftudp.formats.wire.codec import decode_message, encode_message
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
     COMMAND_BYTES_MAXIMUM,
@@ -32,10 +34,8 @@ from raftudp.limits import (
     REORDER_BYTES_MAXIMUM,
 )
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER
-from raftudp.wire.batches import join_runs
-from raftudp.wire.codec import decode_message, encode_message
-from tests.consensus.leading import HEARTBEAT_MS, Leading
-from tests.consensus.one_server import OneServer, command, follower_of, identity
+from tests.core.consensus.leading import HEARTBEAT_MS, Leading
+from tests.core.consensus.one_server import OneServer, command, follower_of, identity
 
 COMMAND = Random(0).randbytes(4_000)
 

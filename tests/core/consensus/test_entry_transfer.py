@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.congestion.path import Path
-from raftudp.consensus import replication
-from raftudp.consensus.entry_transfer import EntryTransfer, SentMessage, key_of
-from raftudp.consensus.inputs import LogCompacted
-from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse
+from raftudp.core.congestion.path import Path
+from raftudp.core.consensus import replication
+from raftudp.core.consensus.entry_transfer import EntryTransfer, SentMessage, key_of
+from raftudp.core.consensus.inputs import LogCompacted
+from raftudp.core.consensus.messages import AppendEntries, AppendEntriesResponse
 from raftudp.limits import BODY_BYTES_MINIMUM, MIB, REORDER_BYTES_MAXIMUM
-from tests.consensus.leading import HEARTBEAT_MS, Leading
-from tests.consensus.one_server import OneServer, command, identity
+from tests.core.consensus.leading import HEARTBEAT_MS, Leading
+from tests.core.consensus.one_server import OneServer, command, identity
 
 
 def leader_with_messages(count: int) -> tuple[Leading, list[AppendEntries]]:

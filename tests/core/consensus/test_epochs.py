@@ -1,20 +1,20 @@
 """Recovery and recovery epochs.
 
-See raftudp/consensus/README.md#lost-quorums-and-recovery-epochs.
+See raftudp/core/consensus/README.md#lost-quorums-and-recovery-epochs.
 """
 
 from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.inputs import (
+from raftudp.core.consensus.inputs import (
     CommandsProposed,
     OpenRequested,
     ReadRequested,
     RecoverRequested,
 )
-from raftudp.consensus.membership import vacated
-from raftudp.consensus.messages import (
+from raftudp.core.consensus.membership import vacated
+from raftudp.core.consensus.messages import (
     AppendEntries,
     AppendEntriesResponse,
     EpochNotice,
@@ -23,8 +23,8 @@ from raftudp.consensus.messages import (
     RequestVote,
     RequestVoteResponse,
 )
-from raftudp.consensus.outputs import Refusal
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus.outputs import Refusal
+from raftudp.core.consensus.vocabulary import (
     Cluster,
     Entry,
     EntryKind,
@@ -35,8 +35,8 @@ from raftudp.consensus.vocabulary import (
 )
 from raftudp.feature_level import FLOOR
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, opened
-from tests.consensus.leading import Leading
-from tests.consensus.one_server import (
+from tests.core.consensus.leading import Leading
+from tests.core.consensus.one_server import (
     OneServer,
     command,
     identity,

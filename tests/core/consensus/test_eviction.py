@@ -1,16 +1,16 @@
 """A follower that lost entries that it had acknowledged is evicted, and no other one.
 
-See raftudp/consensus/README.md#how-a-server-returns.
+See raftudp/core/consensus/README.md#how-a-server-returns.
 """
 
 from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.messages import AppendEntries, Evicted, RequestVoteResponse
-from raftudp.consensus.trace import Action
-from tests.consensus.leading import Leading
-from tests.consensus.one_server import OneServer, follower_of, identity
+from raftudp.core.consensus.messages import AppendEntries, Evicted, RequestVoteResponse
+from raftudp.core.consensus.trace import Action
+from tests.core.consensus.leading import Leading
+from tests.core.consensus.one_server import OneServer, follower_of, identity
 
 
 def leading() -> OneServer:

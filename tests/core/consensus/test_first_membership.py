@@ -1,14 +1,14 @@
 """How an empty server joins a cluster, or is refused.
 
-See raftudp/consensus/README.md#the-first-membership.
+See raftudp/core/consensus/README.md#the-first-membership.
 """
 
 from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.inputs import CommandsProposed, CreateRequested, OpenRequested
-from raftudp.consensus.messages import (
+from raftudp.core.consensus.inputs import CommandsProposed, CreateRequested, OpenRequested
+from raftudp.core.consensus.messages import (
     AppendEntries,
     ChallengeResponse,
     DiscoveryMessage,
@@ -23,13 +23,13 @@ from raftudp.consensus.messages import (
     RequestVote,
     TimeoutNow,
 )
-from raftudp.consensus.outputs import Refusal
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import ANY_INSTANCE, Member, Membership, Role, ServerId
+from raftudp.core.consensus.outputs import Refusal
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import ANY_INSTANCE, Member, Membership, Role, ServerId
 from raftudp.limits import BODY_BYTES_MINIMUM
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, ScriptedCluster, opened
-from tests.consensus.leading import Leading
-from tests.consensus.one_server import (
+from tests.core.consensus.leading import Leading
+from tests.core.consensus.one_server import (
     NO_POSITION,
     OneServer,
     follower_of,

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.inputs import OpenRequested, ReadRequested, TooOldPeersChanged
-from raftudp.consensus.membership import vacated
-from raftudp.consensus.messages import (
+from raftudp.core.consensus.inputs import OpenRequested, ReadRequested, TooOldPeersChanged
+from raftudp.core.consensus.membership import vacated
+from raftudp.core.consensus.messages import (
     AppendEntries,
     DiscoveryResponse,
     RequestVoteResponse,
     TimeoutNow,
 )
-from raftudp.consensus.outputs import ReadGrant, Refusal
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import Entry, EntryKind, Role
+from raftudp.core.consensus.outputs import ReadGrant, Refusal
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import Entry, EntryKind, Role
 from raftudp.feature_level import FLOOR
-from tests.consensus.one_server import OneServer, command, identity
+from tests.core.consensus.one_server import OneServer, command, identity
 
 
 @pytest.fixture

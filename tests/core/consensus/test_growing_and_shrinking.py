@@ -1,21 +1,34 @@
 """How a leader adds and removes members.
 
-See raftudp/consensus/README.md#adding-and-removing-servers.
+See raftudp/core/consensus/README.md#adding-and-removing-servers.
 """
 
 from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.inputs import LeaveRequested, MemberAdditionRequested, MemberRemovalRequested
-from raftudp.consensus.membership_change import LEAVE_ELECTION_TIMEOUTS, REQUEST_ELECTION_TIMEOUTS
-from raftudp.consensus.messages import AppendEntries, Leave, Removed, TimeoutNow
-from raftudp.consensus.outputs import Refusal
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import MembershipPosition, ServerId
+from raftudp.core.consensus.inputs import (
+    LeaveRequested,
+    MemberAdditionRequested,
+    MemberRemovalRequested,
+)
+from raftudp.core.consensus.membership_change import (
+    LEAVE_ELECTION_TIMEOUTS,
+    REQUEST_ELECTION_TIMEOUTS,
+)
+from raftudp.core.consensus.messages import AppendEntries, Leave, Removed, TimeoutNow
+from raftudp.core.consensus.outputs import Refusal
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import MembershipPosition, ServerId
 from raftudp.limits import VOTERS_MAXIMUM
-from tests.consensus.leading import ELECTION_TIMEOUT_MS, HEARTBEAT_MS, Leading, changes, vacating
-from tests.consensus.one_server import SECOND_C, OneServer, follower_of, identity
+from tests.core.consensus.leading import (
+    ELECTION_TIMEOUT_MS,
+    HEARTBEAT_MS,
+    Leading,
+    changes,
+    vacating,
+)
+from tests.core.consensus.one_server import SECOND_C, OneServer, follower_of, identity
 
 NEW = identity("z")
 
@@ -149,7 +162,7 @@ def test_a_silent_member_can_be_removed() -> None:
 def test_a_removal_needs_answers_to_a_later_round() -> None:
     """b answered in the same microsecond, and may have failed since.
 
-    See raftudp/consensus/README.md#vacate-on-a-graceful-departure.
+    See raftudp/core/consensus/README.md#vacate-on-a-graceful-departure.
     """
     one = Leading()
     one.beat()

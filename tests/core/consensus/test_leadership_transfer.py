@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.inputs import ReadRequested, TransferRequested
-from raftudp.consensus.messages import AppendEntries, RequestPreVote, RequestVote, TimeoutNow
-from raftudp.consensus.outputs import Outputs, Refusal
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import Role
+from raftudp.core.consensus.inputs import ReadRequested, TransferRequested
+from raftudp.core.consensus.messages import AppendEntries, RequestPreVote, RequestVote, TimeoutNow
+from raftudp.core.consensus.outputs import Outputs, Refusal
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import Role
 from raftudp.simulation.schedules.scripted_cluster import opened
-from tests.consensus.leading import Leading
-from tests.consensus.one_server import OneServer, follower_of, identity
+from tests.core.consensus.leading import Leading
+from tests.core.consensus.one_server import OneServer, follower_of, identity
 
 
 def transfer(one: OneServer, target: str | None) -> Outputs:

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.compat.levels import MACHINES
-from raftudp.consensus.inputs import (
+from raftudp.common.compat.levels import MACHINES
+from raftudp.core.consensus.inputs import (
     Input,
     LevelRequested,
     LogCompacted,
     MachineRequested,
     OpenRequested,
 )
-from raftudp.consensus.messages import (
+from raftudp.core.consensus.messages import (
     AddressedMessage,
     AppendEntries,
     AppendEntriesResponse,
@@ -23,13 +23,13 @@ from raftudp.consensus.messages import (
     Stopping,
     rejection,
 )
-from raftudp.consensus.outputs import Outputs, Proposal, Refusal
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import Entry, EntryKind
-from raftudp.machines.numbers import machine_number
+from raftudp.core.consensus.outputs import Outputs, Proposal, Refusal
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import Entry, EntryKind
+from raftudp.core.state_machines.numbers import machine_number
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, ScriptedCluster
-from tests.consensus.leading import Leading
-from tests.consensus.one_server import OneServer, command
+from tests.core.consensus.leading import Leading
+from tests.core.consensus.one_server import OneServer, command
 
 
 def assert_answer(one: OneServer, request: Input, refusal: Refusal | None, **details: str) -> None:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.inputs import LogCompacted
-from raftudp.consensus.log import entry_bytes
-from raftudp.consensus.messages import AppendEntries, EntryPiece
-from raftudp.consensus.outputs import Refusal
+from raftudp.core.consensus.inputs import LogCompacted
+from raftudp.core.consensus.log import entry_bytes
+from raftudp.core.consensus.messages import AppendEntries, EntryPiece
+from raftudp.core.consensus.outputs import Refusal
+from raftudp.formats.wire.codec import encode_message
 from raftudp.limits import (
     APPEND_ENTRIES_OVERHEAD_BYTES,
     BODY_BYTES_MINIMUM,
@@ -17,8 +18,7 @@ from raftudp.limits import (
     UNCOMMITTED_BYTES_MAXIMUM,
 )
 from raftudp.simulation.schedules.scripted_cluster import opened
-from raftudp.wire.codec import encode_message
-from tests.consensus.leading import Leading
+from tests.core.consensus.leading import Leading
 
 
 def test_a_large_command_is_committed_through_the_smallest_datagrams() -> None:

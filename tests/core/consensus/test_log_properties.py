@@ -9,9 +9,16 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from raftudp.consensus.log import Log, entry_bytes
-from raftudp.consensus.vocabulary import Cluster, Entry, EntryKind, Member, Membership, ServerId
-from tests.consensus.one_server import head_of
+from raftudp.core.consensus.log import Log, entry_bytes
+from raftudp.core.consensus.vocabulary import (
+    Cluster,
+    Entry,
+    EntryKind,
+    Member,
+    Membership,
+    ServerId,
+)
+from tests.core.consensus.one_server import head_of
 
 pytestmark = pytest.mark.thorough
 

@@ -6,13 +6,13 @@ from random import Random
 
 import pytest
 
-from raftudp.consensus.inputs import CommandsProposed, ReadRequested
-from raftudp.consensus.vocabulary import EntryKind, Role
-from raftudp.encoding.records import decode_command, encode_command
+from raftudp.core.consensus.inputs import CommandsProposed, ReadRequested
+from raftudp.core.consensus.vocabulary import EntryKind, Role
+from raftudp.core.store.commands import Command, OpenSession, Outcome, Put, Result
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.records import decode_command, encode_command
 from raftudp.simulation.schedules.scripted_cluster import ScriptedCluster, opened
-from raftudp.store.commands import Command, OpenSession, Outcome, Put, Result
-from raftudp.store.state_machine import ReplicatedState
-from tests.consensus.network import RandomNetwork
+from tests.core.consensus.network import RandomNetwork
 
 pytestmark = pytest.mark.thorough
 

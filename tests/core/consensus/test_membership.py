@@ -9,11 +9,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.consensus import membership
-from raftudp.consensus.quorum import quorum_size
-from raftudp.consensus.vocabulary import Member, Membership, ServerId
+from raftudp.core.consensus import membership
+from raftudp.core.consensus.quorum import quorum_size
+from raftudp.core.consensus.vocabulary import Member, Membership, ServerId
 from raftudp.limits import DISMISSED_MAXIMUM, MEMBERS_MAXIMUM
-from tests.consensus.one_server import identity, membership_of
+from tests.core.consensus.one_server import identity, membership_of
 
 CHANGES = st.lists(
     st.tuples(st.sampled_from(["vacate", "fill", "add", "remove", "allow"]), st.integers(0, 9)),

@@ -1,19 +1,25 @@
 """The rules by which a leader changes the membership.
 
-See raftudp/consensus/README.md#rules-for-membership-changes.
+See raftudp/core/consensus/README.md#rules-for-membership-changes.
 """
 
 from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus import membership
-from raftudp.consensus.inputs import MemberRemovalRequested, TransferRequested
-from raftudp.consensus.messages import AppendEntries, Removed
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import Entry, EntryKind, MembershipPosition, Role
-from tests.consensus.leading import ELECTION_TIMEOUT_MS, HEARTBEAT_MS, Leading, changes, vacating
-from tests.consensus.one_server import (
+from raftudp.core.consensus import membership
+from raftudp.core.consensus.inputs import MemberRemovalRequested, TransferRequested
+from raftudp.core.consensus.messages import AppendEntries, Removed
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import Entry, EntryKind, MembershipPosition, Role
+from tests.core.consensus.leading import (
+    ELECTION_TIMEOUT_MS,
+    HEARTBEAT_MS,
+    Leading,
+    changes,
+    vacating,
+)
+from tests.core.consensus.one_server import (
     SECOND_C,
     OneServer,
     command,
@@ -28,7 +34,7 @@ from tests.consensus.one_server import (
 def test_no_change_before_the_leader_has_committed_an_entry_of_its_own_term() -> None:
     """Otherwise two leaders could make two changes whose quorums share no server.
 
-    See raftudp/consensus/README.md#change-before-an-own-term-commit.
+    See raftudp/core/consensus/README.md#change-before-an-own-term-commit.
     """
     one = Leading()
     one.receive("c", AppendEntries(3, 1, 3, 2, 3, ()))
@@ -223,7 +229,8 @@ def test_a_server_counts_only_after_fill() -> None:
 def test_an_old_instance_never_becomes_a_member_again() -> None:
     """Neither discovery messages nor answers change that.
 
-    It learns that it was replaced. See raftudp/consensus/README.md#fill-a-vacated-instance-again.
+    It learns that it was replaced. See
+    raftudp/core/consensus/README.md#fill-a-vacated-instance-again.
     """
     one = vacating()
     one.ends(SECOND_C)

@@ -4,16 +4,16 @@ for the leader learn the new address at once.
 
 from __future__ import annotations
 
-from raftudp.consensus.messages import (
+from raftudp.core.consensus.messages import (
     AppendEntries,
     DiscoveryMessage,
     DiscoveryResponse,
     RequestVote,
 )
-from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.recovered import RecoveredState
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import (
     NOTHING,
     HardState,
     Membership,
@@ -22,8 +22,8 @@ from raftudp.consensus.vocabulary import (
 )
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER
-from tests.consensus.leading import Leading
-from tests.consensus.one_server import OneServer, identity, membership_entry, membership_of
+from tests.core.consensus.leading import Leading
+from tests.core.consensus.one_server import OneServer, identity, membership_entry, membership_of
 
 DISCOVERY_MS = 250
 

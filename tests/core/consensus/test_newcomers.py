@@ -1,26 +1,26 @@
 """Newcomers as a leader sees them: discovery messages, challenges and learners.
 
-See raftudp/consensus/README.md#how-a-server-returns.
+See raftudp/core/consensus/README.md#how-a-server-returns.
 """
 
 from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.inputs import LeaveRequested, LogCompacted, StopRequested
-from raftudp.consensus.messages import (
+from raftudp.core.consensus.inputs import LeaveRequested, LogCompacted, StopRequested
+from raftudp.core.consensus.messages import (
     AppendEntries,
     Challenge,
     ChallengeResponse,
     DiscoveryResponse,
 )
-from raftudp.consensus.newcomers import SILENCE_ELECTION_TIMEOUTS
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import MembershipPosition, Role, ServerId
+from raftudp.core.consensus.newcomers import SILENCE_ELECTION_TIMEOUTS
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import MembershipPosition, Role, ServerId
 from raftudp.limits import LEARNERS_MAXIMUM
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER
-from tests.consensus.leading import ELECTION_TIMEOUT_MS, Leading, changes
-from tests.consensus.one_server import (
+from tests.core.consensus.leading import ELECTION_TIMEOUT_MS, Leading, changes
+from tests.core.consensus.one_server import (
     NO_POSITION,
     SECOND_C,
     OneServer,

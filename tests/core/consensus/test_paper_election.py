@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.messages import (
+from raftudp.core.consensus.messages import (
     AppendEntries,
     AppendEntriesResponse,
     RequestPreVote,
@@ -12,12 +12,12 @@ from raftudp.consensus.messages import (
     RequestVote,
     RequestVoteResponse,
 )
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import Cluster, Role, ServerId
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import Cluster, Role, ServerId
 from raftudp.simulation.schedules.script import Script, read_script
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, ScriptedCluster, opened
-from tests.consensus.leading import Leading
-from tests.consensus.one_server import OneServer, follower_of, identity
+from tests.core.consensus.leading import Leading
+from tests.core.consensus.one_server import OneServer, follower_of, identity
 
 # ---- terms
 

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.inputs import ReadRequested
-from raftudp.consensus.messages import (
+from raftudp.core.consensus.inputs import ReadRequested
+from raftudp.core.consensus.messages import (
     AddressedMessage,
     AppendEntries,
     EntryPiecesReceived,
     RequestVote,
 )
-from raftudp.consensus.outputs import ReadGrant, Refusal
+from raftudp.core.consensus.outputs import ReadGrant, Refusal
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, ScriptedCluster, opened
-from tests.consensus.leading import Leading
-from tests.consensus.one_server import OneServer, identity
+from tests.core.consensus.leading import Leading
+from tests.core.consensus.one_server import OneServer, identity
 
 
 def test_a_read_is_granted_at_the_commit_index_once_a_quorum_has_answered_its_round() -> None:

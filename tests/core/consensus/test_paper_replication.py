@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.inputs import EntriesPersisted
-from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse, RequestVote
-from raftudp.consensus.vocabulary import EntryKind, Role, ServerId
+from raftudp.core.consensus.inputs import EntriesPersisted
+from raftudp.core.consensus.messages import AppendEntries, AppendEntriesResponse, RequestVote
+from raftudp.core.consensus.vocabulary import EntryKind, Role, ServerId
 from raftudp.simulation.schedules.scripted_cluster import opened
-from tests.consensus.leading import Leading
-from tests.consensus.one_server import OneServer, command, follower_of, identity
+from tests.core.consensus.leading import Leading
+from tests.core.consensus.one_server import OneServer, command, follower_of, identity
 
 # ---- the follower
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftudp.consensus.entry_transfer import SentMessage
-from raftudp.consensus.messages import AppendEntries, AppendEntriesResponse
-from raftudp.consensus.progress import Mode, Progress
-from raftudp.consensus.vocabulary import Role
+from raftudp.core.consensus.entry_transfer import SentMessage
+from raftudp.core.consensus.messages import AppendEntries, AppendEntriesResponse
+from raftudp.core.consensus.progress import Mode, Progress
+from raftudp.core.consensus.vocabulary import Role
 from raftudp.limits import IN_FLIGHT_BYTES_MAXIMUM
-from tests.consensus.one_server import OneServer, identity
+from tests.core.consensus.one_server import OneServer, identity
 
 ANSWERS = st.builds(
     AppendEntriesResponse,

@@ -10,13 +10,15 @@ import pytest
 
 pytestmark = pytest.mark.thorough
 
-ROOT = Path(__file__).resolve().parent.parent.parent
-CORE = sorted((ROOT / "raftudp" / "consensus").rglob("*.py"))
-STORE = sorted((ROOT / "raftudp" / "store").rglob("*.py"))
-MACHINES = [ROOT / "raftudp" / "machines" / name for name in ("numbers.py", "protocol.py")]
-CONGESTION = sorted((ROOT / "raftudp" / "congestion").glob("*.py"))
-OLD_DATA = [ROOT / "raftudp" / "compat" / f"{name}.py" for name in ("formats", "levels", "limits")]
-REPLICA = sorted((ROOT / "raftudp" / "replica").rglob("*.py"))
+ROOT = Path(__file__).resolve().parents[3]
+CORE = sorted((ROOT / "raftudp/core/consensus").rglob("*.py"))
+STORE = sorted((ROOT / "raftudp/core/store").rglob("*.py"))
+MACHINES = [ROOT / "raftudp/core/state_machines" / name for name in ("numbers.py", "protocol.py")]
+CONGESTION = sorted((ROOT / "raftudp/core/congestion").glob("*.py"))
+OLD_DATA = [
+    ROOT / "raftudp/common/compat" / f"{name}.py" for name in ("formats", "levels", "limits")
+]
+REPLICA = sorted((ROOT / "raftudp/server/replica").rglob("*.py"))
 HELPERS = [
     ROOT / "raftudp" / f"{name}.py"
     for name in ("common/histogram", "common/recent_maximum", "errors", "feature_level", "limits")
@@ -52,9 +54,9 @@ allocated. Only type checkers import `typing_extensions`.
 """
 ALLOWED_PARTS = (
     "raftudp.native.",  # it does the same as the Python code
-    "raftudp.encoding.",
-    "raftudp.wire.",
-    "raftudp.network.udp.SocketAddress.",  # only a type
+    "raftudp.formats.encoding.",
+    "raftudp.formats.wire.",
+    "raftudp.system.network.udp.SocketAddress.",  # only a type
 )
 """What pure code may import besides `PURE`, if its layer allows it. These tests don't read them."""
 FORBIDDEN_CALLS = {
@@ -274,9 +276,9 @@ def test_every_concern_is_a_module_and_every_module_that_only_serves_control_flo
         for path in CORE
         if path.stem in CONTROL_FLOW
         for module, name in imported(path)
-        if module == "raftudp.consensus"
+        if module == "raftudp.core.consensus"
     }
     assert used - {"invariants", "rollback_detection", "timeouts", "transitions"} == CONCERNS
     contracts = (ROOT / "pyproject.toml").read_text().partition('id = "concerns"')[2]
     listed = contracts.partition("]")[0]
-    assert all(f'"raftudp.consensus.{concern}"' in listed for concern in CONCERNS)
+    assert all(f'"raftudp.core.consensus.{concern}"' in listed for concern in CONCERNS)

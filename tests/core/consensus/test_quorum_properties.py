@@ -7,9 +7,9 @@ from itertools import combinations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.consensus.quorum import is_quorum, quorum_size, quorum_value
-from raftudp.consensus.vocabulary import Member, Membership, ServerId
-from tests.consensus.one_server import SECOND_C, identity, membership_of
+from raftudp.core.consensus.quorum import is_quorum, quorum_size, quorum_value
+from raftudp.core.consensus.vocabulary import Member, Membership, ServerId
+from tests.core.consensus.one_server import SECOND_C, identity, membership_of
 
 NAMES = "abcdefg"
 
@@ -73,7 +73,7 @@ def test_any_two_quorums_of_adjacent_memberships_share_an_identity(
 ) -> None:
     """What keeps each change by one slot safe.
 
-    See raftudp/consensus/README.md#rules-for-membership-changes.
+    See raftudp/core/consensus/README.md#rules-for-membership-changes.
     """
     before, after = pair
     for one in quorums(before):
@@ -84,7 +84,7 @@ def test_any_two_quorums_of_adjacent_memberships_share_an_identity(
 def test_a_slot_swapped_from_occupied_to_occupied_breaks_that_overlap() -> None:
     """Why a slot is vacated before it is filled anew.
 
-    See raftudp/consensus/README.md#one-step-swap.
+    See raftudp/core/consensus/README.md#one-step-swap.
     """
     before = membership_of("abc")
     swapped = before.members[2]._replace(instance_id=SECOND_C.instance_id)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from raftudp.consensus.inputs import OpenRequested
-from raftudp.consensus.reading import ROUND_WAIT_US
-from tests.consensus.leading import Leading
-from tests.consensus.one_server import OneServer
+from raftudp.core.consensus.inputs import OpenRequested
+from raftudp.core.consensus.reading import ROUND_WAIT_US
+from tests.core.consensus.leading import Leading
+from tests.core.consensus.one_server import OneServer
 
 
 def idle_leader(names: str, answering: str, rtt_us: int = 100) -> OneServer:

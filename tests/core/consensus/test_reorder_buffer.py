@@ -6,10 +6,10 @@ from itertools import permutations
 
 import pytest
 
-from raftudp.consensus.messages import AppendEntries
-from raftudp.consensus.reorder_buffer import ReorderBuffer
+from raftudp.core.consensus.messages import AppendEntries
+from raftudp.core.consensus.reorder_buffer import ReorderBuffer
 from raftudp.limits import ENTRY_OVERHEAD_BYTES, REORDER_BYTES_MAXIMUM
-from tests.consensus.one_server import OneServer, command
+from tests.core.consensus.one_server import OneServer, command
 
 
 def message(term: int, previous: int, size: int = 1, previous_term: int = 1) -> AppendEntries:

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.inputs import LogCompacted
-from raftudp.consensus.messages import (
+from raftudp.core.consensus.inputs import LogCompacted
+from raftudp.core.consensus.messages import (
     AppendEntries,
     AppendEntriesResponse,
     DiscoveryMessage,
@@ -19,9 +19,9 @@ from raftudp.consensus.messages import (
     RequestVoteResponse,
     TimeoutNow,
 )
-from raftudp.consensus.recovered import RecoveredState
-from raftudp.consensus.rollback_detection import WITHHOLD_ELECTION_TIMEOUTS, observed_state
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.rollback_detection import WITHHOLD_ELECTION_TIMEOUTS, observed_state
+from raftudp.core.consensus.vocabulary import (
     ANY_INSTANCE,
     NOTHING,
     NOTHING_SEEN,
@@ -38,8 +38,14 @@ from raftudp.consensus.vocabulary import (
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.limits import COMMITTED_PER_STEP_MAXIMUM, MEMBERS_MAXIMUM
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER
-from tests.consensus.leading import Leading
-from tests.consensus.one_server import OneServer, command, identity, membership_entry, membership_of
+from tests.core.consensus.leading import Leading
+from tests.core.consensus.one_server import (
+    OneServer,
+    command,
+    identity,
+    membership_entry,
+    membership_of,
+)
 
 A, B, C, D = (identity(name) for name in "abcd")
 NAMES = "abc"

@@ -12,17 +12,17 @@ from typing import TypeVar
 
 import pytest
 
-from raftudp.consensus.inputs import (
+from raftudp.core.consensus.inputs import (
     LeaveRequested,
     MemberAdditionRequested,
     MemberRemovalRequested,
     OpenRequested,
     TransferRequested,
 )
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import Role
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import Role
 from raftudp.simulation.schedules.scripted_cluster import ScriptedCluster, opened
-from tests.consensus.network import RandomNetwork
+from tests.core.consensus.network import RandomNetwork
 
 pytestmark = pytest.mark.thorough
 

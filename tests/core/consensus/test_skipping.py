@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from raftudp.compat.levels import SKIPS
-from raftudp.consensus.inputs import EntriesApplied, SkipRequested
-from raftudp.consensus.messages import AppendEntries
-from raftudp.consensus.outputs import Proposal, Refusal
-from raftudp.consensus.skipping import Applicable
-from raftudp.consensus.vocabulary import Entry, EntryKind, Skip
-from tests.consensus.leading import Leading
-from tests.consensus.one_server import OneServer, command
+from raftudp.common.compat.levels import SKIPS
+from raftudp.core.consensus.inputs import EntriesApplied, SkipRequested
+from raftudp.core.consensus.messages import AppendEntries
+from raftudp.core.consensus.outputs import Proposal, Refusal
+from raftudp.core.consensus.skipping import Applicable
+from raftudp.core.consensus.vocabulary import Entry, EntryKind, Skip
+from tests.core.consensus.leading import Leading
+from tests.core.consensus.one_server import OneServer, command
 
 SKIP = Entry(2, EntryKind.SKIP, Skip(2))
 

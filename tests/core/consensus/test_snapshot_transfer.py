@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftudp.congestion.flight import OVERTAKEN_BY, single
-from raftudp.congestion.path import FIRST_WINDOW_DATAGRAMS, Path
-from raftudp.consensus.messages import PiecesReceived
-from raftudp.consensus.snapshot_transfer import (
+from raftudp.core.congestion.flight import OVERTAKEN_BY, single
+from raftudp.core.congestion.path import FIRST_WINDOW_DATAGRAMS, Path
+from raftudp.core.consensus.messages import PiecesReceived
+from raftudp.core.consensus.snapshot_transfer import (
     IncomingSnapshot,
     SnapshotTransfer,
     pieces_ahead,
@@ -23,7 +23,7 @@ from raftudp.limits import (
     SNAPSHOT_PIECES_AHEAD_MINIMUM,
     SNAPSHOT_RUNS_MAXIMUM,
 )
-from tests.consensus.one_server import identity
+from tests.core.consensus.one_server import identity
 
 SNAPSHOT, INDEX = 3, 70
 PIECE_BYTES = 1_000

@@ -4,28 +4,28 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus import membership
-from raftudp.consensus.inputs import (
+from raftudp.core.consensus import membership
+from raftudp.core.consensus.inputs import (
     LogCompacted,
     PathMeasured,
     SnapshotArrived,
     SnapshotDamaged,
     SnapshotProduced,
 )
-from raftudp.consensus.messages import (
+from raftudp.core.consensus.messages import (
     AppendEntries,
     AppendEntriesResponse,
     InstallSnapshot,
     PiecesReceived,
 )
-from raftudp.consensus.outputs import PieceReceived
-from raftudp.consensus.progress import Mode
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import Entry, EntryKind, Role, SnapshotHead
+from raftudp.core.consensus.outputs import PieceReceived
+from raftudp.core.consensus.progress import Mode
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import Entry, EntryKind, Role, SnapshotHead
 from raftudp.limits import SNAPSHOT_PIECE_OVERHEAD_BYTES
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, opened
-from tests.consensus.leading import Leading
-from tests.consensus.one_server import (
+from tests.core.consensus.leading import Leading
+from tests.core.consensus.one_server import (
     BODY_BYTES,
     OneServer,
     command,

@@ -1,19 +1,25 @@
 """Permission to stop: which members may stop, and when.
 
-See raftudp/consensus/README.md#stopping-and-coming-back.
+See raftudp/core/consensus/README.md#stopping-and-coming-back.
 """
 
 from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.inputs import StopRequested, TransferRequested
-from raftudp.consensus.messages import AppendEntries, MayStop, Stopping
-from raftudp.consensus.state import RELEASE_ELECTION_TIMEOUTS
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import ServerId
-from tests.consensus.leading import ELECTION_TIMEOUT_MS, HEARTBEAT_MS, Leading, changes, vacating
-from tests.consensus.one_server import SECOND_C, OneServer, follower_of, identity
+from raftudp.core.consensus.inputs import StopRequested, TransferRequested
+from raftudp.core.consensus.messages import AppendEntries, MayStop, Stopping
+from raftudp.core.consensus.state import RELEASE_ELECTION_TIMEOUTS
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import ServerId
+from tests.core.consensus.leading import (
+    ELECTION_TIMEOUT_MS,
+    HEARTBEAT_MS,
+    Leading,
+    changes,
+    vacating,
+)
+from tests.core.consensus.one_server import SECOND_C, OneServer, follower_of, identity
 
 
 def asks(one: Leading, name: str) -> bool:
@@ -46,7 +52,7 @@ def stopping() -> OneServer:
 def test_a_stop_needs_a_quorum_in_a_later_round() -> None:
     """Members that answered before the request may have failed since.
 
-    The second request waits. See raftudp/consensus/README.md#vacate-on-a-graceful-departure.
+    The second request waits. See raftudp/core/consensus/README.md#vacate-on-a-graceful-departure.
     """
     one = Leading()
     one.beat()

@@ -6,8 +6,8 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.inputs import ProcessPaused, VoteSaving
-from raftudp.consensus.messages import (
+from raftudp.core.consensus.inputs import ProcessPaused, VoteSaving
+from raftudp.core.consensus.messages import (
     AppendEntries,
     RequestPreVote,
     RequestPreVoteResponse,
@@ -15,9 +15,9 @@ from raftudp.consensus.messages import (
     RequestVoteResponse,
     sign_of_life,
 )
-from raftudp.consensus.vocabulary import Role
-from tests.consensus.leading import Leading
-from tests.consensus.one_server import OneServer, follower_of, identity
+from raftudp.core.consensus.vocabulary import Role
+from tests.core.consensus.leading import Leading
+from tests.core.consensus.one_server import OneServer, follower_of, identity
 
 
 def wait_ms(one: OneServer) -> float:

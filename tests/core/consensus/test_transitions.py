@@ -8,13 +8,13 @@ from collections.abc import Callable
 
 import pytest
 
-from raftudp.consensus import reading, transitions
-from raftudp.consensus.messages import AppendEntries
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import Role
+from raftudp.core.consensus import reading, transitions
+from raftudp.core.consensus.messages import AppendEntries
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import Role
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER
-from tests.consensus.leading import Leading
-from tests.consensus.one_server import (
+from tests.core.consensus.leading import Leading
+from tests.core.consensus.one_server import (
     OneServer,
     follower_of,
     identity,

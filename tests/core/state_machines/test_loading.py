@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from raftudp.core.state_machines.loading import find_machine
 from raftudp.errors import ConfigurationError
-from raftudp.machines.loading import find_machine
 
 GOOD = """
 class Good:

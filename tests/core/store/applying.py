@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from raftudp.encoding.records import decode_command, encode_command
-from raftudp.store.commands import Command, OpenSession, Operation, Outcome, Result
-from raftudp.store.keys.changes import KeyChange, Place, change_of
-from raftudp.store.keys.event_reads import read_revisions
-from raftudp.store.keys.history import HistoryLimits
-from raftudp.store.keys.intervals import Interval, prefix_end
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.machines.runner import MachineRunner
-from raftudp.store.slices import Slice
-from raftudp.store.state_machine import FrozenState, ReplicatedState
-from raftudp.store.work import Stepwise, finish
+from raftudp.core.store.commands import Command, OpenSession, Operation, Outcome, Result
+from raftudp.core.store.keys.changes import KeyChange, Place, change_of
+from raftudp.core.store.keys.event_reads import read_revisions
+from raftudp.core.store.keys.history import HistoryLimits
+from raftudp.core.store.keys.intervals import Interval, prefix_end
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.machines.runner import MachineRunner
+from raftudp.core.store.slices import Slice
+from raftudp.core.store.state_machine import FrozenState, ReplicatedState
+from raftudp.core.store.work import Stepwise, finish
+from raftudp.formats.encoding.records import decode_command, encode_command
 
 CLIENT = bytes(16)
 SHORT_HISTORY = HistoryLimits(size_bytes=2_500, block_changes=2)

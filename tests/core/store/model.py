@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from raftudp.store.commands import (
+from raftudp.core.store.commands import (
     Command,
     CompareAndSet,
     Delete,
@@ -18,7 +18,7 @@ from raftudp.store.commands import (
     Result,
     Transaction,
 )
-from raftudp.store.keys.items import Item
+from raftudp.core.store.keys.items import Item
 
 
 @dataclass

@@ -14,23 +14,23 @@ from unittest import mock
 
 import pytest
 
-from raftudp.encoding.records import decode_command
+from raftudp.core.store.commands import CompareAndSet, Delete, Put
+from raftudp.core.store.keys import change_log, event_reads, ordered_records
+from raftudp.core.store.keys import range_reads as keyspace_reads
+from raftudp.core.store.keys.change_log import ChangesMissing
+from raftudp.core.store.keys.changes import KeyChange, Place
+from raftudp.core.store.keys.commands import GetRange
+from raftudp.core.store.keys.event_reads import read_events
+from raftudp.core.store.keys.history import HistoryLimits, default_history_bytes
+from raftudp.core.store.keys.intervals import Interval
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.keys.range_reads import read_page
+from raftudp.core.store.keys.records import key_value_of
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import Stepwise, finish
+from raftudp.formats.encoding.records import decode_command
 from raftudp.limits import MIB
-from raftudp.store.commands import CompareAndSet, Delete, Put
-from raftudp.store.keys import change_log, event_reads, ordered_records
-from raftudp.store.keys import range_reads as keyspace_reads
-from raftudp.store.keys.change_log import ChangesMissing
-from raftudp.store.keys.changes import KeyChange, Place
-from raftudp.store.keys.commands import GetRange
-from raftudp.store.keys.event_reads import read_events
-from raftudp.store.keys.history import HistoryLimits, default_history_bytes
-from raftudp.store.keys.intervals import Interval
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.range_reads import read_page
-from raftudp.store.keys.records import key_value_of
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import Stepwise, finish
-from tests.store.applying import (
+from tests.core.store.applying import (
     SHORT_HISTORY,
     changes_of,
     execute,

@@ -7,21 +7,21 @@ from typing import Any, NamedTuple, get_args
 import pytest
 
 from raftudp.client.requests import check_limits
-from raftudp.encoding import records
-from raftudp.encoding.keyspace import FIELD_CHECKS
+from raftudp.core.store.commands import Operation
+from raftudp.core.store.during_restore import is_executed
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys.visibility import RESTORE_LOCK
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import InvalidRequest
 from raftudp.feature_level import LEVEL_SUPPORTED, RESTORES
+from raftudp.formats.encoding import records
+from raftudp.formats.encoding.keyspace import FIELD_CHECKS
 from raftudp.limits import KEY_BYTES_MAXIMUM, TOKEN_RECORD_PREFIX, VALUE_BYTES_MAXIMUM
-from raftudp.replica.expiry import unapplied
-from raftudp.replica.guards import application_rights
-from raftudp.replica.guards.application_rights import may_run
-from raftudp.replica.guards.token_audit import TokenAudit
+from raftudp.server.replica.expiry import unapplied
+from raftudp.server.replica.guards import application_rights
+from raftudp.server.replica.guards.application_rights import may_run
+from raftudp.server.replica.guards.token_audit import TokenAudit
 from raftudp.simulation.keyspace_model import KeyspaceModel
-from raftudp.store.commands import Operation
-from raftudp.store.during_restore import is_executed
-from raftudp.store.keys import commands as k
-from raftudp.store.keys.visibility import RESTORE_LOCK
-from raftudp.store.state_machine import ReplicatedState
 
 TOKEN = TOKEN_RECORD_PREFIX + b"ci"
 LAST_CODE_WITHOUT_LEVEL = 23

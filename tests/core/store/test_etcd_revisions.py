@@ -8,21 +8,21 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.compat.levels import KEYSPACE, ONE_REVISION
-from raftudp.encoding import cbor
-from raftudp.encoding.keyspace import decode_operation
-from raftudp.encoding.records import decode_command
+from raftudp.common.compat.levels import KEYSPACE, ONE_REVISION
+from raftudp.core.store.commands import Delete, Operation, Outcome, Put
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys.records import KeyValue, checksum_with
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import DecodeError
+from raftudp.formats.encoding import cbor
+from raftudp.formats.encoding.keyspace import decode_operation
+from raftudp.formats.encoding.records import decode_command
 from raftudp.limits import LOCK_PREFIX
 from raftudp.simulation.keyspace_model import select
 from raftudp.simulation.witness import Model
-from raftudp.store.commands import Delete, Operation, Outcome, Put
-from raftudp.store.keys import commands as k
-from raftudp.store.keys.records import KeyValue, checksum_with
-from raftudp.store.state_machine import ReplicatedState
-from tests.store.applying import apply, execute, read_all, write
-from tests.store.compat.test_old_limits import machine_at
-from tests.store.test_keyspace import (
+from tests.core.store.applying import apply, execute, read_all, write
+from tests.core.store.compat.test_old_limits import machine_at
+from tests.core.store.test_keyspace import (
     ALL,
     apply_up_to,
     log_of,

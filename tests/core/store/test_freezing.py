@@ -10,17 +10,17 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.encoding.records import decode_command, encode_command
+from raftudp.core.store import sessions as sessions_module
+from raftudp.core.store import state_machine
+from raftudp.core.store.commands import Command, Delete, Outcome, Put, Result
+from raftudp.core.store.keys import ordered_records
+from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
+from raftudp.core.store.slices import PartsSlice, SessionsSlice, Slice
+from raftudp.core.store.state_digest import StateDigest
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.records import decode_command, encode_command
 from raftudp.limits import SESSION_OUTSTANDING_MAXIMUM
-from raftudp.store import sessions as sessions_module
-from raftudp.store import state_machine
-from raftudp.store.commands import Command, Delete, Outcome, Put, Result
-from raftudp.store.keys import ordered_records
-from raftudp.store.keys.slices import RecordsSlice, TtlsSlice
-from raftudp.store.slices import PartsSlice, SessionsSlice, Slice
-from raftudp.store.state_digest import StateDigest
-from raftudp.store.state_machine import ReplicatedState
-from tests.store.applying import (
+from tests.core.store.applying import (
     apply,
     execute,
     loaded_from,
@@ -29,7 +29,7 @@ from tests.store.applying import (
     read_all,
     write,
 )
-from tests.store.test_state_machine import CLIENTS, Log, Step, few_sessions, steps
+from tests.core.store.test_state_machine import CLIENTS, Log, Step, few_sessions, steps
 
 __all__ = ["few_sessions"]  # this fixture applies here too
 

@@ -6,8 +6,8 @@ import random
 
 import pytest
 
-from raftudp.store.keys.history import HistoryLimits
-from raftudp.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.keys.history import HistoryLimits
+from raftudp.core.store.keys.key_value_store import KeyValueStore
 
 
 @pytest.mark.parametrize("seed", range(30))

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.store.commands import Put
-from raftudp.store.keys.history import HistoryLimits
-from raftudp.store.restores import kept_changes
-from raftudp.store.work import finish
-from tests.store.applying import execute, machine_with_session, read_changes
+from raftudp.core.store.commands import Put
+from raftudp.core.store.keys.history import HistoryLimits
+from raftudp.core.store.restores import kept_changes
+from raftudp.core.store.work import finish
+from tests.core.store.applying import execute, machine_with_session, read_changes
 
 
 @pytest.mark.parametrize("blocks", [0, 2])

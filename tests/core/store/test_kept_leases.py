@@ -4,23 +4,31 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.encoding.restores import begin_from
+from raftudp.core.store import commands as c
+from raftudp.core.store.commands import Operation, Outcome
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.restores.commands import Keeping, LeaseRule, Source
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import DecodeError
 from raftudp.feature_level import KEPT_LEASES, RESTORES
+from raftudp.formats.encoding.restores import begin_from
 from raftudp.limits import (
     KEY_BYTES_MAXIMUM,
     RESTORE_KEPT_BYTES_MAXIMUM,
     RESTORE_KEPT_PREFIXES_MAXIMUM,
     TOKEN_RECORD_PREFIX,
 )
-from raftudp.store import commands as c
-from raftudp.store.commands import Operation, Outcome
-from raftudp.store.keys import commands as k
-from raftudp.store.restores.commands import Keeping, LeaseRule, Source
-from raftudp.store.state_machine import ReplicatedState
-from tests.store.applying import apply, read_all
-from tests.store.test_keyspace import through_stream
-from tests.store.test_restores import BEGIN, SWITCH, backup_of, numbers, run, state_with, values
+from tests.core.store.applying import apply, read_all
+from tests.core.store.test_keyspace import through_stream
+from tests.core.store.test_restores import (
+    BEGIN,
+    SWITCH,
+    backup_of,
+    numbers,
+    run,
+    state_with,
+    values,
+)
 
 LIVE = Keeping(LeaseRule.LIVE)
 

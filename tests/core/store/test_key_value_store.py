@@ -10,15 +10,15 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from raftudp.core.store.keys import ordered_records, range_reads
+from raftudp.core.store.keys.changes import Place
+from raftudp.core.store.keys.commands import GetRange
+from raftudp.core.store.keys.intervals import range_after
+from raftudp.core.store.keys.items import Item, item_of
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.keys.records import revision_of
+from raftudp.core.store.work import finish
 from raftudp.limits import REVISION_BYTES
-from raftudp.store.keys import ordered_records, range_reads
-from raftudp.store.keys.changes import Place
-from raftudp.store.keys.commands import GetRange
-from raftudp.store.keys.intervals import range_after
-from raftudp.store.keys.items import Item, item_of
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.records import revision_of
-from raftudp.store.work import finish
 
 keys = st.text("ab\x00\xff", max_size=4).map(lambda text: text.encode("latin-1"))
 changes = st.lists(st.tuples(keys, st.none() | st.binary(max_size=3)), max_size=40)

@@ -10,34 +10,33 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.compat.levels import KEYSPACE, SKIPS
-from raftudp.compat.limits import VALUE_BYTES_OLD
-from raftudp.consensus.vocabulary import Entry, EntryKind
-from raftudp.encoding.records import decode_command, encode_command
-from raftudp.encoding.snapshots import SnapshotDecoder
+from raftudp.common.compat.levels import KEYSPACE, SKIPS
+from raftudp.common.compat.limits import VALUE_BYTES_OLD
+from raftudp.core.consensus.vocabulary import Entry, EntryKind
+from raftudp.core.store.commands import Delete, Operation, Outcome, Put, PutWithTtl
+from raftudp.core.store.compat.commands import first_level_of
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys import executor as keyspace
+from raftudp.core.store.keys import ordered_records
+from raftudp.core.store.keys.change_log import ChangesMissing
+from raftudp.core.store.keys.changes import KeyChange, Place
+from raftudp.core.store.keys.event_reads import read_events
+from raftudp.core.store.keys.history import HistoryLimits
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.keys.range_reads import read_page
+from raftudp.core.store.keys.records import KeyValue, key_value_of
+from raftudp.core.store.keys.revisions import STEP, Revisions, revision_by_clock
+from raftudp.core.store.keys.visibility import USER_KEYS
+from raftudp.core.store.slices import Slice
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import finish
 from raftudp.errors import DecodeError
+from raftudp.formats.encoding.records import decode_command, encode_command
+from raftudp.formats.encoding.snapshots import SnapshotDecoder
 from raftudp.limits import COMPARED_KEY_BYTES, LOCK_PREFIX, SYSTEM_PREFIX, TRANSACTION_DEPTH_MAXIMUM
 from raftudp.simulation.keyspace_model import select
 from raftudp.simulation.witness import Model
-from raftudp.store.commands import Delete, Operation, Outcome, Put, PutWithTtl
-from raftudp.store.compat.commands import first_level_of
-from raftudp.store.keys import commands as k
-from raftudp.store.keys import executor as keyspace
-from raftudp.store.keys import ordered_records
-from raftudp.store.keys.change_log import ChangesMissing
-from raftudp.store.keys.changes import KeyChange, Place
-from raftudp.store.keys.event_reads import read_events
-from raftudp.store.keys.history import HistoryLimits
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.range_reads import read_page
-from raftudp.store.keys.records import KeyValue, key_value_of
-from raftudp.store.keys.revisions import STEP, Revisions, revision_by_clock
-from raftudp.store.keys.visibility import USER_KEYS
-from raftudp.store.slices import Slice
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import finish
-from tests.encoding.test_snapshots import HEAD, stream_of
-from tests.store.applying import (
+from tests.core.store.applying import (
     CLIENT,
     apply,
     changes_of,
@@ -48,6 +47,7 @@ from tests.store.applying import (
     read_all,
     write,
 )
+from tests.formats.encoding.test_snapshots import HEAD, stream_of
 
 ALL = (b"\0", b"\0")
 TINY = HistoryLimits(block_changes=2, single_deletions=1)

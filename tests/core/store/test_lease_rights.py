@@ -6,18 +6,18 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.compat.levels import ONE_REVISION
-from raftudp.consensus.vocabulary import Entry, EntryKind
-from raftudp.encoding.records import decode_command, encode_command
+from raftudp.common.compat.levels import ONE_REVISION
+from raftudp.core.consensus.vocabulary import Entry, EntryKind
+from raftudp.core.store.commands import Operation, Outcome
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys.history import HistoryLimits
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import DecodeError
+from raftudp.formats.encoding.records import decode_command, encode_command
 from raftudp.limits import TOKEN_PREFIXES_MAXIMUM
 from raftudp.simulation.witness import Model
-from raftudp.store.commands import Operation, Outcome
-from raftudp.store.keys import commands as k
-from raftudp.store.keys.history import HistoryLimits
-from raftudp.store.state_machine import ReplicatedState
-from tests.store.applying import apply, execute, write
-from tests.store.test_keyspace import (
+from tests.core.store.applying import apply, execute, write
+from tests.core.store.test_keyspace import (
     TINY,
     apply_up_to,
     cleaned,

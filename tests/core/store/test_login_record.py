@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.core.store.login_record import LoginRecord, decode_logins, encode_logins
 from raftudp.limits import SIGN_OUTS_MAXIMUM
-from raftudp.store.login_record import LoginRecord, decode_logins, encode_logins
 
 
 def test_a_full_record_forgets_no_sign_out() -> None:

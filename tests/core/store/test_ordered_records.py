@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.store.keys import ordered_records as module
-from raftudp.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM, OrderedRecords
+from raftudp.core.store.keys import ordered_records as module
+from raftudp.core.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM, OrderedRecords
 
 keys = st.text("ab\x00\xff", max_size=3).map(lambda text: text.encode("latin-1"))
 changes = st.lists(st.tuples(keys, st.none() | st.binary(max_size=2)), max_size=60)

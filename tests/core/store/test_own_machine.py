@@ -10,12 +10,9 @@ from unittest.mock import Mock
 import pytest
 
 from raftudp import Rejected
-from raftudp.compat.levels import MACHINES
-from raftudp.encoding.records import decode_command
-from raftudp.errors import MachineError
-from raftudp.limits import CALL_RESULT_BYTES_MAXIMUM, MACHINE_NAME_BYTES_MAXIMUM
-from raftudp.store import sessions as sessions_module
-from raftudp.store.commands import (
+from raftudp.common.compat.levels import MACHINES
+from raftudp.core.store import sessions as sessions_module
+from raftudp.core.store.commands import (
     CHANGED,
     RESTORED,
     Call,
@@ -29,11 +26,14 @@ from raftudp.store.commands import (
     Result,
     UseMachine,
 )
-from raftudp.store.machines.journal import BYTES_MINIMUM
-from raftudp.store.machines.own_machine import COMMANDS_UNTIL_RETRY
-from raftudp.store.machines.runner import MachineOutOfMemory, MachineRunner
-from raftudp.store.state_machine import ReplicatedState
-from tests.store.applying import apply, loaded_from, opening, read_all
+from raftudp.core.store.machines.journal import BYTES_MINIMUM
+from raftudp.core.store.machines.own_machine import COMMANDS_UNTIL_RETRY
+from raftudp.core.store.machines.runner import MachineOutOfMemory, MachineRunner
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.errors import MachineError
+from raftudp.formats.encoding.records import decode_command
+from raftudp.limits import CALL_RESULT_BYTES_MAXIMUM, MACHINE_NAME_BYTES_MAXIMUM
+from tests.core.store.applying import apply, loaded_from, opening, read_all
 
 CLIENT, OTHER = b"c" * 16, b"o" * 16
 DONE, REJECTED, FAILED = CallStatus

@@ -4,9 +4,29 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.encoding.records import decode_command, encode_command
+from raftudp.core.store import commands as c
+from raftudp.core.store.commands import Operation, Outcome
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys.records import KeyValue, key_value_of, record_of
+from raftudp.core.store.keys.revisions import ETCD_LEAD, STEP
+from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
+from raftudp.core.store.login_record import LoginRecord, encode_logins
+from raftudp.core.store.machine_slice import MachineSlice
+from raftudp.core.store.machines.runner import MachineOutOfMemory, MachineRunner
+from raftudp.core.store.restores.commands import (
+    BeginRestore,
+    CancelRestore,
+    DataSlice,
+    RestoreBlock,
+    Source,
+    SwitchRestore,
+)
+from raftudp.core.store.restores.kept_keys import merged_access
+from raftudp.core.store.skip_check import SkipCheck
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import DecodeError
 from raftudp.feature_level import RESTORES, SERVING_LEVEL
+from raftudp.formats.encoding.records import decode_command, encode_command
 from raftudp.limits import (
     CODE_PREFIX,
     KEY_BYTES_MAXIMUM,
@@ -20,29 +40,9 @@ from raftudp.limits import (
     TOKEN_RECORD_PREFIX,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.store import commands as c
-from raftudp.store.commands import Operation, Outcome
-from raftudp.store.keys import commands as k
-from raftudp.store.keys.records import KeyValue, key_value_of, record_of
-from raftudp.store.keys.revisions import ETCD_LEAD, STEP
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
-from raftudp.store.login_record import LoginRecord, encode_logins
-from raftudp.store.machine_slice import MachineSlice
-from raftudp.store.machines.runner import MachineOutOfMemory, MachineRunner
-from raftudp.store.restores.commands import (
-    BeginRestore,
-    CancelRestore,
-    DataSlice,
-    RestoreBlock,
-    Source,
-    SwitchRestore,
-)
-from raftudp.store.restores.kept_keys import merged_access
-from raftudp.store.skip_check import SkipCheck
-from raftudp.store.state_machine import ReplicatedState
-from tests.store.applying import CLIENT, apply, opening, read_all, write
-from tests.store.test_keyspace import through_stream
-from tests.store.test_own_machine import Words
+from tests.core.store.applying import CLIENT, apply, opening, read_all, write
+from tests.core.store.test_keyspace import through_stream
+from tests.core.store.test_own_machine import Words
 
 BEGIN = BeginRestore(9, "monday", Source.OTHER_CLUSTER, 1, 200, False, revision=3)
 WITH_MACHINE = BEGIN._replace(machine="Words", machine_version=1)

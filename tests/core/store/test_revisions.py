@@ -6,14 +6,21 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.compat.levels import KEYSPACE, ONE_REVISION
+from raftudp.common.compat.levels import KEYSPACE, ONE_REVISION
+from raftudp.core.store.commands import Outcome, Put, Transaction
+from raftudp.core.store.keys.commands import AdvanceRevision
+from raftudp.core.store.keys.records import next_record
+from raftudp.core.store.keys.revisions import STEP, Revisions
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.limits import ADVANCES_KEPT
-from raftudp.store.commands import Outcome, Put, Transaction
-from raftudp.store.keys.commands import AdvanceRevision
-from raftudp.store.keys.records import next_record
-from raftudp.store.keys.revisions import STEP, Revisions
-from raftudp.store.state_machine import ReplicatedState
-from tests.store.applying import apply, execute, loaded_from, machine_with_session, read_all, write
+from tests.core.store.applying import (
+    apply,
+    execute,
+    loaded_from,
+    machine_with_session,
+    read_all,
+    write,
+)
 
 HIGH = 10**12
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.core.store import sessions as sessions_module
+from raftudp.core.store.commands import Command, Delete, Outcome, Result
+from raftudp.core.store.sessions import FrozenSessions, Sessions, StoredSession
 from raftudp.limits import SESSION_OUTSTANDING_MAXIMUM, SESSIONS_MAXIMUM
-from raftudp.store import sessions as sessions_module
-from raftudp.store.commands import Command, Delete, Outcome, Result
-from raftudp.store.sessions import FrozenSessions, Sessions, StoredSession
 
 
 def client(number: int) -> bytes:

@@ -6,12 +6,12 @@ from random import Random
 
 import pytest
 
-from raftudp.encoding.records import encode_command
+from raftudp.core.store import sessions
+from raftudp.core.store.commands import Call, Command, OpenSession, Put, Result
+from raftudp.core.store.skip_check import SkipCheck
+from raftudp.formats.encoding.records import encode_command
 from raftudp.limits import KEY_BYTES_MAXIMUM
-from raftudp.store import sessions
-from raftudp.store.commands import Call, Command, OpenSession, Put, Result
-from raftudp.store.skip_check import SkipCheck
-from tests.store.test_own_machine import in_use
+from tests.core.store.test_own_machine import in_use
 
 BEFORE, AFTER = 15, 15
 """The numbers of commands before the skipped one, and from it on."""

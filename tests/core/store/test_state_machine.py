@@ -14,14 +14,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.compat.levels import ONE_REVISION
-from raftudp.compat.limits import COMMAND_BYTES_OLD
-from raftudp.encoding.records import decode_command, encode_command
-from raftudp.errors import DecodeError
-from raftudp.limits import COMMAND_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
-from raftudp.store import sessions as sessions_module
-from raftudp.store import state_machine as state_machine_module
-from raftudp.store.commands import (
+from raftudp.common.compat.levels import ONE_REVISION
+from raftudp.common.compat.limits import COMMAND_BYTES_OLD
+from raftudp.core.store import sessions as sessions_module
+from raftudp.core.store import state_machine as state_machine_module
+from raftudp.core.store.commands import (
     Command,
     CompareAndSet,
     Delete,
@@ -35,14 +32,17 @@ from raftudp.store.commands import (
     Result,
     Transaction,
 )
-from raftudp.store.compat.commands import is_valid_at
-from raftudp.store.keys import ordered_records
-from raftudp.store.keys.commands import PlainPut
-from raftudp.store.keys.history import HistoryLimits
-from raftudp.store.keys.items import Item
-from raftudp.store.state_machine import APPLIER, AppliedWrite, ReplicatedState
-from tests.store.applying import apply, changes_of, machine_with_session, write
-from tests.store.model import Model
+from raftudp.core.store.compat.commands import is_valid_at
+from raftudp.core.store.keys import ordered_records
+from raftudp.core.store.keys.commands import PlainPut
+from raftudp.core.store.keys.history import HistoryLimits
+from raftudp.core.store.keys.items import Item
+from raftudp.core.store.state_machine import APPLIER, AppliedWrite, ReplicatedState
+from raftudp.errors import DecodeError
+from raftudp.formats.encoding.records import decode_command, encode_command
+from raftudp.limits import COMMAND_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
+from tests.core.store.applying import apply, changes_of, machine_with_session, write
+from tests.core.store.model import Model
 
 CLIENTS = [bytes([number]) * 16 for number in range(4)]
 SESSIONS, OUTSTANDING = 3, 4
@@ -436,9 +436,9 @@ def test_entries_are_applied_in_order():
 
 
 SCRIPT = """
-from raftudp.encoding.records import decode_command, encode_command
-from raftudp.store.commands import Command, OpenSession, Put
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.records import decode_command, encode_command
+from raftudp.core.store.commands import Command, OpenSession, Put
+from raftudp.core.store.state_machine import ReplicatedState
 machine = ReplicatedState(decode_command)
 for number in range(1, 51):
     client = bytes([number]) * 16

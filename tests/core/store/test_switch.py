@@ -4,24 +4,24 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.core.store import commands as c
+from raftudp.core.store.commands import Outcome
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys.revisions import STEP
+from raftudp.core.store.login_record import LoginRecord, encode_logins
+from raftudp.core.store.restores.commands import Keeping, Source
+from raftudp.core.store.restores.dropped import DroppedData
+from raftudp.core.store.restores.switch import work_of_switch
+from raftudp.core.store.work import CHANGE_WORK
 from raftudp.limits import (
     KEY_MEMORY_BYTES,
     LOGIN_RECORD_PREFIX,
     RESERVED_PREFIX,
     TOKEN_RECORD_PREFIX,
 )
-from raftudp.store import commands as c
-from raftudp.store.commands import Outcome
-from raftudp.store.keys import commands as k
-from raftudp.store.keys.revisions import STEP
-from raftudp.store.login_record import LoginRecord, encode_logins
-from raftudp.store.restores.commands import Keeping, Source
-from raftudp.store.restores.dropped import DroppedData
-from raftudp.store.restores.switch import work_of_switch
-from raftudp.store.work import CHANGE_WORK
-from tests.store.applying import apply
-from tests.store.test_kept_leases import LIVE, lease, pending, switched
-from tests.store.test_restores import BEGIN, SWITCH, block, run, state_with
+from tests.core.store.applying import apply
+from tests.core.store.test_kept_leases import LIVE, lease, pending, switched
+from tests.core.store.test_restores import BEGIN, SWITCH, block, run, state_with
 
 
 def timed(key: bytes) -> c.PutWithTtl:

@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.encoding import cbor
 from raftudp.errors import DecodeError
+from raftudp.formats.encoding import cbor
 from raftudp.limits import CBOR_DEPTH_MAXIMUM
 
 plain_values = st.recursive(

@@ -6,9 +6,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.encoding import cbor
-from raftudp.encoding.changes import decode_page, encode_page
+from raftudp.core.store.keys.changes import KeyChange
 from raftudp.errors import DecodeError
+from raftudp.formats.encoding import cbor
+from raftudp.formats.encoding.changes import decode_page, encode_page
+from raftudp.formats.wire.codec import encode_answer
+from raftudp.formats.wire.compat.messages import WatchAnswer
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     INTEGER_MAXIMUM,
@@ -16,10 +19,7 @@ from raftudp.limits import (
     MESSAGE_BYTES_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.replica.compat.changes import decode_changes, encode_changes
-from raftudp.store.keys.changes import KeyChange
-from raftudp.wire.codec import encode_answer
-from raftudp.wire.compat.messages import WatchAnswer
+from raftudp.server.replica.compat.changes import decode_changes, encode_changes
 
 TRANSACTION_KEYS = 4_096
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.encoding.keyspace import page_from
+from raftudp.core.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES
 from raftudp.errors import DecodeError
+from raftudp.formats.encoding.keyspace import page_from
 from raftudp.limits import KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
-from raftudp.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES
 
 LONG_HEAD = bytes([LONG_FLAG]).ljust(LONG_HEAD_BYTES)
 LARGEST = (bytes(KEY_BYTES_MAXIMUM), LONG_HEAD + bytes(VALUE_BYTES_MAXIMUM))

@@ -9,25 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.consensus.log import entry_bytes
-from raftudp.consensus.vocabulary import Entry, EntryKind
-from raftudp.encoding import cbor
-from raftudp.encoding.records import (
-    decode_command,
-    encode_command,
-    encode_put,
-    entries_from,
-    entry_from,
-)
-from raftudp.errors import DecodeError
-from raftudp.limits import (
-    DIGEST_BYTES,
-    INTEGER_MAXIMUM,
-    KEY_BYTES_MAXIMUM,
-    TRANSACTION_KEYS_MAXIMUM,
-    VALUE_BYTES_MAXIMUM,
-)
-from raftudp.store.commands import (
+from raftudp.core.consensus.log import entry_bytes
+from raftudp.core.consensus.vocabulary import Entry, EntryKind
+from raftudp.core.store.commands import (
     Command,
     CompareAndSet,
     CompareMachines,
@@ -40,8 +24,24 @@ from raftudp.store.commands import (
     Transaction,
     UseMachine,
 )
-from raftudp.store.keys.commands import KeepLease, Target
-from tests.wire import strategies
+from raftudp.core.store.keys.commands import KeepLease, Target
+from raftudp.errors import DecodeError
+from raftudp.formats.encoding import cbor
+from raftudp.formats.encoding.records import (
+    decode_command,
+    encode_command,
+    encode_put,
+    entries_from,
+    entry_from,
+)
+from raftudp.limits import (
+    DIGEST_BYTES,
+    INTEGER_MAXIMUM,
+    KEY_BYTES_MAXIMUM,
+    TRANSACTION_KEYS_MAXIMUM,
+    VALUE_BYTES_MAXIMUM,
+)
+from tests.formats.wire import strategies
 
 ID = b"i" * 16
 

@@ -10,14 +10,28 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.compat.levels import KEYSPACE, MACHINES, ONE_REVISION, TIMES_TO_LIVE
-from raftudp.compat.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE_BYTES_OLD
-from raftudp.consensus.vocabulary import Member, Membership, SnapshotHead
-from raftudp.encoding import cbor
-from raftudp.encoding import snapshots as module
-from raftudp.encoding.snapshots import FORMAT_VERSION, SnapshotDecoder, SnapshotEncoder
+from raftudp.common.compat.levels import KEYSPACE, MACHINES, ONE_REVISION, TIMES_TO_LIVE
+from raftudp.common.compat.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE_BYTES_OLD
+from raftudp.core.consensus.vocabulary import Member, Membership, SnapshotHead
+from raftudp.core.store.commands import CallStatus, Outcome
+from raftudp.core.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM
+from raftudp.core.store.keys.records import LONG_HEAD_BYTES, long_start
+from raftudp.core.store.keys.revisions import Revisions
+from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
+from raftudp.core.store.slices import (
+    CallResultsSlice,
+    FrozenSession,
+    MachineSlice,
+    PartsSlice,
+    RevisionsSlice,
+    SessionsSlice,
+    Slice,
+)
 from raftudp.errors import DecodeError
 from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.formats.encoding import cbor
+from raftudp.formats.encoding import snapshots as module
+from raftudp.formats.encoding.snapshots import FORMAT_VERSION, SnapshotDecoder, SnapshotEncoder
 from raftudp.limits import (
     ADVANCES_KEPT,
     COMMAND_BYTES_MAXIMUM,
@@ -32,21 +46,7 @@ from raftudp.limits import (
     TTL_MS_MINIMUM,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.store.commands import CallStatus, Outcome
-from raftudp.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM
-from raftudp.store.keys.records import LONG_HEAD_BYTES, long_start
-from raftudp.store.keys.revisions import Revisions
-from raftudp.store.keys.slices import RecordsSlice, TtlsSlice
-from raftudp.store.slices import (
-    CallResultsSlice,
-    FrozenSession,
-    MachineSlice,
-    PartsSlice,
-    RevisionsSlice,
-    SessionsSlice,
-    Slice,
-)
-from tests.wire import strategies
+from tests.formats.wire import strategies
 
 INDEX = 1_000
 CLIENT = b"c" * 16

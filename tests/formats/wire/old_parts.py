@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from raftudp.wire.client_messages import Part
-from raftudp.wire.compat.messages import PartsReceived
-from raftudp.wire.compat.parts import parts_received
-from raftudp.wire.part_sender import OutgoingParts
-from raftudp.wire.parts import IncomingParts
+from raftudp.formats.wire.client_messages import Part
+from raftudp.formats.wire.compat.messages import PartsReceived
+from raftudp.formats.wire.compat.parts import parts_received
+from raftudp.formats.wire.part_sender import OutgoingParts
+from raftudp.formats.wire.parts import IncomingParts
 
 WINDOW = 32
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from hypothesis import strategies as st
 
-from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
-from raftudp.consensus import messages as m
-from raftudp.consensus.vocabulary import (
+from raftudp.common.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
+from raftudp.core.consensus import messages as m
+from raftudp.core.consensus.vocabulary import (
     Cluster,
     Entry,
     EntryKind,
@@ -17,8 +17,14 @@ from raftudp.consensus.vocabulary import (
     ServerId,
     Skip,
 )
-from raftudp.encoding.keyspace import encode_operation
+from raftudp.core.store import commands as c
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys.changes import Loss, Place
+from raftudp.core.store.keys.items import Item
 from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.formats.encoding.keyspace import encode_operation
+from raftudp.formats.wire import client_messages as w
+from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.limits import (
     ENTRY_PIECES_MAXIMUM,
     ENTRY_RUNS_MAXIMUM,
@@ -38,12 +44,6 @@ from raftudp.limits import (
     TTL_MS_MINIMUM,
     WATCH_WAIT_MS_MAXIMUM,
 )
-from raftudp.store import commands as c
-from raftudp.store.keys import commands as k
-from raftudp.store.keys.changes import Loss, Place
-from raftudp.store.keys.items import Item
-from raftudp.wire import client_messages as w
-from raftudp.wire.compat import messages as old_wire
 
 integers = st.one_of(st.integers(0, 30), st.integers(0, INTEGER_MAXIMUM), st.just(INTEGER_MAXIMUM))
 identifiers = st.binary(min_size=16, max_size=16)

@@ -12,11 +12,32 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftudp.consensus import messages as m
-from raftudp.consensus.vocabulary import Entry, EntryKind, Member, Membership, MembershipPosition
-from raftudp.disk.log_records import entry_records
-from raftudp.encoding import cbor
+from raftudp.core.consensus import messages as m
+from raftudp.core.consensus.vocabulary import (
+    Entry,
+    EntryKind,
+    Member,
+    Membership,
+    MembershipPosition,
+)
+from raftudp.core.store.commands import Outcome
+from raftudp.core.store.keys.items import Item
 from raftudp.errors import DecodeError
+from raftudp.formats.encoding import cbor
+from raftudp.formats.wire import client_messages as w
+from raftudp.formats.wire.codec import (
+    ANSWERS,
+    REQUESTS,
+    decode_answer,
+    decode_message,
+    decode_request,
+    encode_answer,
+    encode_message,
+    encode_request,
+)
+from raftudp.formats.wire.compat import messages as old_wire
+from raftudp.formats.wire.native_codec import GROWN
+from raftudp.formats.wire.server_decoders import MESSAGES
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     COMMANDS_PER_REQUEST_MAXIMUM,
@@ -34,23 +55,8 @@ from raftudp.limits import (
     SNAPSHOT_RUNS_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.store.commands import Outcome
-from raftudp.store.keys.items import Item
-from raftudp.wire import client_messages as w
-from raftudp.wire.codec import (
-    ANSWERS,
-    REQUESTS,
-    decode_answer,
-    decode_message,
-    decode_request,
-    encode_answer,
-    encode_message,
-    encode_request,
-)
-from raftudp.wire.compat import messages as old_wire
-from raftudp.wire.native_codec import GROWN
-from raftudp.wire.server_decoders import MESSAGES
-from tests.wire import strategies
+from raftudp.system.disk.log_records import entry_records
+from tests.formats.wire import strategies
 
 FAMILIES = {
     "message": (encode_message, decode_message, strategies.messages),

@@ -12,11 +12,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
+from raftudp.core.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.errors import EnvelopeError
-from raftudp.limits import REPLAY_WINDOW_BITS, SENDING_PROCESSES_MAXIMUM
-from raftudp.wire import envelope
-from raftudp.wire.envelope import (
+from raftudp.formats.wire import envelope
+from raftudp.formats.wire.envelope import (
     KEY_ID,
     DatagramDecryptor,
     DatagramEncryptor,
@@ -24,7 +23,8 @@ from raftudp.wire.envelope import (
     KeyRing,
     Kind,
 )
-from tests.wire import strategies
+from raftudp.limits import REPLAY_WINDOW_BITS, SENDING_PROCESSES_MAXIMUM
+from tests.formats.wire import strategies
 
 REASONS = {"short", "version", "unknown-key", "unauthenticated", "replayed", "malformed"}
 KEY, OTHER_KEY = bytes(range(32)), bytes(range(1, 33))
@@ -54,7 +54,7 @@ def with_checksum(content: bytes) -> bytes:
 
 FORKING = """
 import ctypes, os
-from raftudp.wire.envelope import DatagramEncryptor, KeyRing
+from raftudp.formats.wire.envelope import DatagramEncryptor, KeyRing
 
 if {has_same_id}:
     os.getpid = os.getpid().__int__

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftudp.errors import ConfigurationError
-from raftudp.wire.keys import KeyRing
+from raftudp.formats.wire.keys import KeyRing
 
 FIRST = bytes(range(32))
 SECOND = bytes(range(1, 33))

@@ -9,9 +9,16 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.congestion.path import NEVER
-from raftudp.congestion.runs import Run, cut_runs
+from raftudp.core.congestion.path import NEVER
+from raftudp.core.congestion.runs import Run, cut_runs
 from raftudp.errors import DecodeError
+from raftudp.formats.wire.batches import join_runs
+from raftudp.formats.wire.client_messages import ArrivedParts, Part, PartsArrived
+from raftudp.formats.wire.codec import decode_answer, encode_answer
+from raftudp.formats.wire.compat.messages import PACED, PartsReceived
+from raftudp.formats.wire.compat.parts import PartReceiver
+from raftudp.formats.wire.part_sender import OutgoingParts, PartSender
+from raftudp.formats.wire.parts import ranges_in
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
     MESSAGE_BYTES_MAXIMUM,
@@ -23,15 +30,8 @@ from raftudp.limits import (
     TRANSFER_SILENCE_US,
     TRANSFERS_MAXIMUM,
 )
-from raftudp.wire.batches import join_runs
-from raftudp.wire.client_messages import ArrivedParts, Part, PartsArrived
-from raftudp.wire.codec import decode_answer, encode_answer
-from raftudp.wire.compat.messages import PACED, PartsReceived
-from raftudp.wire.compat.parts import PartReceiver
-from raftudp.wire.part_sender import OutgoingParts, PartSender
-from raftudp.wire.parts import ranges_in
-from tests.wire import strategies
-from tests.wire.old_parts import OldIncoming
+from tests.formats.wire import strategies
+from tests.formats.wire.old_parts import OldIncoming
 
 
 def body_of(size: int) -> bytes:

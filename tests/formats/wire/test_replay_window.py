@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
+from raftudp.formats.wire.replay_window import ReplayWindow
 from raftudp.limits import REPLAY_WINDOW_BITS
-from raftudp.wire.replay_window import ReplayWindow
 
 steps = st.one_of(
     st.integers(-3, 12),

@@ -6,9 +6,9 @@ import os
 
 import pytest
 
-from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
-from raftudp.consensus.log import entry_bytes
-from raftudp.consensus.messages import (
+from raftudp.common.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
+from raftudp.core.consensus.log import entry_bytes
+from raftudp.core.consensus.messages import (
     AppendEntries,
     AppendEntriesResponse,
     ChallengeResponse,
@@ -21,7 +21,7 @@ from raftudp.consensus.messages import (
     Message,
     PiecesReceived,
 )
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus.vocabulary import (
     Cluster,
     Entry,
     EntryKind,
@@ -31,8 +31,15 @@ from raftudp.consensus.vocabulary import (
     ObservedState,
     ServerId,
 )
-from raftudp.encoding import cbor
-from raftudp.encoding.records import encode_command
+from raftudp.core.store.commands import Command, CompareAndSet
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys.items import Item
+from raftudp.formats.encoding import cbor
+from raftudp.formats.encoding.records import encode_command
+from raftudp.formats.wire import client_messages as w
+from raftudp.formats.wire.codec import encode_answer, encode_message, encode_request
+from raftudp.formats.wire.compat import messages as old_wire
+from raftudp.formats.wire.envelope import DatagramEncryptor, KeyRing, Kind
 from raftudp.limits import (
     ADDRESS_BYTES_MAXIMUM,
     APPEND_ENTRIES_OVERHEAD_BYTES,
@@ -63,13 +70,6 @@ from raftudp.limits import (
     STATUS_TEXT_BYTES_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.store.commands import Command, CompareAndSet
-from raftudp.store.keys import commands as k
-from raftudp.store.keys.items import Item
-from raftudp.wire import client_messages as w
-from raftudp.wire.codec import encode_answer, encode_message, encode_request
-from raftudp.wire.compat import messages as old_wire
-from raftudp.wire.envelope import DatagramEncryptor, KeyRing, Kind
 
 ID = b"\xff" * 16
 GREATEST = INTEGER_MAXIMUM

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from raftudp.encoding import cbor
-from raftudp.replica.compat.answers import BY_TYPE
-from raftudp.wire.client_messages import LeaderHint, RefusalReason, WriteRefused
-from raftudp.wire.codec import decode_answer, encode_answer
+from raftudp.formats.encoding import cbor
+from raftudp.formats.wire.client_messages import LeaderHint, RefusalReason, WriteRefused
+from raftudp.formats.wire.codec import decode_answer, encode_answer
+from raftudp.server.replica.compat.answers import BY_TYPE
 
 REFUSED = WriteRefused(bytes(16), 7, RefusalReason.STORE_FULL, LeaderHint("", ""), (3, 4))
 

@@ -7,9 +7,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.etcd.raw_http2 import RawClient, serve
-from tests.gateway.conftest import world as world  # noqa: PLC0414  # the fixture
-from tests.gateway.world import Served, World
+from tests.gateways.etcd.raw_http2 import RawClient, serve
+from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
+from tests.gateways.http.world import Served, World
 
 
 @pytest.fixture

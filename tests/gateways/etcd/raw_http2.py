@@ -16,10 +16,10 @@ from typing import Any
 
 from jh2.hpack import Decoder
 
-from raftudp.etcd.etcd_settings import EtcdSettings
-from raftudp.etcd.loading import etcd_api
-from raftudp.etcd.protocol.messages import pb
-from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
+from raftudp.gateways.etcd.etcd_settings import EtcdSettings
+from raftudp.gateways.etcd.loading import etcd_api
+from raftudp.gateways.etcd.protocol.messages import pb
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, PRIORITY, RST_STREAM, SETTINGS = range(5)

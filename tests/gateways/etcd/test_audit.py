@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from raftudp.store.keys.commands import GrantLease
-from tests.etcd.raw_http2 import RawClient
-from tests.etcd.test_locks import begin, error
-from tests.gateway.world import Served, World
+from raftudp.core.store.keys.commands import GrantLease
+from tests.gateways.etcd.raw_http2 import RawClient
+from tests.gateways.etcd.test_locks import begin, error
+from tests.gateways.http.world import Served, World
 
 TRUE, FALSE = ([{"key": b"absent", "version": version}] for version in (0, 1))
 A, B = ([{"request_put": {"key": key, "value": b"1"}}] for key in (b"a", b"b"))

@@ -12,24 +12,24 @@ import pytest
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.requests import Get
+from raftudp.core.store.commands import Delete, Put
+from raftudp.core.store.keys.commands import PlainPut
 from raftudp.errors import ClientError, OutcomeUnknown
-from raftudp.etcd.calls import call_limits
-from raftudp.etcd.calls.unary_call import UnaryCall
-from raftudp.etcd.protocol.messages import pb
-from raftudp.etcd.services import kv_service
-from raftudp.etcd.transport import http2_socket
+from raftudp.gateways.etcd.calls import call_limits
+from raftudp.gateways.etcd.calls.unary_call import UnaryCall
+from raftudp.gateways.etcd.protocol.messages import pb
+from raftudp.gateways.etcd.services import kv_service
+from raftudp.gateways.etcd.transport import http2_socket
+from raftudp.gateways.shared import authentication, known_caller
+from raftudp.gateways.shared.access.tokens import record_key
+from raftudp.gateways.shared.turns import ITERATION_WORK, SMALL_CALL_WORK
 from raftudp.limits import ETCD_GATEWAY_CALLS_MAXIMUM
-from raftudp.serving import authentication, known_caller
-from raftudp.serving.access.tokens import record_key
-from raftudp.serving.turns import ITERATION_WORK, SMALL_CALL_WORK
-from raftudp.store.commands import Delete, Put
-from raftudp.store.keys.commands import PlainPut
-from tests.etcd import raw_http2 as raw
-from tests.etcd.raw_http2 import RawClient
-from tests.etcd.test_users import log_in
-from tests.etcd.test_users import users as users  # noqa: PLC0414  # the fixture
-from tests.gateway.memory_store import Pause, failing
-from tests.gateway.world import Served, World
+from tests.gateways.etcd import raw_http2 as raw
+from tests.gateways.etcd.raw_http2 import RawClient
+from tests.gateways.etcd.test_users import log_in
+from tests.gateways.etcd.test_users import users as users  # noqa: PLC0414  # the fixture
+from tests.gateways.http.memory_store import Pause, failing
+from tests.gateways.http.world import Served, World
 
 Call = tuple[raw.Fields, bytes]
 GET: Call = raw.grpc_fields(), raw.READ

@@ -10,18 +10,18 @@ from unittest import mock
 import pytest
 
 from raftudp.client.requests import ReadRange
+from raftudp.core.store.commands import Operation, Put
+from raftudp.core.store.keys import commands as k
 from raftudp.errors import NoAnswer
-from raftudp.etcd.context import open_streams
-from raftudp.etcd.etcd_settings import EtcdSettings
-from raftudp.etcd.loading import etcd_api
-from raftudp.etcd.protocol.messages import pb
 from raftudp.feature_level import LEVEL_SUPPORTED
-from raftudp.replica.committed_entries import CommittedEntries
-from raftudp.store.commands import Operation, Put
-from raftudp.store.keys import commands as k
-from tests.etcd.test_connections import Http2, framed
-from tests.gateway.conftest import world as world  # noqa: PLC0414  # the fixture
-from tests.gateway.world import Served, World
+from raftudp.gateways.etcd.context import open_streams
+from raftudp.gateways.etcd.etcd_settings import EtcdSettings
+from raftudp.gateways.etcd.loading import etcd_api
+from raftudp.gateways.etcd.protocol.messages import pb
+from raftudp.server.replica.committed_entries import CommittedEntries
+from tests.gateways.etcd.test_connections import Http2, framed
+from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
+from tests.gateways.http.world import Served, World
 
 OWN, ENDING, FOREIGN, ABSENT = 1, 2, 3, 4
 

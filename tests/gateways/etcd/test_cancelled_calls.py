@@ -5,8 +5,8 @@ from __future__ import annotations
 import gc
 import weakref
 
-from raftudp.etcd.transport.grpc_call import GrpcCall
-from tests.etcd.raw_http2 import READ, RawClient, reset
+from raftudp.gateways.etcd.transport.grpc_call import GrpcCall
+from tests.gateways.etcd.raw_http2 import READ, RawClient, reset
 
 
 def test_a_cancelled_call_is_freed_without_the_collector(client: RawClient) -> None:

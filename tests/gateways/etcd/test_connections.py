@@ -19,18 +19,18 @@ from jh2.connection import H2Connection
 from jh2.settings import SettingCodes
 
 from raftudp.errors import NoAnswer
-from raftudp.etcd import api
-from raftudp.etcd.etcd_settings import EtcdSettings
-from raftudp.etcd.loading import etcd_api
-from raftudp.etcd.protocol.messages import pb
-from raftudp.etcd.transport import grpc_call
+from raftudp.gateways.etcd import api
+from raftudp.gateways.etcd.etcd_settings import EtcdSettings
+from raftudp.gateways.etcd.loading import etcd_api
+from raftudp.gateways.etcd.protocol.messages import pb
+from raftudp.gateways.etcd.transport import grpc_call
+from raftudp.gateways.shared import connections
+from raftudp.gateways.shared.access.tokens import new_token
+from raftudp.gateways.shared.settings import parse_networks
 from raftudp.limits import HTTP_SMALL_BYTES, MIB
-from raftudp.serving import connections
-from raftudp.serving.access.tokens import new_token
-from raftudp.serving.settings import parse_networks
-from tests.gateway.conftest import world as world  # noqa: PLC0414  # the fixture
-from tests.gateway.memory_store import failing
-from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
+from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
+from tests.gateways.http.memory_store import failing
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
 
 EMPTY = bytes(5)
 """A message without fields."""

@@ -13,25 +13,25 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftudp.client.keys import Keyspace, LeaseForbidden, Range
+from raftudp.core.store.keys.commands import Failure, PlainPut
 from raftudp.errors import NoAnswer
-from raftudp.etcd import api
-from raftudp.etcd.calls import call_limits
-from raftudp.etcd.context.lease_rights import LeaseRights
-from raftudp.etcd.protocol.key_ranges import prefix_end
-from raftudp.etcd.protocol.messages import pb
-from raftudp.etcd.transport.json_call import json_of
+from raftudp.formats.wire.client_messages import LeaseAnswer
+from raftudp.gateways.etcd import api
+from raftudp.gateways.etcd.calls import call_limits
+from raftudp.gateways.etcd.context.lease_rights import LeaseRights
+from raftudp.gateways.etcd.protocol.key_ranges import prefix_end
+from raftudp.gateways.etcd.protocol.messages import pb
+from raftudp.gateways.etcd.transport.json_call import json_of
+from raftudp.gateways.shared.key_ranges import KeyRange, RangeIndex, in_range
+from raftudp.gateways.shared.shared_reads import SharedReads
+from raftudp.gateways.shared.turns import Share, Turns
 from raftudp.limits import ETCD_WATCHES_MAXIMUM
-from raftudp.serving.key_ranges import KeyRange, RangeIndex, in_range
-from raftudp.serving.shared_reads import SharedReads
-from raftudp.serving.turns import Share, Turns
-from raftudp.store.keys.commands import Failure, PlainPut
-from raftudp.wire.client_messages import LeaseAnswer
 from tests.client.test_renewals import settle
-from tests.etcd.test_connections import MEMBERS, Http2, framed, serve
-from tests.etcd.test_translation import BOUNDS, KEYS
-from tests.gateway.conftest import world as world  # noqa: PLC0414  # the fixture
-from tests.gateway.world import ADMINISTRATOR_TOKEN, World
-from tests.serving.test_turns import Iterations
+from tests.gateways.etcd.test_connections import MEMBERS, Http2, framed, serve
+from tests.gateways.etcd.test_translation import BOUNDS, KEYS
+from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, World
+from tests.gateways.shared.test_turns import Iterations
 
 
 @given(st.lists(st.tuples(BOUNDS, BOUNDS), unique=True), st.integers(0, 3))

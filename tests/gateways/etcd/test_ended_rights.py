@@ -7,22 +7,22 @@ from typing import Any
 
 import pytest
 
+from raftudp.core.store.commands import Delete
+from raftudp.core.store.keys.commands import DeletePrefix
 from raftudp.errors import NoAnswer, StoreFull
-from raftudp.etcd.etcd_settings import EtcdSettings
-from raftudp.etcd.loading import etcd_api
+from raftudp.gateways.etcd.etcd_settings import EtcdSettings
+from raftudp.gateways.etcd.loading import etcd_api
+from raftudp.gateways.shared import authentication
+from raftudp.gateways.shared.access.tokens import ADMINISTRATOR, record_key
+from raftudp.gateways.shared.access_housekeeping import FULL_PAUSE_S
+from raftudp.gateways.shared.authentication import CallerNames
+from raftudp.gateways.shared.responses import HttpError
 from raftudp.limits import SYSTEM_PREFIX, USER_MARK_PREFIX
-from raftudp.serving import authentication
-from raftudp.serving.access.tokens import ADMINISTRATOR, record_key
-from raftudp.serving.access_housekeeping import FULL_PAUSE_S
-from raftudp.serving.authentication import CallerNames
-from raftudp.serving.responses import HttpError
-from raftudp.store.commands import Delete
-from raftudp.store.keys.commands import DeletePrefix
-from tests.etcd.raw_http2 import serve
-from tests.etcd.test_users import APP, INVALID, WRONG, basic, error_of_put, log_in, users
-from tests.gateway.memory_store import MemoryClient, failing, no_fault
-from tests.gateway.world import Served, World
-from tests.store.test_restores import BEGIN, SWITCH, block
+from tests.core.store.test_restores import BEGIN, SWITCH, block
+from tests.gateways.etcd.raw_http2 import serve
+from tests.gateways.etcd.test_users import APP, INVALID, WRONG, basic, error_of_put, log_in, users
+from tests.gateways.http.memory_store import MemoryClient, failing, no_fault
+from tests.gateways.http.world import Served, World
 
 __all__ = ["users"]
 

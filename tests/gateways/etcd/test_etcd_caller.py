@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.store.keys.commands import GrantLease, PutKey, Txn
-from tests.etcd.test_ended_rights import with_certificates
-from tests.etcd.test_users import call, error_of_put
-from tests.gateway.world import Served, World
+from raftudp.core.store.keys.commands import GrantLease, PutKey, Txn
+from tests.gateways.etcd.test_ended_rights import with_certificates
+from tests.gateways.etcd.test_users import call, error_of_put
+from tests.gateways.http.world import Served, World
 
 
 def test_a_token_does_not_replace_a_required_certificate(world: World) -> None:

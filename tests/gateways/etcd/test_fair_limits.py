@@ -6,19 +6,19 @@ from typing import Any
 
 import pytest
 
-from raftudp.etcd.calls import call_limits, stream_limits
-from raftudp.etcd.context import shared_state
-from raftudp.etcd.protocol.messages import pb
+from raftudp.core.store.commands import Put
+from raftudp.core.store.keys.commands import PlainPut
+from raftudp.gateways.etcd.calls import call_limits, stream_limits
+from raftudp.gateways.etcd.context import shared_state
+from raftudp.gateways.etcd.protocol.messages import pb
+from raftudp.gateways.shared.responses import HttpError
 from raftudp.limits import HTTP_TRANSFER_TIMEOUT_S, KIB, MIB
-from raftudp.serving.responses import HttpError
-from raftudp.store.commands import Put
-from raftudp.store.keys.commands import PlainPut
-from tests.etcd import raw_http2 as raw
-from tests.etcd.raw_http2 import CREATE, WATCH, RawClient, message
-from tests.etcd.test_large_answers import ALL, Gateway
-from tests.etcd.test_locks import begin
-from tests.gateway.memory_store import Pause
-from tests.gateway.world import Served, World
+from tests.gateways.etcd import raw_http2 as raw
+from tests.gateways.etcd.raw_http2 import CREATE, WATCH, RawClient, message
+from tests.gateways.etcd.test_large_answers import ALL, Gateway
+from tests.gateways.etcd.test_locks import begin
+from tests.gateways.http.memory_store import Pause
+from tests.gateways.http.world import Served, World
 
 KEY = {"key": b"k000"}
 CANCEL = message(pb.WatchRequest(cancel_request={"watch_id": 0}))

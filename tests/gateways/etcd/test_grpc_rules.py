@@ -10,13 +10,13 @@ from urllib.parse import unquote
 
 import pytest
 
-from raftudp.etcd.etcd_settings import EtcdSettings
-from raftudp.etcd.loading import etcd_api
-from raftudp.etcd.protocol.messages import pb
-from raftudp.etcd.transport.http2_request import DISCARD_S
+from raftudp.core.store.commands import Put
+from raftudp.gateways.etcd.etcd_settings import EtcdSettings
+from raftudp.gateways.etcd.loading import etcd_api
+from raftudp.gateways.etcd.protocol.messages import pb
+from raftudp.gateways.etcd.transport.http2_request import DISCARD_S
 from raftudp.limits import ETCD_MESSAGE_BYTES_MAXIMUM, MIB
-from raftudp.store.commands import Put
-from tests.etcd.raw_http2 import (
+from tests.gateways.etcd.raw_http2 import (
     CREATE,
     DATA,
     END_STREAM,
@@ -35,8 +35,8 @@ from tests.etcd.raw_http2 import (
     put,
     reset,
 )
-from tests.gateway.memory_store import Pause
-from tests.gateway.world import Served, World
+from tests.gateways.http.memory_store import Pause
+from tests.gateways.http.world import Served, World
 
 PLAIN = pb.PutRequest(key=b"a", value=b"value" * 100).SerializeToString()
 PACKED = gzip.compress(PLAIN)

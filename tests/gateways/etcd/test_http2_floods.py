@@ -6,10 +6,10 @@ from collections.abc import Callable
 
 import pytest
 
-from raftudp.etcd.protocol.messages import pb
-from raftudp.etcd.transport.http2 import floods
-from raftudp.store.commands import Put
-from tests.etcd.raw_http2 import (
+from raftudp.core.store.commands import Put
+from raftudp.gateways.etcd.protocol.messages import pb
+from raftudp.gateways.etcd.transport.http2 import floods
+from tests.gateways.etcd.raw_http2 import (
     ACK,
     CONTINUATION,
     DATA,
@@ -33,7 +33,7 @@ from tests.etcd.raw_http2 import (
     settings,
     window_update,
 )
-from tests.gateway.world import Served, World
+from tests.gateways.http.world import Served, World
 
 pytestmark = pytest.mark.thorough
 FLOOD = 5_000

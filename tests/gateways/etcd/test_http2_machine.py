@@ -14,12 +14,12 @@ from jh2 import events
 from jh2.connection import H2Connection
 from jh2.settings import SettingCodes
 
-from raftudp.etcd.transport.http2.compression import Decoder, encode
-from raftudp.etcd.transport.http2.connection import WINDOW_BYTES, Http2Connection
-from raftudp.etcd.transport.http2.frames import ProtocolViolation
-from raftudp.etcd.transport.http2.stream import Stream
-from tests.etcd import raw_http2 as raw
-from tests.etcd.test_http2_rules import CONNECTION_ERRORS, MALFORMED, STREAM_ERRORS, VALID
+from raftudp.gateways.etcd.transport.http2.compression import Decoder, encode
+from raftudp.gateways.etcd.transport.http2.connection import WINDOW_BYTES, Http2Connection
+from raftudp.gateways.etcd.transport.http2.frames import ProtocolViolation
+from raftudp.gateways.etcd.transport.http2.stream import Stream
+from tests.gateways.etcd import raw_http2 as raw
+from tests.gateways.etcd.test_http2_rules import CONNECTION_ERRORS, MALFORMED, STREAM_ERRORS, VALID
 
 OK = encode([(b":status", b"200")])
 BYTES = random.Random(0).randbytes(200_000)

@@ -9,9 +9,9 @@ import asyncio
 
 import pytest
 
-from raftudp.etcd.protocol.messages import pb
+from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.limits import ETCD_CALLS_MAXIMUM, ETCD_HEAD_BYTES_MAXIMUM
-from tests.etcd.raw_http2 import (
+from tests.gateways.etcd.raw_http2 import (
     ACK,
     CONTINUATION,
     CREATE,
@@ -56,8 +56,8 @@ from tests.etcd.raw_http2 import (
     string,
     window_update,
 )
-from tests.gateway.memory_store import Pause
-from tests.gateway.world import Served, World
+from tests.gateways.http.memory_store import Pause
+from tests.gateways.http.world import Served, World
 
 FIELDS = grpc_fields()
 BLOCK = block(FIELDS)

@@ -6,12 +6,12 @@ import random
 
 import pytest
 
-from raftudp.etcd.protocol.messages import pb
-from raftudp.etcd.transport import http2_socket
-from raftudp.etcd.transport.http2.connection import GO_PING
+from raftudp.core.store.commands import Put
+from raftudp.gateways.etcd.protocol.messages import pb
+from raftudp.gateways.etcd.transport import http2_socket
+from raftudp.gateways.etcd.transport.http2.connection import GO_PING
 from raftudp.limits import MIB
-from raftudp.store.commands import Put
-from tests.etcd.raw_http2 import (
+from tests.gateways.etcd.raw_http2 import (
     CREATE,
     DATA,
     DEFAULT_WINDOW,
@@ -33,8 +33,8 @@ from tests.etcd.raw_http2 import (
     put,
     reset,
 )
-from tests.gateway.memory_store import Pause
-from tests.gateway.world import Served, World
+from tests.gateways.http.memory_store import Pause
+from tests.gateways.http.world import Served, World
 
 VALUE = random.Random(0).randbytes(100_000)
 

@@ -16,13 +16,13 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from raftudp import AsyncClient
-from raftudp.etcd.context import key_hashes, member_urls
-from raftudp.etcd.context.member_urls import Announcement, certified_host, own_ip
-from raftudp.etcd.protocol.messages import pb
-from raftudp.store.commands import Put
-from raftudp.store.keys.commands import Page
-from tests.etcd.raw_http2 import RawClient, grpc_fields, message
-from tests.gateway.world import Served, World
+from raftudp.core.store.commands import Put
+from raftudp.core.store.keys.commands import Page
+from raftudp.gateways.etcd.context import key_hashes, member_urls
+from raftudp.gateways.etcd.context.member_urls import Announcement, certified_host, own_ip
+from raftudp.gateways.etcd.protocol.messages import pb
+from tests.gateways.etcd.raw_http2 import RawClient, grpc_fields, message
+from tests.gateways.http.world import Served, World
 
 NAMES = {
     "one.test": ["10.0.0.1"],

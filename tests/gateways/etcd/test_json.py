@@ -11,11 +11,16 @@ from google.protobuf.json_format import MessageToDict
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.etcd.protocol.json_messages import DECODER, DEPTH_MAXIMUM, fields_of, message_from
-from raftudp.etcd.protocol.messages import Proto, pb
-from tests.etcd.test_connections import serve
-from tests.gateway.conftest import world as world  # noqa: PLC0414  # the fixture
-from tests.gateway.world import ADMINISTRATOR_TOKEN, World
+from raftudp.gateways.etcd.protocol.json_messages import (
+    DECODER,
+    DEPTH_MAXIMUM,
+    fields_of,
+    message_from,
+)
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from tests.gateways.etcd.test_connections import serve
+from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, World
 
 TOKEN = {"Authorization": ADMINISTRATOR_TOKEN}
 

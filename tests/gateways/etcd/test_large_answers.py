@@ -16,21 +16,30 @@ from hypothesis import strategies as st
 
 from raftudp import native
 from raftudp.client.requests import ReadRange
+from raftudp.core.store.commands import Put
+from raftudp.core.store.keys.records import KeyValue, record_of
 from raftudp.errors import Compacted, ConfigurationError
-from raftudp.etcd.etcd_settings import EtcdSettings, default_answer_bytes, parse_etcd_settings
-from raftudp.etcd.loading import etcd_api
-from raftudp.etcd.protocol.answer_formats import JSON, PROTOBUF, encode_key_values, field_of
-from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.etcd_settings import (
+    EtcdSettings,
+    default_answer_bytes,
+    parse_etcd_settings,
+)
+from raftudp.gateways.etcd.loading import etcd_api
+from raftudp.gateways.etcd.protocol.answer_formats import (
+    JSON,
+    PROTOBUF,
+    encode_key_values,
+    field_of,
+)
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.shared.quota import Memory, Reservation
+from raftudp.gateways.shared.shared_reads import SharedReads
 from raftudp.limits import HTTP_TRANSFER_TIMEOUT_S, INTEGER_MAXIMUM, KIB, MIB
-from raftudp.serving.quota import Memory, Reservation
-from raftudp.serving.shared_reads import SharedReads
-from raftudp.store.commands import Put
-from raftudp.store.keys.records import KeyValue, record_of
 from tests.client.test_renewals import settle
-from tests.etcd.raw_http2 import PUT, RawClient, grpc_fields, message, put
-from tests.etcd.test_connections import Http2, framed
-from tests.gateway.conftest import world as world  # noqa: PLC0414  # the fixture
-from tests.gateway.world import ADMINISTRATOR_TOKEN, World
+from tests.gateways.etcd.raw_http2 import PUT, RawClient, grpc_fields, message, put
+from tests.gateways.etcd.test_connections import Http2, framed
+from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, World
 
 NUMBERS = st.integers(0, 2) | st.integers(0, INTEGER_MAXIMUM)
 ITEMS = st.builds(

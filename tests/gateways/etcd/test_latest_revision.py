@@ -10,8 +10,8 @@ from unittest.mock import AsyncMock
 import pytest
 
 from raftudp.errors import NoAnswer
-from raftudp.etcd.context import latest_revision
-from raftudp.etcd.context.latest_revision import LatestRevision
+from raftudp.gateways.etcd.context import latest_revision
+from raftudp.gateways.etcd.context.latest_revision import LatestRevision
 
 
 @pytest.mark.parametrize(("cluster_id", "expected"), [(b"old", (50, 0)), (b"new", (7, 1))])

@@ -8,10 +8,10 @@ from unittest.mock import Mock
 import pytest
 
 from raftudp.client.keys.failures import LeaseForbidden
-from raftudp.etcd.context import lease_rights
-from raftudp.etcd.context.lease_rights import REMEMBERED_S, LeaseRights
-from raftudp.store.keys.commands import GrantLease, PutKey, Txn
-from tests.gateway.world import Served, World
+from raftudp.core.store.keys.commands import GrantLease, PutKey, Txn
+from raftudp.gateways.etcd.context import lease_rights
+from raftudp.gateways.etcd.context.lease_rights import REMEMBERED_S, LeaseRights
+from tests.gateways.http.world import Served, World
 
 
 class Renewals:

@@ -7,16 +7,16 @@ from typing import Any
 import pytest
 
 from raftudp.client.requests import ReadChanges, ReadRange
+from raftudp.core.store.commands import Delete
+from raftudp.core.store.keys.commands import DeleteRange, GrantLease, PutKey, RevokeLease, Txn
 from raftudp.errors import Compacted, InvalidRequest, NoAnswer
-from raftudp.etcd.calls import call_limits
-from raftudp.etcd.calls.methods import METHODS
-from raftudp.etcd.context import lock_queues, watch_sources
-from raftudp.etcd.protocol.messages import Proto, pb
-from raftudp.etcd.services import lock_service
-from raftudp.etcd.transport import http2_socket
-from raftudp.store.commands import Delete
-from raftudp.store.keys.commands import DeleteRange, GrantLease, PutKey, RevokeLease, Txn
-from tests.etcd.raw_http2 import (
+from raftudp.gateways.etcd.calls import call_limits
+from raftudp.gateways.etcd.calls.methods import METHODS
+from raftudp.gateways.etcd.context import lock_queues, watch_sources
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.services import lock_service
+from raftudp.gateways.etcd.transport import http2_socket
+from tests.gateways.etcd.raw_http2 import (
     MAX_STREAMS,
     RawClient,
     grpc_fields,
@@ -25,8 +25,8 @@ from tests.etcd.raw_http2 import (
     reset,
     serve,
 )
-from tests.gateway.memory_store import Pause, failing, no_fault
-from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
+from tests.gateways.http.memory_store import Pause, failing, no_fault
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
 
 BY_NAME = {method.name.partition("/")[2]: method for method in METHODS if method.json_paths}
 

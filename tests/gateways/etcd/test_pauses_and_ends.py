@@ -9,18 +9,18 @@ import gc
 
 import pytest
 
+from raftudp.core.store.commands import Put
+from raftudp.core.store.keys.commands import Txn
 from raftudp.errors import NoAnswer
-from raftudp.etcd.transport.http2.floods import Credit
-from raftudp.etcd.transport.http2.frames import ProtocolViolation
+from raftudp.gateways.etcd.transport.http2.floods import Credit
+from raftudp.gateways.etcd.transport.http2.frames import ProtocolViolation
+from raftudp.gateways.shared import connections
 from raftudp.limits import HTTP_IDLE_TIMEOUT_S, MIB
-from raftudp.serving import connections
-from raftudp.store.commands import Put
-from raftudp.store.keys.commands import Txn
-from tests.etcd import raw_http2 as raw
-from tests.etcd.raw_http2 import RawClient
-from tests.etcd.test_locks import begin
-from tests.gateway.memory_store import Pause
-from tests.gateway.world import Served, World
+from tests.gateways.etcd import raw_http2 as raw
+from tests.gateways.etcd.raw_http2 import RawClient
+from tests.gateways.etcd.test_locks import begin
+from tests.gateways.http.memory_store import Pause
+from tests.gateways.http.world import Served, World
 
 LIVE = b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n"
 

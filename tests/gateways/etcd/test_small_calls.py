@@ -8,14 +8,14 @@ from typing import Any
 import pytest
 from google.protobuf.json_format import MessageToDict, Parse
 
-from raftudp.etcd.etcd_settings import EtcdSettings
-from raftudp.etcd.loading import etcd_api
-from raftudp.etcd.protocol.messages import pb
-from raftudp.serving.turns import Share
-from raftudp.store.keys.commands import PlainPut, Txn
-from tests.etcd.test_connections import Http2, framed
-from tests.gateway.conftest import world as world  # noqa: PLC0414  # the fixture
-from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
+from raftudp.core.store.keys.commands import PlainPut, Txn
+from raftudp.gateways.etcd.etcd_settings import EtcdSettings
+from raftudp.gateways.etcd.loading import etcd_api
+from raftudp.gateways.etcd.protocol.messages import pb
+from raftudp.gateways.shared.turns import Share
+from tests.gateways.etcd.test_connections import Http2, framed
+from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
 
 PUT = {"request_put": {"key": b"app/a", "value": b"1"}}
 

@@ -6,9 +6,9 @@ from base64 import b64encode
 
 import pytest
 
-from raftudp.etcd.etcd_settings import EtcdSettings
-from raftudp.etcd.loading import etcd_api
-from tests.gateway.world import ADMINISTRATOR_TOKEN, World
+from raftudp.gateways.etcd.etcd_settings import EtcdSettings
+from raftudp.gateways.etcd.loading import etcd_api
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, World
 
 
 @pytest.mark.parametrize(

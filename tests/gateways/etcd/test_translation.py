@@ -13,12 +13,12 @@ from hypothesis import strategies as st
 from raftudp.client.keys import Range
 from raftudp.client.session.refusals import not_sent
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown, SessionExpired
-from raftudp.etcd.protocol.failures import etcd_error
-from raftudp.etcd.protocol.key_ranges import covers
-from raftudp.etcd.protocol.messages import pb
-from raftudp.serving.access.rights import KeySet
-from raftudp.serving.key_ranges import in_range
-from raftudp.serving.shared_reads import SharedReads
+from raftudp.gateways.etcd.protocol.failures import etcd_error
+from raftudp.gateways.etcd.protocol.key_ranges import covers
+from raftudp.gateways.etcd.protocol.messages import pb
+from raftudp.gateways.shared.access.rights import KeySet
+from raftudp.gateways.shared.key_ranges import in_range
+from raftudp.gateways.shared.shared_reads import SharedReads
 
 BOUNDS = st.lists(st.sampled_from(b"\x00\x01\xfe\xff"), max_size=2).map(bytes)
 KEYS = [bytes(key) for size in range(4) for key in product(b"\x00\x01\x02\xfe\xff", repeat=size)]

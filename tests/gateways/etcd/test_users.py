@@ -11,18 +11,18 @@ from typing import Any
 import pytest
 
 from raftudp.client.connection import key_file
-from raftudp.etcd.etcd_settings import EtcdSettings
-from raftudp.etcd.loading import etcd_api
-from raftudp.etcd.protocol.messages import pb
-from raftudp.serving import password_checks
-from raftudp.serving.access import passwords
-from raftudp.serving.access.tokens import new_token
-from raftudp.serving.settings import TokenLimits
-from raftudp.serving.users import LoginKeys
-from raftudp.serving.watched_files import CHECK_INTERVAL_S
-from tests.etcd.raw_http2 import RawClient, grpc_fields, json_fields, message, serve
-from tests.etcd.test_watches import Watches
-from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
+from raftudp.gateways.etcd.etcd_settings import EtcdSettings
+from raftudp.gateways.etcd.loading import etcd_api
+from raftudp.gateways.etcd.protocol.messages import pb
+from raftudp.gateways.shared import password_checks
+from raftudp.gateways.shared.access import passwords
+from raftudp.gateways.shared.access.tokens import new_token
+from raftudp.gateways.shared.settings import TokenLimits
+from raftudp.gateways.shared.users import LoginKeys
+from raftudp.gateways.shared.watched_files import CHECK_INTERVAL_S
+from tests.gateways.etcd.raw_http2 import RawClient, grpc_fields, json_fields, message, serve
+from tests.gateways.etcd.test_watches import Watches
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
 
 INVALID = "etcdserver: invalid auth token"
 WRONG = "etcdserver: authentication failed, invalid user ID or password"

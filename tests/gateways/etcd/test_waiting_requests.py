@@ -8,11 +8,11 @@ from base64 import b64encode
 
 import pytest
 
-from raftudp.etcd.protocol.messages import pb
-from raftudp.store.keys.commands import GrantLease
-from tests.etcd.raw_http2 import WATCH, RawClient, json_fields, message
-from tests.etcd.test_locks import begin, error, waiting
-from tests.gateway.world import Served, World
+from raftudp.core.store.keys.commands import GrantLease
+from raftudp.gateways.etcd.protocol.messages import pb
+from tests.gateways.etcd.raw_http2 import WATCH, RawClient, json_fields, message
+from tests.gateways.etcd.test_locks import begin, error, waiting
+from tests.gateways.http.world import Served, World
 
 
 @pytest.mark.parametrize(

@@ -13,20 +13,20 @@ from typing import Any
 import pytest
 
 from raftudp.client.requests import ReadChanges, ReadRange
+from raftudp.core.store.commands import Delete, Put
 from raftudp.errors import NoAnswer
-from raftudp.etcd.context import latest_revision, open_streams, watch_sources
-from raftudp.etcd.etcd_settings import EtcdSettings
-from raftudp.etcd.loading import etcd_api
-from raftudp.etcd.protocol.messages import Proto, pb
-from raftudp.etcd.services import watch_events, watch_service
+from raftudp.gateways.etcd.context import latest_revision, open_streams, watch_sources
+from raftudp.gateways.etcd.etcd_settings import EtcdSettings
+from raftudp.gateways.etcd.loading import etcd_api
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.services import watch_events, watch_service
+from raftudp.gateways.shared import authentication
+from raftudp.gateways.shared.change_feed import Batch
 from raftudp.limits import MIB
-from raftudp.serving import authentication
-from raftudp.serving.change_feed import Batch
-from raftudp.store.commands import Delete, Put
-from tests.etcd.test_connections import Http2, framed
-from tests.gateway.conftest import world as world  # noqa: PLC0414  # the fixture
-from tests.gateway.memory_store import Pause, no_fault
-from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
+from tests.gateways.etcd.test_connections import Http2, framed
+from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
+from tests.gateways.http.memory_store import Pause, no_fault
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
 
 NO_LEADER = (14, "etcdserver: no leader")
 

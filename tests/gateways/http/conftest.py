@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.gateway.world import Served, World
+from tests.gateways.http.world import Served, World
 
 
 @pytest.fixture

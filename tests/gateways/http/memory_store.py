@@ -12,16 +12,22 @@ from raftudp.client.results import Listing
 from raftudp.client.session.request_transport import Outgoing
 from raftudp.client.session.roster import AnswerSource
 from raftudp.common.clock import monotonic_us
-from raftudp.congestion.runs import Run
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.congestion.runs import Run
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import ClientError, OutcomeUnknown
 from raftudp.feature_level import FLOOR
+from raftudp.formats.wire.client_messages import (
+    Answer,
+    OpenCluster,
+    RaiseLevel,
+    RecoverEpoch,
+    Request,
+)
+from raftudp.formats.wire.codec import decode_request, encode_answer, encode_request
 from raftudp.limits import DATAGRAM_BYTES_LOOPBACK, KIB
-from raftudp.replica.received import Origin, ReceivedRequest
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import Answer, OpenCluster, RaiseLevel, RecoverEpoch, Request
-from raftudp.wire.codec import decode_request, encode_answer, encode_request
-from tests.replica.in_memory_cluster import CLUSTER, ELECTION_US, InMemoryCluster
+from raftudp.server.replica.received import Origin, ReceivedRequest
+from tests.server.replica.in_memory_cluster import CLUSTER, ELECTION_US, InMemoryCluster
 
 ADDRESS = "127.0.0.1:6000"
 """Only a name: nothing is sent to it."""

@@ -7,12 +7,12 @@ from typing import Any
 import pytest
 
 from raftudp.client.requests import Get, Question
+from raftudp.core.store.commands import Delete, Put
 from raftudp.errors import NotDone, OutcomeUnknown, StoreFull
+from raftudp.gateways.shared.quota import Reservation
 from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_SMALL_BYTES, HTTP_TRANSFER_TIMEOUT_S
-from raftudp.serving.quota import Reservation
-from raftudp.store.commands import Delete, Put
-from tests.gateway.memory_store import Pause, failing, no_fault
-from tests.gateway.world import Served, World
+from tests.gateways.http.memory_store import Pause, failing, no_fault
+from tests.gateways.http.world import Served, World
 
 NAMED = {"Idempotency-Key": "first"}
 

@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 
 from raftudp.client.requests import Get
+from raftudp.core.store.commands import Put
 from raftudp.errors import NoAnswer, StoreFull
 from raftudp.limits import TRANSACTION_KEYS_MAXIMUM
-from raftudp.store.commands import Put
-from tests.gateway.memory_store import Pause, failing, no_fault
-from tests.gateway.world import Served, World
+from tests.gateways.http.memory_store import Pause, failing, no_fault
+from tests.gateways.http.world import Served, World
 
 
 @pytest.mark.parametrize("path", ["/v1/keys/a%2F..%FF", "/v1/keys?key=a/..%FF"])

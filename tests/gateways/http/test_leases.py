@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
+from raftudp.core.store.keys.commands import RevokeLease, Txn
 from raftudp.errors import OutcomeUnknown
 from raftudp.limits import LIST_ITEMS_MAXIMUM
-from raftudp.store.keys.commands import RevokeLease, Txn
-from tests.gateway.memory_store import Pause, failing
-from tests.gateway.test_revisions import pages_of
-from tests.gateway.world import Served, World
+from tests.gateways.http.memory_store import Pause, failing
+from tests.gateways.http.test_revisions import pages_of
+from tests.gateways.http.world import Served, World
 
 SECOND_US = 1_000_000
 ONCE = {"Idempotency-Key": "one"}

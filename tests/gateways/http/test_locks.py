@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from raftudp.client.requests import Get, Release
+from raftudp.core.store.commands import Put, PutWithTtl, RenewTtl, Transaction
 from raftudp.errors import NoAnswer, NotDone, OutcomeUnknown
-from raftudp.store.commands import Put, PutWithTtl, RenewTtl, Transaction
-from tests.gateway.memory_store import Pause, failing
-from tests.gateway.world import Served, World
+from tests.gateways.http.memory_store import Pause, failing
+from tests.gateways.http.world import Served, World
 
 KEY = b"raftudp/lock/job"
 LOST = OutcomeUnknown("no answer", "request")

@@ -8,11 +8,11 @@ import pytest
 
 from raftudp.client.requests import ListKeys
 from raftudp.client.session.range_reads import STARTS_MAXIMUM
+from raftudp.core.store.commands import Put
 from raftudp.errors import Compacted
 from raftudp.limits import KEY_BYTES_MAXIMUM
-from raftudp.store.commands import Put
-from tests.gateway.memory_store import MemoryStore, no_fault
-from tests.gateway.world import Answer, Served, World
+from tests.gateways.http.memory_store import MemoryStore, no_fault
+from tests.gateways.http.world import Answer, Served, World
 
 
 def pages_of(http: Served, path: str, query: str | None, token: str = "") -> list[Answer]:

@@ -7,17 +7,17 @@ from typing import Any
 
 import pytest
 
+from raftudp.core.store.commands import Delete, Put
 from raftudp.errors import ConfigurationError
-from raftudp.gateway import shared_state
-from raftudp.gateway.app import ROUTES
-from raftudp.gateway.loading import gateway_api
+from raftudp.gateways.http import shared_state
+from raftudp.gateways.http.app import ROUTES
+from raftudp.gateways.http.loading import gateway_api
+from raftudp.gateways.shared import authentication, known_caller
+from raftudp.gateways.shared.access.management import rights_from
+from raftudp.gateways.shared.access.tokens import hash_of, new_token, record_key
+from raftudp.gateways.shared.settings import parse_token_limits
 from raftudp.limits import KEY_BYTES_MAXIMUM, TOKEN_PREFIXES_MAXIMUM
-from raftudp.serving import authentication, known_caller
-from raftudp.serving.access.management import rights_from
-from raftudp.serving.access.tokens import hash_of, new_token, record_key
-from raftudp.serving.settings import parse_token_limits
-from raftudp.store.commands import Delete, Put
-from tests.gateway.world import Served, World
+from tests.gateways.http.world import Served, World
 
 
 @pytest.fixture

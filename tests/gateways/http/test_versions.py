@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from tests.gateway.world import Served, World
+from tests.gateways.http.world import Served, World
 from tests.shell.fakes import FakeCluster
 
 

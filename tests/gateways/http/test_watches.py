@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from raftudp.client.requests import ListKeys
+from raftudp.core.store.commands import Put
 from raftudp.errors import NoAnswer
-from raftudp.store.commands import Put
-from tests.gateway.memory_store import Pause, failing, no_fault
-from tests.gateway.world import ADMINISTRATOR_TOKEN, Served, World
+from tests.gateways.http.memory_store import Pause, failing, no_fault
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
 
 
 def contents_of(events: list[dict[str, str]]) -> dict[str, str]:

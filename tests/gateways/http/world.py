@@ -12,11 +12,12 @@ from typing import Any
 
 import httptools
 
-from raftudp.gateway.loading import gateway_api
-from raftudp.gateway.shared_state import HttpState
-from raftudp.serving.access.management import rights_from
-from raftudp.serving.access.rights import Right
-from raftudp.serving.access.tokens import (
+from raftudp.core.store.commands import Put
+from raftudp.gateways.http.loading import gateway_api
+from raftudp.gateways.http.shared_state import HttpState
+from raftudp.gateways.shared.access.management import rights_from
+from raftudp.gateways.shared.access.rights import Right
+from raftudp.gateways.shared.access.tokens import (
     TokenHash,
     TokenRecord,
     encode_record,
@@ -24,12 +25,11 @@ from raftudp.serving.access.tokens import (
     new_token,
     record_key,
 )
-from raftudp.serving.gateway import Gateway
-from raftudp.serving.gateway_log import GatewayLog
-from raftudp.serving.running import Api
-from raftudp.serving.settings import GatewaySettings
-from raftudp.store.commands import Put
-from tests.gateway.memory_store import MemoryClient, MemoryStore
+from raftudp.gateways.shared.gateway import Gateway
+from raftudp.gateways.shared.gateway_log import GatewayLog
+from raftudp.gateways.shared.running import Api
+from raftudp.gateways.shared.settings import GatewaySettings
+from tests.gateways.http.memory_store import MemoryClient, MemoryStore
 
 ADMINISTRATOR_TOKEN = "a" * 16
 STEPS_MAXIMUM = 60_000

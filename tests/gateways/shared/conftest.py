@@ -1,5 +1,5 @@
 """What both gateways share is tested through the one for HTTP."""
 
-from tests.gateway.conftest import http, world
+from tests.gateways.http.conftest import http, world
 
 __all__ = ["http", "world"]

@@ -15,15 +15,15 @@ import pytest
 
 from raftudp.diagnosis.certificate_reports import CertificateReport, decode_reports
 from raftudp.errors import ClientError, ConfigurationError
-from raftudp.etcd.etcd_variables import dropped_restrictions
+from raftudp.gateways.etcd.etcd_variables import dropped_restrictions
+from raftudp.gateways.shared import tls_refusals
+from raftudp.gateways.shared.certificate import Certificate, Expiry
+from raftudp.gateways.shared.client_rules import has_allowed_name
+from raftudp.gateways.shared.problem_reports import LOG_INTERVAL_S, ProblemReports
+from raftudp.gateways.shared.settings import GatewaySettings
 from raftudp.limits import CERTIFICATE_REPORT_PREFIX, CERTIFICATE_REPORT_S
-from raftudp.serving import tls_refusals
-from raftudp.serving.certificate import Certificate, Expiry
-from raftudp.serving.client_rules import has_allowed_name
-from raftudp.serving.problem_reports import LOG_INTERVAL_S, ProblemReports
-from raftudp.serving.settings import GatewaySettings
-from tests.gateway.world import Served, World
-from tests.serving.authority import Authority, write_bundle
+from tests.gateways.http.world import Served, World
+from tests.gateways.shared.authority import Authority, write_bundle
 
 DAY_S = 86_400
 VERSIONS = (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3)
@@ -331,7 +331,7 @@ def test_background_work_starts_again(
     world: World, http: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Otherwise a gateway would look healthy, and never read a file again."""
-    monkeypatch.setattr("raftudp.serving.gateway.RESTART_PAUSE_S", 0)
+    monkeypatch.setattr("raftudp.gateways.shared.gateway.RESTART_PAUSE_S", 0)
     monkeypatch.setattr(http.gateway.log, "exception", logged := Mock())
     restarted = asyncio.Event()
 

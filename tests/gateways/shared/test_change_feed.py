@@ -8,11 +8,11 @@ from collections.abc import Callable
 import pytest
 
 from raftudp.client.results import Changes
+from raftudp.core.store.keys.changes import KeyChange
+from raftudp.core.store.keys.revisions import STEP
 from raftudp.errors import NoAnswer
-from raftudp.serving.change_feed import LATE_BATCHES_MAXIMUM, Batch, ChangeFeed, FeedReader
-from raftudp.serving.turns import ITERATION_WORK, Share, Turns
-from raftudp.store.keys.changes import KeyChange
-from raftudp.store.keys.revisions import STEP
+from raftudp.gateways.shared.change_feed import LATE_BATCHES_MAXIMUM, Batch, ChangeFeed, FeedReader
+from raftudp.gateways.shared.turns import ITERATION_WORK, Share, Turns
 from tests.client.test_renewals import settle
 
 

@@ -11,7 +11,9 @@ from typing import Any
 import pytest
 import uvloop
 
-from raftudp.compat.limits import VALUE_BYTES_OLD
+from raftudp.common.compat.limits import VALUE_BYTES_OLD
+from raftudp.core.store.commands import Put
+from raftudp.gateways.shared import connections
 from raftudp.limits import (
     HTTP_HEAD_BYTES_MAXIMUM,
     HTTP_IDLE_TIMEOUT_S,
@@ -19,10 +21,8 @@ from raftudp.limits import (
     HTTP_SMALL_BYTES,
     HTTP_TRANSFER_TIMEOUT_S,
 )
-from raftudp.serving import connections
-from raftudp.store.commands import Put
-from tests.gateway.memory_store import Pause
-from tests.gateway.world import ADMINISTRATOR_TOKEN, NARROW_BYTES, Served, World
+from tests.gateways.http.memory_store import Pause
+from tests.gateways.http.world import ADMINISTRATOR_TOKEN, NARROW_BYTES, Served, World
 
 CHUNKED = {"Content-Length": None, "Transfer-Encoding": "chunked"}
 HEAD = f"Host: localhost\r\nAuthorization: Bearer {ADMINISTRATOR_TOKEN}\r\n".encode()
@@ -52,7 +52,7 @@ def test_the_discarded_rest_has_a_limit(http: Served, monkeypatch: pytest.Monkey
 
 def test_a_body_counts_with_its_real_size(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Small chunked bodies pass while a large one has used up the memory. Large ones wait."""
-    monkeypatch.setattr("raftudp.serving.gateway.HTTP_BUFFER_BYTES_MAXIMUM", 1)
+    monkeypatch.setattr("raftudp.gateways.shared.gateway.HTTP_BUFFER_BYTES_MAXIMUM", 1)
     http, large = world.gateway(), bytes(HTTP_SMALL_BYTES + 1)
     pause = http.client.before = Pause(lambda _: True)
     first = http.begin("PUT /v1/keys/large", large)

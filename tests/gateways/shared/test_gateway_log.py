@@ -11,8 +11,8 @@ import pytest
 from prometheus_client import CollectorRegistry, Counter, Histogram, generate_latest
 
 from raftudp.client.inspection.json_fields import text_or_base64
-from raftudp.serving.gateway_log import GatewayLog
-from raftudp.serving.probes import Answers
+from raftudp.gateways.shared.gateway_log import GatewayLog
+from raftudp.gateways.shared.probes import Answers
 
 KEYS = (b"", b'a"\\\n\0\x7f', "é\u2028𝄞".encode(), b"\xff\xfe")
 TIME = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z")

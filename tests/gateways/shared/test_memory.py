@@ -7,7 +7,7 @@ import asyncio
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.serving.quota import Memory, Reservation
+from raftudp.gateways.shared.quota import Memory, Reservation
 from tests.client.test_renewals import settle
 
 

@@ -8,9 +8,9 @@ from collections.abc import Iterable
 
 import pytest
 
-from raftudp.serving import password_checks
-from raftudp.serving.access.passwords import Password
-from raftudp.serving.password_checks import (
+from raftudp.gateways.shared import password_checks
+from raftudp.gateways.shared.access.passwords import Password
+from raftudp.gateways.shared.password_checks import (
     FREE_FAILURES,
     PAUSE_S,
     REMEMBERED_S,
@@ -19,8 +19,8 @@ from raftudp.serving.password_checks import (
     AttemptSource,
     PasswordChecks,
 )
-from raftudp.serving.responses import HttpError
-from tests.gateway.world import World
+from raftudp.gateways.shared.responses import HttpError
+from tests.gateways.http.world import World
 
 RIGHT = b"right"
 PASSWORD = Password(b"", hashlib.sha256(RIGHT).digest(), is_plain=False)

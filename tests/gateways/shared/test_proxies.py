@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.serving.settings import parse_networks
-from tests.gateway.world import Served, World
+from raftudp.gateways.shared.settings import parse_networks
+from tests.gateways.http.world import Served, World
 
 FORWARDED = {"X-Forwarded-Proto": "https", "X-Forwarded-Prefix": "/store/"}
 

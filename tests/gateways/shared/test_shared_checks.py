@@ -7,7 +7,7 @@ import asyncio
 import pytest
 
 from raftudp.errors import NoAnswer
-from tests.gateway.world import World
+from tests.gateways.http.world import World
 
 
 @pytest.mark.parametrize(("outage_s", "status"), [(1_500, 404), (9_000, 503)])

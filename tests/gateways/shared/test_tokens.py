@@ -8,14 +8,7 @@ from typing import Any
 import pytest
 
 from raftudp.errors import ConfigurationError, NotDone
-from raftudp.limits import (
-    KEY_BYTES_MAXIMUM,
-    PASSWORD_BYTES_MAXIMUM,
-    TOKEN_MARK_PREFIX,
-    TOKEN_PREFIXES_MAXIMUM,
-    USER_NAME_BYTES_MAXIMUM,
-)
-from raftudp.serving.access.management import (
+from raftudp.gateways.shared.access.management import (
     add_token,
     list_tokens,
     remove_one_token,
@@ -23,12 +16,19 @@ from raftudp.serving.access.management import (
     rights_from,
     rotate_token,
 )
-from raftudp.serving.access.passwords import slow_hash
-from raftudp.serving.access.rights import ALL_RIGHTS, Right
-from raftudp.serving.access.token_file import create_token_file, read_token_file
-from raftudp.serving.access.tokens import TokenHash, hash_of, record_key
-from raftudp.serving.access.users_file import read_users_file
-from tests.gateway.world import Served, World
+from raftudp.gateways.shared.access.passwords import slow_hash
+from raftudp.gateways.shared.access.rights import ALL_RIGHTS, Right
+from raftudp.gateways.shared.access.token_file import create_token_file, read_token_file
+from raftudp.gateways.shared.access.tokens import TokenHash, hash_of, record_key
+from raftudp.gateways.shared.access.users_file import read_users_file
+from raftudp.limits import (
+    KEY_BYTES_MAXIMUM,
+    PASSWORD_BYTES_MAXIMUM,
+    TOKEN_MARK_PREFIX,
+    TOKEN_PREFIXES_MAXIMUM,
+    USER_NAME_BYTES_MAXIMUM,
+)
+from tests.gateways.http.world import Served, World
 
 RIGHTS = rights_from(["a"], ["b"], [Right.ASK])
 

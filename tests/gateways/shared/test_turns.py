@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 
-from raftudp.serving.turns import ITERATION_WORK, PIECE_WORK, Share, Turns, pieces
-from tests.gateway.memory_store import Pause
-from tests.gateway.world import Served, World
+from raftudp.gateways.shared.turns import ITERATION_WORK, PIECE_WORK, Share, Turns, pieces
+from tests.gateways.http.memory_store import Pause
+from tests.gateways.http.world import Served, World
 
 
 class Iterations:

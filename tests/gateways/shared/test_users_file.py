@@ -10,9 +10,9 @@ from click.testing import CliRunner
 
 from raftudp.cli.access import access
 from raftudp.errors import ConfigurationError
+from raftudp.gateways.shared.access.passwords import hashed_password, slow_hash
+from raftudp.gateways.shared.access.users_file import read_users_file
 from raftudp.limits import PASSWORD_BYTES_MAXIMUM, USER_NAME_BYTES_MAXIMUM, USERS_FILE_BYTES_MAXIMUM
-from raftudp.serving.access.passwords import hashed_password, slow_hash
-from raftudp.serving.access.users_file import read_users_file
 
 APP = '[users.app]\nread = ["a/"]\n'
 

@@ -11,8 +11,8 @@ from unittest.mock import Mock
 import pytest
 
 from raftudp.errors import ConfigurationError
-from raftudp.serving.gateway_log import GatewayLog
-from raftudp.serving.watched_files import WatchedFiles
+from raftudp.gateways.shared.gateway_log import GatewayLog
+from raftudp.gateways.shared.watched_files import WatchedFiles
 
 
 class Reader:

@@ -11,11 +11,11 @@ from unittest.mock import Mock
 import pytest
 
 from raftudp.errors import ConfigurationError
-from raftudp.serving.access.users_file import read_users_file
-from raftudp.serving.client_rules import read_revoked
-from raftudp.serving.watched_files import WatchedFiles
-from tests.serving.authority import Authority
-from tests.serving.test_certificates import Caller, Gateway
+from raftudp.gateways.shared.access.users_file import read_users_file
+from raftudp.gateways.shared.client_rules import read_revoked
+from raftudp.gateways.shared.watched_files import WatchedFiles
+from tests.gateways.shared.authority import Authority
+from tests.gateways.shared.test_certificates import Caller, Gateway
 
 
 def body(pem: bytes) -> bytes:

@@ -6,7 +6,7 @@ import struct
 from collections.abc import Mapping, Sequence
 from hashlib import sha256
 
-from raftudp.administration.etcd_files.bolt import fnv_1a
+from raftudp.operations.administration.etcd_files.bolt import fnv_1a
 
 PAGE_BYTES = 1_024
 Pairs = Sequence[tuple[bytes, bytes]]

@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterable, Sequence
 from itertools import count
 from pathlib import Path
 
-from raftudp.administration.administrative_command import CommandSettings
 from raftudp.client.results import Reported
-from raftudp.consensus.vocabulary import Cluster, Member, Membership
+from raftudp.core.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.errors import NoAnswer
-from raftudp.marker.content import MarkerContent, MarkerState
-from raftudp.marker.file_marker import FileMarker
-from raftudp.wire.client_messages import LeaderHint, StatusAnswer
+from raftudp.formats.wire.client_messages import LeaderHint, StatusAnswer
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.system.marker.content import MarkerContent, MarkerState
+from raftudp.system.marker.file_marker import FileMarker
 
 
 class Server:

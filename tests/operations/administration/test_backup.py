@@ -10,26 +10,26 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.administration import backup_file, backup_places
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.backup import back_up
-from raftudp.administration.backup_file import BackupFacts, items, verify
-from raftudp.administration.backup_places import (
+from raftudp.client.results import Fetched
+from raftudp.common.compat.levels import MACHINES
+from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, SnapshotHead
+from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
+from raftudp.core.store.slices import MachineSlice, PartsSlice
+from raftudp.errors import BackupError, BackupGone, ClientError, NoAnswer, NotDone
+from raftudp.formats.encoding.snapshots import SnapshotEncoder
+from raftudp.formats.wire.client_messages import BackupBlock
+from raftudp.operations.administration import backup_file, backup_places
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.administration.backup import back_up
+from raftudp.operations.administration.backup_file import BackupFacts, items, verify
+from raftudp.operations.administration.backup_places import (
     Destination,
     InMemory,
     NewFile,
     StandardOutput,
     source_at,
 )
-from raftudp.client.results import Fetched
-from raftudp.compat.levels import MACHINES
-from raftudp.consensus.vocabulary import Cluster, Member, Membership, SnapshotHead
-from raftudp.encoding.snapshots import SnapshotEncoder
-from raftudp.errors import BackupError, BackupGone, ClientError, NoAnswer, NotDone
-from raftudp.store.keys.items import Item
-from raftudp.store.keys.slices import RecordsSlice, TtlsSlice
-from raftudp.store.slices import MachineSlice, PartsSlice
-from raftudp.wire.client_messages import BackupBlock
 
 CLUSTER = Cluster(b"c" * 16, 2, b"e" * 16)
 ITEMS = [Item(b"key-%d" % number, b"value-%d" % number, 3 + number) for number in range(5)]
@@ -183,8 +183,8 @@ def test_a_replica_that_sends_blocks_without_an_end_is_not_followed(tmp_path: Pa
 
 def test_a_long_backup_shows_its_progress(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Here a block counts as a MiB, and there is a line for every second one."""
-    monkeypatch.setattr("raftudp.administration.backup.MIB", BLOCK_BYTES)
-    monkeypatch.setattr("raftudp.administration.backup.TELL_BYTES", 2 * BLOCK_BYTES)
+    monkeypatch.setattr("raftudp.operations.administration.backup.MIB", BLOCK_BYTES)
+    monkeypatch.setattr("raftudp.operations.administration.backup.TELL_BYTES", 2 * BLOCK_BYTES)
     told: list[str] = []
     backed_up(Source(), tmp_path / "backup", told.append)
     total = round(len(stream()) / BLOCK_BYTES)

@@ -12,17 +12,17 @@ from unittest.mock import patch
 
 import pytest
 
-from raftudp.administration.cluster_creation import (
+from raftudp.client.results import Administered
+from raftudp.core.consensus.vocabulary import Cluster, Member, Membership
+from raftudp.errors import ClientError, FoundingError, NameNotResolved, NotDone, OutcomeUnknown
+from raftudp.operations.administration.cluster_creation import (
     CreatedCluster,
     create_cluster,
     replace_lost_cluster,
 )
-from raftudp.client.results import Administered
-from raftudp.consensus.vocabulary import Cluster, Member, Membership
-from raftudp.errors import ClientError, FoundingError, NameNotResolved, NotDone, OutcomeUnknown
-from raftudp.marker.content import MarkerState
-from raftudp.marker.file_marker import FileMarker
-from tests.administration.fake_servers import FakeServers
+from raftudp.system.marker.content import MarkerState
+from raftudp.system.marker.file_marker import FileMarker
+from tests.operations.administration.fake_servers import FakeServers
 
 EXPECTED = (("ss-0", "a:1"), ("ss-1", "b:2"), ("ss-2", "c:3"))
 

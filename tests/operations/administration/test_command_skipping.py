@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from raftudp import Client, NotDone
-from raftudp.administration.command_skipping import skip_command
+from raftudp.operations.administration.command_skipping import skip_command
 
 
 def test_nothing_is_asked_or_skipped_if_no_server_answers() -> None:

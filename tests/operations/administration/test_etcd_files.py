@@ -16,12 +16,14 @@ from click.testing import CliRunner
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.administration import backup_places
-from raftudp.administration.backup_file import BackupFacts
-from raftudp.administration.backup_formats import open_backup
-from raftudp.administration.backup_places import BackupSource, InMemory, ReadOnce
-from raftudp.administration.etcd_files.snapshot import NAMES_MAXIMUM
 from raftudp.cli.inspect import inspect_command
+from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.leases import lease_id
+from raftudp.core.store.keys.records import KeyValue, key_value_of
+from raftudp.core.store.keys.revisions import ETCD_LEAD
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.keys.times_to_live import ttl_from
+from raftudp.core.store.restores.commands import LeaseRule
 from raftudp.errors import BackupError
 from raftudp.limits import (
     ETCD_REVISION_MAXIMUM,
@@ -29,15 +31,13 @@ from raftudp.limits import (
     TOKEN_RECORD_PREFIX,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.marker.file_marker import FileMarker
-from raftudp.store.keys.items import Item
-from raftudp.store.keys.leases import lease_id
-from raftudp.store.keys.records import KeyValue, key_value_of
-from raftudp.store.keys.revisions import ETCD_LEAD
-from raftudp.store.keys.slices import RecordsSlice
-from raftudp.store.keys.times_to_live import ttl_from
-from raftudp.store.restores.commands import LeaseRule
-from tests.administration.etcd_files import (
+from raftudp.operations.administration import backup_places
+from raftudp.operations.administration.backup_file import BackupFacts
+from raftudp.operations.administration.backup_formats import open_backup
+from raftudp.operations.administration.backup_places import BackupSource, InMemory, ReadOnce
+from raftudp.operations.administration.etcd_files.snapshot import NAMES_MAXIMUM
+from raftudp.system.marker.file_marker import FileMarker
+from tests.operations.administration.etcd_files import (
     PAGE_BYTES,
     Pairs,
     deletion,
@@ -48,8 +48,8 @@ from tests.administration.etcd_files import (
     put,
     with_checksum,
 )
-from tests.administration.test_backup import Pipe
-from tests.administration.test_restore import CREATED, Target, run_restore
+from tests.operations.administration.test_backup import Pipe
+from tests.operations.administration.test_restore import CREATED, Target, run_restore
 
 CHANGES = [
     put(2, b"z", b"old"),
@@ -220,7 +220,9 @@ def test_for_a_folder_of_etcd_its_file_is_named(tmp_path: Path, folder: str) -> 
 def test_a_python_without_sqlite_gets_advice(monkeypatch: pytest.MonkeyPatch) -> None:
     """pyenv builds such a Python if the headers are missing."""
     monkeypatch.setitem(sys.modules, "sqlite3", None)
-    monkeypatch.delitem(sys.modules, "raftudp.administration.etcd_files.snapshot", raising=False)
+    monkeypatch.delitem(
+        sys.modules, "raftudp.operations.administration.etcd_files.snapshot", raising=False
+    )
     with pytest.raises(BackupError, match="lacks the module sqlite3"):
         read(FILE)
 

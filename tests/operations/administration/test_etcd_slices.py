@@ -10,12 +10,18 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.administration.etcd_files import records, snapshot
+from raftudp.core.store.keys.leases import lease_name
+from raftudp.core.store.keys.records import KeyValue, key_value_of
+from raftudp.core.store.keys.times_to_live import ttl_from
 from raftudp.limits import SNAPSHOT_SLICE_BYTES
-from raftudp.store.keys.leases import lease_name
-from raftudp.store.keys.records import KeyValue, key_value_of
-from raftudp.store.keys.times_to_live import ttl_from
-from tests.administration.etcd_files import deletion, lease_record, member_file, message, put
+from raftudp.operations.administration.etcd_files import records, snapshot
+from tests.operations.administration.etcd_files import (
+    deletion,
+    lease_record,
+    member_file,
+    message,
+    put,
+)
 
 
 def slices_of(data: bytes) -> list[tuple[Sequence[bytes], Sequence[bytes]]]:

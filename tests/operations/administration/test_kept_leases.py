@@ -8,16 +8,16 @@ from random import Random
 
 import pytest
 
-from raftudp.administration.backup_file import OwnBackup
-from raftudp.administration.comparison import BackupComparison
+from raftudp.core.store.commands import Delete, Operation, Put, PutWithTtl
+from raftudp.core.store.restores.commands import BeginRestore, Keeping, LeaseRule
 from raftudp.errors import BackupError, StoreFull
 from raftudp.feature_level import RESTORES
-from raftudp.marker.file_marker import FileMarker
-from raftudp.store.commands import Delete, Operation, Put, PutWithTtl
-from raftudp.store.restores.commands import BeginRestore, Keeping, LeaseRule
-from tests.administration.test_backup import CLUSTER, Source, backed_up
-from tests.administration.test_restore import CREATED, Asked, Target, run_restore
-from tests.store.test_kept_leases import lease
+from raftudp.operations.administration.backup_file import OwnBackup
+from raftudp.operations.administration.comparison import BackupComparison
+from raftudp.system.marker.file_marker import FileMarker
+from tests.core.store.test_kept_leases import lease
+from tests.operations.administration.test_backup import CLUSTER, Source, backed_up
+from tests.operations.administration.test_restore import CREATED, Asked, Target, run_restore
 
 SAVED = [
     *(Put(b"data", b"then"), Put(b"sync", b"then"), PutWithTtl(b"timed", b"", 5_000, None, None)),
@@ -41,7 +41,7 @@ def save(target: Target, file: Path) -> OwnBackup:
 @pytest.fixture
 def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """It has the backup `SAVED` of another cluster, which stays young, and a marker file."""
-    monkeypatch.setattr("raftudp.administration.restore._age_ms", lambda _: 0)
+    monkeypatch.setattr("raftudp.operations.administration.restore._age_ms", lambda _: 0)
     other = cluster_with(SAVED)
     other.cluster = CLUSTER
     save(other, tmp_path / "backup")

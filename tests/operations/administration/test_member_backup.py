@@ -7,23 +7,23 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.administration import member_backup
-from raftudp.administration.backup_file import items
-from raftudp.administration.backup_places import InMemory
-from raftudp.administration.member_backup import MachineChoice, back_up_directory
-from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.vocabulary import NOTHING, Entry, EntryKind, Skip
-from raftudp.disk.files import RealFiles
-from raftudp.disk.inspection import inspect
-from raftudp.encoding.log_tail import TailDecoder, encode_tail
-from raftudp.encoding.records import encode_command
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.vocabulary import NOTHING, Entry, EntryKind, Skip
+from raftudp.core.store.commands import Call, Command, OpenSession, Operation, Put, UseMachine
 from raftudp.errors import BackupError
 from raftudp.feature_level import FLOOR
+from raftudp.formats.encoding.log_tail import TailDecoder, encode_tail
+from raftudp.formats.encoding.records import encode_command
 from raftudp.limits import COMMAND_BYTES_MAXIMUM, SECTOR_BYTES
-from raftudp.store.commands import Call, Command, OpenSession, Operation, Put, UseMachine
-from tests.disk.test_inspection import contents
-from tests.disk.written_instance import KEY, adopt, command, created, write
+from raftudp.operations.administration import member_backup
+from raftudp.operations.administration.backup_file import items
+from raftudp.operations.administration.backup_places import InMemory
+from raftudp.operations.administration.member_backup import MachineChoice, back_up_directory
+from raftudp.system.disk.files import RealFiles
+from raftudp.system.disk.inspection import inspect
 from tests.suites.integration.gateway.notes import Notes
+from tests.system.disk.test_inspection import contents
+from tests.system.disk.written_instance import KEY, adopt, command, created, write
 
 
 def entry(operation: Operation, sequence: int = 0) -> Entry:

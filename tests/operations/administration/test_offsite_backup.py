@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.backup_file import verify
-from raftudp.administration.offsite_backup import UploadSettings, back_up_offsite
 from raftudp.errors import BackupError
-from tests.administration.test_backup import CLUSTER, ITEMS, Source
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.administration.backup_file import verify
+from raftudp.operations.administration.offsite_backup import UploadSettings, back_up_offsite
+from tests.operations.administration.test_backup import CLUSTER, ITEMS, Source
 
 
 @pytest.mark.parametrize(

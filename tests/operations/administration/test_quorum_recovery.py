@@ -12,14 +12,14 @@ from unittest.mock import patch
 
 import pytest
 
-from raftudp.administration.administrative_command import Confirm
-from raftudp.administration.quorum_recovery import Recovered, recover
 from raftudp.client.results import Administered, Reported
-from raftudp.consensus.vocabulary import Cluster, Membership
+from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.errors import NoAnswer, NotDone, RecoveryError
-from raftudp.marker.content import MarkerContent, MarkerState
-from raftudp.marker.file_marker import FileMarker
-from tests.administration.fake_servers import FakeServers
+from raftudp.operations.administration.administrative_command import Confirm
+from raftudp.operations.administration.quorum_recovery import Recovered, recover
+from raftudp.system.marker.content import MarkerContent, MarkerState
+from raftudp.system.marker.file_marker import FileMarker
+from tests.operations.administration.fake_servers import FakeServers
 
 CLUSTER_ID = b"c" * 16
 FIRST = Cluster(CLUSTER_ID, 1, b"e" * 16)

@@ -14,22 +14,22 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftudp.administration import backup_file
-from raftudp.administration.backup_places import InMemory, StandardOutput
-from raftudp.administration.comparison import BackupComparison
-from raftudp.administration.replacement import new_name
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.commands import Delete, Outcome, Put
+from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.leases import lease_name
+from raftudp.core.store.keys.records import KeyValue
+from raftudp.core.store.keys.revisions import STEP
+from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice
+from raftudp.core.store.restores.commands import BeginRestore, LeaseRule, RestoreBlock
 from raftudp.errors import BackupError, NoAnswer
-from raftudp.marker.file_marker import FileMarker
-from raftudp.store.commands import Delete, Outcome, Put
-from raftudp.store.keys.items import Item
-from raftudp.store.keys.leases import lease_name
-from raftudp.store.keys.records import KeyValue
-from raftudp.store.keys.revisions import STEP
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice
-from raftudp.store.restores.commands import BeginRestore, LeaseRule, RestoreBlock
-from tests.administration.test_backup import CLUSTER, ITEMS, Source, backed_up, stream
-from tests.administration.test_restore import (
+from raftudp.operations.administration import backup_file
+from raftudp.operations.administration.backup_places import InMemory, StandardOutput
+from raftudp.operations.administration.comparison import BackupComparison
+from raftudp.operations.administration.replacement import new_name
+from raftudp.system.marker.file_marker import FileMarker
+from tests.operations.administration.test_backup import CLUSTER, ITEMS, Source, backed_up, stream
+from tests.operations.administration.test_restore import (
     CREATED,
     HERE,
     LEASED,

@@ -10,18 +10,25 @@ from unittest.mock import patch
 
 import pytest
 
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.backup_places import StandardOutput
-from raftudp.administration.cluster_creation import CreatedCluster
-from raftudp.administration.replacement import Replacement
-from raftudp.administration.restore import Restored, restore
-from raftudp.administration.restore_blocks import blocks_of
-from raftudp.administration.restore_plan import RestoreOptions
 from raftudp.client.results import Administered, Fetched, Reported, RestoreResult
-from raftudp.compat.levels import ONE_REVISION
-from raftudp.consensus.vocabulary import Cluster, Member, Membership, SnapshotHead
-from raftudp.encoding.records import decode_command, encode_command
-from raftudp.encoding.snapshots import SnapshotDecoder, SnapshotEncoder
+from raftudp.common.compat.levels import ONE_REVISION
+from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, SnapshotHead
+from raftudp.core.store.commands import Command, OpenSession, Operation, Outcome, Put
+from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.leases import lease_name
+from raftudp.core.store.keys.records import KeyValue, key_value_of, record_of
+from raftudp.core.store.keys.revisions import STEP, Revisions
+from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
+from raftudp.core.store.login_record import LoginRecord, encode_logins
+from raftudp.core.store.restores import commands
+from raftudp.core.store.restores.commands import (
+    BeginRestore,
+    CancelRestore,
+    RestoreBlock,
+    SwitchRestore,
+)
+from raftudp.core.store.slices import LeasesSlice, MachineSlice, PartsSlice, RevisionsSlice, Slice
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import (
     BackupError,
     ClientError,
@@ -33,6 +40,9 @@ from raftudp.errors import (
     RestoreInProgress,
 )
 from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
+from raftudp.formats.encoding.records import decode_command, encode_command
+from raftudp.formats.encoding.snapshots import SnapshotDecoder, SnapshotEncoder
+from raftudp.formats.wire.client_messages import BackupBlock, Figure
 from raftudp.limits import (
     ACCESS_PREFIX,
     CODE_PREFIX,
@@ -44,22 +54,24 @@ from raftudp.limits import (
     SYSTEM_RESERVE_BYTES,
     TOKEN_RECORD_PREFIX,
 )
-from raftudp.marker.content import MarkerContent, MarkerState
-from raftudp.marker.file_marker import FileMarker
-from raftudp.store.commands import Command, OpenSession, Operation, Outcome, Put
-from raftudp.store.keys.items import Item
-from raftudp.store.keys.leases import lease_name
-from raftudp.store.keys.records import KeyValue, key_value_of, record_of
-from raftudp.store.keys.revisions import STEP, Revisions
-from raftudp.store.keys.slices import RecordsSlice, TtlsSlice
-from raftudp.store.login_record import LoginRecord, encode_logins
-from raftudp.store.restores import commands
-from raftudp.store.restores.commands import BeginRestore, CancelRestore, RestoreBlock, SwitchRestore
-from raftudp.store.slices import LeasesSlice, MachineSlice, PartsSlice, RevisionsSlice, Slice
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import BackupBlock, Figure
-from tests.administration.fake_servers import Server
-from tests.administration.test_backup import CLUSTER, ITEMS, Clock, Source, backed_up, stream
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.administration.backup_places import StandardOutput
+from raftudp.operations.administration.cluster_creation import CreatedCluster
+from raftudp.operations.administration.replacement import Replacement
+from raftudp.operations.administration.restore import Restored, restore
+from raftudp.operations.administration.restore_blocks import blocks_of
+from raftudp.operations.administration.restore_plan import RestoreOptions
+from raftudp.system.marker.content import MarkerContent, MarkerState
+from raftudp.system.marker.file_marker import FileMarker
+from tests.operations.administration.fake_servers import Server
+from tests.operations.administration.test_backup import (
+    CLUSTER,
+    ITEMS,
+    Clock,
+    Source,
+    backed_up,
+    stream,
+)
 
 HERE = Cluster(b"h" * 16, 1, b"e" * 16)
 CREATED = MarkerContent(
@@ -244,7 +256,7 @@ def run_restore(
     cluster = [("ss-0", "host:1")], FileMarker(place / "marker"), target, settings
     replacement = Replacement(confirm or Asked(agrees=False), save_to or place / "saved")
     with patch.multiple(
-        "raftudp.administration.restore",
+        "raftudp.operations.administration.restore",
         RestoreRequests=lambda fake: fake,
         AdminSteps=lambda fake: fake,
     ):

@@ -7,18 +7,18 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.administration.backup_file import BackupWriter
-from raftudp.administration.backup_places import NewFile
+from raftudp.core.store.commands import Operation, Put
+from raftudp.core.store.keys.commands import GrantLease, PutKey, Txn
+from raftudp.core.store.restores.commands import LeaseRule, SwitchRestore
 from raftudp.errors import BackupError, NoAnswer
-from raftudp.marker.file_marker import FileMarker
-from raftudp.store.commands import Operation, Put
-from raftudp.store.keys.commands import GrantLease, PutKey, Txn
-from raftudp.store.restores.commands import LeaseRule, SwitchRestore
-from raftudp.wire.client_messages import RestoreAnswer
-from tests.administration import etcd_files
-from tests.administration.test_backup import CLUSTER
-from tests.administration.test_kept_leases import cluster_with
-from tests.administration.test_restore import CREATED, HERE, Asked, Target, run_restore
+from raftudp.formats.wire.client_messages import RestoreAnswer
+from raftudp.operations.administration.backup_file import BackupWriter
+from raftudp.operations.administration.backup_places import NewFile
+from raftudp.system.marker.file_marker import FileMarker
+from tests.operations.administration import etcd_files
+from tests.operations.administration.test_backup import CLUSTER
+from tests.operations.administration.test_kept_leases import cluster_with
+from tests.operations.administration.test_restore import CREATED, HERE, Asked, Target, run_restore
 
 HOUR_S = 3_600
 IN_USE = [Put(b"data", b"now")]
@@ -94,7 +94,7 @@ def test_time_passes_for_leases(
 def test_time_passes_during_the_question(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     save(place, LEASES)
     ages_ms, target = [0], cluster_with(IN_USE)
-    monkeypatch.setattr("raftudp.administration.restore._age_ms", lambda _: ages_ms[-1])
+    monkeypatch.setattr("raftudp.operations.administration.restore._age_ms", lambda _: ages_ms[-1])
     done = run_restore(place, target, Asked(meanwhile=lambda: ages_ms.append(1_000 * HOUR_S)))
     assert [*target.held] == [b"day"] and done.keys == 1
 

@@ -6,9 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.administration.backup_file import OwnBackup
-from raftudp.administration.restore_plan import RestoreOptions, RestorePlanner
-from raftudp.administration.restore_steps import (
+from raftudp.core.store.commands import Outcome
+from raftudp.core.store.keys.items import Item
+from raftudp.core.store.restores.commands import BeginRestore, SwitchRestore
+from raftudp.operations.administration.backup_file import OwnBackup
+from raftudp.operations.administration.restore_plan import RestoreOptions, RestorePlanner
+from raftudp.operations.administration.restore_steps import (
     AskToReplace,
     FetchPresent,
     Procedure,
@@ -17,10 +20,7 @@ from raftudp.administration.restore_steps import (
     SendBlocks,
     ShowPreview,
 )
-from raftudp.store.commands import Outcome
-from raftudp.store.keys.items import Item
-from raftudp.store.restores.commands import BeginRestore, SwitchRestore
-from tests.administration.test_backup import CLUSTER, Source, backed_up, stream
+from tests.operations.administration.test_backup import CLUSTER, Source, backed_up, stream
 
 
 @pytest.fixture

@@ -12,13 +12,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftudp.administration import backup_places
-from raftudp.administration.backup_places import ReadOnce
 from raftudp.cli.work_display import WorkDisplay
 from raftudp.errors import BackupError
 from raftudp.limits import KIB, MIB
+from raftudp.operations.administration import backup_places
+from raftudp.operations.administration.backup_places import ReadOnce
 from raftudp_shell.output import Output
-from tests.administration.test_backup import Pipe
+from tests.operations.administration.test_backup import Pipe
 
 DATA = os.urandom(8 * MIB)
 

@@ -8,7 +8,7 @@ from math import ceil
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.benchmark.latencies import BARS_MAXIMUM, SIGNIFICANT_BITS, Latencies
+from raftudp.operations.benchmark.latencies import BARS_MAXIMUM, SIGNIFICANT_BITS, Latencies
 
 TIMES = st.lists(st.integers(0, 4_000_000_000), min_size=1, max_size=300)
 

@@ -7,10 +7,10 @@ import json
 
 from rich.console import Console
 
-from raftudp.benchmark import report
-from raftudp.benchmark.latencies import Latencies
-from raftudp.benchmark.load import Level
 from raftudp.errors import NotDone
+from raftudp.operations.benchmark import report
+from raftudp.operations.benchmark.latencies import Latencies
+from raftudp.operations.benchmark.load import Level
 
 FIELDS = [
     *("clients", "outstanding", "kind", "rate_per_s"),

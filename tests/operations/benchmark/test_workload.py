@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.benchmark.workload import Workload
 from raftudp.client.requests import Get
+from raftudp.core.store.commands import Put
 from raftudp.errors import ConfigurationError
-from raftudp.store.commands import Put
+from raftudp.operations.benchmark.workload import Workload
 
 
 @given(st.integers(1, 40), st.integers(1, 2_000))

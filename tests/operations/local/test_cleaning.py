@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.disk.data_directory import DataDirectory
-from raftudp.local.kept_directory import KeptDirectory
-from raftudp.local.temporary_directory import TemporaryDirectory
+from raftudp.operations.local.kept_directory import KeptDirectory
+from raftudp.operations.local.temporary_directory import TemporaryDirectory
+from raftudp.system.disk.data_directory import DataDirectory
 
 
 def is_locked(path: Path) -> bool:

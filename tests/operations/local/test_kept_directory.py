@@ -11,7 +11,12 @@ from pathlib import Path
 import pytest
 
 from raftudp.errors import ConfigurationError
-from raftudp.local.kept_directory import KeptDirectory, Layout, delete_data, set_aside_folders
+from raftudp.operations.local.kept_directory import (
+    KeptDirectory,
+    Layout,
+    delete_data,
+    set_aside_folders,
+)
 
 
 def opened(path: Path, replicas: int | None = None, base_port: int | None = None) -> KeptDirectory:

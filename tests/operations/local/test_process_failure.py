@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.local.process_failure import ProcessFailure, last_error
+from raftudp.operations.local.process_failure import ProcessFailure, last_error
 
 EVENT = '{"event": "state", "server": "ss-0"}\n'
 NO_DISK = '{"event": "wrong_setting", "why": "no disk"}\n'

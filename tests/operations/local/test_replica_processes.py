@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.local.replica_processes import import_path_options
+from raftudp.operations.local.replica_processes import import_path_options
 
 
 def test_a_file_in_the_working_directory_is_not_imported(

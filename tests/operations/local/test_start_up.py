@@ -7,8 +7,8 @@ import sys
 
 import pytest
 
-from raftudp.wire.client_messages import CreateCluster
-from tests.replica.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster
+from raftudp.formats.wire.client_messages import CreateCluster
+from tests.server.replica.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster
 
 
 @pytest.mark.parametrize("size", [1, 3])
@@ -24,9 +24,12 @@ def test_the_first_election_needs_no_timeout(size: int) -> None:
     ("module", "unused"),
     [
         ("raftudp.cli.serve", {"rich", "pygments", "prometheus_client", "importlib.metadata"}),
-        ("raftudp.cli.main", {"importlib.metadata", "raftudp.client", "raftudp.runtime"}),
-        ("raftudp.cli.backup", {"ssl", "raftudp.store.state_machine", "raftudp.consensus.outputs"}),
-        ("raftudp.local.local_cluster", {"rich", "structlog"}),
+        ("raftudp.cli.main", {"importlib.metadata", "raftudp.client", "raftudp.server.runtime"}),
+        (
+            "raftudp.cli.backup",
+            {"ssl", "raftudp.core.store.state_machine", "raftudp.core.consensus.outputs"},
+        ),
+        ("raftudp.operations.local.local_cluster", {"rich", "structlog"}),
     ],
 )
 def test_unused_packages_are_not_loaded(module: str, unused: set[str]) -> None:
@@ -50,6 +53,6 @@ def while_structlog_loads(event, arguments):
 with ThreadPoolExecutor(1) as other:
     other.submit(int).result()  # starts the thread
     sys.addaudithook(while_structlog_loads)
-    import raftudp.runtime.log.plain_structlog
+    import raftudp.server.runtime.log.plain_structlog
 """
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "loaded\n"

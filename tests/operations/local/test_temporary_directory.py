@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.local.temporary_directory import TemporaryDirectory, remove_abandoned
-from raftudp.runtime.key_files.key_creation import create_key_file
+from raftudp.operations.local.temporary_directory import TemporaryDirectory, remove_abandoned
+from raftudp.server.runtime.key_files.key_creation import create_key_file
 
 
 @pytest.fixture(autouse=True)
@@ -107,7 +107,7 @@ def test_a_key_that_was_not_written_whole_is_no_file(
     def fail() -> str:
         raise OSError(28, "No space left on device")
 
-    monkeypatch.setattr("raftudp.runtime.key_files.key_creation.new_key_text", fail)
+    monkeypatch.setattr("raftudp.server.runtime.key_files.key_creation.new_key_text", fail)
     with pytest.raises(OSError, match="No space left"):
         create_key_file(place / "key")
     assert list(place.iterdir()) == []

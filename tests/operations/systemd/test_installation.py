@@ -16,14 +16,14 @@ from click.testing import Result
 from raftudp.cli import setup as command
 from raftudp.client.results import Reported
 from raftudp.common.extras import how_to_install
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import ConfigurationError
-from raftudp.systemd import installation
-from raftudp.systemd.installation import require_suitable_machine, write_files
-from raftudp.systemd.machine_files import KEY, machine_files
-from tests.administration.fake_servers import Server
+from raftudp.operations.systemd import installation
+from raftudp.operations.systemd.installation import require_suitable_machine, write_files
+from raftudp.operations.systemd.machine_files import KEY, machine_files
 from tests.command_runner import CommandRunner
-from tests.disk.written_instance import CLUSTER
+from tests.operations.administration.fake_servers import Server
+from tests.system.disk.written_instance import CLUSTER
 
 
 class Machine:
@@ -166,7 +166,7 @@ def test_the_port_of_a_running_etcd_is_refused(machine: Machine, listener: socke
 
 def test_etcds_api_needs_its_packages(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
     """An earlier installation may have only those of the gateway."""
-    monkeypatch.setitem(sys.modules, "raftudp.etcd.etcd_connection", None)
+    monkeypatch.setitem(sys.modules, "raftudp.gateways.etcd.etcd_connection", None)
     result = machine.set_up("--etcd")
     assert result.exit_code == 2 and how_to_install("etcd") in result.stderr
     assert not machine.root.exists()

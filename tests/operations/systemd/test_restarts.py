@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.systemd.machine_files import UNITS, machine_files
-from tests.systemd.test_setup import WANTED
+from raftudp.operations.systemd.machine_files import UNITS, machine_files
+from tests.operations.systemd.test_setup import WANTED
 
 ALL_PARTS = WANTED._replace(has_gateway=True, has_etcd=True, has_backups=True)
 

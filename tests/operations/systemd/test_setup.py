@@ -11,10 +11,10 @@ from click.testing import CliRunner, Result
 
 from raftudp.cli.setup import setup
 from raftudp.errors import RaftudpError
-from raftudp.runtime.key_files.key_creation import new_key_text
-from raftudp.systemd import installation
-from raftudp.systemd.machine_files import KEY, TOKEN, MachineSettings, machine_files
-from raftudp.wire.keys import application_key_text
+from raftudp.formats.wire.keys import application_key_text
+from raftudp.operations.systemd import installation
+from raftudp.operations.systemd.machine_files import KEY, TOKEN, MachineSettings, machine_files
+from raftudp.server.runtime.key_files.key_creation import new_key_text
 
 SERVERS = "ss-0=10.0.0.1:6000,ss-1=10.0.0.2:6001,ss-2=10.0.0.3:6000"
 WANTED = MachineSettings("ss-0", {"ss-0": "h:1"}, Path("/opt/x/bin"), may_create_key=True)

@@ -11,28 +11,20 @@ import random
 from collections.abc import Sequence
 from typing import TypeVar
 
-from raftudp.compat.levels import KEYSPACE
-from raftudp.congestion.runs import cut_runs
-from raftudp.consensus.messages import AddressedMessage
-from raftudp.consensus.server import Server, ServerConfiguration
-from raftudp.consensus.trace import TraceEvent
-from raftudp.consensus.vocabulary import Cluster, Member, Membership, Role, ServerId
-from raftudp.encoding.records import decode_command, encode_command
+from raftudp.common.compat.levels import KEYSPACE
+from raftudp.core.congestion.runs import cut_runs
+from raftudp.core.consensus.messages import AddressedMessage
+from raftudp.core.consensus.server import Server, ServerConfiguration
+from raftudp.core.consensus.trace import TraceEvent
+from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, Role, ServerId
+from raftudp.core.store.commands import Command, Operation, Put
+from raftudp.core.store.machines.runner import MachineRunner
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import EncodeError
 from raftudp.feature_level import LEVEL_SUPPORTED
-from raftudp.replica.guards.data_limit import UNLIMITED
-from raftudp.replica.received import AnswerTo, FormatFault, Origin, ReceivedRequest, RequestReport
-from raftudp.replica.replica import Instance, Replica
-from raftudp.replica.self_report import Identity
-from raftudp.replica.snapshots.compaction import Compaction
-from raftudp.replica.storage import MemoryStorage
-from raftudp.simulation.checks.announced_work import check_announced
-from raftudp.store.commands import Command, Operation, Put
-from raftudp.store.machines.runner import MachineRunner
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.version import __version__
-from raftudp.wire.batches import join_runs
-from raftudp.wire.client_messages import (
+from raftudp.formats.encoding.records import decode_command, encode_command
+from raftudp.formats.wire.batches import join_runs
+from raftudp.formats.wire.client_messages import (
     Admin,
     AdminAction,
     Answer,
@@ -49,8 +41,22 @@ from raftudp.wire.client_messages import (
     WriteAnswer,
     WriteResult,
 )
-from raftudp.wire.codec import decode_message, encode_message
-from tests.store.applying import opening
+from raftudp.formats.wire.codec import decode_message, encode_message
+from raftudp.server.replica.guards.data_limit import UNLIMITED
+from raftudp.server.replica.received import (
+    AnswerTo,
+    FormatFault,
+    Origin,
+    ReceivedRequest,
+    RequestReport,
+)
+from raftudp.server.replica.replica import Instance, Replica
+from raftudp.server.replica.self_report import Identity
+from raftudp.server.replica.snapshots.compaction import Compaction
+from raftudp.server.replica.storage import MemoryStorage
+from raftudp.simulation.checks.announced_work import check_announced
+from raftudp.version import __version__
+from tests.core.store.applying import opening
 
 CLUSTER = Cluster(b"the-one-cluster!", 1, b"the-first-epoch!")
 BODY_BYTES = 944

@@ -14,8 +14,21 @@ from contextlib import contextmanager
 from functools import cache
 from typing import Any
 
-from raftudp.consensus.messages import AddressedMessage
-from raftudp.encoding.records import encode_command
+from raftudp.core.consensus.messages import AddressedMessage
+from raftudp.core.store.commands import Command, Operation, Outcome, Put
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.keys.leases import lease_name
+from raftudp.core.store.keys.ordered_records import OrderedRecords
+from raftudp.core.store.keys.records import KeyValue, record_of
+from raftudp.core.store.keys.slices import TtlsSlice
+from raftudp.core.store.untracked import untracked
+from raftudp.core.store.work import BYTES_PER_KEY
+from raftudp.formats.encoding.records import encode_command
+from raftudp.formats.wire import client_messages as w
+from raftudp.formats.wire.batches import join_runs
+from raftudp.formats.wire.codec import decode_answer, decode_request, encode_request
+from raftudp.formats.wire.compat import messages as old_wire
+from raftudp.formats.wire.compat.parts import PartReceiver
 from raftudp.limits import (
     DATAGRAM_BYTES_LOOPBACK,
     DATAGRAMS_PER_WAKEUP,
@@ -27,26 +40,13 @@ from raftudp.limits import (
     REVISION_BYTES,
     STEP_WORK_MAXIMUM,
 )
-from raftudp.replica.compat.translator import _current
-from raftudp.replica.guards.data_limit import UNLIMITED
-from raftudp.replica.received import Origin, ReceivedRequest
-from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.replica.snapshots.compaction import Compaction
-from raftudp.store.commands import Command, Operation, Outcome, Put
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.leases import lease_name
-from raftudp.store.keys.ordered_records import OrderedRecords
-from raftudp.store.keys.records import KeyValue, record_of
-from raftudp.store.keys.slices import TtlsSlice
-from raftudp.store.untracked import untracked
-from raftudp.store.work import BYTES_PER_KEY
-from raftudp.wire import client_messages as w
-from raftudp.wire.batches import join_runs
-from raftudp.wire.codec import decode_answer, decode_request, encode_request
-from raftudp.wire.compat import messages as old_wire
-from raftudp.wire.compat.parts import PartReceiver
-from tests.replica.in_memory_cluster import CLUSTER, ELECTION_US, InMemoryCluster, Node
-from tests.store.applying import opening
+from raftudp.server.replica.compat.translator import _current
+from raftudp.server.replica.guards.data_limit import UNLIMITED
+from raftudp.server.replica.received import Origin, ReceivedRequest
+from raftudp.server.replica.scheduling.budget import WorkBudget
+from raftudp.server.replica.snapshots.compaction import Compaction
+from tests.core.store.applying import opening
+from tests.server.replica.in_memory_cluster import CLUSTER, ELECTION_US, InMemoryCluster, Node
 
 KEYS = 1_000_000
 VALUE = b"sixteen bytes..."

@@ -9,19 +9,16 @@ from itertools import count
 
 import pytest
 
-from raftudp.consensus.inputs import (
+from raftudp.core.consensus.inputs import (
     Input,
     MemberAdditionRequested,
     MemberRemovalRequested,
     RecoverRequested,
 )
-from raftudp.consensus.outputs import Proposal, Refusal, ServerStatus
-from raftudp.encoding.records import decode_command
-from raftudp.replica.admin.admin_requests import CHALLENGE_VALID_US, Administration
-from raftudp.replica.received import Origin, RequestReport
-from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import (
+from raftudp.core.consensus.outputs import Proposal, Refusal, ServerStatus
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.records import decode_command
+from raftudp.formats.wire.client_messages import (
     AddMember,
     Admin,
     AdminAction,
@@ -35,8 +32,11 @@ from raftudp.wire.client_messages import (
     RemoveMember,
     RequestRefused,
 )
-from tests.replica.in_memory_cluster import only
-from tests.runtime.server_statuses import EPOCH, LEADER
+from raftudp.server.replica.admin.admin_requests import CHALLENGE_VALID_US, Administration
+from raftudp.server.replica.received import Origin, RequestReport
+from raftudp.server.replica.response_batcher import ResponseBatcher
+from tests.server.replica.in_memory_cluster import only
+from tests.server.runtime.server_statuses import EPOCH, LEADER
 
 ORIGIN = Origin(("10.0.0.9", 1), b"p" * 16)
 NOBODY = LeaderHint("", "")

@@ -6,13 +6,13 @@ from operator import attrgetter
 
 import pytest
 
-from raftudp.consensus.state import NEVER
-from raftudp.replica.scheduling.alarms import NOW, Alarm, Schedule
+from raftudp.core.consensus.state import NEVER
+from raftudp.core.store.commands import Put, PutWithTtl
+from raftudp.core.store.keys.changes import Place
+from raftudp.formats.wire.client_messages import GetRequest, LockWait, Read, watch_of
+from raftudp.server.replica.scheduling.alarms import NOW, Alarm, Schedule
 from raftudp.simulation.checks.violations import Violation
-from raftudp.store.commands import Put, PutWithTtl
-from raftudp.store.keys.changes import Place
-from raftudp.wire.client_messages import GetRequest, LockWait, Read, watch_of
-from tests.replica.in_memory_cluster import InMemoryClient, Node
+from tests.server.replica.in_memory_cluster import InMemoryClient, Node
 
 
 def test_one_registration_gives_the_deadline_and_the_call() -> None:

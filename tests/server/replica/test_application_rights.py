@@ -6,20 +6,20 @@ from typing import get_args
 
 import pytest
 
-from raftudp.administration.restore_lock import LOCK
 from raftudp.client.locks.lock_progress import LOCK_PREFIX
-from raftudp.compat.levels import KEYSPACE
-from raftudp.encoding.keyspace import decode_result, encode_operation
+from raftudp.common.compat.levels import KEYSPACE
+from raftudp.core.store import commands as c
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys.changes import Place
+from raftudp.core.store.keys.intervals import range_after
+from raftudp.formats.encoding.keyspace import decode_result, encode_operation
+from raftudp.formats.wire import client_messages as w
+from raftudp.formats.wire.codec import encode_request
+from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.limits import KEY_BYTES_MAXIMUM, SYSTEM_PREFIX
-from raftudp.store import commands as c
-from raftudp.store.keys import commands as k
-from raftudp.store.keys.changes import Place
-from raftudp.store.keys.intervals import range_after
-from raftudp.wire import client_messages as w
-from raftudp.wire.codec import encode_request
-from raftudp.wire.compat import messages as old_wire
-from tests.replica.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster, Node
-from tests.wire.old_parts import OldOutgoing
+from raftudp.operations.administration.restore_lock import LOCK
+from tests.formats.wire.old_parts import OldOutgoing
+from tests.server.replica.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster, Node
 
 SECRET = SYSTEM_PREFIX + b"tokens/a"
 LAST_SECRET = SYSTEM_PREFIX.ljust(KEY_BYTES_MAXIMUM, b"\xff")

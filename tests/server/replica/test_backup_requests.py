@@ -9,17 +9,23 @@ from unittest import mock
 
 import pytest
 
-from raftudp.encoding.records import decode_command
-from raftudp.encoding.snapshots import SnapshotDecoder
+from raftudp.core.store import state_machine
+from raftudp.core.store.commands import Put
+from raftudp.core.store.keys.visibility import RESTORE_LOCK
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.records import decode_command
+from raftudp.formats.encoding.snapshots import SnapshotDecoder
+from raftudp.formats.wire.client_messages import (
+    Answer,
+    Backup,
+    BackupBlock,
+    RefusalReason,
+    RequestRefused,
+)
 from raftudp.limits import VALUE_BYTES_MAXIMUM
-from raftudp.replica.snapshots import backup_requests
-from raftudp.replica.snapshots import backup_requests as module
-from raftudp.store import state_machine
-from raftudp.store.commands import Put
-from raftudp.store.keys.visibility import RESTORE_LOCK
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import Answer, Backup, BackupBlock, RefusalReason, RequestRefused
-from tests.replica.in_memory_cluster import FilledCluster, Node, only
+from raftudp.server.replica.snapshots import backup_requests
+from raftudp.server.replica.snapshots import backup_requests as module
+from tests.server.replica.in_memory_cluster import FilledCluster, Node, only
 
 BLOCK_BYTES = 200
 TIMEOUT_US = 3_000_000

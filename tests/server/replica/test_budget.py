@@ -7,29 +7,29 @@ from typing import Any
 
 import pytest
 
-from raftudp.compat.levels import KEYSPACE
-from raftudp.consensus.vocabulary import Entry, EntryKind, Role
-from raftudp.encoding.keyspace import decode_result, encode_operation
-from raftudp.encoding.records import decode_command
-from raftudp.encoding.snapshots import SnapshotDecoder
+from raftudp.common.compat.levels import KEYSPACE
+from raftudp.core.consensus.vocabulary import Entry, EntryKind, Role
+from raftudp.core.store.commands import Operation, Put, Transaction
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys.changes import Place
+from raftudp.core.store.keys.leases import lease_name
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import work_of
 from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.formats.encoding.keyspace import decode_result, encode_operation
+from raftudp.formats.encoding.records import decode_command
+from raftudp.formats.encoding.snapshots import SnapshotDecoder
+from raftudp.formats.wire import client_messages as w
+from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.limits import REPEATED_WITHIN_US, UNAPPLIED_SHARES_MAXIMUM
-from raftudp.replica.applier import Applier
-from raftudp.replica.compat.changes import decode_changes
-from raftudp.replica.received import ReceivedRequest
-from raftudp.replica.requests import intake, range_requests, write_requests
-from raftudp.replica.scheduling.alarms import NOW
-from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.replica.snapshots.compaction import Compaction
-from raftudp.store.commands import Operation, Put, Transaction
-from raftudp.store.keys import commands as k
-from raftudp.store.keys.changes import Place
-from raftudp.store.keys.leases import lease_name
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import work_of
-from raftudp.wire import client_messages as w
-from raftudp.wire.compat import messages as old_wire
-from tests.replica.in_memory_cluster import (
+from raftudp.server.replica.applier import Applier
+from raftudp.server.replica.compat.changes import decode_changes
+from raftudp.server.replica.received import ReceivedRequest
+from raftudp.server.replica.requests import intake, range_requests, write_requests
+from raftudp.server.replica.scheduling.alarms import NOW
+from raftudp.server.replica.scheduling.budget import WorkBudget
+from raftudp.server.replica.snapshots.compaction import Compaction
+from tests.server.replica.in_memory_cluster import (
     CLUSTER,
     ELECTION_US,
     InMemoryClient,

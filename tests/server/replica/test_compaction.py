@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.replica.snapshots.compaction import Compaction
+from raftudp.server.replica.snapshots.compaction import Compaction
 
 SMALL, LARGE = [10] * 200, [1_000] * 9
 

@@ -14,11 +14,24 @@ from typing import Any, TypeVar, get_args
 import pytest
 
 from raftudp import limits
-from raftudp.consensus.inputs import CommandsProposed
-from raftudp.consensus.vocabulary import Role
-from raftudp.encoding.changes import decode_page
-from raftudp.encoding.keyspace import decode_result, encode_operation
+from raftudp.core.consensus.inputs import CommandsProposed
+from raftudp.core.consensus.vocabulary import Role
+from raftudp.core.store import commands as c
+from raftudp.core.store.commands import Operation, Outcome
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys.changes import Place
+from raftudp.core.store.keys.leases import lease_name
+from raftudp.core.store.keys.records import KeyValue, record_of
+from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
+from raftudp.core.store.restores import commands as r
+from raftudp.core.store.slices import CallResultsSlice, FrozenSession, SessionsSlice
 from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.formats.encoding.changes import decode_page
+from raftudp.formats.encoding.keyspace import decode_result, encode_operation
+from raftudp.formats.wire import client_messages as w
+from raftudp.formats.wire.codec import REQUESTS
+from raftudp.formats.wire.compat import messages as old_wire
+from raftudp.formats.wire.compat.parts import parts_received
 from raftudp.limits import (
     COMMANDS_PER_REQUEST_MAXIMUM,
     DATAGRAMS_PER_WAKEUP,
@@ -29,25 +42,19 @@ from raftudp.limits import (
     VALUE_BYTES_MAXIMUM,
     WATCHES_MAXIMUM,
 )
-from raftudp.replica.compat.changes import decode_changes
-from raftudp.replica.expiry.ttl_expiry import leader_command
-from raftudp.replica.requests.intake import SMALL_COMMAND_BYTES
-from raftudp.replica.snapshots.compaction import Compaction
-from raftudp.store import commands as c
-from raftudp.store.commands import Operation, Outcome
-from raftudp.store.keys import commands as k
-from raftudp.store.keys.changes import Place
-from raftudp.store.keys.leases import lease_name
-from raftudp.store.keys.records import KeyValue, record_of
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
-from raftudp.store.restores import commands as r
-from raftudp.store.slices import CallResultsSlice, FrozenSession, SessionsSlice
-from raftudp.wire import client_messages as w
-from raftudp.wire.codec import REQUESTS
-from raftudp.wire.compat import messages as old_wire
-from raftudp.wire.compat.parts import parts_received
-from tests.replica.in_memory_cluster import BODY_BYTES, CLUSTER, Node
-from tests.replica.metered_cluster import KEYS, VALUE, Events, MeteredCluster, key, million_keys
+from raftudp.server.replica.compat.changes import decode_changes
+from raftudp.server.replica.expiry.ttl_expiry import leader_command
+from raftudp.server.replica.requests.intake import SMALL_COMMAND_BYTES
+from raftudp.server.replica.snapshots.compaction import Compaction
+from tests.server.replica.in_memory_cluster import BODY_BYTES, CLUSTER, Node
+from tests.server.replica.metered_cluster import (
+    KEYS,
+    VALUE,
+    Events,
+    MeteredCluster,
+    key,
+    million_keys,
+)
 
 pytestmark = pytest.mark.slow
 

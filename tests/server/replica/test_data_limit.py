@@ -7,7 +7,16 @@ from itertools import count
 
 import pytest
 
-from raftudp.encoding.records import decode_command
+from raftudp.core.store.commands import CompareAndSet, Delete, Operation, Outcome, Put, Transaction
+from raftudp.core.store.keys.commands import DeleteRange, GetRange, PutKey, Txn
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.records import decode_command
+from raftudp.formats.wire.client_messages import (
+    RaiseLevel,
+    RefusalReason,
+    WriteAnswer,
+    WriteRefused,
+)
 from raftudp.limits import (
     CERTIFICATE_REPORT_PREFIX,
     CODE_PREFIX,
@@ -20,15 +29,11 @@ from raftudp.limits import (
     TOKEN_RECORD_PREFIX,
     TRANSACTION_KEYS_MAXIMUM,
 )
-from raftudp.replica.guards.data_limit import DataLimit
-from raftudp.replica.received import ReceivedRequest
-from raftudp.runtime.log.data_warnings import DataWarnings, Fullness
-from raftudp.store.commands import CompareAndSet, Delete, Operation, Outcome, Put, Transaction
-from raftudp.store.keys.commands import DeleteRange, GetRange, PutKey, Txn
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import RaiseLevel, RefusalReason, WriteAnswer, WriteRefused
-from tests.replica.in_memory_cluster import CLUSTER, InMemoryCluster
-from tests.store.test_restores import state_with
+from raftudp.server.replica.guards.data_limit import DataLimit
+from raftudp.server.replica.received import ReceivedRequest
+from raftudp.server.runtime.log.data_warnings import DataWarnings, Fullness
+from tests.core.store.test_restores import state_with
+from tests.server.replica.in_memory_cluster import CLUSTER, InMemoryCluster
 
 LIMIT = 20_000
 VALUE = bytes(1_000)

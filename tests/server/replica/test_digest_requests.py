@@ -6,11 +6,11 @@ from unittest import mock
 
 import pytest
 
-from raftudp.replica.snapshots.digest_requests import Digests
-from raftudp.store import state_machine
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import Backup, BackupBlock, DigestAnswer, DigestRequest
-from tests.replica.in_memory_cluster import FilledCluster, Node
+from raftudp.core.store import state_machine
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.wire.client_messages import Backup, BackupBlock, DigestAnswer, DigestRequest
+from raftudp.server.replica.snapshots.digest_requests import Digests
+from tests.server.replica.in_memory_cluster import FilledCluster, Node
 
 
 class Scene(FilledCluster):
@@ -84,7 +84,7 @@ def test_a_backup_has_priority(scene: Scene) -> None:
 def test_few_indexes_at_a_time() -> None:
     """Those that no client asks for any more are dropped."""
     digests = Digests(ReplicatedState(lambda _: pytest.fail("nothing is applied")))
-    with mock.patch("raftudp.replica.snapshots.digest_requests.DIGESTS_MAXIMUM", 2):
+    with mock.patch("raftudp.server.replica.snapshots.digest_requests.DIGESTS_MAXIMUM", 2):
         assert digests.answer(DigestRequest(1, 5), 0).is_expected
         assert digests.answer(DigestRequest(1, 6), 9_000_000).is_expected
         assert not digests.answer(DigestRequest(1, 7), 9_999_999).is_expected

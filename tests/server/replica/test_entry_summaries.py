@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.vocabulary import Entry, EntryKind
-from raftudp.encoding.records import encode_command
+from raftudp.core.consensus.vocabulary import Entry, EntryKind
+from raftudp.core.store import commands as c
+from raftudp.core.store.keys import commands as k
+from raftudp.formats.encoding.records import encode_command
+from raftudp.formats.wire.client_messages import HistoryAnswer, HistoryRequest
 from raftudp.limits import INTEGER_MAXIMUM, SUMMARY_CHARACTERS, SYSTEM_PREFIX
-from raftudp.replica.entry_summaries import summarised
-from raftudp.store import commands as c
-from raftudp.store.keys import commands as k
-from raftudp.wire.client_messages import HistoryAnswer, HistoryRequest
-from tests.replica.in_memory_cluster import InMemoryCluster
+from raftudp.server.replica.entry_summaries import summarised
+from tests.server.replica.in_memory_cluster import InMemoryCluster
 
 TOKEN = SYSTEM_PREFIX + b"token/secret"
 

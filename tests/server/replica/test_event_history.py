@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from raftudp.consensus.trace import Action, TraceEvent
-from raftudp.consensus.vocabulary import ServerId
+from raftudp.core.consensus.trace import Action, TraceEvent
+from raftudp.core.consensus.vocabulary import ServerId
+from raftudp.formats.wire.client_messages import HistoryAnswer, HistoryRequest, LogEntry, PastEvent
 from raftudp.limits import EVENT_DETAIL_CHARACTERS, EVENTS_MAXIMUM, INTEGER_MAXIMUM
-from raftudp.replica.event_history import EventHistory
-from raftudp.wire.client_messages import HistoryAnswer, HistoryRequest, LogEntry, PastEvent
-from tests.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node
+from raftudp.server.replica.event_history import EventHistory
+from tests.server.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node
 
 OTHER = ServerId("ss-1", bytes(16))
 

@@ -6,20 +6,20 @@ from collections.abc import Sequence
 
 import pytest
 
-from raftudp.consensus.state import NEVER
-from raftudp.encoding.records import encode_command
-from raftudp.replica.received import Origin, ReceivedRequest
-from raftudp.replica.requests.group_commit import (
+from raftudp.core.consensus.state import NEVER
+from raftudp.core.store.commands import Command, Operation, Put, PutWithTtl, Transaction
+from raftudp.core.store.keys.commands import DeleteRange, PutKey, RevokeLease, Txn
+from raftudp.formats.encoding.records import encode_command
+from raftudp.formats.wire.client_messages import Hello, Write, WriteAnswer, WriteRefused
+from raftudp.server.replica.received import Origin, ReceivedRequest
+from raftudp.server.replica.requests.group_commit import (
     EQUAL_WAITS,
     FULL_BYTES,
     FULL_COMMANDS,
     INTERVAL_US_MAXIMUM,
     GroupCommit,
 )
-from raftudp.store.commands import Command, Operation, Put, PutWithTtl, Transaction
-from raftudp.store.keys.commands import DeleteRange, PutKey, RevokeLease, Txn
-from raftudp.wire.client_messages import Hello, Write, WriteAnswer, WriteRefused
-from tests.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
+from tests.server.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
 
 PUT = Put(b"k", b"v")
 MS = 1_000

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.core.store.commands import Put, Transaction
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys.changes import Loss, Place
 from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.formats.wire import client_messages as w
+from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.limits import KIB, MIB
-from raftudp.store.commands import Put, Transaction
-from raftudp.store.keys import commands as k
-from raftudp.store.keys.changes import Loss, Place
-from raftudp.wire import client_messages as w
-from raftudp.wire.compat import messages as old_wire
-from tests.replica.in_memory_cluster import InMemoryClient, InMemoryCluster
-from tests.replica.test_budget import state_of
+from tests.server.replica.in_memory_cluster import InMemoryClient, InMemoryCluster
+from tests.server.replica.test_budget import state_of
 
 SECOND = 1_000_000
 NEW = old_wire.NEW_CLIENT + 1

@@ -4,22 +4,24 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.compat.levels import KEYSPACE, ONE_REVISION
-from raftudp.compat.limits import KEY_BYTES_OLD
-from raftudp.encoding.keyspace import decode_result, encode_operation
+from raftudp.common.compat.levels import KEYSPACE, ONE_REVISION
+from raftudp.common.compat.limits import KEY_BYTES_OLD
+from raftudp.core.store.commands import Put, Transaction
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys.changes import Place
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import finish
+from raftudp.formats.encoding.keyspace import decode_result, encode_operation
+from raftudp.formats.wire import client_messages as w
+from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.limits import TOKEN_RECORD_PREFIX
-from raftudp.replica.received import Origin
-from raftudp.replica.requests.keyspace_requests import RETRY_US, KeyspaceRequests
-from raftudp.replica.requests.watch_answers import find, search_of
-from raftudp.replica.scheduling.log_work import LogWork
-from raftudp.store.commands import Put, Transaction
-from raftudp.store.keys import commands as k
-from raftudp.store.keys.changes import Place
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import finish
-from raftudp.wire import client_messages as w
-from raftudp.wire.compat import messages as old_wire
-from tests.replica.in_memory_cluster import (
+from raftudp.server.replica.received import Origin
+from raftudp.server.replica.requests.keyspace_requests import RETRY_US, KeyspaceRequests
+from raftudp.server.replica.requests.watch_answers import find, search_of
+from raftudp.server.replica.scheduling.log_work import LogWork
+from tests.core.store.applying import SHORT_HISTORY, execute
+from tests.core.store.test_keyspace import enabled
+from tests.server.replica.in_memory_cluster import (
     CLUSTER,
     ELECTION_US,
     InMemoryClient,
@@ -27,9 +29,7 @@ from tests.replica.in_memory_cluster import (
     Node,
     only,
 )
-from tests.replica.test_one_revision import recover_without_advance, upgraded
-from tests.store.applying import SHORT_HISTORY, execute
-from tests.store.test_keyspace import enabled
+from tests.server.replica.test_one_revision import recover_without_advance, upgraded
 
 SECOND = 1_000_000
 GRANT = k.GrantLease(7, 10_000)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from raftudp.core.store.commands import Put
+from raftudp.core.store.keys.changes import Place
 from raftudp.feature_level import LEVEL_SUPPORTED
-from raftudp.store.commands import Put
-from raftudp.store.keys.changes import Place
-from raftudp.wire import client_messages as w
-from tests.replica.in_memory_cluster import ELECTION_US, InMemoryCluster
+from raftudp.formats.wire import client_messages as w
+from tests.server.replica.in_memory_cluster import ELECTION_US, InMemoryCluster
 
 
 def test_it_serves_nobody_and_is_not_ready() -> None:

@@ -4,21 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.state import NEVER
-from raftudp.limits import WATCHES_MAXIMUM
-from raftudp.replica.compat.changes import decode_changes
-from raftudp.replica.compat.locks import OLD_CLIENT_US, OldLocks
-from raftudp.replica.received import Origin, UnversionedOrigin
-from raftudp.replica.requests.lock_queues import (
-    ATTEMPT_US,
-    KEPT_US,
-    LockQueues,
-)
-from raftudp.replica.requests.watch_requests import TICK_US
-from raftudp.store.commands import Delete, Put, PutWithTtl
-from raftudp.store.keys.changes import Loss, Place
-from raftudp.store.keys.history import HistoryLimits
-from raftudp.wire.client_messages import (
+from raftudp.core.consensus.state import NEVER
+from raftudp.core.store.commands import Delete, Put, PutWithTtl
+from raftudp.core.store.keys.changes import Loss, Place
+from raftudp.core.store.keys.history import HistoryLimits
+from raftudp.formats.wire.client_messages import (
     Answer,
     LockTurn,
     LockWait,
@@ -26,10 +16,26 @@ from raftudp.wire.client_messages import (
     RequestRefused,
     WatchPage,
 )
-from raftudp.wire.compat.messages import WAITS_FOR_LOCK, WatchAnswer, WatchRequest
-from tests.replica.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster, Node, only
-from tests.replica.watched_store import SECOND, WatchedStore
-from tests.store.applying import SHORT_HISTORY
+from raftudp.formats.wire.compat.messages import WAITS_FOR_LOCK, WatchAnswer, WatchRequest
+from raftudp.limits import WATCHES_MAXIMUM
+from raftudp.server.replica.compat.changes import decode_changes
+from raftudp.server.replica.compat.locks import OLD_CLIENT_US, OldLocks
+from raftudp.server.replica.received import Origin, UnversionedOrigin
+from raftudp.server.replica.requests.lock_queues import (
+    ATTEMPT_US,
+    KEPT_US,
+    LockQueues,
+)
+from raftudp.server.replica.requests.watch_requests import TICK_US
+from tests.core.store.applying import SHORT_HISTORY
+from tests.server.replica.in_memory_cluster import (
+    ELECTION_US,
+    InMemoryClient,
+    InMemoryCluster,
+    Node,
+    only,
+)
+from tests.server.replica.watched_store import SECOND, WatchedStore
 
 KEY = b"raftudp/lock/a"
 TAKEN, FREE = Put(KEY, b"1 me"), Delete(KEY)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.inputs import CommandsProposed
-from raftudp.encoding.records import decode_command
+from raftudp.core.consensus.inputs import CommandsProposed
+from raftudp.core.store.commands import CompareMachines
+from raftudp.formats.encoding.records import decode_command
 from raftudp.limits import MACHINE_COMPARED_BYTES_MAXIMUM
-from raftudp.replica.admin.machine_comparison import INTERVAL_US, MachineComparison
-from raftudp.store.commands import CompareMachines
-from tests.store.test_own_machine import in_use
+from raftudp.server.replica.admin.machine_comparison import INTERVAL_US, MachineComparison
+from tests.core.store.test_own_machine import in_use
 
 
 class AloneReplica:

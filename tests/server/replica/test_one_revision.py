@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.compat.levels import KEYSPACE, MACHINES, ONE_REVISION
+from raftudp.common.compat.levels import KEYSPACE, MACHINES, ONE_REVISION
+from raftudp.core.store.commands import Delete, Outcome, Put, PutWithTtl, RenewTtl, Transaction
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys.revisions import STEP
 from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.formats.wire import client_messages as w
+from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.limits import ADVANCES_KEPT
-from raftudp.replica.compat.changes import decode_changes
-from raftudp.store.commands import Delete, Outcome, Put, PutWithTtl, RenewTtl, Transaction
-from raftudp.store.keys import commands as k
-from raftudp.store.keys.revisions import STEP
-from raftudp.wire import client_messages as w
-from raftudp.wire.compat import messages as old_wire
-from tests.replica.in_memory_cluster import (
+from raftudp.server.replica.compat.changes import decode_changes
+from tests.server.replica.in_memory_cluster import (
     ELECTION_US,
     InMemoryClient,
     InMemoryCluster,
@@ -36,7 +36,7 @@ def upgraded(level: int) -> InMemoryClient:
 @pytest.fixture
 def earlier_writes(monkeypatch: pytest.MonkeyPatch) -> None:
     """Leaders accept writes below the floor, as those of earlier releases did."""
-    monkeypatch.setattr("raftudp.replica.requests.write_requests.SERVING_LEVEL", 0)
+    monkeypatch.setattr("raftudp.server.replica.requests.write_requests.SERVING_LEVEL", 0)
 
 
 def raise_level(client: InMemoryClient, level: int) -> None:

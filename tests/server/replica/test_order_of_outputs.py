@@ -7,14 +7,14 @@ from typing import cast
 
 import pytest
 
-from raftudp.congestion.runs import run_of
-from raftudp.consensus.inputs import (
+from raftudp.core.congestion.runs import run_of
+from raftudp.core.consensus.inputs import (
     EntriesPersisted,
     Input,
     PathMeasured,
     VoteSaving,
 )
-from raftudp.consensus.messages import (
+from raftudp.core.consensus.messages import (
     AddressedMessage,
     AppendEntries,
     EntryPiece,
@@ -23,10 +23,10 @@ from raftudp.consensus.messages import (
     RequestVoteResponse,
     acceptance,
 )
-from raftudp.consensus.outputs import Outputs, ServerStatus
-from raftudp.consensus.server import Server
-from raftudp.consensus.trace import Action, TraceEvent
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus.outputs import Outputs, ServerStatus
+from raftudp.core.consensus.server import Server
+from raftudp.core.consensus.trace import Action, TraceEvent
+from raftudp.core.consensus.vocabulary import (
     Entry,
     EntryKind,
     HardState,
@@ -35,13 +35,13 @@ from raftudp.consensus.vocabulary import (
     Role,
     ServerId,
 )
-from raftudp.encoding.records import decode_command
-from raftudp.replica.received import AnswerTo
-from raftudp.replica.replica import Instance, Replica
-from raftudp.replica.self_report import Identity
-from raftudp.store.state_machine import ReplicatedState
-from tests.replica.in_memory_cluster import BODY_BYTES, CLUSTER, Watcher
-from tests.runtime.server_statuses import LEADER
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.records import decode_command
+from raftudp.server.replica.received import AnswerTo
+from raftudp.server.replica.replica import Instance, Replica
+from raftudp.server.replica.self_report import Identity
+from tests.server.replica.in_memory_cluster import BODY_BYTES, CLUSTER, Watcher
+from tests.server.runtime.server_statuses import LEADER
 
 ME, OTHER = ServerId("a", b"a" * 16), ServerId("b", b"b" * 16)
 APPEND = AppendEntries(1, 1, 0, 0, 0, ())

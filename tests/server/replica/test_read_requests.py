@@ -2,26 +2,14 @@
 
 from __future__ import annotations
 
-from raftudp.compat.levels import KEYSPACE
-from raftudp.consensus.outputs import ReadGrant
-from raftudp.consensus.reading import ROUND_WAIT_US
-from raftudp.encoding.records import decode_command
-from raftudp.replica.expiry.ttl_expiry import TtlExpiry
-from raftudp.replica.expiry.unapplied import UnappliedCommands
-from raftudp.replica.received import Origin, ReceivedRequest, UnversionedOrigin
-from raftudp.replica.requests.history_release import HistoryRelease
-from raftudp.replica.requests.keyspace_requests import KeyspaceRequests
-from raftudp.replica.requests.large_messages import LargeMessages
-from raftudp.replica.requests.read_requests import Reads
-from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.replica.scheduling.log_work import LogWork
-from raftudp.replica.scheduling.turns import WorkQueues
-from raftudp.replica.snapshots.backup_requests import Backups
-from raftudp.store.commands import Put
-from raftudp.store.keys.records import NUMBERS
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import (
+from raftudp.common.compat.levels import KEYSPACE
+from raftudp.core.consensus.outputs import ReadGrant
+from raftudp.core.consensus.reading import ROUND_WAIT_US
+from raftudp.core.store.commands import Put
+from raftudp.core.store.keys.records import NUMBERS
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.records import decode_command
+from raftudp.formats.wire.client_messages import (
     GetRequest,
     LeaderHint,
     RaiseLevel,
@@ -29,8 +17,20 @@ from raftudp.wire.client_messages import (
     ReadAnswer,
     RequestRefused,
 )
-from raftudp.wire.compat.messages import NEW_CLIENT
-from tests.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node
+from raftudp.formats.wire.compat.messages import NEW_CLIENT
+from raftudp.server.replica.expiry.ttl_expiry import TtlExpiry
+from raftudp.server.replica.expiry.unapplied import UnappliedCommands
+from raftudp.server.replica.received import Origin, ReceivedRequest, UnversionedOrigin
+from raftudp.server.replica.requests.history_release import HistoryRelease
+from raftudp.server.replica.requests.keyspace_requests import KeyspaceRequests
+from raftudp.server.replica.requests.large_messages import LargeMessages
+from raftudp.server.replica.requests.read_requests import Reads
+from raftudp.server.replica.response_batcher import ResponseBatcher
+from raftudp.server.replica.scheduling.budget import WorkBudget
+from raftudp.server.replica.scheduling.log_work import LogWork
+from raftudp.server.replica.scheduling.turns import WorkQueues
+from raftudp.server.replica.snapshots.backup_requests import Backups
+from tests.server.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node
 
 ORIGIN = Origin(("10.0.0.9", 1), b"p" * 16)
 NOBODY = LeaderHint("", "")

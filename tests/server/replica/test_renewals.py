@@ -4,22 +4,22 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.compat.levels import KEYSPACE
+from raftudp.common.compat.levels import KEYSPACE
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys.leases import lease_name
 from raftudp.errors import DecodeError
+from raftudp.formats.wire import client_messages as w
+from raftudp.formats.wire.codec import decode_request, encode_answer, encode_request
 from raftudp.limits import BODY_BYTES_MINIMUM, INTEGER_MAXIMUM, LEASE_TTL_MS_MAXIMUM
-from raftudp.replica.expiry.ttl_expiry import LEASE_MARGIN_US, LeaseExpiry
-from raftudp.replica.received import ReceivedRequest
-from raftudp.replica.requests import read_requests
-from raftudp.replica.scheduling.log_work import LogWork
-from raftudp.store.keys import commands as k
-from raftudp.store.keys.leases import lease_name
-from raftudp.wire import client_messages as w
-from raftudp.wire.codec import decode_request, encode_answer, encode_request
-from tests.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
-from tests.replica.test_keyspace_requests import GRANT, LEASED, SECOND, keys_count
-from tests.replica.test_ttl_expiry import proposals
-from tests.store.applying import execute
-from tests.store.test_keyspace import enabled
+from raftudp.server.replica.expiry.ttl_expiry import LEASE_MARGIN_US, LeaseExpiry
+from raftudp.server.replica.received import ReceivedRequest
+from raftudp.server.replica.requests import read_requests
+from raftudp.server.replica.scheduling.log_work import LogWork
+from tests.core.store.applying import execute
+from tests.core.store.test_keyspace import enabled
+from tests.server.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
+from tests.server.replica.test_keyspace_requests import GRANT, LEASED, SECOND, keys_count
+from tests.server.replica.test_ttl_expiry import proposals
 
 RENEWAL = w.renewal_of(lease_name(7))
 END_US = 10 * SECOND + LEASE_MARGIN_US

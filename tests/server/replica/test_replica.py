@@ -8,11 +8,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftudp.consensus.trace import Action
-from raftudp.replica.snapshots.compaction import Compaction
-from raftudp.store.commands import Call, Put
-from raftudp.store.machines import own_machine
-from raftudp.wire.client_messages import (
+from raftudp.core.consensus.trace import Action
+from raftudp.core.store.commands import Call, Put
+from raftudp.core.store.machines import own_machine
+from raftudp.formats.wire.client_messages import (
     Admin,
     GetRequest,
     GetResult,
@@ -27,9 +26,16 @@ from raftudp.wire.client_messages import (
     WriteAnswer,
     WriteRefused,
 )
-from raftudp.wire.compat.messages import WatchRequest
-from tests.replica.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster, Node, only
-from tests.store.test_own_machine import Words
+from raftudp.formats.wire.compat.messages import WatchRequest
+from raftudp.server.replica.snapshots.compaction import Compaction
+from tests.core.store.test_own_machine import Words
+from tests.server.replica.in_memory_cluster import (
+    ELECTION_US,
+    InMemoryClient,
+    InMemoryCluster,
+    Node,
+    only,
+)
 
 
 @pytest.mark.parametrize("size", [1, 3, 5])

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-from raftudp.limits import COMMANDS_PER_REQUEST_MAXIMUM, INTEGER_MAXIMUM
-from raftudp.replica.received import Origin
-from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.store.commands import Outcome
-from raftudp.wire.client_messages import (
+from raftudp.core.store.commands import Outcome
+from raftudp.formats.wire.client_messages import (
     GetResult,
     LeaderHint,
     ReadAnswer,
@@ -16,7 +13,10 @@ from raftudp.wire.client_messages import (
     WriteRefused,
     WriteResult,
 )
-from raftudp.wire.codec import encode_answer
+from raftudp.formats.wire.codec import encode_answer
+from raftudp.limits import COMMANDS_PER_REQUEST_MAXIMUM, INTEGER_MAXIMUM
+from raftudp.server.replica.received import Origin
+from raftudp.server.replica.response_batcher import ResponseBatcher
 
 ONE, OTHER = (Origin(("10.0.0.9", port), b"p" * 16) for port in (1, 2))
 CLIENT = b"c" * 16

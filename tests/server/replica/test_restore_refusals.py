@@ -5,23 +5,14 @@ from __future__ import annotations
 import pytest
 from structlog.testing import capture_logs
 
-from raftudp.diagnosis.commands import NO_SITE
-from raftudp.diagnosis.restore_report import RestoreReport, restore_report
-from raftudp.encoding.keyspace import encode_operation
-from raftudp.feature_level import KEPT_LEASES, RESTORES
-from raftudp.limits import LOCK_PREFIX, TOKEN_RECORD_PREFIX
-from raftudp.replica.received import UnversionedOrigin
-from raftudp.replica.snapshots.compaction import Compaction
-from raftudp.runtime.log.restore_log import PLACEHOLDER_UPDATES, RestoreLog
-from raftudp.runtime.log.telemetry import Telemetry
-from raftudp.store.commands import Delete, Outcome, Put, PutWithTtl
-from raftudp.store.keys import commands as k
-from raftudp.store.keys.changes import Loss, Place
-from raftudp.store.keys.leases import lease_name
-from raftudp.store.keys.records import KeyValue, record_of
-from raftudp.store.keys.slices import RecordsSlice
-from raftudp.store.keys.visibility import RESTORE_LOCK
-from raftudp.store.restores.commands import (
+from raftudp.core.store.commands import Delete, Outcome, Put, PutWithTtl
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys.changes import Loss, Place
+from raftudp.core.store.keys.leases import lease_name
+from raftudp.core.store.keys.records import KeyValue, record_of
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.keys.visibility import RESTORE_LOCK
+from raftudp.core.store.restores.commands import (
     BeginRestore,
     CancelRestore,
     Keeping,
@@ -29,9 +20,18 @@ from raftudp.store.restores.commands import (
     Source,
     SwitchRestore,
 )
-from raftudp.wire import client_messages as w
-from raftudp.wire.codec import decode_answer, encode_answer
-from tests.replica.in_memory_cluster import (
+from raftudp.diagnosis.commands import NO_SITE
+from raftudp.diagnosis.restore_report import RestoreReport, restore_report
+from raftudp.feature_level import KEPT_LEASES, RESTORES
+from raftudp.formats.encoding.keyspace import encode_operation
+from raftudp.formats.wire import client_messages as w
+from raftudp.formats.wire.codec import decode_answer, encode_answer
+from raftudp.limits import LOCK_PREFIX, TOKEN_RECORD_PREFIX
+from raftudp.server.replica.received import UnversionedOrigin
+from raftudp.server.replica.snapshots.compaction import Compaction
+from raftudp.server.runtime.log.restore_log import PLACEHOLDER_UPDATES, RestoreLog
+from raftudp.server.runtime.log.telemetry import Telemetry
+from tests.server.replica.in_memory_cluster import (
     CLUSTER,
     ELECTION_US,
     InMemoryClient,

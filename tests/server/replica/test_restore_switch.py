@@ -6,21 +6,21 @@ import tracemalloc
 
 import pytest
 
-from raftudp.encoding.snapshots import SnapshotDecoder
+from raftudp.core.store.commands import Operation, Outcome, Put, PutWithTtl
+from raftudp.core.store.keys.commands import GrantLease
+from raftudp.core.store.keys.leases import lease_name
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.keys.visibility import RESTORE_LOCK
+from raftudp.core.store.restores.commands import CancelRestore, RestoreBlock
+from raftudp.core.store.slices import RestoreSlice, SessionsSlice
 from raftudp.feature_level import BACKUP_LEVEL, RESTORES
+from raftudp.formats.encoding.snapshots import SnapshotDecoder
+from raftudp.formats.wire import client_messages as w
 from raftudp.limits import MIB, VALUE_BYTES_MAXIMUM
-from raftudp.replica.guards.data_limit import UNLIMITED
-from raftudp.replica.snapshots.compaction import Compaction
-from raftudp.store.commands import Operation, Outcome, Put, PutWithTtl
-from raftudp.store.keys.commands import GrantLease
-from raftudp.store.keys.leases import lease_name
-from raftudp.store.keys.slices import RecordsSlice
-from raftudp.store.keys.visibility import RESTORE_LOCK
-from raftudp.store.restores.commands import CancelRestore, RestoreBlock
-from raftudp.store.slices import RestoreSlice, SessionsSlice
-from raftudp.wire import client_messages as w
-from tests.replica.in_memory_cluster import InMemoryCluster, only
-from tests.store.test_restores import BEGIN, LOCK, SWITCH, backup_of, block, state_with
+from raftudp.server.replica.guards.data_limit import UNLIMITED
+from raftudp.server.replica.snapshots.compaction import Compaction
+from tests.core.store.test_restores import BEGIN, LOCK, SWITCH, backup_of, block, state_with
+from tests.server.replica.in_memory_cluster import InMemoryCluster, only
 
 SECOND = 1_000_000
 

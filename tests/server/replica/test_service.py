@@ -4,21 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.compat.limits import VALUE_BYTES_OLD
-from raftudp.congestion.runs import cut_runs
-from raftudp.consensus.vocabulary import Cluster, Membership
+from raftudp.common.compat.limits import VALUE_BYTES_OLD
+from raftudp.core.congestion.runs import cut_runs
+from raftudp.core.consensus.vocabulary import Cluster, Membership
+from raftudp.core.store.commands import CompareAndSet, Delete, Outcome, Put
+from raftudp.core.store.keys.items import Item
 from raftudp.feature_level import LEVEL_SUPPORTED
-from raftudp.limits import CHALLENGES_MAXIMUM
-from raftudp.replica.admin.admin_requests import CHALLENGE_VALID_US
-from raftudp.replica.received import AnswerTo, Origin
-from raftudp.replica.requests import large_messages
-from raftudp.replica.requests import read_requests as reads
-from raftudp.replica.requests import write_requests as writes
-from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.store.commands import CompareAndSet, Delete, Outcome, Put
-from raftudp.store.keys.items import Item
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire.client_messages import (
     PROTOCOL,
     AddressRequest,
     Admin,
@@ -46,10 +38,19 @@ from raftudp.wire.client_messages import (
     WriteAnswer,
     WriteRefused,
 )
-from raftudp.wire.codec import decode_answer, encode_answer, encode_request
-from raftudp.wire.compat.messages import List, ListAnswer, PartsReceived
-from raftudp.wire.compat.parts import PartReceiver
-from tests.replica.in_memory_cluster import (
+from raftudp.formats.wire.codec import decode_answer, encode_answer, encode_request
+from raftudp.formats.wire.compat.messages import List, ListAnswer, PartsReceived
+from raftudp.formats.wire.compat.parts import PartReceiver
+from raftudp.limits import CHALLENGES_MAXIMUM
+from raftudp.server.replica.admin.admin_requests import CHALLENGE_VALID_US
+from raftudp.server.replica.received import AnswerTo, Origin
+from raftudp.server.replica.requests import large_messages
+from raftudp.server.replica.requests import read_requests as reads
+from raftudp.server.replica.requests import write_requests as writes
+from raftudp.server.replica.response_batcher import ResponseBatcher
+from raftudp.server.replica.scheduling.budget import WorkBudget
+from tests.formats.wire.old_parts import OldIncoming, OldOutgoing
+from tests.server.replica.in_memory_cluster import (
     BODY_BYTES,
     CLUSTER,
     ELECTION_US,
@@ -58,7 +59,6 @@ from tests.replica.in_memory_cluster import (
     Node,
     only,
 )
-from tests.wire.old_parts import OldIncoming, OldOutgoing
 
 NOBODY = LeaderHint("", "")
 

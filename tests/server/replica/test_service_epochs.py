@@ -8,10 +8,9 @@ from collections.abc import Iterable
 
 import pytest
 
-from raftudp.consensus.vocabulary import Cluster
-from raftudp.replica.received import ReceivedRequest
-from raftudp.store.commands import Outcome, Put
-from raftudp.wire.client_messages import (
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.commands import Outcome, Put
+from raftudp.formats.wire.client_messages import (
     Answer,
     ChallengeAnswer,
     ChallengeRequest,
@@ -27,16 +26,17 @@ from raftudp.wire.client_messages import (
     WriteAnswer,
     WriteRefused,
 )
-from raftudp.wire.codec import encode_request
-from raftudp.wire.compat.messages import List
-from tests.replica.in_memory_cluster import (
+from raftudp.formats.wire.codec import encode_request
+from raftudp.formats.wire.compat.messages import List
+from raftudp.server.replica.received import ReceivedRequest
+from tests.formats.wire.old_parts import OldOutgoing
+from tests.server.replica.in_memory_cluster import (
     CLUSTER,
     ELECTION_US,
     InMemoryClient,
     InMemoryCluster,
     Node,
 )
-from tests.wire.old_parts import OldOutgoing
 
 OTHERS = [None, CLUSTER._replace(epoch=2, epoch_id=b"f" * 16), CLUSTER._replace(epoch=0)]
 

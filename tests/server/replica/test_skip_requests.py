@@ -6,11 +6,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftudp.store import sessions
-from raftudp.store.commands import Call, Outcome, Put
-from raftudp.wire import client_messages as w
-from tests.replica.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster
-from tests.store.test_own_machine import Words
+from raftudp.core.store import sessions
+from raftudp.core.store.commands import Call, Outcome, Put
+from raftudp.formats.wire import client_messages as w
+from tests.core.store.test_own_machine import Words
+from tests.server.replica.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster
 
 
 class Once(Words):

@@ -5,17 +5,17 @@ from __future__ import annotations
 import pytest
 
 from raftudp import native
-from raftudp.encoding.keyspace import decode_result
+from raftudp.core.store.commands import CallStatus, CompareAndSet, Delete, Outcome, Put, Transaction
+from raftudp.core.store.keys.commands import Compare, PutKey, Relation, Target, Txn
+from raftudp.formats.encoding.keyspace import decode_result
+from raftudp.formats.wire import client_messages as w
+from raftudp.formats.wire.codec import encode_answer
 from raftudp.limits import BODY_BYTES_MINIMUM, INTEGER_MAXIMUM
-from raftudp.replica.guards.data_limit import FAR_BYTES
-from raftudp.replica.received import EARLIER_ORIGINS, Origin
-from raftudp.replica.requests.write_requests import WriteRequests
-from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.store.commands import CallStatus, CompareAndSet, Delete, Outcome, Put, Transaction
-from raftudp.store.keys.commands import Compare, PutKey, Relation, Target, Txn
-from raftudp.wire import client_messages as w
-from raftudp.wire.codec import encode_answer
-from tests.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
+from raftudp.server.replica.guards.data_limit import FAR_BYTES
+from raftudp.server.replica.received import EARLIER_ORIGINS, Origin
+from raftudp.server.replica.requests.write_requests import WriteRequests
+from raftudp.server.replica.response_batcher import ResponseBatcher
+from tests.server.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
 
 CREATE = Txn((Compare(b"k", b"", Target.MOD, Relation.EQUAL, 0),), (PutKey(b"k", b"v"),))
 

@@ -13,20 +13,20 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftudp.congestion.runs import cut
-from raftudp.consensus.inputs import SnapshotArrived, SnapshotDamaged, SnapshotProduced
-from raftudp.consensus.messages import InstallSnapshot
-from raftudp.consensus.outputs import PieceReceived, PieceToSend
-from raftudp.consensus.vocabulary import Cluster, Member, Membership, ServerId, SnapshotHead
+from raftudp.core.congestion.runs import cut
+from raftudp.core.consensus.inputs import SnapshotArrived, SnapshotDamaged, SnapshotProduced
+from raftudp.core.consensus.messages import InstallSnapshot
+from raftudp.core.consensus.outputs import PieceReceived, PieceToSend
+from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, ServerId, SnapshotHead
+from raftudp.core.store import state_machine
+from raftudp.core.store.commands import Delete, Operation, Put
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.limits import (
     SNAPSHOT_PIECES_AHEAD_MAXIMUM,
 )
-from raftudp.replica.snapshots import snapshot_steps as module
-from raftudp.replica.snapshots.snapshot_steps import IncomingSnapshots, OutgoingSnapshots
-from raftudp.store import state_machine
-from raftudp.store.commands import Delete, Operation, Put
-from raftudp.store.state_machine import ReplicatedState
-from tests.store.applying import empty_machine, execute, machine_with_session
+from raftudp.server.replica.snapshots import snapshot_steps as module
+from raftudp.server.replica.snapshots.snapshot_steps import IncomingSnapshots, OutgoingSnapshots
+from tests.core.store.applying import empty_machine, execute, machine_with_session
 
 INSTANCE_ID = b"i" * 16
 LEADER, OTHER = ServerId("ss-0", INSTANCE_ID), ServerId("ss-1", INSTANCE_ID)

@@ -8,24 +8,24 @@ from unittest import mock
 
 import pytest
 
-from raftudp.consensus.inputs import Input, SnapshotArrived, SnapshotProduced
-from raftudp.consensus.messages import AddressedMessage, InstallSnapshot, TimeoutNow
-from raftudp.consensus.outputs import Outputs, PieceReceived, PieceToSend
-from raftudp.consensus.server import Server, ServerConfiguration
-from raftudp.consensus.state import NEVER
-from raftudp.consensus.vocabulary import Member, Membership, ServerId, SnapshotHead
+from raftudp.core.consensus.inputs import Input, SnapshotArrived, SnapshotProduced
+from raftudp.core.consensus.messages import AddressedMessage, InstallSnapshot, TimeoutNow
+from raftudp.core.consensus.outputs import Outputs, PieceReceived, PieceToSend
+from raftudp.core.consensus.server import Server, ServerConfiguration
+from raftudp.core.consensus.state import NEVER
+from raftudp.core.consensus.vocabulary import Member, Membership, ServerId, SnapshotHead
+from raftudp.core.store import state_machine
+from raftudp.core.store.commands import Put
+from raftudp.core.store.state_machine import FrozenState, ReplicatedState
+from raftudp.core.store.work import STEP_WORK
+from raftudp.formats.wire.client_messages import Backup, DigestRequest
 from raftudp.limits import KEY_BYTES_MAXIMUM, SNAPSHOT_BACKLOG_BYTES, VALUE_BYTES_MAXIMUM
-from raftudp.replica.scheduling.alarms import NOW
-from raftudp.replica.snapshots.compaction import Compaction
-from raftudp.replica.snapshots.snapshot_steps import OutgoingSnapshots
-from raftudp.replica.snapshots.snapshot_work import DISK_WAIT_US, RETRY_US, SnapshotWork
-from raftudp.store import state_machine
-from raftudp.store.commands import Put
-from raftudp.store.state_machine import FrozenState, ReplicatedState
-from raftudp.store.work import STEP_WORK
-from raftudp.wire.client_messages import Backup, DigestRequest
-from tests.replica.in_memory_cluster import InMemoryCluster
-from tests.store.applying import empty_machine, execute, machine_with_session
+from raftudp.server.replica.scheduling.alarms import NOW
+from raftudp.server.replica.snapshots.compaction import Compaction
+from raftudp.server.replica.snapshots.snapshot_steps import OutgoingSnapshots
+from raftudp.server.replica.snapshots.snapshot_work import DISK_WAIT_US, RETRY_US, SnapshotWork
+from tests.core.store.applying import empty_machine, execute, machine_with_session
+from tests.server.replica.in_memory_cluster import InMemoryCluster
 
 IDENTITY = ServerId("ss-0", b"i" * 16)
 MEMBERSHIP = Membership((Member("ss-0", "host:1", IDENTITY.instance_id),))
@@ -343,7 +343,7 @@ def test_a_follower_catches_up_when_the_invalid_key_is_gone(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The core knows the first slices of the dropped snapshot, so it asks for no other one."""
-    monkeypatch.setattr("raftudp.replica.snapshots.snapshot_work.RETRY_US", 4_000_000)
+    monkeypatch.setattr("raftudp.server.replica.snapshots.snapshot_work.RETRY_US", 4_000_000)
     cluster = InMemoryCluster(3, compaction=Compaction(4, 2_000)).create_cluster()
     leader, client = cluster.leader(), cluster.connect()
     client.open_session(leader)

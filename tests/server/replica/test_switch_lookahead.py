@@ -7,18 +7,18 @@ from itertools import product
 
 import pytest
 
-from raftudp.consensus.vocabulary import Entry, EntryKind
-from raftudp.encoding.records import encode_command
+from raftudp.core.consensus.vocabulary import Entry, EntryKind
+from raftudp.core.store import commands as c
+from raftudp.core.store.commands import Command, Operation, Outcome
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.restores.commands import Keeping, LeaseRule
+from raftudp.core.store.work import finish
+from raftudp.formats.encoding.records import encode_command
 from raftudp.limits import LOCK_PREFIX, TOKEN_RECORD_PREFIX
-from raftudp.replica.expiry.switch_lookahead import SwitchLookahead
-from raftudp.store import commands as c
-from raftudp.store.commands import Command, Operation, Outcome
-from raftudp.store.keys import commands as k
-from raftudp.store.restores.commands import Keeping, LeaseRule
-from raftudp.store.work import finish
-from tests.store.applying import apply, write
-from tests.store.test_kept_leases import lease, pending
-from tests.store.test_restores import LOCK, SWITCH
+from raftudp.server.replica.expiry.switch_lookahead import SwitchLookahead
+from tests.core.store.applying import apply, write
+from tests.core.store.test_kept_leases import lease, pending
+from tests.core.store.test_restores import LOCK, SWITCH
 
 RENEW, KEEP = c.RenewTtl(LOCK, b"v", 5_000), k.KeepLease(7)
 WITHOUT_TTL = LOCK_PREFIX + b"plain"

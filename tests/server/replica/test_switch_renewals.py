@@ -4,20 +4,20 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.encoding.records import encode_command
+from raftudp.core.store import commands as c
+from raftudp.core.store import sessions
+from raftudp.core.store.commands import Operation, Outcome
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys.leases import lease_name
+from raftudp.core.store.restores.commands import Keeping, LeaseRule
 from raftudp.feature_level import KEPT_LEASES
-from raftudp.store import commands as c
-from raftudp.store import sessions
-from raftudp.store.commands import Operation, Outcome
-from raftudp.store.keys import commands as k
-from raftudp.store.keys.leases import lease_name
-from raftudp.store.restores.commands import Keeping, LeaseRule
-from raftudp.wire import client_messages as w
-from tests.replica.in_memory_cluster import InMemoryClient, only
-from tests.replica.test_budget import iterate_until, state_of
-from tests.replica.test_urgent_reads import GET_TOKEN, TOKEN, BusyLeader
-from tests.store.applying import opening
-from tests.store.test_restores import BEGIN, LOCK, SWITCH, block
+from raftudp.formats.encoding.records import encode_command
+from raftudp.formats.wire import client_messages as w
+from tests.core.store.applying import opening
+from tests.core.store.test_restores import BEGIN, LOCK, SWITCH, block
+from tests.server.replica.in_memory_cluster import InMemoryClient, only
+from tests.server.replica.test_budget import iterate_until, state_of
+from tests.server.replica.test_urgent_reads import GET_TOKEN, TOKEN, BusyLeader
 
 RENEW = c.RenewTtl(LOCK, b"1 holder", 5_000)
 GET_LOCK = w.Read(False, (w.GetRequest(1, LOCK),))

@@ -4,13 +4,18 @@ from __future__ import annotations
 
 from structlog.testing import capture_logs
 
-from raftudp.compat.levels import KEYSPACE
-from raftudp.runtime.log.telemetry import LINES_PER_SECOND, Telemetry
-from raftudp.serving.access.tokens import record_key
-from raftudp.store.commands import CompareAndSet, Delete, Put, Transaction
-from raftudp.store.keys.commands import DeleteRange, PutKey, Txn
-from raftudp.wire.client_messages import RaiseLevel
-from tests.replica.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster, Node
+from raftudp.common.compat.levels import KEYSPACE
+from raftudp.core.store.commands import CompareAndSet, Delete, Put, Transaction
+from raftudp.core.store.keys.commands import DeleteRange, PutKey, Txn
+from raftudp.formats.wire.client_messages import RaiseLevel
+from raftudp.gateways.shared.access.tokens import record_key
+from raftudp.server.runtime.log.telemetry import LINES_PER_SECOND, Telemetry
+from tests.server.replica.in_memory_cluster import (
+    ELECTION_US,
+    InMemoryClient,
+    InMemoryCluster,
+    Node,
+)
 
 KEY = record_key("reports")
 

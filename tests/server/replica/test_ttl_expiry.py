@@ -6,12 +6,9 @@ from unittest import mock
 
 import pytest
 
-from raftudp.consensus.inputs import CommandsProposed, Input
-from raftudp.consensus.state import NEVER
-from raftudp.limits import SYSTEM_PREFIX
-from raftudp.replica.expiry import ttl_expiry
-from raftudp.replica.scheduling.log_work import LogWork
-from raftudp.store.commands import (
+from raftudp.core.consensus.inputs import CommandsProposed, Input
+from raftudp.core.consensus.state import NEVER
+from raftudp.core.store.commands import (
     CompareAndSet,
     ExpireKey,
     Operation,
@@ -20,11 +17,11 @@ from raftudp.store.commands import (
     PutWithTtl,
     RenewTtl,
 )
-from raftudp.store.keys import ordered_records
-from raftudp.store.keys.commands import DeletePrefix
-from raftudp.store.keys.history import HistoryLimits
-from raftudp.store.keys.items import Item
-from raftudp.wire.client_messages import (
+from raftudp.core.store.keys import ordered_records
+from raftudp.core.store.keys.commands import DeletePrefix
+from raftudp.core.store.keys.history import HistoryLimits
+from raftudp.core.store.keys.items import Item
+from raftudp.formats.wire.client_messages import (
     LifetimeAnswer,
     LifetimeRequest,
     RaiseLevel,
@@ -32,15 +29,18 @@ from raftudp.wire.client_messages import (
     RequestRefused,
     WriteRefused,
 )
-from tests.replica.in_memory_cluster import (
+from raftudp.limits import SYSTEM_PREFIX
+from raftudp.server.replica.expiry import ttl_expiry
+from raftudp.server.replica.scheduling.log_work import LogWork
+from tests.core.store.applying import execute
+from tests.core.store.test_keyspace import enabled
+from tests.server.replica.in_memory_cluster import (
     ELECTION_US,
     TIME_OF_DAY_US,
     InMemoryClient,
     InMemoryCluster,
     Node,
 )
-from tests.store.applying import execute
-from tests.store.test_keyspace import enabled
 
 SECOND = 1_000_000
 TTL_MS = 10_000

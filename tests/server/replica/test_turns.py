@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from itertools import count
 
+from raftudp.core.store.work import Stepwise
 from raftudp.limits import REPEATED_WITHIN_US, SMALL_WORK, WAITING_PER_CALLER_DIVISOR
-from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.replica.scheduling.turns import WorkQueues
-from raftudp.store.work import Stepwise
+from raftudp.server.replica.scheduling.budget import WorkBudget
+from raftudp.server.replica.scheduling.turns import WorkQueues
 
 ROOM = 400
 STEP = 64

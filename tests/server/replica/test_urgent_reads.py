@@ -4,15 +4,22 @@ from __future__ import annotations
 
 import pytest
 
+from raftudp.core.store.commands import (
+    CompareAndSet,
+    Delete,
+    Operation,
+    Put,
+    PutWithTtl,
+    Transaction,
+)
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.keys.leases import lease_name
+from raftudp.core.store.restores.commands import SwitchRestore
 from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.formats.wire import client_messages as w
 from raftudp.limits import TOKEN_MARK_PREFIX, TOKEN_RECORD_PREFIX
-from raftudp.store.commands import CompareAndSet, Delete, Operation, Put, PutWithTtl, Transaction
-from raftudp.store.keys import commands as k
-from raftudp.store.keys.leases import lease_name
-from raftudp.store.restores.commands import SwitchRestore
-from raftudp.wire import client_messages as w
-from tests.replica.in_memory_cluster import ELECTION_US, InMemoryClient, only
-from tests.replica.test_budget import KEYS, begin, set_all, small_shares, state_of
+from tests.server.replica.in_memory_cluster import ELECTION_US, InMemoryClient, only
+from tests.server.replica.test_budget import KEYS, begin, set_all, small_shares, state_of
 
 TOKEN = TOKEN_RECORD_PREFIX + b"app"
 GET_TOKEN = w.Read(False, (w.GetRequest(1, TOKEN),))

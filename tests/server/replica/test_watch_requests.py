@@ -6,31 +6,42 @@ from unittest import mock
 
 import pytest
 
-from raftudp.compat.levels import TRANSACTIONS
-from raftudp.consensus.state import NEVER
-from raftudp.encoding.changes import decode_page
-from raftudp.encoding.records import decode_command
+from raftudp.common.compat.levels import TRANSACTIONS
+from raftudp.core.consensus.state import NEVER
+from raftudp.core.store.commands import Delete, Put, Transaction
+from raftudp.core.store.keys.changes import Loss, Place
+from raftudp.core.store.keys.history import HistoryLimits
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.changes import decode_page
+from raftudp.formats.encoding.records import decode_command
+from raftudp.formats.wire.client_messages import (
+    Answer,
+    RefusalReason,
+    RequestRefused,
+    WatchPage,
+    watch_of,
+)
+from raftudp.formats.wire.compat.messages import (
+    NEW_CLIENT,
+    ContinueWatch,
+    WatchAnswer,
+    WatchRequest,
+)
 from raftudp.limits import REPEATED_WITHIN_US, SYSTEM_PREFIX, VALUE_BYTES_MAXIMUM, WATCHES_MAXIMUM
-from raftudp.replica.compat import answers as old_answers
-from raftudp.replica.compat.changes import decode_changes
-from raftudp.replica.received import Origin
-from raftudp.replica.requests import watch_answers
-from raftudp.replica.requests.watch_requests import TICK_US
-from raftudp.store.commands import Delete, Put, Transaction
-from raftudp.store.keys.changes import Loss, Place
-from raftudp.store.keys.history import HistoryLimits
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import Answer, RefusalReason, RequestRefused, WatchPage, watch_of
-from raftudp.wire.compat.messages import NEW_CLIENT, ContinueWatch, WatchAnswer, WatchRequest
-from tests.replica.in_memory_cluster import (
+from raftudp.server.replica.compat import answers as old_answers
+from raftudp.server.replica.compat.changes import decode_changes
+from raftudp.server.replica.received import Origin
+from raftudp.server.replica.requests import watch_answers
+from raftudp.server.replica.requests.watch_requests import TICK_US
+from tests.core.store.applying import SHORT_HISTORY
+from tests.server.replica.in_memory_cluster import (
     CLUSTER,
     ELECTION_US,
     InMemoryClient,
     InMemoryCluster,
     only,
 )
-from tests.replica.watched_store import SECOND, WatchedStore
-from tests.store.applying import SHORT_HISTORY
+from tests.server.replica.watched_store import SECOND, WatchedStore
 
 
 def changes_in(answer: Answer) -> list[tuple[bytes, bytes | None, int]]:

@@ -6,18 +6,18 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftudp.encoding.records import decode_command, encode_command
+from raftudp.core.store.commands import Command, Delete, OpenSession, Put, RestoreMachine
+from raftudp.core.store.keys.commands import PlainPut
+from raftudp.core.store.machines.runner import MachineRunner
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.feature_level import FLOOR
-from raftudp.replica.received import Origin, ReceivedRequest
-from raftudp.replica.requests import write_requests
-from raftudp.replica.requests.write_requests import WriteRequests
-from raftudp.store.commands import Command, Delete, OpenSession, Put, RestoreMachine
-from raftudp.store.keys.commands import PlainPut
-from raftudp.store.machines.runner import MachineRunner
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import Write, WriteAnswer, WriteRefused
+from raftudp.formats.encoding.records import decode_command, encode_command
+from raftudp.formats.wire.client_messages import Write, WriteAnswer, WriteRefused
+from raftudp.server.replica.received import Origin, ReceivedRequest
+from raftudp.server.replica.requests import write_requests
+from raftudp.server.replica.requests.write_requests import WriteRequests
 from tests.client.world import Counter
-from tests.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
+from tests.server.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
 
 CLIENT, PROCESS = b"c" * 16, b"p" * 16
 RECENT = "STRA\N{LATIN CAPITAL LETTER SHARP S}E"

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
+from raftudp.core.store.commands import Operation
+from raftudp.core.store.keys.history import HistoryLimits
+from raftudp.formats.wire.client_messages import Answer, ChangesRequest, LeaderHint, RefusalReason
+from raftudp.formats.wire.compat.messages import WatchRequest
 from raftudp.limits import PENDING_READS_MAXIMUM
-from raftudp.replica.compat.translator import Translator, translate_answers
-from raftudp.replica.received import Origin
-from raftudp.replica.requests.watch_requests import Watches
-from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.replica.scheduling.turns import WorkQueues
-from raftudp.store.commands import Operation
-from raftudp.store.keys.history import HistoryLimits
-from raftudp.wire.client_messages import Answer, ChangesRequest, LeaderHint, RefusalReason
-from raftudp.wire.compat.messages import WatchRequest
-from tests.store.applying import execute, machine_with_session
+from raftudp.server.replica.compat.translator import Translator, translate_answers
+from raftudp.server.replica.received import Origin
+from raftudp.server.replica.requests.watch_requests import Watches
+from raftudp.server.replica.response_batcher import ResponseBatcher
+from raftudp.server.replica.scheduling.budget import WorkBudget
+from raftudp.server.replica.scheduling.turns import WorkQueues
+from tests.core.store.applying import execute, machine_with_session
 
 SECOND = 1_000_000
 

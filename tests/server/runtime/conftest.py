@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.kubernetes.api_server import ApiServer, running_api_server
+from tests.system.kubernetes.api_server import ApiServer, running_api_server
 
 
 @pytest.fixture

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from raftudp.consensus.outputs import ServerStatus
-from raftudp.consensus.vocabulary import NO_MEMBERSHIP, Cluster, Role, ServerId
+from raftudp.core.consensus.outputs import ServerStatus
+from raftudp.core.consensus.vocabulary import NO_MEMBERSHIP, Cluster, Role, ServerId
 
 EPOCH = Cluster(b"c" * 16, 2, b"e" * 16)
 LEADER = ServerStatus(

@@ -11,15 +11,15 @@ import pytest
 from raftudp.client.connection.key_file import key_ring
 from raftudp.common.machine_memory import memory_maximum
 from raftudp.errors import ConfigurationError
+from raftudp.formats.wire.envelope import KeyRing
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
     DATAGRAM_BYTES_LOOPBACK,
     KEY_FILE_BYTES_MAXIMUM,
     MIB,
 )
-from raftudp.network.addresses import HostPort
-from raftudp.runtime.configuration import configuration_from
-from raftudp.wire.envelope import KeyRing
+from raftudp.server.runtime.configuration import configuration_from
+from raftudp.system.network.addresses import HostPort
 
 LOCAL = {
     "name": "ss-0",

@@ -10,26 +10,22 @@ from typing import Any, cast
 
 import pytest
 
-from raftudp.congestion.runs import Run, Segments, cut_runs, split_segments
-from raftudp.consensus.messages import (
+from raftudp.core.congestion.runs import Run, Segments, cut_runs, split_segments
+from raftudp.core.consensus.messages import (
     AddressedMessage,
     DiscoveryMessage,
     EntryPiece,
     RequestVote,
     TimeoutNow,
 )
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus.vocabulary import (
     ANY_INSTANCE,
     Cluster,
     MembershipPosition,
     ServerId,
 )
-from raftudp.network.addresses import AddressBook
-from raftudp.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
-from raftudp.replica.received import AnswerTo, Origin, ReceivedRequest
-from raftudp.runtime.transport.datagram_transport import DatagramTransport
-from raftudp.wire.batches import decrypt_batch, encrypt_requests
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire.batches import decrypt_batch, encrypt_requests
+from raftudp.formats.wire.client_messages import (
     PROBE,
     AddressAnswer,
     AddressRequest,
@@ -46,10 +42,14 @@ from raftudp.wire.client_messages import (
     ReadAnswer,
     Request,
 )
-from raftudp.wire.codec import decode_answer, encode_message, encode_request
-from raftudp.wire.compat.messages import PartsReceived
-from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
-from tests.replica.in_memory_cluster import CLUSTER
+from raftudp.formats.wire.codec import decode_answer, encode_message, encode_request
+from raftudp.formats.wire.compat.messages import PartsReceived
+from raftudp.formats.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
+from raftudp.server.replica.received import AnswerTo, Origin, ReceivedRequest
+from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
+from raftudp.system.network.addresses import AddressBook
+from raftudp.system.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
+from tests.server.replica.in_memory_cluster import CLUSTER
 
 ME, PEER = ServerId("me", b"m" * 16), ServerId("peer", b"p" * 16)
 STRANGER = ServerId("stranger", b"s" * 16)

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.vocabulary import ServerId
+from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.limits import SENDING_PROCESSES_MAXIMUM
-from raftudp.runtime.transport.duplicate_process import OVERLAP_US, DuplicateProcessWatch
+from raftudp.server.runtime.transport.duplicate_process import OVERLAP_US, DuplicateProcessWatch
 
 ONE = ServerId("ss-1", b"its-incarnation.")
 BEFORE, AFTER, THIRD = b"p" * 16, b"q" * 16, b"r" * 16

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from raftudp.errors import ConfigurationError
-from raftudp.runtime.log import final_error
+from raftudp.server.runtime.log import final_error
 
 
 @pytest.mark.parametrize(

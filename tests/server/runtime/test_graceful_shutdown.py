@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.outputs import ServerStatus
-from raftudp.consensus.trace import Action
-from raftudp.consensus.vocabulary import Member, Membership, Role
-from raftudp.runtime.stopping.graceful_shutdown import TRANSFER_INTERVAL_US, GracefulShutdown
-from tests.replica.in_memory_cluster import ELECTION_US, InMemoryCluster
-from tests.runtime import server_statuses
+from raftudp.core.consensus.outputs import ServerStatus
+from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.vocabulary import Member, Membership, Role
+from raftudp.server.runtime.stopping.graceful_shutdown import TRANSFER_INTERVAL_US, GracefulShutdown
+from tests.server.replica.in_memory_cluster import ELECTION_US, InMemoryCluster
+from tests.server.runtime import server_statuses
 
 TIMEOUT_US = 5_000_000
 LAST_COPY_TIMEOUT_US = 10 * TIMEOUT_US

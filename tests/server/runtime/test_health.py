@@ -11,9 +11,14 @@ from selectors import EVENT_READ, DefaultSelector
 import pytest
 
 from raftudp.common.histogram import BOUNDS_US, Histogram
-from raftudp.network.addresses import HostPort
-from raftudp.runtime.status.health import DESCRIPTIONS, LIVE_WITHIN_US, HealthState, StatusSnapshot
-from raftudp.runtime.status.health_server import REQUESTS_AT_A_TIME_MAXIMUM, serve_health
+from raftudp.server.runtime.status.health import (
+    DESCRIPTIONS,
+    LIVE_WITHIN_US,
+    HealthState,
+    StatusSnapshot,
+)
+from raftudp.server.runtime.status.health_server import REQUESTS_AT_A_TIME_MAXIMUM, serve_health
+from raftudp.system.network.addresses import HostPort
 
 PICTURE = StatusSnapshot(
     iteration_us=1_000,
@@ -166,7 +171,7 @@ def test_idle_connections_do_not_pile_up(monkeypatch: pytest.MonkeyPatch) -> Non
     """There is a limit for simultaneous requests. Those beyond it are closed, and do not delay
     others.
     """
-    monkeypatch.setattr("raftudp.runtime.status.health_server._Handler.timeout", None)
+    monkeypatch.setattr("raftudp.server.runtime.status.health_server._Handler.timeout", None)
     # On the shared server, the thread of an earlier request may end in between.
     with closing(Served()) as served, ExitStack() as idle, DefaultSelector() as selector:
         for _ in range(REQUESTS_AT_A_TIME_MAXIMUM + 1):

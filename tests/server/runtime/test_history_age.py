@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftudp.runtime.status.history_age import HistoryAge
+from raftudp.server.runtime.status.history_age import HistoryAge
 
 
 def test_the_age_follows_the_oldest_change() -> None:

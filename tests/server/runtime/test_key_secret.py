@@ -8,10 +8,10 @@ import pytest
 
 from raftudp.cli.keygen import keygen
 from raftudp.errors import ConfigurationError, KubernetesError
-from raftudp.runtime.key_files.key_secret import fill_secret
-from raftudp.wire.envelope import KeyRing
+from raftudp.formats.wire.envelope import KeyRing
+from raftudp.server.runtime.key_files.key_secret import fill_secret
 from tests.command_runner import CommandRunner
-from tests.kubernetes.api_server import ApiServer
+from tests.system.kubernetes.api_server import ApiServer
 
 PATH = "/api/v1/namespaces/here/secrets/raftudp-key"
 PLACE = "secret:here/raftudp-key"

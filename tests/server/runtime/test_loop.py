@@ -18,9 +18,9 @@ from structlog.testing import capture_logs
 from raftudp.cli.keygen import keygen
 from raftudp.cli.serve import serve
 from raftudp.common.clock import monotonic_us
-from raftudp.consensus.recovered import RecoveredState
-from raftudp.consensus.server import Server, ServerConfiguration
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.server import Server, ServerConfiguration
+from raftudp.core.consensus.vocabulary import (
     ANY_INSTANCE,
     NOTHING,
     Entry,
@@ -31,20 +31,7 @@ from raftudp.consensus.vocabulary import (
     ServerId,
 )
 from raftudp.diagnosis.finding import Finding
-from raftudp.network.addresses import AddressBook, look_up_for
-from raftudp.network.udp import UdpSocket
-from raftudp.replica.replica import Instance, Replica
-from raftudp.replica.self_report import Identity
-from raftudp.replica.storage import MemoryStorage
-from raftudp.runtime.log.telemetry import Telemetry
-from raftudp.runtime.loop import Loop, StopSettings
-from raftudp.runtime.status import status_publisher
-from raftudp.runtime.status.health import HealthState
-from raftudp.runtime.status.status_publisher import StatusPublisher
-from raftudp.runtime.stopping import stop_intent
-from raftudp.runtime.stopping.stop_intent import LEAVES, RETURNS, Intent, StopIntent, at_once
-from raftudp.runtime.transport.datagram_transport import DatagramTransport
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire.client_messages import (
     Admin,
     AdminAction,
     AdminAnswer,
@@ -59,17 +46,30 @@ from raftudp.wire.client_messages import (
     StatusAnswer,
     Stop,
 )
-from raftudp.wire.codec import decode_answer, encode_request
-from raftudp.wire.envelope import (
+from raftudp.formats.wire.codec import decode_answer, encode_request
+from raftudp.formats.wire.envelope import (
     DatagramDecryptor,
     DatagramEncryptor,
     DecryptedDatagram,
     KeyRing,
     Kind,
 )
+from raftudp.server.replica.replica import Instance, Replica
+from raftudp.server.replica.self_report import Identity
+from raftudp.server.replica.storage import MemoryStorage
+from raftudp.server.runtime.log.telemetry import Telemetry
+from raftudp.server.runtime.loop import Loop, StopSettings
+from raftudp.server.runtime.status import status_publisher
+from raftudp.server.runtime.status.health import HealthState
+from raftudp.server.runtime.status.status_publisher import StatusPublisher
+from raftudp.server.runtime.stopping import stop_intent
+from raftudp.server.runtime.stopping.stop_intent import LEAVES, RETURNS, Intent, StopIntent, at_once
+from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
+from raftudp.system.network.addresses import AddressBook, look_up_for
+from raftudp.system.network.udp import UdpSocket
 from tests.command_runner import CommandRunner
-from tests.replica.in_memory_cluster import CLUSTER
-from tests.store.applying import empty_machine
+from tests.core.store.applying import empty_machine
+from tests.server.replica.in_memory_cluster import CLUSTER
 
 KEYS = KeyRing([b"k" * 32])
 ME = ServerId("ss-0", b"m" * 16)
@@ -265,7 +265,7 @@ def test_a_status_is_published(running: Running) -> None:
 def test_periodic_tasks_can_run_at_once(running: Running, monkeypatch: pytest.MonkeyPatch) -> None:
     """After a signal, they don't wait for their next time."""
     assert running.kept_house.wait(WAIT_S)
-    monkeypatch.setattr("raftudp.runtime.loop.PERIODIC_TASKS_INTERVAL_US", 10**12)
+    monkeypatch.setattr("raftudp.server.runtime.loop.PERIODIC_TASKS_INTERVAL_US", 10**12)
     running.kept_house.clear()
     running.loop.request_periodic_tasks()
     assert running.kept_house.wait(WAIT_S)

@@ -7,16 +7,16 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from raftudp.consensus.outputs import ServerStatus
-from raftudp.consensus.vocabulary import Member, Membership, Role, ServerId
+from raftudp.core.consensus.outputs import ServerStatus
+from raftudp.core.consensus.vocabulary import Member, Membership, Role, ServerId
 from raftudp.errors import FoundingError
-from raftudp.marker.content import MarkerContent, MarkerState
-from raftudp.marker.file_marker import FileMarker
-from raftudp.runtime.log.telemetry import Telemetry
-from raftudp.runtime.marker_file.marker_updater import RETRY_US, MarkerUpdater
-from raftudp.runtime.stopping.stop_intent import at_once
-from tests.marker.test_marker import CREATED, CREATING
-from tests.runtime.server_statuses import LEADER
+from raftudp.server.runtime.log.telemetry import Telemetry
+from raftudp.server.runtime.marker_file.marker_updater import RETRY_US, MarkerUpdater
+from raftudp.server.runtime.stopping.stop_intent import at_once
+from raftudp.system.marker.content import MarkerContent, MarkerState
+from raftudp.system.marker.file_marker import FileMarker
+from tests.server.runtime.server_statuses import LEADER
+from tests.system.marker.test_marker import CREATED, CREATING
 
 RECOVERED = CREATED.cluster._replace(epoch=2)
 

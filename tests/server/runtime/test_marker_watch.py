@@ -8,14 +8,14 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import FoundingError
-from raftudp.marker.content import MarkerContent
-from raftudp.marker.file_marker import FileMarker
-from raftudp.runtime.log.telemetry import Telemetry
-from raftudp.runtime.marker_file.marker_watch import INTERVAL_US, MISMATCH_US, MarkerWatch
-from raftudp.runtime.stopping.stop_intent import at_once
-from tests.marker.test_marker import CREATED, CREATING
+from raftudp.server.runtime.log.telemetry import Telemetry
+from raftudp.server.runtime.marker_file.marker_watch import INTERVAL_US, MISMATCH_US, MarkerWatch
+from raftudp.server.runtime.stopping.stop_intent import at_once
+from raftudp.system.marker.content import MarkerContent
+from raftudp.system.marker.file_marker import FileMarker
+from tests.system.marker.test_marker import CREATED, CREATING
 
 
 class FarMarker:

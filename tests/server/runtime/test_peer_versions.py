@@ -4,24 +4,24 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.compat.releases import PREVIOUS
-from raftudp.consensus.messages import Message, TimeoutNow
-from raftudp.encoding import cbor
-from raftudp.replica.received import AnswerTo, Origin
-from raftudp.runtime.transport.peer_versions import (
+from raftudp.common.compat.releases import PREVIOUS
+from raftudp.core.consensus.messages import Message, TimeoutNow
+from raftudp.formats.encoding import cbor
+from raftudp.formats.wire.client_messages import Answer, Part, Status
+from raftudp.formats.wire.codec import decode_request, encode_answer
+from raftudp.formats.wire.compat.messages import PACED
+from raftudp.formats.wire.envelope import DatagramDecryptor, DatagramEncryptor, Kind
+from raftudp.server.replica.received import AnswerTo, Origin
+from raftudp.server.runtime.transport.peer_versions import (
     ASK_INTERVAL_US,
     HELD_MAXIMUM,
     RUNNING_US,
     WATCH_INTERVAL_US,
 )
 from raftudp.version import reported_version
-from raftudp.wire.client_messages import Answer, Part, Status
-from raftudp.wire.codec import decode_request, encode_answer
-from raftudp.wire.compat.messages import PACED
-from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, Kind
-from tests.replica.in_memory_cluster import CLUSTER
-from tests.runtime.test_datagram_transport import HOME, KEYS, ME, OTHER_CLUSTER, PEER, Place
-from tests.wire.test_sizes import largest_status
+from tests.formats.wire.test_sizes import largest_status
+from tests.server.replica.in_memory_cluster import CLUSTER
+from tests.server.runtime.test_datagram_transport import HOME, KEYS, ME, OTHER_CLUSTER, PEER, Place
 
 
 class Meeting:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import datetime
 
-from raftudp.runtime.status.pod_events import (
+from raftudp.server.runtime.status.pod_events import (
     INTERVAL_US,
     MESSAGE_LENGTH_MAXIMUM,
     PodEvents,
     pod_events,
 )
-from raftudp.runtime.stopping.stop_intent import at_once
-from tests.kubernetes.api_server import ApiServer
+from raftudp.server.runtime.stopping.stop_intent import at_once
+from tests.system.kubernetes.api_server import ApiServer
 
 NOW = datetime.datetime(2026, 1, 2, 3, 4, 5, tzinfo=datetime.UTC)
 

@@ -9,12 +9,12 @@ from structlog.testing import capture_logs
 
 from raftudp.cli.sync_secrets import sync_secrets
 from raftudp.errors import ConfigurationError
-from raftudp.kubernetes.secret_fields import Secret, SecretName
-from raftudp.kubernetes.secret_sync import SecretSync
-from raftudp.runtime.key_files.key_creation import new_key_text
-from raftudp.wire.keys import application_key_text
+from raftudp.formats.wire.keys import application_key_text
+from raftudp.server.runtime.key_files.key_creation import new_key_text
+from raftudp.system.kubernetes.secret_fields import Secret, SecretName
+from raftudp.system.kubernetes.secret_sync import SecretSync
 from tests.command_runner import CommandRunner
-from tests.kubernetes.api_server import ApiServer
+from tests.system.kubernetes.api_server import ApiServer
 
 pytestmark = pytest.mark.thorough
 

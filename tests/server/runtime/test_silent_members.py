@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from raftudp.consensus.outputs import FollowerStatus, ServerStatus
-from raftudp.consensus.vocabulary import Member, Membership, Role
-from raftudp.runtime.log.silent_members import SILENT_US, SilentMembers
-from tests.runtime.server_statuses import LEADER
+from raftudp.core.consensus.outputs import FollowerStatus, ServerStatus
+from raftudp.core.consensus.vocabulary import Member, Membership, Role
+from raftudp.server.runtime.log.silent_members import SILENT_US, SilentMembers
+from tests.server.runtime.server_statuses import LEADER
 
 INSTANCE = b"\x01" * 16
 MEMBERSHIP = Membership((Member("ss-0", "h:0", INSTANCE), Member("ss-1", "h:1", INSTANCE)))

@@ -10,8 +10,7 @@ from itertools import pairwise
 import pytest
 
 from raftudp.errors import KubernetesError
-from raftudp.kubernetes.pod_names import set_and_ordinal
-from raftudp.runtime.stopping.stop_intent import (
+from raftudp.server.runtime.stopping.stop_intent import (
     ANSWER_TIMEOUT_US,
     ASK_INTERVAL_US,
     LEAVES,
@@ -27,7 +26,8 @@ from raftudp.runtime.stopping.stop_intent import (
     intent_by,
     stop_intent,
 )
-from tests.kubernetes.api_server import ApiServer
+from raftudp.system.kubernetes.pod_names import set_and_ordinal
+from tests.system.kubernetes.api_server import ApiServer
 
 PATH = "/apis/apps/v1/namespaces/here/statefulsets/ss"
 NAMESPACE_PATH = "/api/v1/namespaces/here"

@@ -6,12 +6,12 @@ import signal
 import subprocess
 import sys
 
-from raftudp.runtime.stopping.stop_watchdog import STUCK_TICKS, StopWatchdog
+from raftudp.server.runtime.stopping.stop_watchdog import STUCK_TICKS, StopWatchdog
 
 STUCK = """
 import os, signal, threading
-from raftudp.runtime.stopping import stop_watchdog
-from raftudp.runtime.stopping.stop_watchdog import StopWatchdog, watch_after_sigterm
+from raftudp.server.runtime.stopping import stop_watchdog
+from raftudp.server.runtime.stopping.stop_watchdog import StopWatchdog, watch_after_sigterm
 
 lock = threading.Lock()
 lock.acquire()

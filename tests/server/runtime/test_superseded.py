@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.vocabulary import Cluster, Member, Membership, ServerId
+from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, ServerId
 from raftudp.errors import ConfigurationError
-from raftudp.marker.content import MarkerContent, MarkerState
-from raftudp.runtime.marker_file.superseded import is_superseded
+from raftudp.server.runtime.marker_file.superseded import is_superseded
+from raftudp.system.marker.content import MarkerContent, MarkerState
 
 MINE = Cluster(b"c" * 16, 2, b"e" * 16)
 LATER = Cluster(b"c" * 16, 3, b"f" * 16)

@@ -10,15 +10,13 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from raftudp.consensus.outputs import FollowerStatus, ServerStatus
-from raftudp.consensus.trace import Action, TraceEvent
-from raftudp.consensus.vocabulary import Member, Membership, Role, ServerId
-from raftudp.network.paths import PathChange
-from raftudp.network.udp import GsoRefusal
-from raftudp.replica.received import Origin, RequestReport
-from raftudp.runtime.log.log_messages import message_of
-from raftudp.runtime.log.silent_members import SILENT_US
-from raftudp.runtime.log.telemetry import (
+from raftudp.core.consensus.outputs import FollowerStatus, ServerStatus
+from raftudp.core.consensus.trace import Action, TraceEvent
+from raftudp.core.consensus.vocabulary import Member, Membership, Role, ServerId
+from raftudp.server.replica.received import Origin, RequestReport
+from raftudp.server.runtime.log.log_messages import message_of
+from raftudp.server.runtime.log.silent_members import SILENT_US
+from raftudp.server.runtime.log.telemetry import (
     LEVELS,
     LINES_PER_SECOND,
     LogOutput,
@@ -26,8 +24,10 @@ from raftudp.runtime.log.telemetry import (
     configure_logging,
     request_id,
 )
-from raftudp.runtime.status import health
-from tests.replica.in_memory_cluster import InMemoryCluster
+from raftudp.server.runtime.status import health
+from raftudp.system.network.paths import PathChange
+from raftudp.system.network.udp import GsoRefusal
+from tests.server.replica.in_memory_cluster import InMemoryCluster
 
 OTHER = ServerId("ss-1", b"\xab" * 16)
 ORIGIN = Origin(("10.0.0.9", 1), b"\x01" * 16)

@@ -11,9 +11,9 @@ from contextlib import contextmanager
 from playwright.sync_api import Locator, Page, expect
 
 from raftudp import LocalCluster
-from raftudp.gateway.dashboard.live_page import live_page
-from raftudp.gateway.local_gateway import LocalGateway
-from raftudp.local.controls import Controls
+from raftudp.gateways.http.dashboard.live_page import live_page
+from raftudp.gateways.http.local_gateway import LocalGateway
+from raftudp.operations.local.controls import Controls
 
 RAFTUDP = (sys.executable, "-m", "raftudp")
 

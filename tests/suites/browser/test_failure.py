@@ -9,7 +9,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from raftudp import LocalCluster
-from raftudp.serving.access.token_file import create_token_file, read_token_file
+from raftudp.gateways.shared.access.token_file import create_token_file, read_token_file
 from tests.suites.browser.live_page import leader_of_all, running, sign_in
 from tests.suites.browser.screens import check_screens
 from tests.suites.integration.replicas import free_ports

@@ -14,8 +14,8 @@ import pytest
 from playwright.sync_api import Page, Route, expect
 
 from raftudp import Client, LocalCluster
-from raftudp.gateway.local_gateway import LocalGateway
-from raftudp.serving.access.token_file import create_token_file
+from raftudp.gateways.http.local_gateway import LocalGateway
+from raftudp.gateways.shared.access.token_file import create_token_file
 from tests.suites.browser.live_page import (
     RAFTUDP,
     confirm,

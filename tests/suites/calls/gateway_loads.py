@@ -8,10 +8,10 @@ import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from raftudp.etcd.etcd_settings import EtcdSettings
-from raftudp.etcd.loading import etcd_api
-from raftudp.etcd.protocol.messages import pb
-from raftudp.gateway.loading import gateway_api
+from raftudp.gateways.etcd.etcd_settings import EtcdSettings
+from raftudp.gateways.etcd.loading import etcd_api
+from raftudp.gateways.etcd.protocol.messages import pb
+from raftudp.gateways.http.loading import gateway_api
 from tests.suites.calls.programs import (
     KEYS,
     LIST_LENGTH,

@@ -12,18 +12,18 @@ from functools import partial
 from pathlib import Path
 
 from raftudp import AsyncClient, Client
-from raftudp.administration.cluster_creation import create_cluster
 from raftudp.client.steps import AdminSteps
-from raftudp.marker.file_marker import FileMarker
-from raftudp.network.udp import UdpSocket
-from raftudp.runtime import replica_process
-from raftudp.runtime.configuration import configuration_from
-from raftudp.serving.access.management import add_token, rights_from
-from raftudp.serving.access.token_file import create_token_file
-from raftudp.serving.gateway_log import GatewayLog
-from raftudp.serving.running import Api, serve
-from raftudp.serving.settings import GatewaySettings
-from raftudp.wire.envelope import KeyRing
+from raftudp.formats.wire.envelope import KeyRing
+from raftudp.gateways.shared.access.management import add_token, rights_from
+from raftudp.gateways.shared.access.token_file import create_token_file
+from raftudp.gateways.shared.gateway_log import GatewayLog
+from raftudp.gateways.shared.running import Api, serve
+from raftudp.gateways.shared.settings import GatewaySettings
+from raftudp.operations.administration.cluster_creation import create_cluster
+from raftudp.server.runtime import replica_process
+from raftudp.server.runtime.configuration import configuration_from
+from raftudp.system.marker.file_marker import FileMarker
+from raftudp.system.network.udp import UdpSocket
 from tests.suites.calls.scheduler import Thread, scheduler
 
 HOST = "127.0.0.1"

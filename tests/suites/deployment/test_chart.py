@@ -17,7 +17,7 @@ import yaml
 
 from raftudp.common.machine_memory import default_data_bytes_maximum
 from raftudp.common.sizes import parse_size
-from raftudp.etcd.etcd_settings import default_answer_bytes
+from raftudp.gateways.etcd.etcd_settings import default_answer_bytes
 from tests.suites.deployment.manifests import (
     DEPLOY,
     ROOT,

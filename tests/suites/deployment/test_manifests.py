@@ -7,8 +7,8 @@ from typing import Any
 import kubernetes_validate
 import pytest
 
-from raftudp.network.addresses import parse_named_servers
-from raftudp.runtime.configuration import DEFAULTS
+from raftudp.server.runtime.configuration import DEFAULTS
+from raftudp.system.network.addresses import parse_named_servers
 from tests.suites.deployment.manifests import (
     DEPLOY,
     environment_of,

@@ -20,7 +20,7 @@ from tests.suites.deployment.manifests import (
     run,
 )
 
-UNITS = ROOT / "raftudp" / "systemd" / "units"
+UNITS = ROOT / "raftudp/operations/systemd" / "units"
 
 
 @pytest.fixture(scope="module")

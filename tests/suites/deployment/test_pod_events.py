@@ -6,9 +6,9 @@ from pathlib import Path
 
 import kubernetes_validate
 
-from raftudp.runtime.status.pod_events import PodEvents
-from raftudp.runtime.stopping.stop_intent import at_once
-from tests.kubernetes.api_server import running_api_server
+from raftudp.server.runtime.status.pod_events import PodEvents
+from raftudp.server.runtime.stopping.stop_intent import at_once
+from tests.system.kubernetes.api_server import running_api_server
 
 
 def test_an_event_is_valid(tmp_path: Path) -> None:

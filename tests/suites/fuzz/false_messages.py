@@ -8,9 +8,9 @@ from __future__ import annotations
 from random import Random
 from typing import Final
 
-from raftudp.consensus import messages as m
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus import messages as m
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import (
     Cluster,
     Entry,
     EntryKind,
@@ -21,7 +21,7 @@ from raftudp.consensus.vocabulary import (
 )
 from raftudp.limits import INTEGER_MAXIMUM
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER
-from tests.consensus.one_server import identity, membership_of
+from tests.core.consensus.one_server import identity, membership_of
 
 OTHER_CLUSTER: Final = Cluster(b"another-cluster!", 1, b"another-epoch-id")
 LATER_EPOCH: Final = CLUSTER._replace(epoch=2, epoch_id=b"a-later-epoch-id")

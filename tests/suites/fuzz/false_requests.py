@@ -7,17 +7,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from random import Random
 
-from raftudp.consensus.vocabulary import Cluster, Membership
-from raftudp.encoding.records import encode_command
+from raftudp.core.consensus.vocabulary import Cluster, Membership
+from raftudp.core.store.commands import Command, CompareAndSet, Delete, OpenSession, Outcome, Put
+from raftudp.core.store.keys.changes import KeyChange, Place
+from raftudp.core.store.keys.commands import Failure, GetRange, Page
+from raftudp.core.store.keys.items import Item
+from raftudp.formats.encoding.records import encode_command
+from raftudp.formats.wire import client_messages as w
+from raftudp.formats.wire.codec import encode_answer, encode_request
+from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.limits import INTEGER_MAXIMUM, PARTS_MAXIMUM, PARTS_MISSING_MAXIMUM
-from raftudp.replica.compat.changes import encode_changes
-from raftudp.store.commands import Command, CompareAndSet, Delete, OpenSession, Outcome, Put
-from raftudp.store.keys.changes import KeyChange, Place
-from raftudp.store.keys.commands import Failure, GetRange, Page
-from raftudp.store.keys.items import Item
-from raftudp.wire import client_messages as w
-from raftudp.wire.codec import encode_answer, encode_request
-from raftudp.wire.compat import messages as old_wire
+from raftudp.server.replica.compat.changes import encode_changes
 
 KEYS = [b"", b"a", b"b", b"k" * 1_000]
 

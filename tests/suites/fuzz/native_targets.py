@@ -11,18 +11,18 @@ from unittest.mock import patch
 import cbor2
 
 from raftudp import native
-from raftudp.congestion.runs import Segments, cut, split_segments
-from raftudp.encoding import cbor, keyspace
-from raftudp.encoding.records import decode_command
-from raftudp.etcd.protocol.answer_formats import encode_key_values
-from raftudp.network.udp import Datagrams, UdpSocket
-from raftudp.store.keys.commands import Txn
-from raftudp.store.keys.records import KeyValue, record_of
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire import batches, codec
-from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
+from raftudp.core.congestion.runs import Segments, cut, split_segments
+from raftudp.core.store.keys.commands import Txn
+from raftudp.core.store.keys.records import KeyValue, record_of
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding import cbor, keyspace
+from raftudp.formats.encoding.records import decode_command
+from raftudp.formats.wire import batches, codec
+from raftudp.formats.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
+from raftudp.gateways.etcd.protocol.answer_formats import encode_key_values
+from raftudp.system.network.udp import Datagrams, UdpSocket
+from tests.core.store import test_state_machine
 from tests.native import test_batches, test_commands, test_messages, test_runs, test_small_writes
-from tests.store import test_state_machine
 from tests.suites.fuzz.examples import examples
 
 Change: TypeAlias = Callable[[bytes], bytes]

@@ -18,15 +18,15 @@ import atheris
 from hypothesis import strategies as st
 
 with atheris.instrument_imports(include=["raftudp"]):
-    from raftudp.encoding import cbor, records, snapshots
     from raftudp.errors import DecodeError, EnvelopeError
-    from raftudp.wire import codec, envelope
-    from tests.encoding import test_snapshots as streams
-    from tests.etcd import test_http2_machine as http2
+    from raftudp.formats.encoding import cbor, records, snapshots
+    from raftudp.formats.wire import codec, envelope
+    from tests.formats.encoding import test_snapshots as streams
+    from tests.formats.wire import strategies
+    from tests.formats.wire.test_codec import decode_or_refuse
+    from tests.formats.wire.test_envelope import KEYS, with_checksum
+    from tests.gateways.etcd import test_http2_machine as http2
     from tests.suites.fuzz.examples import INPUT_BYTES_MAXIMUM, examples
-    from tests.wire import strategies
-    from tests.wire.test_codec import decode_or_refuse
-    from tests.wire.test_envelope import KEYS, with_checksum
 
 DEFAULTS = [
     f"-max_len={INPUT_BYTES_MAXIMUM}",

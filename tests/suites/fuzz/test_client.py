@@ -9,11 +9,11 @@ from hypothesis import strategies as st
 
 from raftudp.client.requests import Administer, Get, ListKeys
 from raftudp.client.session.roster import AnswerSource
-from raftudp.consensus.vocabulary import Cluster, ServerId
+from raftudp.core.consensus.vocabulary import Cluster, ServerId
+from raftudp.core.store.commands import Put
 from raftudp.errors import DecodeError
-from raftudp.store.commands import Put
-from raftudp.wire.client_messages import OpenCluster, Transfer
-from raftudp.wire.codec import encode_answer
+from raftudp.formats.wire.client_messages import OpenCluster, Transfer
+from raftudp.formats.wire.codec import encode_answer
 from tests.client.world import CLUSTER, MS, SECOND, World
 from tests.suites.fuzz.false_requests import FalseRequests
 

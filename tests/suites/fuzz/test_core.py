@@ -20,13 +20,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftudp.consensus import invariants
-from raftudp.consensus.inputs import TransferRequested
-from raftudp.consensus.messages import DiscoveryMessage, Message, RequestPreVoteResponse
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, Role, ServerId
+from raftudp.core.consensus import invariants
+from raftudp.core.consensus.inputs import TransferRequested
+from raftudp.core.consensus.messages import DiscoveryMessage, Message, RequestPreVoteResponse
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import ANY_INSTANCE, Cluster, Role, ServerId
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER
-from tests.consensus.one_server import OneServer, identity
+from tests.core.consensus.one_server import OneServer, identity
 from tests.suites.fuzz import false_messages
 from tests.suites.fuzz.false_messages import FalseMessages
 

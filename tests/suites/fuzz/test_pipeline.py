@@ -12,18 +12,18 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftudp.congestion.runs import split_segments
-from raftudp.consensus.messages import DiscoveryMessage
-from raftudp.consensus.vocabulary import ANY_INSTANCE, ServerId
+from raftudp.core.congestion.runs import split_segments
+from raftudp.core.consensus.messages import DiscoveryMessage
+from raftudp.core.consensus.vocabulary import ANY_INSTANCE, ServerId
+from raftudp.core.store.commands import Put
+from raftudp.formats.wire.client_messages import ChallengeAnswer, ChallengeRequest, WriteAnswer
+from raftudp.formats.wire.codec import decode_answer, encode_message, encode_request
+from raftudp.formats.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
 from raftudp.limits import DATAGRAM_BYTES_MAXIMUM
-from raftudp.network.addresses import AddressBook
-from raftudp.network.udp import Datagram, Datagrams, UdpSocket
-from raftudp.runtime.transport.datagram_transport import DatagramTransport
-from raftudp.store.commands import Put
-from raftudp.wire.client_messages import ChallengeAnswer, ChallengeRequest, WriteAnswer
-from raftudp.wire.codec import decode_answer, encode_message, encode_request
-from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
-from tests.replica.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster, Node
+from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
+from raftudp.system.network.addresses import AddressBook
+from raftudp.system.network.udp import Datagram, Datagrams, UdpSocket
+from tests.server.replica.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster, Node
 from tests.suites.fuzz.false_messages import FalseMessages
 from tests.suites.fuzz.false_requests import FalseRequests
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from raftudp import Client
-from raftudp.wire.client_messages import StatusAnswer
+from raftudp.formats.wire.client_messages import StatusAnswer
 from tests.suites.integration.replicas import until_timeout
 
 

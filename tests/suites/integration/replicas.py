@@ -23,12 +23,12 @@ from pathlib import Path
 from typing import Any
 
 from raftudp import Client, native
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.cluster_creation import create_cluster
 from raftudp.client.requests import ClientOperation
 from raftudp.client.steps import AdminSteps
-from raftudp.marker.file_marker import FileMarker
-from raftudp.runtime.stopping.parent_death_signal import PARENT_VARIABLE
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.administration.cluster_creation import create_cluster
+from raftudp.server.runtime.stopping.parent_death_signal import PARENT_VARIABLE
+from raftudp.system.marker.file_marker import FileMarker
 from tests.suites.integration.relay import DrawnFaults, RelayConfiguration
 
 ROOT = Path(__file__).resolve().parents[3]

@@ -21,7 +21,7 @@ from typing import Any
 
 import pytest
 
-from tests.serving.authority import Authority
+from tests.gateways.shared.authority import Authority
 from tests.suites.integration.replicas import ROOT, free_ports, wait_until
 from tests.suites.manual import CodeBlock, blocks
 

@@ -6,11 +6,11 @@ import os
 import selectors
 import threading
 
-from raftudp.consensus.vocabulary import ServerId
+from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.errors import EnvelopeError
+from raftudp.formats.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
 from raftudp.limits import DATAGRAMS_PER_WAKEUP, IDENTIFIER_BYTES
-from raftudp.network.udp import UdpSocket
-from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
+from raftudp.system.network.udp import UdpSocket
 from tests.client.world import Replica, State
 
 KEY = bytes(range(32))

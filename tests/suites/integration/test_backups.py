@@ -12,13 +12,13 @@ from typing import Any
 
 import pytest
 
-from raftudp.administration import backup_file
-from raftudp.administration.restore_lock import LATEST_COMMAND
 from raftudp.client.requests import ConditionalChange
+from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.visibility import RESTORE_LOCK
 from raftudp.limits import TOKEN_MINIMUM_MAXIMUM
-from raftudp.marker.file_marker import FileMarker
-from raftudp.store.keys.items import Item
-from raftudp.store.keys.visibility import RESTORE_LOCK
+from raftudp.operations.administration import backup_file
+from raftudp.operations.administration.restore_lock import LATEST_COMMAND
+from raftudp.system.marker.file_marker import FileMarker
 from tests.suites.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
 
 pytestmark = pytest.mark.timeout(180)

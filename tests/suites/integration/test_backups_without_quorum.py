@@ -9,15 +9,15 @@ import pytest
 from click.testing import Result
 
 from raftudp import LocalCluster
-from raftudp.administration import member_backup
-from raftudp.administration.backup_file import OwnBackup, items, verify
 from raftudp.cli.backup import backup_command
 from raftudp.cli.inspect import inspect_command
 from raftudp.client.restore_requests import RestoreRequests
 from raftudp.client.steps import AdminSteps
+from raftudp.core.store.restores.commands import BeginRestore, CancelRestore, Source
+from raftudp.core.store.slices import MachineSlice
 from raftudp.limits import MIB
-from raftudp.store.restores.commands import BeginRestore, CancelRestore, Source
-from raftudp.store.slices import MachineSlice
+from raftudp.operations.administration import member_backup
+from raftudp.operations.administration.backup_file import OwnBackup, items, verify
 from tests.command_runner import CommandRunner
 from tests.suites.integration.released_version import cluster_of
 from tests.suites.integration.replicas import TIMEOUT_S

@@ -30,10 +30,9 @@ from raftudp import (
 from raftudp.client import calls
 from raftudp.client.connection.session_thread import ResultQueue
 from raftudp.client.requests import ClientOperation, ConditionalChange, Get
-from raftudp.consensus.vocabulary import ServerId
-from raftudp.limits import MIB
-from raftudp.store.commands import Delete
-from raftudp.wire.client_messages import (
+from raftudp.core.consensus.vocabulary import ServerId
+from raftudp.core.store.commands import Delete
+from raftudp.formats.wire.client_messages import (
     Answer,
     Hello,
     RefusalReason,
@@ -42,9 +41,10 @@ from raftudp.wire.client_messages import (
     Stop,
     Write,
 )
+from raftudp.limits import MIB
 from tests.client.world import CLUSTER, NOBODY, refuses
-from tests.network.test_binding import has_ipv6
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
+from tests.system.network.test_binding import has_ipv6
 
 OTHER_ID = b"\xee" * 16
 PAST_RETRIES_S = 1.5

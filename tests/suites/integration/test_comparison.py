@@ -18,7 +18,7 @@ DAMAGE = f"""
 import sys
 
 if "{DIFFERENT}" in sys.orig_argv:
-    from raftudp.store.keys.key_value_store import KeyValueStore
+    from raftudp.core.store.keys.key_value_store import KeyValueStore
 
     KeyValueStore.delete = lambda *_: False
 """

@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 
 from raftudp import Client, ClientError, native
-from raftudp.disk.sectors import to_sectors
+from raftudp.core.store.commands import Put
+from raftudp.core.store.keys.commands import Compare, PutKey, Relation, Target, Txn
 from raftudp.limits import SECTOR_BYTES, SNAPSHOT_LOG_WORK
-from raftudp.store.commands import Put
-from raftudp.store.keys.commands import Compare, PutKey, Relation, Target, Txn
+from raftudp.system.disk.sectors import to_sectors
 from tests.suites.integration.failing_disk import (
     FailingCalls,
     remount,

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from raftudp.store.keys.items import Item
+from raftudp.core.store.keys.items import Item
 from raftudp_shell.key_files.file_warnings import FileWarnings
 from raftudp_shell.key_files.formats import lines_in
 

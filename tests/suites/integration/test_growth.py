@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from raftudp import Client
-from raftudp.wire.client_messages import StatusAnswer
+from raftudp.formats.wire.client_messages import StatusAnswer
 from tests.suites.integration.cluster_status import answers, leader_of, wait_for, wait_for_voters
 from tests.suites.integration.commands import shell
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster

@@ -16,12 +16,12 @@ from typing import NamedTuple
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from raftudp.consensus.messages import AppendEntries, RequestVote
-from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
+from raftudp.core.consensus.messages import AppendEntries, RequestVote
+from raftudp.core.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
+from raftudp.formats.wire.client_messages import Hello, StatusAnswer
+from raftudp.formats.wire.codec import encode_message, encode_request
+from raftudp.formats.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
 from raftudp.limits import DATAGRAM_BYTES_MAXIMUM
-from raftudp.wire.client_messages import Hello, StatusAnswer
-from raftudp.wire.codec import encode_message, encode_request
-from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, until_timeout
 from tests.suites.integration.writers import Writers, check_nothing_lost
 

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.administration import backup_file
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.backup import back_up
 from raftudp.client.steps import AdminSteps
+from raftudp.operations.administration import backup_file
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.administration.backup import back_up
 from tests.suites.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
 from tests.suites.integration.test_backups import answer, on
 

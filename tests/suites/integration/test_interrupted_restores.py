@@ -13,17 +13,17 @@ import pexpect
 import pytest
 
 from raftudp import Client
-from raftudp.administration import backup_file
-from raftudp.administration.backup_places import NewFile
-from raftudp.consensus.vocabulary import SnapshotHead
-from raftudp.encoding.snapshots import SnapshotEncoder
+from raftudp.core.consensus.vocabulary import SnapshotHead
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.slices import PartsSlice
 from raftudp.errors import RestoreInProgress
 from raftudp.feature_level import FLOOR
-from raftudp.marker.file_marker import FileMarker
-from raftudp.store.keys.slices import RecordsSlice
-from raftudp.store.slices import PartsSlice
-from tests.administration.test_backup import CLUSTER
-from tests.administration.test_restore import CREATED
+from raftudp.formats.encoding.snapshots import SnapshotEncoder
+from raftudp.operations.administration import backup_file
+from raftudp.operations.administration.backup_places import NewFile
+from raftudp.system.marker.file_marker import FileMarker
+from tests.operations.administration.test_backup import CLUSTER
+from tests.operations.administration.test_restore import CREATED
 from tests.suites.integration.commands import COMMAND_TIMEOUT_S, at_a_terminal, places, raftudp
 from tests.suites.integration.released_version import NEW, cluster_of, python_of, start
 from tests.suites.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
@@ -35,7 +35,7 @@ DATA = {b"key-%d" % number: b"%d" % number * 600_000 for number in range(6)}
 """Each key is a block."""
 DIES_AFTER_CREATION = """
 import os, runpy
-from raftudp.administration import restore
+from raftudp.operations.administration import restore
 restore._Run.run = lambda _: os._exit(9)
 runpy.run_module("raftudp", run_name="__main__")
 """

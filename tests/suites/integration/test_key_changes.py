@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from raftudp import Client, RaftudpError
-from raftudp.runtime.key_files.key_creation import new_key_text
+from raftudp.server.runtime.key_files.key_creation import new_key_text
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
 
 

@@ -29,10 +29,10 @@ from raftudp.client.keys import (
     blocking,
 )
 from raftudp.client.requests import ClientOperation, ReadRange
+from raftudp.core.store.keys import commands
+from raftudp.core.store.keys.changes import KeyChange
+from raftudp.core.store.keys.commands import Failure
 from raftudp.limits import KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
-from raftudp.store.keys import commands
-from raftudp.store.keys.changes import KeyChange
-from raftudp.store.keys.commands import Failure
 
 ALL = (b"\0", b"\0")
 Check = Callable[[Keyspace, AsyncClient], Awaitable[None]]

@@ -9,8 +9,8 @@ from unittest.mock import Mock
 import pytest
 
 from raftudp import Client, LocalCluster, NotDone
-from raftudp.administration.backup_file import verify
-from raftudp.administration.command_skipping import skip_command
+from raftudp.operations.administration.backup_file import verify
+from raftudp.operations.administration.command_skipping import skip_command
 from tests.suites.integration.replicas import TIMEOUT_S
 from tests.suites.integration.test_backups_without_quorum import backup, where
 

@@ -15,8 +15,8 @@ import pytest
 
 from raftudp import AsyncClient, Client, InvalidRequest, Lease, LeaseExists, LeaseNotFound
 from raftudp.client.keys import PutKey, ReservedKey, blocking
+from raftudp.formats.wire.keys import application_key_text
 from raftudp.limits import KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
-from raftudp.wire.keys import application_key_text
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment, wait_until
 
 pytestmark = pytest.mark.timeout(300)

@@ -12,9 +12,9 @@ import pytest
 from raftudp import AsyncClient, Client, LeaseNotFound, LocalCluster
 from raftudp.client.keys import Keyspace, LeaseForbidden, PutKey, Range, Txn, blocking
 from raftudp.client.requests import ClientOperation, Question
-from raftudp.replica.requests.keyspace_requests import SHORT_LEASE_PAGE_KEYS
-from raftudp.store.keys.commands import RevokeLease
-from raftudp.wire.client_messages import LeaseAnswer
+from raftudp.core.store.keys.commands import RevokeLease
+from raftudp.formats.wire.client_messages import LeaseAnswer
+from raftudp.server.replica.requests.keyspace_requests import SHORT_LEASE_PAGE_KEYS
 from tests.suites.integration.replicas import TIMEOUT_S
 
 OWN = (b"own/",)

@@ -17,9 +17,9 @@ import pytest
 
 from raftudp import ChangesLost, Client, ClientError, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.client.results import Written
-from raftudp.store.keys.items import Item
-from raftudp.store.keys.revisions import STEP
-from raftudp.wire.client_messages import StatusAnswer
+from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.revisions import STEP
+from raftudp.formats.wire.client_messages import StatusAnswer
 from tests.suites.integration.cluster_status import answers, wait_for, wait_for_voters
 from tests.suites.integration.commands import at_a_terminal, raftudp, shell
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.wire.client_messages import StatusAnswer
+from raftudp.formats.wire.client_messages import StatusAnswer
 from tests.suites.integration.cluster_status import wait_for, wait_for_voters
 from tests.suites.integration.commands import raftudp
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster

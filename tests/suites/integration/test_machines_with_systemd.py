@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from raftudp import Client
-from raftudp.administration.backup_file import verify
+from raftudp.operations.administration.backup_file import verify
 from tests.suites.integration.replicas import free_ports, replica_environment, wait_until
 from tests.suites.manual import block
 from tests.suites.released.sources import PREVIOUS, unpack_package
@@ -171,7 +171,7 @@ def test_backups_go_on_after_going_back(machines: Machines, tmp_path: Path) -> N
         [sys.executable, "-m", *words, "--root", machines.first], cwd=previous, check=True
     )
     unit = (machines.first / "etc/systemd/system/raftudp-backup.service").read_text()
-    released = (previous / "raftudp/systemd/units/raftudp-backup.service").read_text()
+    released = (previous / "raftudp/operations/systemd/units/raftudp-backup.service").read_text()
     assert re.sub(r"\S+/bin/raftudp", "/opt/raftudp/bin/raftudp", unit) == released
     assert start.startswith("systemctl start raftudp-backup")
     assert "Saved" in machines.start_backup(PYTHONPATH=str(previous)).communicate()[0]

@@ -14,6 +14,7 @@ import pytest
 
 from raftudp import Client, LocalCluster, OutcomeUnknown
 from raftudp.client import many_keys
+from raftudp.formats.wire.keys import application_key_text
 from raftudp.limits import (
     HISTORY_BYTES_DEFAULT_MINIMUM,
     KEY_MEMORY_BYTES,
@@ -21,8 +22,7 @@ from raftudp.limits import (
     SYSTEM_PREFIX,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.local import replica_processes
-from raftudp.wire.keys import application_key_text
+from raftudp.operations.local import replica_processes
 from raftudp_shell.key_files.formats import FORMATS
 from raftudp_shell.shell_session import run_shell
 from tests.suites.integration.replicas import RealCluster

@@ -14,11 +14,11 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.backup import back_up
-from raftudp.administration.backup_places import InMemory
 from raftudp.client.steps import AdminSteps
 from raftudp.errors import BackupError
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.administration.backup import back_up
+from raftudp.operations.administration.backup_places import InMemory
 from tests.suites.integration.replicas import (
     ROOT,
     STABLE_LEADER,

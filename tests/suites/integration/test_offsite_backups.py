@@ -18,8 +18,8 @@ from socket import SOCK_STREAM
 
 import pytest
 
-from raftudp.administration.restic import backups
 from raftudp.errors import BackupError
+from raftudp.operations.administration.restic import backups
 from tests.suites.integration.replicas import free_ports, wait_until
 from tests.suites.integration.s3_store import STALL_BYTES, S3Store, guide, needs_restic, s3_store
 from tests.suites.integration.test_machines_with_systemd import NAMES, Machines

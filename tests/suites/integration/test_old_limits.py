@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from raftudp.client.keys.watches import Position
-from raftudp.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
+from raftudp.common.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
 from tests.suites.integration.released_version import released_source
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
 

@@ -108,9 +108,9 @@ def test_a_read_loads_only_what_it_needs(up: None, program: str) -> None:
     done = run(f"PYTHONPROFILEIMPORTTIME=1 {program} get a")
     loaded = {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
     assert done.returncode == 0 and "cbor2" in loaded
-    assert not loaded & {"click", "rich", "readline", "raftudp.local"}
-    assert not loaded & {"raftudp.administration", "raftudp.store.keys.history"}
-    assert not loaded & {"asyncio", "raftudp.version", "raftudp.consensus.server"}
+    assert not loaded & {"click", "rich", "readline", "raftudp.operations.local"}
+    assert not loaded & {"raftudp.operations.administration", "raftudp.core.store.keys.history"}
+    assert not loaded & {"asyncio", "raftudp.version", "raftudp.core.consensus.server"}
     assert not loaded & {"dataclasses", "importlib.metadata", "json", "logging", "structlog"}
     assert sum(name.startswith("raftudp") for name in loaded) <= 152, "load a new one on first use"
 

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from raftudp import RestoreInProgress
-from raftudp.administration.member_backup import MachineChoice, back_up_directory
 from raftudp.client.restore_requests import RestoreRequests
+from raftudp.core.store.restores.commands import SwitchRestore
 from raftudp.feature_level import FLOOR
-from raftudp.store.restores.commands import SwitchRestore
+from raftudp.operations.administration.member_backup import MachineChoice, back_up_directory
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.released_program import HOUR_S, LARGE, items
 from tests.suites.integration.released_version import NEW, cluster_of, python_of, run_program, start

@@ -13,10 +13,10 @@ from pathlib import Path
 import pytest
 
 from raftudp import LocalCluster
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.offsite_backup import UploadSettings, back_up_offsite
 from raftudp.errors import BackupError
-from tests.administration.test_backup import CLUSTER, Source
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.administration.offsite_backup import UploadSettings, back_up_offsite
+from tests.operations.administration.test_backup import CLUSTER, Source
 from tests.suites.integration.rest_store import RestStore
 from tests.suites.integration.s3_store import guide
 

@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.quorum_recovery import recover
 from raftudp.client.steps import AdminSteps
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.administration.quorum_recovery import recover
 from tests.suites.integration.cluster_status import answers, wait_for_voters
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, time_s, until_timeout
 from tests.suites.integration.writers import Writers, check_nothing_lost

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from raftudp import Client, NotDone, OutcomeUnknown, Watch
-from raftudp.administration import backup_file
 from raftudp.feature_level import FLOOR
+from raftudp.operations.administration import backup_file
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.gateway.callers import Http
 from tests.suites.integration.relay import DrawnFaults

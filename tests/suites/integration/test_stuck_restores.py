@@ -33,7 +33,7 @@ from tests.suites.released.sources import PREVIOUS
 pytestmark = pytest.mark.timeout(300)
 SOONER = """
 import runpy
-from raftudp.administration import restore_lock
+from raftudp.operations.administration import restore_lock
 restore_lock.STALL_S = 1.0
 runpy.run_module("raftudp", run_name="__main__")
 """

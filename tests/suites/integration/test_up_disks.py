@@ -12,11 +12,11 @@ from typing import Any
 
 import pytest
 
-from raftudp.administration.administrative_command import CommandSettings
 from raftudp.client.udp_client import Client
 from raftudp.errors import RaftudpError
-from raftudp.local.kept_directory import KeptDirectory
-from raftudp.local.local_cluster import LocalCluster
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.local.kept_directory import KeptDirectory
+from raftudp.operations.local.local_cluster import LocalCluster
 from tests.suites.integration.up_process import DEADLINE_S, free_base_port, run_up, started_up
 
 pytestmark = pytest.mark.timeout(180)

@@ -11,9 +11,9 @@ import pexpect
 import pytest
 
 from raftudp import AsyncClient, Client, Explanation, LocalCluster
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.local.replica_processes import LocalReplica
-from raftudp.runtime.key_files.key_creation import create_key_file
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.local.replica_processes import LocalReplica
+from raftudp.server.runtime.key_files.key_creation import create_key_file
 from tests.suites.integration.failing_disk import FailingCalls, why_no_library
 from tests.suites.integration.replicas import until_timeout
 from tests.suites.integration.up_process import DEADLINE_S, environment

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.local.ports import ReservedPorts
+from raftudp.operations.local.ports import ReservedPorts
 
 WITHOUT_LINUX = """
 import errno, fcntl, os, select, signal, socket, sys, time
@@ -66,7 +66,7 @@ socket.socket.setsockopt, socket.socket.sendto = setsockopt, sendto
 PROGRAM = """
 import asyncio, os, subprocess, sys
 from raftudp import AsyncClient, LocalCluster, RaftudpError
-from raftudp.network.udp import UdpSocket
+from raftudp.system.network.udp import UdpSocket
 
 async def read(cluster):
     async with AsyncClient(cluster.addresses, key_file=cluster.key_file) as client:
@@ -89,7 +89,7 @@ with LocalCluster(directory="cluster") as cluster:
 
 ORPHAN = """
 import os, time
-from raftudp.runtime.stopping.parent_death_signal import kill_after
+from raftudp.server.runtime.stopping.parent_death_signal import kill_after
 
 parent, (reader, writer) = os.getpid(), os.pipe()
 if not os.fork():

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from raftudp import Client
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.cluster_creation import create_cluster
-from raftudp.administration.quorum_recovery import recover
 from raftudp.client.steps import AdminSteps
 from raftudp.errors import FoundingError
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.administration.cluster_creation import create_cluster
+from raftudp.operations.administration.quorum_recovery import recover
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.replicas import RealCluster, until_timeout, wait_until
 

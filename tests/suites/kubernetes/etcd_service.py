@@ -8,9 +8,9 @@ from pathlib import Path
 from secrets import token_hex
 from typing import NamedTuple
 
-from tests.kubernetes.api_server import write_certificate
 from tests.suites.kubernetes.cluster import Cluster
 from tests.suites.manual import block
+from tests.system.kubernetes.api_server import write_certificate
 
 TLS_SECRET, USERS_SECRET = "raftudp-etcd-tls", "raftudp-users"
 VALUES = (

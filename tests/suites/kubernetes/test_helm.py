@@ -12,7 +12,7 @@ from secrets import token_hex
 import pytest
 import yaml
 
-from raftudp.wire.keys import application_key_text
+from raftudp.formats.wire.keys import application_key_text
 from tests.suites.integration.replicas import free_ports
 from tests.suites.kubernetes.cluster import (
     ROOT,

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from raftudp.administration.backup_file import verify
+from raftudp.operations.administration.backup_file import verify
 from tests.suites.kubernetes.cluster import REGISTRY, run
 from tests.suites.kubernetes.conftest import namespace
 from tests.suites.kubernetes.release import Release, needs_helm

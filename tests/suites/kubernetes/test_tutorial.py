@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from raftudp.administration.backup_file import items
+from raftudp.operations.administration.backup_file import items
 from tests.suites.integration.replicas import free_ports
 from tests.suites.kubernetes.cluster import THREE, Cluster
 from tests.suites.kubernetes.conftest import namespace

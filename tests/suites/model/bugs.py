@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from raftudp.consensus import election, quorum, replication, transitions
-from raftudp.consensus.messages import AppendEntriesResponse, Message, acceptance
-from raftudp.consensus.recovered import RecoveredState
-from raftudp.consensus.role_state import Leadership
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import HardState
+from raftudp.core.consensus import election, quorum, replication, transitions
+from raftudp.core.consensus.messages import AppendEntriesResponse, Message, acceptance
+from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.role_state import Leadership
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import HardState
 from raftudp.simulation.planted_bugs.planting import bug, replaces, rewriting
 
 _resume = transitions.resume

@@ -1,4 +1,4 @@
-/* Raft with instances, membership changes and a recovery epoch: a model of raftudp/consensus/.
+/* Raft with instances, membership changes and a recovery epoch: a model of raftudp/core/consensus/.
  *
  * Begin with `Server` at the end. README.md explains the network and the bounds. spin.py sets the
  * bounds, such as TERMS. `RULE(...)` is true, unless a test leaves that rule out. */

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from raftudp.consensus import discovery, replication
-from raftudp.consensus.inputs import MemberRemovalRequested, ProcessPaused, ReadRequested
-from raftudp.consensus.messages import (
+from raftudp.core.consensus import discovery, replication
+from raftudp.core.consensus.inputs import MemberRemovalRequested, ProcessPaused, ReadRequested
+from raftudp.core.consensus.messages import (
     AddressedMessage,
     AppendEntries,
     AppendEntriesResponse,
@@ -20,8 +20,8 @@ from raftudp.consensus.messages import (
     RequestVote,
     RequestVoteResponse,
 )
-from raftudp.consensus.state import State
-from raftudp.consensus.vocabulary import ANY_INSTANCE, Index, Role, ServerId, Term
+from raftudp.core.consensus.state import State
+from raftudp.core.consensus.vocabulary import ANY_INSTANCE, Index, Role, ServerId, Term
 from raftudp.simulation.schedules.script import Script
 from raftudp.simulation.schedules.scripted_cluster import MessageType
 from raftudp.simulation.schedules.transcript import render_identity, render_membership

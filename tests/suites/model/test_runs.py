@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from raftudp.consensus.trace import Action
+from raftudp.core.consensus.trace import Action
 from raftudp.simulation.planted_bugs.planting import planted
 from tests.suites.model.replay import Difference, ModelScript, script_of
 from tests.suites.model.spin import Bounds, random_run

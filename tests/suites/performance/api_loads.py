@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 import uvloop
 
-from raftudp.etcd.protocol.messages import pb
+from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.limits import ETCD_OPERATIONS_MAXIMUM
 from tests.suites.performance.comparison.group import Values
 from tests.suites.performance.etcd_members import etcd_generator

@@ -26,7 +26,7 @@ from typing import Final
 import cbor2
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from raftudp.benchmark.latencies import Latencies
+from raftudp.operations.benchmark.latencies import Latencies
 from tests.suites.performance.figures import Figure
 
 HOST = "127.0.0.1"

@@ -9,7 +9,7 @@ import json
 import sys
 import time
 
-from raftudp.benchmark.latencies import Latencies
+from raftudp.operations.benchmark.latencies import Latencies
 from tests.suites.performance.bare_pipeline import DRAINED_MAXIMUM, HOST, RESEND_S, WARM_UP_S, Port
 from tests.suites.performance.figures import Figure
 

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from raftudp.benchmark.latencies import Latencies
+from raftudp.operations.benchmark.latencies import Latencies
 
 ROOT = Path(__file__).resolve().parents[3]
 

@@ -20,7 +20,7 @@ from contextlib import ExitStack
 from statistics import median
 
 from raftudp import Client, LocalCluster
-from raftudp.serving.access.management import add_token, rights_from
+from raftudp.gateways.shared.access.management import add_token, rights_from
 from tests.suites.integration.gateway.callers import Http, cluster_options, gateway_process, until
 
 WATCHERS = 200

@@ -14,8 +14,8 @@ import time
 from itertools import cycle
 from pathlib import Path
 
-from raftudp.benchmark.load import Level, LoadGenerator
-from raftudp.benchmark.workload import Workload
+from raftudp.operations.benchmark.load import Level, LoadGenerator
+from raftudp.operations.benchmark.workload import Workload
 from tests.suites.performance.figures import Figure
 from tests.suites.performance.measuring import processor_s
 

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftudp import AsyncClient, NotDone
-from raftudp.local.local_cluster import LocalCluster
+from raftudp.operations.local.local_cluster import LocalCluster
 from raftudp_shell.signals import ending_by_signals
 from tests.suites.integration.replicas import clean_environment
 from tests.suites.performance.figures import ROOT, table

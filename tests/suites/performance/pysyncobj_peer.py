@@ -13,7 +13,7 @@ import time
 
 from pysyncobj import SyncObj, replicated
 
-from raftudp.benchmark.latencies import Latencies
+from raftudp.operations.benchmark.latencies import Latencies
 from tests.suites.performance.figures import Figure
 
 VALUE = "v" * 64

@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from raftudp import AsyncClient, Client
-from raftudp.benchmark.latencies import Latencies
+from raftudp.operations.benchmark.latencies import Latencies
 from tests.suites.performance.figures import Figure
 from tests.suites.performance.measuring import AbsentError, processor_s
 

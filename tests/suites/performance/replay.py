@@ -9,8 +9,8 @@ from itertools import count, islice
 from pathlib import Path
 
 from raftudp.client.requests import ClientOperation
-from raftudp.store.commands import Put, PutWithTtl
-from raftudp.store.keys.commands import (
+from raftudp.core.store.commands import Put, PutWithTtl
+from raftudp.core.store.keys.commands import (
     Compare,
     DeletePrefix,
     DeleteRange,

@@ -23,7 +23,7 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import NamedTuple, Self
 
-from raftudp.serving.access.token_file import create_token_file
+from raftudp.gateways.shared.access.token_file import create_token_file
 from tests.suites.integration.etcd.servers import accepts
 from tests.suites.integration.replicas import (
     RealCluster,

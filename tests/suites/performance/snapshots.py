@@ -19,10 +19,10 @@ from collections import defaultdict
 from collections.abc import Iterator
 from time import perf_counter, thread_time
 
-from raftudp.consensus.inputs import Input, SnapshotArrived
-from raftudp.consensus.messages import InstallSnapshot
-from raftudp.consensus.outputs import PieceReceived, PieceToSend
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus.inputs import Input, SnapshotArrived
+from raftudp.core.consensus.messages import InstallSnapshot
+from raftudp.core.consensus.outputs import PieceReceived, PieceToSend
+from raftudp.core.consensus.vocabulary import (
     Entry,
     EntryKind,
     Member,
@@ -30,12 +30,12 @@ from raftudp.consensus.vocabulary import (
     ServerId,
     SnapshotHead,
 )
-from raftudp.encoding import cbor
-from raftudp.encoding.records import decode_command, encode_command
+from raftudp.core.store.commands import Command, OpenSession, Put
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding import cbor
+from raftudp.formats.encoding.records import decode_command, encode_command
 from raftudp.limits import ITERATION_SHARE_WORK
-from raftudp.replica.snapshots.snapshot_steps import IncomingSnapshots, OutgoingSnapshots
-from raftudp.store.commands import Command, OpenSession, Put
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.server.replica.snapshots.snapshot_steps import IncomingSnapshots, OutgoingSnapshots
 from tests.suites.performance.measuring import parser_for, resident_bytes
 
 INSTANCE_ID = b"i" * 16

@@ -20,7 +20,7 @@ from typing import Any
 import pytest
 
 from raftudp import LocalCluster
-from tests.serving.authority import Authority
+from tests.gateways.shared.authority import Authority
 from tests.suites.integration.etcd.servers import accepts, etcdctl, program, running, tcp_ports
 from tests.suites.integration.gateway.callers import until
 from tests.suites.integration.replicas import clean_environment

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from hpack import Encoder
 
-from raftudp.etcd.protocol.messages import pb
-from tests.etcd.raw_http2 import DATA, END_HEADERS, HEADERS, PREFACE, frame
+from raftudp.gateways.etcd.protocol.messages import pb
+from tests.gateways.etcd.raw_http2 import DATA, END_HEADERS, HEADERS, PREFACE, frame
 from tests.suites.integration.etcd.servers import program as require
 from tests.suites.integration.released_version import NEW
 from tests.suites.programs.soak.etcdctl import EtcdctlElect, EtcdctlLock, ReleasedLock

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.benchmark.load import OTHER_DESCRIPTORS, Level, LoadGenerator
-from raftudp.benchmark.workload import Workload
 from raftudp.errors import ConfigurationError
+from raftudp.operations.benchmark.load import OTHER_DESCRIPTORS, Level, LoadGenerator
+from raftudp.operations.benchmark.workload import Workload
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 

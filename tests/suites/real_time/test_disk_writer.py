@@ -13,17 +13,17 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.vocabulary import HardState
-from raftudp.disk import writer
-from raftudp.disk.data_directory import DataDirectory
-from raftudp.disk.log_records import Writing, writing_of
-from raftudp.disk.snapshot_file import snapshot_name
-from raftudp.disk.writer import DiskWriter
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.vocabulary import HardState
 from raftudp.errors import ConfigurationError, StorageError
 from raftudp.limits import WRITTEN_AT_ONCE_BYTES_MAXIMUM
-from tests.disk.memory_files import MemoryFiles, before_sync
-from tests.disk.written_instance import (
+from raftudp.system.disk import writer
+from raftudp.system.disk.data_directory import DataDirectory
+from raftudp.system.disk.log_records import Writing, writing_of
+from raftudp.system.disk.snapshot_file import snapshot_name
+from raftudp.system.disk.writer import DiskWriter
+from tests.system.disk.memory_files import MemoryFiles, before_sync
+from tests.system.disk.written_instance import (
     CLUSTER,
     ME,
     Kept,
@@ -398,7 +398,7 @@ def test_a_directory_on_a_full_disk_is_locked_too(
 
 def test_a_parent_that_cannot_be_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A directory that the administrator made there is used. A new one can't be made durable."""
-    monkeypatch.setattr("raftudp.disk.durability.sync", failing(errno.EACCES))
+    monkeypatch.setattr("raftudp.system.disk.durability.sync", failing(errno.EACCES))
     DataDirectory(tmp_path).close()
     with pytest.raises(ConfigurationError, match="Permission denied"):
         DataDirectory(tmp_path / "new")

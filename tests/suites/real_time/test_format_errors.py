@@ -12,21 +12,21 @@ from typing import Any, NamedTuple
 import pytest
 
 from raftudp import Client, NoAnswer, NotDone, OutcomeUnknown
-from raftudp.consensus.messages import AddressedMessage, TimeoutNow
-from raftudp.consensus.vocabulary import ServerId
-from raftudp.encoding import cbor
-from raftudp.network.addresses import AddressBook
-from raftudp.replica.requests import keyspace_requests
-from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.runtime.log.telemetry import Telemetry
-from raftudp.store.keys.commands import Failure
-from raftudp.store.keys.executor import KeyspaceExecutor
-from raftudp.store.work import Stepwise
-from raftudp.wire.client_messages import OpenCluster, StatusAnswer
-from raftudp.wire.codec import decode_message
-from raftudp.wire.envelope import KeyRing
-from tests.replica.in_memory_cluster import CLUSTER
-from tests.runtime.test_loop import ME, WAIT_S, Running
+from raftudp.core.consensus.messages import AddressedMessage, TimeoutNow
+from raftudp.core.consensus.vocabulary import ServerId
+from raftudp.core.store.keys.commands import Failure
+from raftudp.core.store.keys.executor import KeyspaceExecutor
+from raftudp.core.store.work import Stepwise
+from raftudp.formats.encoding import cbor
+from raftudp.formats.wire.client_messages import OpenCluster, StatusAnswer
+from raftudp.formats.wire.codec import decode_message
+from raftudp.formats.wire.envelope import KeyRing
+from raftudp.server.replica.requests import keyspace_requests
+from raftudp.server.replica.response_batcher import ResponseBatcher
+from raftudp.server.runtime.log.telemetry import Telemetry
+from raftudp.system.network.addresses import AddressBook
+from tests.server.replica.in_memory_cluster import CLUSTER
+from tests.server.runtime.test_loop import ME, WAIT_S, Running
 
 
 class Scene(NamedTuple):

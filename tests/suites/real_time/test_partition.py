@@ -15,8 +15,8 @@ from typing import Any
 import pytest
 
 from raftudp.errors import RaftudpError
-from raftudp.local import partition
-from raftudp.local.partition import Partition
+from raftudp.operations.local import partition
+from raftudp.operations.local.partition import Partition
 
 Sockets = dict[str, socket.socket]
 

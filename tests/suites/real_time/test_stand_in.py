@@ -7,7 +7,7 @@ from contextlib import closing
 
 import pytest
 
-from raftudp.runtime.stand_in import CHECK_INTERVAL_S, StandIn
+from raftudp.server.runtime.stand_in import CHECK_INTERVAL_S, StandIn
 
 WAIT_S = 60
 

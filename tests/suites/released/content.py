@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
-from raftudp.consensus.vocabulary import Cluster, Entry, EntryKind, Membership
-from raftudp.disk.data_directory import DataDirectory
-from raftudp.disk.recovery import recover
-from raftudp.encoding.records import decode_command
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.core.consensus.vocabulary import Cluster, Entry, EntryKind, Membership
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.records import decode_command
+from raftudp.system.disk.data_directory import DataDirectory
+from raftudp.system.disk.recovery import recover
 
 CLUSTER = Cluster(b"c" * 16, 2, b"e" * 16)
 """The one that the datagrams are of."""

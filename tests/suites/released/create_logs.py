@@ -17,11 +17,11 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from raftudp.encoding.records import decode_command, encode_command
-from raftudp.store import commands as c
-from raftudp.store.keys import commands as k
-from raftudp.store.restores import commands as r
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.core.store import commands as c
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.restores import commands as r
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.records import decode_command, encode_command
 from tests.suites.released import entries
 
 CLIENT = bytes(16)

@@ -7,8 +7,8 @@ import json
 import sys
 from typing import Any
 
-from raftudp.encoding.records import decode_command
-from raftudp.store import state_machine
+from raftudp.core.store import state_machine
+from raftudp.formats.encoding.records import decode_command
 
 Entry = tuple[int, str, int | str]
 """Its term, its kind, and a level or bytes in hex."""

@@ -17,15 +17,15 @@ import click
 import raftudp
 import raftudp_shell
 from raftudp.cli.main import main
-from raftudp.consensus.trace import Action
-from raftudp.runtime.log.telemetry import snake_case
-from raftudp.runtime.status import health
+from raftudp.core.consensus.trace import Action
+from raftudp.formats.wire import codec
+from raftudp.server.runtime.log.telemetry import snake_case
+from raftudp.server.runtime.status import health
 from raftudp.simulation.planted_bugs.all_bugs import (
     EARLIER_NAMES,
     all_planted_bugs,
     find_planted_bug,
 )
-from raftudp.wire import codec
 from raftudp_shell.arguments import Node
 from raftudp_shell.command_table import command_tree
 from raftudp_shell.shell_program import main as shell

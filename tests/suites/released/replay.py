@@ -5,10 +5,10 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Any
 
-from raftudp.consensus.vocabulary import EntryKind
-from raftudp.encoding.records import decode_command
+from raftudp.core.consensus.vocabulary import EntryKind
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import DecodeError
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.records import decode_command
 
 
 def apply(machine: ReplicatedState, entry: int | str, *, is_native: bool = False) -> list[Any]:

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.encoding.records import decode_command
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.records import decode_command
 from tests.suites.released.entries import apply
 from tests.suites.released.sources import RELEASES
 

@@ -14,22 +14,15 @@ from typing import Any
 
 import pytest
 
-from raftudp.administration import backup_file
-from raftudp.consensus.vocabulary import EntryKind, Membership
-from raftudp.disk.data_directory import DataDirectory
-from raftudp.disk.recovery import recover
-from raftudp.encoding.records import decode_command
-from raftudp.limits import LOCK_PREFIX
-from raftudp.marker.content import MarkerState
-from raftudp.marker.file_marker import FileMarker
-from raftudp.runtime.status.health import message_label
-from raftudp.store.keys.items import Item
-from raftudp.store.keys.leases import lease_name
-from raftudp.store.keys.slices import TtlsSlice
-from raftudp.store.keys.times_to_live import ttl_from
-from raftudp.store.slices import LeasesSlice
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.codec import (
+from raftudp.core.consensus.vocabulary import EntryKind, Membership
+from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.leases import lease_name
+from raftudp.core.store.keys.slices import TtlsSlice
+from raftudp.core.store.keys.times_to_live import ttl_from
+from raftudp.core.store.slices import LeasesSlice
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.records import decode_command
+from raftudp.formats.wire.codec import (
     decode_answer,
     decode_message,
     decode_request,
@@ -37,8 +30,15 @@ from raftudp.wire.codec import (
     encode_message,
     encode_request,
 )
-from raftudp.wire.envelope import DatagramDecryptor, DatagramEncryptor, Kind
-from raftudp.wire.keys import KeyRing
+from raftudp.formats.wire.envelope import DatagramDecryptor, DatagramEncryptor, Kind
+from raftudp.formats.wire.keys import KeyRing
+from raftudp.limits import LOCK_PREFIX
+from raftudp.operations.administration import backup_file
+from raftudp.server.runtime.status.health import message_label
+from raftudp.system.disk.data_directory import DataDirectory
+from raftudp.system.disk.recovery import recover
+from raftudp.system.marker.content import MarkerState
+from raftudp.system.marker.file_marker import FileMarker
 from tests.suites.released.content import CLUSTER, LONG_KEY, plain, replayed
 from tests.suites.released.replay import apply
 

@@ -15,10 +15,10 @@ from tests.changed_folders import changed_files, folders_for
     [
         ("shell/raftudp_shell/entry.py", "shell"),
         ("raftudp/client/session/roster.py", "client"),
-        ("tests/gateway/world.py", "gateway"),
+        ("tests/gateways/http/world.py", "gateway"),
         ("tests/suites/fuzz/targets.py", "suites/fuzz"),
         ("tests/suites/kubernetes/conftest.py", "suites/repository"),
-        ("raftudp/store/README.md", "suites/repository"),
+        ("raftudp/core/store/README.md", "suites/repository"),
     ],
 )
 def test_a_file_selects_its_tests(file: str, folder: str) -> None:

@@ -19,7 +19,7 @@ LOADED_BY_NAME = {
     "raftudp.cli.main": "a subcommand",
     "raftudp.common.sqlite": "sqlite3",
     "raftudp.common.start": "the program that its caller names",
-    "raftudp.machines.loading": "a user's state machine",
+    "raftudp.core.state_machines.loading": "a user's state machine",
     "raftudp.native": "the module in C",
     "raftudp_shell.line_runner": "a command of the shell",
 }

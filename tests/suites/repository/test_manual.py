@@ -7,8 +7,8 @@ import re
 from pathlib import Path
 
 from raftudp.cli.main import COMMANDS
-from raftudp.consensus.trace import Action
-from raftudp.runtime.log.telemetry import snake_case
+from raftudp.core.consensus.trace import Action
+from raftudp.server.runtime.log.telemetry import snake_case
 from tests.suites.manual import DOCS
 from tests.suites.repository.test_references import LINK, without_code
 

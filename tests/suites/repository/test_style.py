@@ -108,7 +108,7 @@ def test_types_have_names_of_their_own() -> None:
             if name and not name.startswith("_"):
                 places.setdefault(name, []).append(str(path.relative_to(ROOT)))
     # The client's class is exported, and traces and timelines show the name of the message.
-    places["Watch"].remove("raftudp/wire/client_messages.py")
+    places["Watch"].remove("raftudp/formats/wire/client_messages.py")
     assert not {name: paths for name, paths in places.items() if len(paths) > 1}
 
 

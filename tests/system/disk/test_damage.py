@@ -13,13 +13,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.server import Server, ServerConfiguration
-from raftudp.consensus.vocabulary import HardState
-from raftudp.disk.sectors import BEGINS, Sectors, sectors_of, to_sectors
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.server import Server, ServerConfiguration
+from raftudp.core.consensus.vocabulary import HardState
 from raftudp.errors import ConfigurationError
-from tests.disk.memory_files import MemoryFile, MemoryFiles, before_sync
-from tests.disk.written_instance import (
+from raftudp.system.disk.sectors import BEGINS, Sectors, sectors_of, to_sectors
+from tests.system.disk.memory_files import MemoryFile, MemoryFiles, before_sync
+from tests.system.disk.written_instance import (
     ME,
     MEMBERSHIP,
     OTHER,

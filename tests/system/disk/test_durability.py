@@ -10,15 +10,15 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.disk.data_directory import DataDirectory
-from raftudp.disk.disk_log import set_aside
-from raftudp.disk.durability import sync_descriptor
-from raftudp.disk.files import RealFiles
-from raftudp.local.kept_directory import KeptDirectory, delete_data
-from raftudp.marker.file_marker import FileMarker
-from raftudp.runtime.key_files.key_creation import create_key_file
-from tests.administration.test_backup import Source, backed_up
-from tests.marker.test_marker import CREATED, CREATING
+from raftudp.operations.local.kept_directory import KeptDirectory, delete_data
+from raftudp.server.runtime.key_files.key_creation import create_key_file
+from raftudp.system.disk.data_directory import DataDirectory
+from raftudp.system.disk.disk_log import set_aside
+from raftudp.system.disk.durability import sync_descriptor
+from raftudp.system.disk.files import RealFiles
+from raftudp.system.marker.file_marker import FileMarker
+from tests.operations.administration.test_backup import Source, backed_up
+from tests.system.marker.test_marker import CREATED, CREATING
 
 
 @pytest.fixture

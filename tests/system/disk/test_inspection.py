@@ -9,20 +9,20 @@ import pytest
 from click.testing import Result
 
 from raftudp.cli.inspect import inspect_command
-from raftudp.compat.levels import KEYSPACE, MACHINES
-from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.vocabulary import Entry, EntryKind, HardState
-from raftudp.disk.files import RealFiles
-from raftudp.disk.snapshot_file import snapshot_name
-from raftudp.encoding.records import encode_command
-from raftudp.encoding.snapshots import SnapshotEncoder
-from raftudp.store.commands import Command, OpenSession, Put, Transaction, UseMachine
-from raftudp.store.keys.commands import DeletePrefix
-from raftudp.store.keys.slices import RecordsSlice
-from raftudp.store.slices import MachineSlice, PartsSlice
-from tests.administration.test_backup import Source, backed_up
+from raftudp.common.compat.levels import KEYSPACE, MACHINES
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.vocabulary import Entry, EntryKind, HardState
+from raftudp.core.store.commands import Command, OpenSession, Put, Transaction, UseMachine
+from raftudp.core.store.keys.commands import DeletePrefix
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.slices import MachineSlice, PartsSlice
+from raftudp.formats.encoding.records import encode_command
+from raftudp.formats.encoding.snapshots import SnapshotEncoder
+from raftudp.system.disk.files import RealFiles
+from raftudp.system.disk.snapshot_file import snapshot_name
 from tests.command_runner import CommandRunner
-from tests.disk.written_instance import (
+from tests.operations.administration.test_backup import Source, backed_up
+from tests.system.disk.written_instance import (
     ME,
     OTHER,
     adopt,
@@ -183,7 +183,7 @@ def test_a_segment_that_was_not_announced_is_left_out(
         directory = tmp_path / "blank"
         with started(directory) as recovery, monkeypatch.context() as patched:
             recovery.log.begin(ME)
-            patched.setattr("raftudp.disk.disk_log.write_manifest", crash)
+            patched.setattr("raftudp.system.disk.disk_log.write_manifest", crash)
             with pytest.raises(OSError, match="crash"):
                 write(recovery.log, creation())
     else:

@@ -9,23 +9,25 @@ from unittest.mock import Mock
 
 import pytest
 
+from raftudp.common.compat.levels import ONE_REVISION
+from raftudp.common.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.common.system import IS_LINUX
-from raftudp.compat.levels import ONE_REVISION
-from raftudp.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
-from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.vocabulary import Entry, EntryKind
-from raftudp.disk.disk_log import DiskLog
-from raftudp.disk.files import RealFiles
-from raftudp.disk.inspection import inspect, read_items
-from raftudp.disk.manifest import read_manifest
-from raftudp.disk.recovery import recover
-from raftudp.disk.snapshot_file import SnapshotWriter
-from raftudp.encoding.records import encode_command
-from raftudp.replica.snapshots.snapshot_steps import SnapshotSource
-from raftudp.store.commands import Command, OpenSession, Put
-from tests.disk.memory_files import MemoryFiles, before_sync
-from tests.disk.test_recovery import begun
-from tests.disk.written_instance import (
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.vocabulary import Entry, EntryKind
+from raftudp.core.store.commands import Command, OpenSession, Put
+from raftudp.formats.encoding.records import encode_command
+from raftudp.server.replica.snapshots.snapshot_steps import SnapshotSource
+from raftudp.system.disk.disk_log import DiskLog
+from raftudp.system.disk.files import RealFiles
+from raftudp.system.disk.inspection import inspect, read_items
+from raftudp.system.disk.manifest import read_manifest
+from raftudp.system.disk.recovery import recover
+from raftudp.system.disk.snapshot_file import SnapshotWriter
+from tests.core.store.applying import empty_machine
+from tests.suites.released.content import apply_entries
+from tests.system.disk.memory_files import MemoryFiles, before_sync
+from tests.system.disk.test_recovery import begun
+from tests.system.disk.written_instance import (
     ASIDE,
     ME,
     NAME,
@@ -37,8 +39,6 @@ from tests.disk.written_instance import (
     started,
     write,
 )
-from tests.store.applying import empty_machine
-from tests.suites.released.content import apply_entries
 
 CLIENT = b"c" * 16
 VALUES = {b"cut": b"1" * 2_000, b"whole": b"2" * 20_000}

@@ -12,12 +12,22 @@ from typing import cast
 
 import pytest
 
-from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.vocabulary import Cluster, Entry, EntryKind, HardState, Member, Membership
-from raftudp.disk.disk_log import DiskLog, set_aside
-from raftudp.disk.files import RealFiles
-from raftudp.disk.log_file import Segment, segment_name
-from raftudp.disk.log_records import (
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.vocabulary import (
+    Cluster,
+    Entry,
+    EntryKind,
+    HardState,
+    Member,
+    Membership,
+)
+from raftudp.errors import ConfigurationError
+from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.limits import COMMAND_BYTES_MAXIMUM, SET_ASIDE_MAXIMUM
+from raftudp.system.disk.disk_log import DiskLog, set_aside
+from raftudp.system.disk.files import RealFiles
+from raftudp.system.disk.log_file import Segment, segment_name
+from raftudp.system.disk.log_records import (
     HEAD_BYTES,
     Record,
     RecordType,
@@ -26,15 +36,13 @@ from raftudp.disk.log_records import (
     entry_records,
     writing_of,
 )
-from raftudp.disk.manifest import Manifest, read_manifest, write_manifest
-from raftudp.disk.recovery import recover
-from raftudp.disk.sectors import BEGINS, ROOM
-from raftudp.disk.snapshot_file import snapshot_name
-from raftudp.errors import ConfigurationError
-from raftudp.feature_level import LEVEL_SUPPORTED
-from raftudp.limits import COMMAND_BYTES_MAXIMUM, SET_ASIDE_MAXIMUM
-from tests.disk.memory_files import MemoryFile, MemoryFiles, before_sync
-from tests.disk.written_instance import (
+from raftudp.system.disk.manifest import Manifest, read_manifest, write_manifest
+from raftudp.system.disk.recovery import recover
+from raftudp.system.disk.sectors import BEGINS, ROOM
+from raftudp.system.disk.snapshot_file import snapshot_name
+from tests.core.store.applying import empty_machine
+from tests.system.disk.memory_files import MemoryFile, MemoryFiles, before_sync
+from tests.system.disk.written_instance import (
     ASIDE,
     CLUSTER,
     ME,
@@ -51,7 +59,6 @@ from tests.disk.written_instance import (
     save_snapshot,
     write,
 )
-from tests.store.applying import empty_machine
 
 
 def begun() -> tuple[MemoryFiles, DiskLog]:
@@ -497,7 +504,7 @@ def test_an_impossible_record_is_damage(record: Record, damage: str) -> None:
 def test_a_segment_in_another_format_is_not_read(monkeypatch: pytest.MonkeyPatch) -> None:
     """Its records could mean something else."""
     with monkeypatch.context() as patched:
-        patched.setattr("raftudp.disk.log_records.FORMAT", 2)
+        patched.setattr("raftudp.system.disk.log_records.FORMAT", 2)
         files, _ = begun()
     assert damage_of(files) == "log-000000000001 has no valid header"
 

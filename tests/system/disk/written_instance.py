@@ -7,8 +7,8 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from raftudp.consensus.outputs import Outputs
-from raftudp.consensus.vocabulary import (
+from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.vocabulary import (
     Cluster,
     Entry,
     EntryKind,
@@ -20,16 +20,16 @@ from raftudp.consensus.vocabulary import (
     SnapshotHead,
     Term,
 )
-from raftudp.disk.data_directory import DataDirectory
-from raftudp.disk.disk_log import DiskLog
-from raftudp.disk.files import Files
-from raftudp.disk.log_records import writing_of
-from raftudp.disk.recovery import Recovery, recover
-from raftudp.disk.snapshot_file import SnapshotWriter
-from raftudp.encoding.snapshots import SnapshotEncoder
-from raftudp.store.keys.slices import RecordsSlice
-from raftudp.store.slices import PartsSlice
-from tests.store.applying import empty_machine
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.slices import PartsSlice
+from raftudp.formats.encoding.snapshots import SnapshotEncoder
+from raftudp.system.disk.data_directory import DataDirectory
+from raftudp.system.disk.disk_log import DiskLog
+from raftudp.system.disk.files import Files
+from raftudp.system.disk.log_records import writing_of
+from raftudp.system.disk.recovery import Recovery, recover
+from raftudp.system.disk.snapshot_file import SnapshotWriter
+from tests.core.store.applying import empty_machine
 
 NAME = "ss-0"
 ME = ServerId(NAME, b"the-first-life..")

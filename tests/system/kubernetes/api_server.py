@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from raftudp.kubernetes.api import KubernetesApi
+from raftudp.system.kubernetes.api import KubernetesApi
 
 TOKEN = "the-token"  # of nobody
 ADDRESS = "127.0.0.1"

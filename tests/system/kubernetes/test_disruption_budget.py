@@ -9,9 +9,9 @@ import pytest
 
 from raftudp.cli.disruption_budget import disruption_budget
 from raftudp.errors import ConfigurationError, KubernetesError
-from raftudp.kubernetes.disruption_budget import create_disruption_budget
+from raftudp.system.kubernetes.disruption_budget import create_disruption_budget
 from tests.command_runner import CommandRunner
-from tests.kubernetes.api_server import ApiServer, running_api_server
+from tests.system.kubernetes.api_server import ApiServer, running_api_server
 
 SELECTOR = {"matchLabels": {"app": "rep"}}
 

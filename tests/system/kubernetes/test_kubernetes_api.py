@@ -9,15 +9,15 @@ from pathlib import Path
 import pytest
 
 from raftudp.errors import KubernetesError
-from raftudp.kubernetes.api import (
+from raftudp.limits import KUBERNETES_ANSWER_BYTES_MAXIMUM
+from raftudp.system.kubernetes.api import (
     DELETED,
     KubernetesApi,
     ObjectEvent,
     namespace_of_this_pod,
     object_path,
 )
-from raftudp.limits import KUBERNETES_ANSWER_BYTES_MAXIMUM
-from tests.kubernetes.api_server import (
+from tests.system.kubernetes.api_server import (
     ADDRESS,
     ApiServer,
     running_api_server,

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from raftudp.kubernetes.api import KubernetesApi
-from raftudp.kubernetes.replica_pods import pod_state, remove_stuck, without_pods
-from raftudp.kubernetes.stuck_pods import replace_stuck_pods
-from tests.kubernetes.api_server import ApiServer, running_api_server
+from raftudp.system.kubernetes.api import KubernetesApi
+from raftudp.system.kubernetes.replica_pods import pod_state, remove_stuck, without_pods
+from raftudp.system.kubernetes.stuck_pods import replace_stuck_pods
+from tests.system.kubernetes.api_server import ApiServer, running_api_server
 
 SET = "/apis/apps/v1/namespaces/here/statefulsets/ss"
 PODS = "/api/v1/namespaces/here/pods/"

@@ -10,13 +10,13 @@ from unittest.mock import Mock
 import pytest
 
 from raftudp.errors import ConfigurationError, FoundingError, KubernetesError
-from raftudp.marker import locations
-from raftudp.marker.config_map_marker import ConfigMapMarker
-from raftudp.marker.content import Marker, content_to_json
-from raftudp.marker.file_marker import FileMarker
-from raftudp.marker.locations import marker_at
-from tests.kubernetes.api_server import ApiServer, running_api_server
-from tests.marker.test_marker import CREATED, CREATING
+from raftudp.system.marker import locations
+from raftudp.system.marker.config_map_marker import ConfigMapMarker
+from raftudp.system.marker.content import Marker, content_to_json
+from raftudp.system.marker.file_marker import FileMarker
+from raftudp.system.marker.locations import marker_at
+from tests.system.kubernetes.api_server import ApiServer, running_api_server
+from tests.system.marker.test_marker import CREATED, CREATING
 
 PATH = "/api/v1/namespaces/here/configmaps/marker"
 EMPTY = {"kind": "ConfigMap", "metadata": {"name": "marker"}}
@@ -128,7 +128,7 @@ def test_a_marker_is_created_without_the_right_to_read_the_stateful_set(
 ) -> None:
     """Older manifests do not give it."""
     forbidden = Mock(side_effect=KubernetesError("403 forbidden"))
-    monkeypatch.setattr("raftudp.marker.config_map_marker.read_stateful_set", forbidden)
+    monkeypatch.setattr("raftudp.system.marker.config_map_marker.read_stateful_set", forbidden)
     assert marker.create(CREATING)
     assert forbidden.called and marker.read() == CREATING
 

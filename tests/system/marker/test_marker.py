@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.consensus.vocabulary import Cluster, Member, Membership
+from raftudp.core.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.errors import ConfigurationError, FoundingError
 from raftudp.limits import MARKER_BYTES_MAXIMUM
-from raftudp.marker.content import MarkerContent, MarkerState, content_read, content_to_json
-from raftudp.marker.file_marker import FileMarker
-from raftudp.marker.locations import marker_at
+from raftudp.system.marker.content import MarkerContent, MarkerState, content_read, content_to_json
+from raftudp.system.marker.file_marker import FileMarker
+from raftudp.system.marker.locations import marker_at
 
 MEMBERS = (Member("ss-0", "a:1", b"0" * 16), Member("ss-1", "b:2", b"1" * 16))
 CREATING = MarkerContent(

@@ -6,10 +6,10 @@ from collections.abc import Callable
 
 import pytest
 
-from raftudp.consensus.vocabulary import ANY_INSTANCE, ServerId
+from raftudp.core.consensus.vocabulary import ANY_INSTANCE, ServerId
 from raftudp.errors import ConfigurationError
 from raftudp.limits import MEMBERS_MAXIMUM, NAME_BYTES_MAXIMUM
-from raftudp.network.addresses import (
+from raftudp.system.network.addresses import (
     IDENTITIES_REMEMBERED_MAXIMUM,
     SILENCE_US,
     AddressBook,
@@ -21,7 +21,7 @@ from raftudp.network.addresses import (
     parse_listening_place,
     parse_named_servers,
 )
-from raftudp.network.udp import SocketAddress
+from raftudp.system.network.udp import SocketAddress
 
 A, A2, B = ServerId("a", b"1" * 16), ServerId("a", b"2" * 16), ServerId("b", b"3" * 16)
 ANY_INSTANCE_OF_A = ServerId("a", ANY_INSTANCE)

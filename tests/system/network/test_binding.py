@@ -9,8 +9,8 @@ from threading import Event
 
 import pytest
 
-from raftudp.network import binding
-from raftudp.network.binding import BindAddress, bind
+from raftudp.system.network import binding
+from raftudp.system.network.binding import BindAddress, bind
 
 ELSEWHERE = IPv4Address("192.0.2.7")
 ELSEWHERE_IPV6 = IPv6Address("2001:db8::7")

@@ -8,13 +8,13 @@ from typing import cast
 
 import pytest
 
-from raftudp.congestion.path import NEVER
+from raftudp.core.congestion.path import NEVER
+from raftudp.formats.wire.client_messages import Part
+from raftudp.formats.wire.codec import decode_request, encode_request
+from raftudp.formats.wire.compat.messages import PartsReceived
 from raftudp.limits import BODY_BYTES_MINIMUM, DATAGRAM_BYTES_MINIMUM, PATHS_MAXIMUM
-from raftudp.network.paths import RAISE_INTERVAL_US, ROUNDS_PER_CALL_MAXIMUM, Paths
-from raftudp.network.udp import Datagram, SocketAddress, UdpSocket
-from raftudp.wire.client_messages import Part
-from raftudp.wire.codec import decode_request, encode_request
-from raftudp.wire.compat.messages import PartsReceived
+from raftudp.system.network.paths import RAISE_INTERVAL_US, ROUNDS_PER_CALL_MAXIMUM, Paths
+from raftudp.system.network.udp import Datagram, SocketAddress, UdpSocket
 
 SECOND_US = 1_000_000
 JUMBO = 8_972

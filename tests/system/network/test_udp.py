@@ -11,9 +11,9 @@ from contextlib import closing
 import pytest
 
 from raftudp import native
-from raftudp.congestion.runs import Segments, split_segments
+from raftudp.core.congestion.runs import Segments, split_segments
 from raftudp.limits import DATAGRAMS_PER_WAKEUP, GSO_BYTES_MAXIMUM, GSO_DATAGRAMS_MAXIMUM
-from raftudp.network.udp import (
+from raftudp.system.network.udp import (
     AddressPair,
     Datagram,
     Datagrams,
@@ -186,7 +186,7 @@ def test_a_refused_train_is_sent_one_by_one(
     sender, receiver = pair
     with closing(UdpSocket(sender.local_address[0], 0)) as other:
         with monkeypatch.context() as patched:
-            patched.setattr("raftudp.network.udp.UDP_SEGMENT", 9_999)
+            patched.setattr("raftudp.system.network.udp.UDP_SEGMENT", 9_999)
             sender.send_batch([(bytes(100), receiver.local_address)] * 3)
         assert receive(receiver, 3) == [bytes(100)] * 3
         (refusal,) = sender.take_gso_refusals()
@@ -282,7 +282,7 @@ def test_a_train_is_of_one_size_and_to_one_peer(datagrams: list[Datagram], lengt
 
 def test_ipv4_peers_are_reached_from_an_ipv6_wildcard() -> None:
     """One socket on :: serves both families."""
-    from raftudp.network.addresses import look_up_for
+    from raftudp.system.network.addresses import look_up_for
 
     try:
         both = UdpSocket("::", 0)

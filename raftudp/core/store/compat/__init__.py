@@ -1,1 +1,1 @@
-"""Applies the log entries of earlier releases. See raftudp/compat/README.md#old-data."""
+"""Applies the log entries of earlier releases. See raftudp/common/compat/README.md#old-data."""

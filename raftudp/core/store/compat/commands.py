@@ -6,17 +6,22 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.compat.levels import KEYSPACE, MACHINES, ONE_REVISION, TIMES_TO_LIVE, TRANSACTIONS
-from raftudp.compat.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE_BYTES_OLD
-from raftudp.limits import TOKEN_BYTES_MAXIMUM
-from raftudp.store.commands import (
+from raftudp.common.compat.levels import (
+    KEYSPACE,
+    MACHINES,
+    ONE_REVISION,
+    TIMES_TO_LIVE,
+    TRANSACTIONS,
+)
+from raftudp.common.compat.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE_BYTES_OLD
+from raftudp.core.store.commands import (
     MACHINE_OPERATIONS,
     TTL_OPERATIONS,
     Operation,
     PutWithTtl,
     Transaction,
 )
-from raftudp.store.keys.commands import (
+from raftudp.core.store.keys.commands import (
     KEYSPACE_OPERATIONS,
     AdvanceEpoch,
     FinishRestore,
@@ -24,6 +29,7 @@ from raftudp.store.keys.commands import (
     RevokeLease,
     Txn,
 )
+from raftudp.limits import TOKEN_BYTES_MAXIMUM
 
 _LEVELS: Final[dict[type[Operation], int]] = {
     Transaction: TRANSACTIONS,

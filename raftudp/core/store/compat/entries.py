@@ -9,13 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from raftudp.compat.formats import format_at
-from raftudp.compat.levels import KEYSPACE, ONE_REVISION
+from raftudp.common.compat.formats import format_at
+from raftudp.common.compat.levels import KEYSPACE, ONE_REVISION
+from raftudp.core.store.commands import Command
+from raftudp.core.store.compat.commands import is_valid_at
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.slices import PartsSlice
 from raftudp.errors import DecodeError
-from raftudp.store.commands import Command
-from raftudp.store.compat.commands import is_valid_at
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.slices import PartsSlice
 
 
 class CommandParts:

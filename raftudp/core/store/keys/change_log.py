@@ -13,8 +13,8 @@ from collections.abc import Sequence
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from raftudp.store.keys.records import index_of
-from raftudp.store.work import PASSED_PER_KEY, STEP_WORK, work_of
+from raftudp.core.store.keys.records import index_of
+from raftudp.core.store.work import PASSED_PER_KEY, STEP_WORK, work_of
 
 CHANGE_OVERHEAD_BYTES: Final = 128
 """The memory of a change besides its key and record: two objects, references and the index."""

@@ -3,8 +3,8 @@
 from enum import IntEnum
 from typing import NamedTuple
 
-from raftudp.store.keys.commands import StoredEvent
-from raftudp.store.keys.records import KeyValue, key_value_of
+from raftudp.core.store.keys.commands import StoredEvent
+from raftudp.core.store.keys.records import KeyValue, key_value_of
 
 
 class KeyChange(NamedTuple):

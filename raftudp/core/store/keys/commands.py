@@ -1,6 +1,6 @@
 """The commands for ranges, leases and revisions, and their results.
 
-A range is given as in etcd: a key and an end. Revisions are those of `store.keys.revisions`.
+A range is given as in etcd: a key and an end. Revisions are those of `core.store.keys.revisions`.
 New commands belong here too: see raftudp/README.md#add-a-command-to-the-store.
 """
 
@@ -307,7 +307,7 @@ FieldKind: TypeAlias = Literal[
     "ttl of lease",
     "ttl of key",
 ]
-"""`encoding.keyspace` has the limits of each kind."""
+"""`formats.encoding.keyspace` has the limits of each kind."""
 
 
 class Declaration(NamedTuple):
@@ -348,7 +348,7 @@ DECLARATIONS: Final[dict[type[Any], Declaration]] = {
         ),
     ),
     FinishRestore: Declaration(23, 0, ("positive", "unsigned")),
-    # The commands of `store.restores` have the codes 24 to 27.
+    # The commands of `core.store.restores` have the codes 24 to 27.
 }
 """One row for each command of `WithReceipt`."""
 
@@ -394,7 +394,7 @@ class Page(NamedTuple):
     """The number of keys in the whole range."""
     keys: tuple[bytes, ...]
     records: tuple[bytes, ...]
-    """See `store.keys.records`."""
+    """See `core.store.keys.records`."""
 
 
 class StoredEvent(NamedTuple):

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections import deque
 from typing import Final
 
-from raftudp.store.keys.ordered_records import OrderedRecords
-from raftudp.store.untracked import untracked
-from raftudp.store.work import PASSED_PER_KEY
+from raftudp.core.store.keys.ordered_records import OrderedRecords
+from raftudp.core.store.untracked import untracked
+from raftudp.core.store.work import PASSED_PER_KEY
 
 
 class DeletedRange:

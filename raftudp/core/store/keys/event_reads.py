@@ -9,21 +9,21 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from raftudp.core.store.keys.change_log import Block, ChangeLog, ChangesMissing
+from raftudp.core.store.keys.changes import Place
+from raftudp.core.store.keys.commands import StoredEvent
+from raftudp.core.store.keys.history import RANGE_KEY, ChangeHistory, range_overlaps
+from raftudp.core.store.keys.intervals import Interval
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.keys.range_reads import ITEM_OVERHEAD_BYTES, SEEK_WORK, window_at
+from raftudp.core.store.keys.records import index_of
+from raftudp.core.store.work import PASSED_PER_KEY, STEP_WORK, Stepwise, work_of
 from raftudp.limits import (
     LIST_ITEMS_MAXIMUM,
     REVISION_BYTES,
     TRANSACTION_KEYS_MAXIMUM,
     WATCH_ANSWER_BYTES,
 )
-from raftudp.store.keys.change_log import Block, ChangeLog, ChangesMissing
-from raftudp.store.keys.changes import Place
-from raftudp.store.keys.commands import StoredEvent
-from raftudp.store.keys.history import RANGE_KEY, ChangeHistory, range_overlaps
-from raftudp.store.keys.intervals import Interval
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.range_reads import ITEM_OVERHEAD_BYTES, SEEK_WORK, window_at
-from raftudp.store.keys.records import index_of
-from raftudp.store.work import PASSED_PER_KEY, STEP_WORK, Stepwise, work_of
 
 REVISION_BYTES_MAXIMUM: Final = 4 * WATCH_ANSWER_BYTES
 """`read_revisions` returns a larger revision only if it has no more changes than a transaction."""

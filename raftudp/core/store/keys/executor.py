@@ -1,6 +1,6 @@
 """The executor: it makes every change of keys, except those of the native module.
 
-It executes the commands of `keys.commands`. `store.short_commands` translates the others.
+It executes the commands of `keys.commands`. `core.store.short_commands` translates the others.
 
 A command depends only on the replicated state. Its reads are not executed here: the receipt says at
 which place in the history each one belongs, and only the replica that answers the client reads.
@@ -13,16 +13,8 @@ from collections.abc import Sequence
 from itertools import starmap
 from typing import Any, Final, NamedTuple, assert_never
 
-from raftudp.limits import (
-    COMPARED_KEY_BYTES,
-    COMPARED_KEYS_MAXIMUM,
-    KEPT_VALUES_BYTES_MAXIMUM,
-    KEY_MEMORY_BYTES,
-    RECEIPT_NUMBERS_KEPT,
-    SINGLY_DELETED_KEYS_MAXIMUM,
-)
-from raftudp.store.keys.changes import Place
-from raftudp.store.keys.commands import (
+from raftudp.core.store.keys.changes import Place
+from raftudp.core.store.keys.commands import (
     AdvanceEpoch,
     AdvanceRevision,
     Compact,
@@ -46,11 +38,11 @@ from raftudp.store.keys.commands import (
     WithReceipt,
     declared_fields,
 )
-from raftudp.store.keys.intervals import Interval
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.leases import FIND_WORK, lease_name
-from raftudp.store.keys.range_reads import SEEK_WORK, window_at
-from raftudp.store.keys.records import (
+from raftudp.core.store.keys.intervals import Interval
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.keys.leases import FIND_WORK, lease_name
+from raftudp.core.store.keys.range_reads import SEEK_WORK, window_at
+from raftudp.core.store.keys.records import (
     KeyValue,
     checksum_with,
     create_revision_of,
@@ -61,14 +53,22 @@ from raftudp.store.keys.records import (
     revision_of,
     version_of,
 )
-from raftudp.store.keys.visibility import USER_KEYS, deletable_intervals
-from raftudp.store.work import (
+from raftudp.core.store.keys.visibility import USER_KEYS, deletable_intervals
+from raftudp.core.store.work import (
     BYTES_PER_KEY,
     CHANGE_WORK,
     PASSED_PER_KEY,
     STEP_WORK,
     Stepwise,
     work_of,
+)
+from raftudp.limits import (
+    COMPARED_KEY_BYTES,
+    COMPARED_KEYS_MAXIMUM,
+    KEPT_VALUES_BYTES_MAXIMUM,
+    KEY_MEMORY_BYTES,
+    RECEIPT_NUMBERS_KEPT,
+    SINGLY_DELETED_KEYS_MAXIMUM,
 )
 
 _RELATIONS: Final[tuple[Any, ...]] = (operator.eq, operator.gt, operator.lt, operator.ne)

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from itertools import accumulate, islice
 from operator import add, itemgetter
 
-from raftudp.store.keys.intervals import Interval
-from raftudp.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM, OrderedRecords
-from raftudp.store.keys.slices import RecordsSlice
+from raftudp.core.store.keys.intervals import Interval
+from raftudp.core.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM, OrderedRecords
+from raftudp.core.store.keys.slices import RecordsSlice
 
 _ABSENT = b""
 """Saved for a key that did not exist at the freeze. A real record is never empty."""

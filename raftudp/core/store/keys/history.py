@@ -2,7 +2,7 @@
 
 It is not part of the replicated state: each replica keeps what it has applied itself, up to a
 limit. After a snapshot was loaded, the history starts at the snapshot's index. Revisions are log
-indexes here. See raftudp/store/keys/README.md#the-history.
+indexes here. See raftudp/core/store/keys/README.md#the-history.
 """
 
 from __future__ import annotations
@@ -11,6 +11,12 @@ import struct
 from collections import OrderedDict
 from typing import Final, NamedTuple
 
+from raftudp.core.store.keys.change_log import ChangeLog, ChangesMissing
+from raftudp.core.store.keys.changes import Place
+from raftudp.core.store.keys.deleted_ranges import DeletedRange, Leftovers
+from raftudp.core.store.keys.intervals import ABOVE_ALL_KEYS, Interval
+from raftudp.core.store.keys.ordered_records import OrderedRecords
+from raftudp.core.store.keys.records import index_of
 from raftudp.limits import (
     HISTORY_BLOCK_BYTES,
     HISTORY_BLOCK_CHANGES,
@@ -19,12 +25,6 @@ from raftudp.limits import (
     REVISION_BYTES,
     SINGLY_DELETED_KEYS_MAXIMUM,
 )
-from raftudp.store.keys.change_log import ChangeLog, ChangesMissing
-from raftudp.store.keys.changes import Place
-from raftudp.store.keys.deleted_ranges import DeletedRange, Leftovers
-from raftudp.store.keys.intervals import ABOVE_ALL_KEYS, Interval
-from raftudp.store.keys.ordered_records import OrderedRecords
-from raftudp.store.keys.records import index_of
 
 RANGE_KEY: Final = ABOVE_ALL_KEYS
 """The key of an entry that stands for a whole deleted range. Compare it with `is`."""

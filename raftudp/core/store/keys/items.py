@@ -2,8 +2,8 @@
 
 from typing import Any, NamedTuple, Self
 
+from raftudp.core.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, NUMBERS, NUMBERS_AT
 from raftudp.limits import REVISION_BYTES
-from raftudp.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, NUMBERS, NUMBERS_AT
 
 
 class KeyNumbers:

@@ -6,14 +6,13 @@ from bisect import bisect_right
 from collections.abc import Iterator
 from typing import Final
 
-from raftudp.limits import KEY_MEMORY_BYTES, REVISION_BYTES
-from raftudp.store.keys.deleted_ranges import DeletedRange, Leftovers
-from raftudp.store.keys.frozen_keys import FrozenKeys
-from raftudp.store.keys.history import ChangeHistory, HistoryLimits, HistoryReach
-from raftudp.store.keys.items import Item, item_of
-from raftudp.store.keys.leases import Leases
-from raftudp.store.keys.ordered_records import OrderedRecords
-from raftudp.store.keys.records import (
+from raftudp.core.store.keys.deleted_ranges import DeletedRange, Leftovers
+from raftudp.core.store.keys.frozen_keys import FrozenKeys
+from raftudp.core.store.keys.history import ChangeHistory, HistoryLimits, HistoryReach
+from raftudp.core.store.keys.items import Item, item_of
+from raftudp.core.store.keys.leases import Leases
+from raftudp.core.store.keys.ordered_records import OrderedRecords
+from raftudp.core.store.keys.records import (
     LONG_FLAG,
     LONG_HEAD_BYTES,
     KeyValue,
@@ -24,10 +23,11 @@ from raftudp.store.keys.records import (
     next_record,
     record_of,
 )
-from raftudp.store.keys.revisions import Revisions
-from raftudp.store.keys.slices import RecordsSlice
-from raftudp.store.keys.times_to_live import TimesToLive
-from raftudp.store.work import PASSED_PER_KEY
+from raftudp.core.store.keys.revisions import Revisions
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.keys.times_to_live import TimesToLive
+from raftudp.core.store.work import PASSED_PER_KEY
+from raftudp.limits import KEY_MEMORY_BYTES, REVISION_BYTES
 
 
 class KeyValueStore:

@@ -5,13 +5,13 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
+from raftudp.core.store.keys.commands import Prefixes
+from raftudp.core.store.keys.intervals import ABOVE_ALL_KEYS, prefix_end
+from raftudp.core.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM, OrderedRecords
+from raftudp.core.store.keys.records import lease_of
+from raftudp.core.store.keys.times_to_live import TimesToLive, TimeToLive
+from raftudp.core.store.work import PASSED_PER_KEY, Stepwise
 from raftudp.limits import LEASE_ID_BYTES
-from raftudp.store.keys.commands import Prefixes
-from raftudp.store.keys.intervals import ABOVE_ALL_KEYS, prefix_end
-from raftudp.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM, OrderedRecords
-from raftudp.store.keys.records import lease_of
-from raftudp.store.keys.times_to_live import TimesToLive, TimeToLive
-from raftudp.store.work import PASSED_PER_KEY, Stepwise
 
 FIND_WORK: Final = BLOCK_KEYS_MAXIMUM // PASSED_PER_KEY
 """To find the next key of a lease in the index."""

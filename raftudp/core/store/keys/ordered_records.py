@@ -15,8 +15,8 @@ from collections.abc import Iterator, Sequence
 from itertools import chain, pairwise
 from typing import Final
 
-from raftudp.store.untracked import untracked
-from raftudp.store.work import PASSED_PER_KEY
+from raftudp.core.store.untracked import untracked
+from raftudp.core.store.work import PASSED_PER_KEY
 
 BLOCK_KEYS_MAXIMUM: Final = 682
 """A dict with 1,024 slots holds this many keys before it grows. Half of them fit exactly into 512

@@ -12,16 +12,16 @@ from collections.abc import Sequence
 from itertools import accumulate, islice
 from typing import Final, NamedTuple
 
+from raftudp.core.store.keys.change_log import Block, ChangesMissing
+from raftudp.core.store.keys.changes import Place
+from raftudp.core.store.keys.commands import GetRange, Page
+from raftudp.core.store.keys.history import RANGE_KEY, range_overlaps
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM
+from raftudp.core.store.keys.records import head_bytes, index_of
+from raftudp.core.store.keys.visibility import USER_KEYS, View
+from raftudp.core.store.work import PASSED_PER_KEY, Stepwise, work_of
 from raftudp.limits import LIST_BYTES_MAXIMUM, LIST_ITEMS_MAXIMUM, SMALL_WORK
-from raftudp.store.keys.change_log import Block, ChangesMissing
-from raftudp.store.keys.changes import Place
-from raftudp.store.keys.commands import GetRange, Page
-from raftudp.store.keys.history import RANGE_KEY, range_overlaps
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM
-from raftudp.store.keys.records import head_bytes, index_of
-from raftudp.store.keys.visibility import USER_KEYS, View
-from raftudp.store.work import PASSED_PER_KEY, Stepwise, work_of
 
 ITEM_OVERHEAD_BYTES: Final = 24
 """An upper limit for what the encoding adds to a key and its records."""

@@ -4,7 +4,7 @@ Log indexes can fall: a recovery may lose the latest entries, and a new cluster 
 such an event the offset is raised, so that revisions don't fall.
 
 Below feature level 6, commands name log indexes, and clients were told log indexes. Programs may
-have stored these, so they stay valid. See raftudp/compat/README.md#revisions.
+have stored these, so they stay valid. See raftudp/common/compat/README.md#revisions.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from collections.abc import Sequence
 from itertools import chain
 from typing import Final, NamedTuple
 
+from raftudp.core.store.keys.records import index_of, revision_of
 from raftudp.limits import ADVANCES_KEPT, REVISION_MINIMUM_MAXIMUM
-from raftudp.store.keys.records import index_of, revision_of
 
 STEP: Final = 1 << 20
 """Revisions advance by at least this much for each event, also if the leader's clock is wrong."""

@@ -1,4 +1,4 @@
-"""The slices of a snapshot that have keys. `store.slices` has the others, and their order."""
+"""The slices of a snapshot that have keys. `core.store.slices` has the others, and their order."""
 
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from raftudp.core.store.keys.frozen_keys import FrozenKeys
+from raftudp.core.store.keys.ordered_records import OrderedRecords
+from raftudp.core.store.keys.slices import TtlsSlice
 from raftudp.limits import REVISION_BYTES
-from raftudp.store.keys.frozen_keys import FrozenKeys
-from raftudp.store.keys.ordered_records import OrderedRecords
-from raftudp.store.keys.slices import TtlsSlice
 
 
 class TimeToLive(NamedTuple):

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from raftudp.core.store.keys.intervals import ABOVE_ALL_KEYS, NO_END, Interval, prefix_end
 from raftudp.limits import LOCK_PREFIX, RESERVED_PREFIX, SYSTEM_PREFIX
-from raftudp.store.keys.intervals import ABOVE_ALL_KEYS, NO_END, Interval, prefix_end
 
 RESTORE_LOCK: Final = LOCK_PREFIX + b"raftudp-restore"
 """An application that changes this lock could prevent a restore, or let two run at once."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from raftudp.store.commands import UseMachine
+from raftudp.core.store.commands import UseMachine
 
 BYTES_MINIMUM: Final = 1 << 20
 """The state is saved again when the commands are larger than this, and larger than the state."""

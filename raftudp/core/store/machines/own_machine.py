@@ -12,9 +12,7 @@ import hashlib
 from collections.abc import Sequence
 from typing import Final
 
-from raftudp.errors import MachineError
-from raftudp.limits import DIGEST_BYTES
-from raftudp.store.commands import (
+from raftudp.core.store.commands import (
     RESTORED,
     Call,
     CallAnswer,
@@ -23,8 +21,10 @@ from raftudp.store.commands import (
     RestoreMachine,
     UseMachine,
 )
-from raftudp.store.machines.runner import MachineOutOfMemory, MachineRunner, described
-from raftudp.store.slices import MachineSlice
+from raftudp.core.store.machines.runner import MachineOutOfMemory, MachineRunner, described
+from raftudp.core.store.slices import MachineSlice
+from raftudp.errors import MachineError
+from raftudp.limits import DIGEST_BYTES
 
 COMMANDS_UNTIL_RETRY: Final = 1_000
 """After the state could not be saved."""

@@ -15,6 +15,9 @@ from contextlib import contextmanager
 from traceback import clear_frames
 from typing import Final
 
+from raftudp.core.state_machines.protocol import Rejected, StateMachine
+from raftudp.core.store.commands import CHANGED, RESTORED, CallAnswer, CallStatus, UseMachine
+from raftudp.core.store.machines.journal import MachineJournal
 from raftudp.errors import MachineError
 from raftudp.limits import (
     CALL_RESULT_BYTES_MAXIMUM,
@@ -23,9 +26,6 @@ from raftudp.limits import (
     QUERY_RESULT_BYTES_MAXIMUM,
     SNAPSHOT_SLICE_BYTES,
 )
-from raftudp.machines.protocol import Rejected, StateMachine
-from raftudp.store.commands import CHANGED, RESTORED, CallAnswer, CallStatus, UseMachine
-from raftudp.store.machines.journal import MachineJournal
 
 CHANGE_VERSION: Final = "use_version"
 """The optional method of machines that can also execute the commands of earlier versions."""

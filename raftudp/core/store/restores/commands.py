@@ -3,8 +3,8 @@
 from enum import IntEnum
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
-from raftudp.store.machine_slice import MachineSlice
+from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
+from raftudp.core.store.machine_slice import MachineSlice
 
 DataSlice: TypeAlias = MachineSlice | RecordsSlice | TtlsSlice | LeasesSlice
 """The slices of a backup that are restored."""
@@ -103,7 +103,7 @@ class RestoreBlock(NamedTuple):
 
     @property
     def work(self) -> int:
-        """The work to decode it, or to count its keys (`store.work`), without its bytes."""
+        """The work to decode it, or to count its keys (`core.store.work`), without its bytes."""
         return 4 * len(self.slices) + self.records // 4
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.restores.pending import PendingRestore
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.restores.pending import PendingRestore
 
 
 class DroppedData:

@@ -7,10 +7,10 @@ from collections.abc import Iterable, Sequence
 from operator import itemgetter
 from typing import Final
 
+from raftudp.core.store.keys.intervals import Interval
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.keys.visibility import USER_KEYS
 from raftudp.limits import MIB
-from raftudp.store.keys.intervals import Interval
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.visibility import USER_KEYS
 
 KEPT_CHANGES_BYTES: Final = 4 * MIB
 """Watches catch up while a restore refuses writes, so they need only the last changes."""

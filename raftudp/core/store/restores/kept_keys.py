@@ -8,6 +8,10 @@ from __future__ import annotations
 from itertools import starmap
 from typing import Final
 
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.keys.visibility import USER_KEYS, View
+from raftudp.core.store.login_record import LoginRecord, decode_logins, encode_logins
+from raftudp.core.store.restores.commands import Keeping, LeaseRule, Source
 from raftudp.limits import (
     ACCESS_PREFIX,
     LOCK_PREFIX,
@@ -15,10 +19,6 @@ from raftudp.limits import (
     PROCESS_RECORD_PREFIXES,
     RESERVED_PREFIX,
 )
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.visibility import USER_KEYS, View
-from raftudp.store.login_record import LoginRecord, decode_logins, encode_logins
-from raftudp.store.restores.commands import Keeping, LeaseRule, Source
 
 OPEN_PREFIXES: Final = (LOCK_PREFIX, ACCESS_PREFIX, *PROCESS_RECORD_PREFIXES)
 """These keys are not data. They can be written during a restore, and the switch keeps them."""

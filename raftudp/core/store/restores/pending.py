@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final, TypeVar
 
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.keys.records import highest_revision, leased_keys, page_bytes
+from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
+from raftudp.core.store.machine_slice import MachineSlice
+from raftudp.core.store.restores.commands import BeginRestore, DataSlice, RestoreBlock
+from raftudp.core.store.work import PASSED_PER_KEY, Stepwise
 from raftudp.limits import KEY_MEMORY_BYTES, RESTORE_REVOKED_BYTES_MAXIMUM
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.records import highest_revision, leased_keys, page_bytes
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
-from raftudp.store.machine_slice import MachineSlice
-from raftudp.store.restores.commands import BeginRestore, DataSlice, RestoreBlock
-from raftudp.store.work import PASSED_PER_KEY, Stepwise
 
 _SliceT = TypeVar("_SliceT", bound=DataSlice)
 

@@ -12,6 +12,31 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from raftudp.core.store.keys.commands import AdvanceEpoch
+from raftudp.core.store.keys.intervals import prefix_end
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.keys.leases import lease_name
+from raftudp.core.store.keys.range_reads import SEEK_WORK
+from raftudp.core.store.keys.records import (
+    earlier_if_same,
+    head_bytes,
+    lease_of,
+    leased_keys,
+    next_record,
+    restamped,
+)
+from raftudp.core.store.keys.revisions import ETCD_LEAD, STEP, Revisions
+from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
+from raftudp.core.store.keys.visibility import USER_KEYS
+from raftudp.core.store.restores.commands import LeaseRule, Source, SwitchRestore
+from raftudp.core.store.restores.kept_keys import (
+    has_kept_prefix,
+    is_kept,
+    merged_access,
+    returns_with_lease,
+)
+from raftudp.core.store.restores.pending import PendingRestore
+from raftudp.core.store.work import CHANGE_WORK, Stepwise, work_of
 from raftudp.limits import (
     LEASE_ID_BYTES,
     LOGIN_RECORD_PREFIX,
@@ -20,31 +45,6 @@ from raftudp.limits import (
     REVISION_MINIMUM_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.store.keys.commands import AdvanceEpoch
-from raftudp.store.keys.intervals import prefix_end
-from raftudp.store.keys.key_value_store import KeyValueStore
-from raftudp.store.keys.leases import lease_name
-from raftudp.store.keys.range_reads import SEEK_WORK
-from raftudp.store.keys.records import (
-    earlier_if_same,
-    head_bytes,
-    lease_of,
-    leased_keys,
-    next_record,
-    restamped,
-)
-from raftudp.store.keys.revisions import ETCD_LEAD, STEP, Revisions
-from raftudp.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
-from raftudp.store.keys.visibility import USER_KEYS
-from raftudp.store.restores.commands import LeaseRule, Source, SwitchRestore
-from raftudp.store.restores.kept_keys import (
-    has_kept_prefix,
-    is_kept,
-    merged_access,
-    returns_with_lease,
-)
-from raftudp.store.restores.pending import PendingRestore
-from raftudp.store.work import CHANGE_WORK, Stepwise, work_of
 
 KEYS_PER_STEP: Final = 512
 _RESERVED_END: Final = prefix_end(RESERVED_PREFIX)

@@ -1,1 +1,1 @@
-"""The messages of clients up to 0.6.0. See raftudp/replica/compat/README.md."""
+"""The messages of clients up to 0.6.0. See raftudp/server/replica/compat/README.md."""

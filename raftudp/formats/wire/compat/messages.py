@@ -3,21 +3,13 @@
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple, Self
 
-from raftudp.encoding.fields import array, boolean, each, integer, key, stored_value
-from raftudp.encoding.keyspace import bound, failure_from, fetch_from, page_from
-from raftudp.limits import (
-    LIST_ITEMS_MAXIMUM,
-    LIST_PAGES_BYTES_MAXIMUM,
-    MESSAGE_BYTES_MAXIMUM,
-    PARTS_MAXIMUM,
-    PARTS_MISSING_MAXIMUM,
-    WATCH_WAIT_MS_MAXIMUM,
-)
-from raftudp.store.keys.changes import Place
-from raftudp.store.keys.commands import Failure, GetRange, Page
-from raftudp.store.keys.items import Item
-from raftudp.wire.client_messages import ArrivedParts, PartsArrived
-from raftudp.wire.field_checks import (
+from raftudp.core.store.keys.changes import Place
+from raftudp.core.store.keys.commands import Failure, GetRange, Page
+from raftudp.core.store.keys.items import Item
+from raftudp.formats.encoding.fields import array, boolean, each, integer, key, stored_value
+from raftudp.formats.encoding.keyspace import bound, failure_from, fetch_from, page_from
+from raftudp.formats.wire.client_messages import ArrivedParts, PartsArrived
+from raftudp.formats.wire.field_checks import (
     DecoderRow,
     array_of,
     bytes_up_to,
@@ -25,6 +17,14 @@ from raftudp.wire.field_checks import (
     or_none,
     record,
     row,
+)
+from raftudp.limits import (
+    LIST_ITEMS_MAXIMUM,
+    LIST_PAGES_BYTES_MAXIMUM,
+    MESSAGE_BYTES_MAXIMUM,
+    PARTS_MAXIMUM,
+    PARTS_MISSING_MAXIMUM,
+    WATCH_WAIT_MS_MAXIMUM,
 )
 
 FULL_SEQUENCE: Final = int.from_bytes(b"is full ")
@@ -146,7 +146,7 @@ class WatchAnswer(NamedTuple):
     more: bool
     """Whether the replica has applied later revisions."""
     changes: bytes
-    """Encoded by `encoding.changes`. Empty if there were none."""
+    """Encoded by `formats.encoding.changes`. Empty if there were none."""
 
 
 class ContinueWatch(NamedTuple):
@@ -161,7 +161,7 @@ class ContinueWatch(NamedTuple):
 class RangeRequest(NamedTuple):
     """Request the first keys of one of etcd's ranges.
 
-    Revisions in this and the following messages are those of `store.keys.revisions`. Versions
+    Revisions in this and the following messages are those of `core.store.keys.revisions`. Versions
     before 0.5.0 don't know these messages and don't answer.
     """
 

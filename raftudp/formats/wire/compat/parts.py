@@ -6,14 +6,14 @@ from collections.abc import Iterable
 from itertools import chain, islice
 from typing import Final
 
+from raftudp.formats.wire import parts as current
+from raftudp.formats.wire.client_messages import PartsArrived
+from raftudp.formats.wire.compat.messages import PACED, PartsReceived
+from raftudp.formats.wire.parts import PeerT, ranges_in
 from raftudp.limits import (
     PARTS_MISSING_MAXIMUM,
     TRANSFER_SILENCE_US,
 )
-from raftudp.wire import parts as current
-from raftudp.wire.client_messages import PartsArrived
-from raftudp.wire.compat.messages import PACED, PartsReceived
-from raftudp.wire.parts import PeerT, ranges_in
 
 FIRST_TRANSFER: Final = PACED
 """Lower numbers show an old sender."""

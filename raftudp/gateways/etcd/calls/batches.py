@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from typing import TypeAlias
 
-from raftudp.etcd.calls.submissions import Submissions
-from raftudp.etcd.calls.unary_call import UnaryCall
-from raftudp.serving.authentication import ValidToken
+from raftudp.gateways.etcd.calls.submissions import Submissions
+from raftudp.gateways.etcd.calls.unary_call import UnaryCall
+from raftudp.gateways.shared.authentication import ValidToken
 
 _Key: TypeAlias = tuple[str, str | None, str | None]
 """The method, the token, and the name in the certificate."""

@@ -5,16 +5,16 @@ from __future__ import annotations
 from typing import Final
 
 from raftudp.client.slots import Slots
-from raftudp.etcd.context.etcd_caller import EtcdCaller
+from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
+from raftudp.gateways.shared.quota import Quota
+from raftudp.gateways.shared.responses import HttpError
+from raftudp.gateways.shared.turns import CALL_WORK, Share, Turns
 from raftudp.limits import (
     ETCD_GATEWAY_CALLS_MAXIMUM,
     ETCD_OPEN_CALLS_MAXIMUM,
     ETCD_WAITING_BYTES_MAXIMUM,
     KIB,
 )
-from raftudp.serving.quota import Quota
-from raftudp.serving.responses import HttpError
-from raftudp.serving.turns import CALL_WORK, Share, Turns
 
 WORK_WITHOUT_TURNS: Final = 96 * CALL_WORK
 """While the running calls have so little work together, turns would only divide their batches."""

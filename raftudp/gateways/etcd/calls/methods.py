@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
 
-from raftudp.etcd.context.etcd_caller import EtcdCaller
-from raftudp.etcd.protocol.failures import Code, EtcdError
-from raftudp.etcd.protocol.messages import Proto, pb
-from raftudp.etcd.protocol.streams import MessageStream
-from raftudp.etcd.services import (
+from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
+from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.protocol.streams import MessageStream
+from raftudp.gateways.etcd.services import (
     auth_service,
     cluster_service,
     health_service,
@@ -20,7 +20,7 @@ from raftudp.etcd.services import (
     lock_service,
     watch_service,
 )
-from raftudp.etcd.services.plans import Later, Plan
+from raftudp.gateways.etcd.services.plans import Later, Plan
 
 _PACKAGES: Final = {"Lock": "v3lockpb", "Election": "v3electionpb", "Health": "grpc.health.v1"}
 """Of the services that are not in `etcdserverpb`."""

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from raftudp.etcd.calls.methods import Method
-from raftudp.etcd.protocol.messages import pb
+from raftudp.gateways.etcd.calls.methods import Method
+from raftudp.gateways.etcd.protocol.messages import pb
+from raftudp.gateways.shared.quota import Quota
 from raftudp.limits import ETCD_STREAMS_MAXIMUM, HTTP_CONNECTIONS_MAXIMUM
-from raftudp.serving.quota import Quota
 
 
 class StreamLimits:

@@ -10,9 +10,9 @@ from starlette.requests import ClientDisconnect
 
 from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Value
-from raftudp.etcd.services.plans import Plan
-from raftudp.serving.connections import Connection
-from raftudp.serving.gateway import Gateway
+from raftudp.gateways.etcd.services.plans import Plan
+from raftudp.gateways.shared.connections import Connection
+from raftudp.gateways.shared.gateway import Gateway
 
 
 class Waiter(Protocol):

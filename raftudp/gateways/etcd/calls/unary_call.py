@@ -1,6 +1,6 @@
 """The steps of a call with one request and one response.
 
-See raftudp/etcd/README.md#batches.
+See raftudp/gateways/etcd/README.md#batches.
 """
 
 from __future__ import annotations
@@ -13,15 +13,15 @@ from typing import TypeAlias
 from starlette.requests import ClientDisconnect
 
 from raftudp.client.results import Value
-from raftudp.etcd.calls.call_limits import WORK_WITHOUT_TURNS, CallLimits
-from raftudp.etcd.calls.methods import Method
-from raftudp.etcd.calls.submissions import SharedRequest, Submissions
-from raftudp.etcd.context.etcd_caller import EtcdCaller
-from raftudp.etcd.protocol.failures import Code, EtcdError
-from raftudp.etcd.protocol.messages import Proto
-from raftudp.etcd.protocol.streams import UnaryStream
-from raftudp.etcd.services.plans import AuditedChange, Later
-from raftudp.serving.turns import CALL_WORK, SMALL_CALL_WORK
+from raftudp.gateways.etcd.calls.call_limits import WORK_WITHOUT_TURNS, CallLimits
+from raftudp.gateways.etcd.calls.methods import Method
+from raftudp.gateways.etcd.calls.submissions import SharedRequest, Submissions
+from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
+from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
+from raftudp.gateways.etcd.protocol.messages import Proto
+from raftudp.gateways.etcd.protocol.streams import UnaryStream
+from raftudp.gateways.etcd.services.plans import AuditedChange, Later
+from raftudp.gateways.shared.turns import CALL_WORK, SMALL_CALL_WORK
 
 _Wait: TypeAlias = Callable[[], Awaitable[None]]
 

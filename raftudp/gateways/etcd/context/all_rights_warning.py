@@ -8,12 +8,12 @@ from contextlib import suppress
 from typing import Final
 
 from raftudp.errors import ClientError
-from raftudp.etcd.context.member_urls import ANNOUNCED_S, INTERVAL_S, RENEWAL_S
-from raftudp.etcd.etcd_settings import EtcdSettings
+from raftudp.gateways.etcd.context.member_urls import ANNOUNCED_S, INTERVAL_S, RENEWAL_S
+from raftudp.gateways.etcd.etcd_settings import EtcdSettings
+from raftudp.gateways.shared.access.management import ALL_RIGHTS_ADVICE
+from raftudp.gateways.shared.access.tokens import ADMINISTRATOR
+from raftudp.gateways.shared.gateway import Gateway
 from raftudp.limits import ALL_RIGHTS_REPORT_PREFIX
-from raftudp.serving.access.management import ALL_RIGHTS_ADVICE
-from raftudp.serving.access.tokens import ADMINISTRATOR
-from raftudp.serving.gateway import Gateway
 
 _MESSAGE: Final = f"A certificate with an unknown name has all rights. {ALL_RIGHTS_ADVICE}"
 

@@ -11,23 +11,23 @@ from typing import Final, NamedTuple
 
 from raftudp.client.async_client import cluster_and_term
 from raftudp.client.slots import Slots
-from raftudp.etcd.context.open_streams import is_unchecked
-from raftudp.etcd.context.shared_state import SharedState
-from raftudp.etcd.context.watch_sources import RETRY_S
-from raftudp.etcd.protocol import failures
-from raftudp.etcd.protocol.failures import EtcdError
-from raftudp.etcd.protocol.key_ranges import covers
-from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.core.store.keys.commands import Prefixes
+from raftudp.gateways.etcd.context.open_streams import is_unchecked
+from raftudp.gateways.etcd.context.shared_state import SharedState
+from raftudp.gateways.etcd.context.watch_sources import RETRY_S
+from raftudp.gateways.etcd.protocol import failures
+from raftudp.gateways.etcd.protocol.failures import EtcdError
+from raftudp.gateways.etcd.protocol.key_ranges import covers
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.shared.authentication import CallerNames, ValidToken
+from raftudp.gateways.shared.connections import Connection
+from raftudp.gateways.shared.gateway import Gateway
+from raftudp.gateways.shared.known_caller import KnownCaller
+from raftudp.gateways.shared.quota import Memory, Reservation
+from raftudp.gateways.shared.responses import HttpError
+from raftudp.gateways.shared.tls_refusals import WITHOUT_CERTIFICATE
+from raftudp.gateways.shared.turns import Share
 from raftudp.limits import ETCD_UNCOUNTED_BYTES, HTTP_SMALL_BYTES
-from raftudp.serving.authentication import CallerNames, ValidToken
-from raftudp.serving.connections import Connection
-from raftudp.serving.gateway import Gateway
-from raftudp.serving.known_caller import KnownCaller
-from raftudp.serving.quota import Memory, Reservation
-from raftudp.serving.responses import HttpError
-from raftudp.serving.tls_refusals import WITHOUT_CERTIFICATE
-from raftudp.serving.turns import Share
-from raftudp.store.keys.commands import Prefixes
 
 MEMBER_ID: Final = 1
 """Callers see the cluster as one member, which is always the leader."""

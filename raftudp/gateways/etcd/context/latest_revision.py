@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Final
 
 from raftudp.errors import ClientError
-from raftudp.serving.gateway import Gateway
+from raftudp.gateways.shared.gateway import Gateway
 
 PATIENCE_S: Final = 1.0
 """If the leader has not answered after this time, any replica's revision will do."""

@@ -1,6 +1,6 @@
 """Who holds one of etcd's locks, or leads an election.
 
-See raftudp/etcd/README.md#locks-and-elections.
+See raftudp/gateways/etcd/README.md#locks-and-elections.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from typing import Final, NamedTuple
 
 from raftudp.client.keys import Compacted, Keyspace
 from raftudp.client.requests import ReadRange
+from raftudp.core.store.keys.commands import GetRange, Page
+from raftudp.core.store.keys.records import key_value_of
 from raftudp.errors import ClientError
-from raftudp.etcd.context.watch_sources import JOIN_RETRY_S, RETRY_S, CatchUps, Missing
-from raftudp.etcd.protocol.key_ranges import prefix_end
-from raftudp.serving.change_feed import Batch, ChangeFeed, FeedReader
-from raftudp.serving.gateway import Gateway
-from raftudp.store.keys.commands import GetRange, Page
-from raftudp.store.keys.records import key_value_of
+from raftudp.gateways.etcd.context.watch_sources import JOIN_RETRY_S, RETRY_S, CatchUps, Missing
+from raftudp.gateways.etcd.protocol.key_ranges import prefix_end
+from raftudp.gateways.shared.change_feed import Batch, ChangeFeed, FeedReader
+from raftudp.gateways.shared.gateway import Gateway
 
 UNSENT_MAXIMUM: Final = 128
 """An observer that is further behind skips the oldest changes."""

@@ -1,6 +1,6 @@
 """The addresses in the list of members.
 
-See raftudp/etcd/README.md#the-list-of-members.
+See raftudp/gateways/etcd/README.md#the-list-of-members.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ from cryptography import x509
 
 from raftudp.common import pem
 from raftudp.errors import ClientError
-from raftudp.etcd.etcd_settings import EtcdSettings
+from raftudp.gateways.etcd.etcd_settings import EtcdSettings
+from raftudp.gateways.shared.gateway import Gateway
+from raftudp.gateways.shared.proxies import ip_address_in
+from raftudp.gateways.shared.tls_files import read_blocks
 from raftudp.limits import ETCD_GATEWAY_PREFIX
-from raftudp.network.addresses import HostPort, is_loopback
-from raftudp.serving.gateway import Gateway
-from raftudp.serving.proxies import ip_address_in
-from raftudp.serving.tls_files import read_blocks
+from raftudp.system.network.addresses import HostPort, is_loopback
 
 INTERVAL_S: Final = 1.0
 ANNOUNCED_S: Final = 600

@@ -10,13 +10,13 @@ from functools import partial
 from typing import Any, Final
 
 from raftudp.errors import ClientError
-from raftudp.etcd.context.latest_revision import LatestRevision
-from raftudp.etcd.protocol import failures
-from raftudp.etcd.protocol.failures import EtcdError
+from raftudp.gateways.etcd.context.latest_revision import LatestRevision
+from raftudp.gateways.etcd.protocol import failures
+from raftudp.gateways.etcd.protocol.failures import EtcdError
+from raftudp.gateways.shared.authentication import CHECK_INTERVAL_S, ValidToken
+from raftudp.gateways.shared.gateway import Gateway
+from raftudp.gateways.shared.responses import HttpError
 from raftudp.limits import TOKEN_RECORD_PREFIX
-from raftudp.serving.authentication import CHECK_INTERVAL_S, ValidToken
-from raftudp.serving.gateway import Gateway
-from raftudp.serving.responses import HttpError
 
 LEADER_INTERVAL_S: Final = 1.0
 BUSY_LEADER_TIMEOUT_S: Final = 0.5

@@ -8,22 +8,22 @@ from typing import Final
 from raftudp.client.async_client import follow_terms
 from raftudp.client.keys import Range, RangeResult
 from raftudp.client.keys.renewals import Renewals
-from raftudp.etcd.context.all_rights_warning import warn_of_all_rights
-from raftudp.etcd.context.key_hashes import KeyHashes
-from raftudp.etcd.context.lease_rights import LeaseRights
-from raftudp.etcd.context.lock_queues import KeyQueues
-from raftudp.etcd.context.member_urls import MemberUrls
-from raftudp.etcd.context.open_streams import OpenStreams
-from raftudp.etcd.context.unsent_events import UnsentEvents
-from raftudp.etcd.context.watch_sources import AllChanges, CatchUps
-from raftudp.etcd.etcd_settings import EtcdSettings
+from raftudp.gateways.etcd.context.all_rights_warning import warn_of_all_rights
+from raftudp.gateways.etcd.context.key_hashes import KeyHashes
+from raftudp.gateways.etcd.context.lease_rights import LeaseRights
+from raftudp.gateways.etcd.context.lock_queues import KeyQueues
+from raftudp.gateways.etcd.context.member_urls import MemberUrls
+from raftudp.gateways.etcd.context.open_streams import OpenStreams
+from raftudp.gateways.etcd.context.unsent_events import UnsentEvents
+from raftudp.gateways.etcd.context.watch_sources import AllChanges, CatchUps
+from raftudp.gateways.etcd.etcd_settings import EtcdSettings
+from raftudp.gateways.shared.access_housekeeping import start_housekeeping
+from raftudp.gateways.shared.change_feed import ChangeFeed
+from raftudp.gateways.shared.gateway import Gateway
+from raftudp.gateways.shared.quota import Memory, Quota
+from raftudp.gateways.shared.shared_reads import SharedReads
+from raftudp.gateways.shared.turns import Share, Turns
 from raftudp.limits import ETCD_CONNECTION_BYTES, ETCD_EVENT_BYTES_MINIMUM, ETCD_WATCHES_MAXIMUM
-from raftudp.serving.access_housekeeping import start_housekeeping
-from raftudp.serving.change_feed import ChangeFeed
-from raftudp.serving.gateway import Gateway
-from raftudp.serving.quota import Memory, Quota
-from raftudp.serving.shared_reads import SharedReads
-from raftudp.serving.turns import Share, Turns
 
 JOIN_S: Final = 0.005
 """A range waits for so long for an equal one to end, because a page costs far more than a key."""

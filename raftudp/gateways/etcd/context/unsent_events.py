@@ -1,6 +1,6 @@
 """Limits the memory of the events that callers have not read.
 
-See raftudp/etcd/README.md#watches.
+See raftudp/gateways/etcd/README.md#watches.
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ from contextlib import asynccontextmanager
 from typing import Final
 from weakref import WeakValueDictionary
 
+from raftudp.gateways.shared.change_feed import Reading
 from raftudp.limits import ETCD_CONNECTION_BYTES
-from raftudp.serving.change_feed import Reading
 
 READS_MAXIMUM: Final = 64
 """So many reads for the streams of one connection run at a time."""

@@ -11,11 +11,11 @@ from raftudp.client.async_client import AsyncClient
 from raftudp.client.client_base import keyspace_of
 from raftudp.client.keys import Compacted, Keyspace
 from raftudp.client.results import Changes
+from raftudp.core.store.keys.intervals import NO_END
 from raftudp.errors import ClientError, InvalidRequest
-from raftudp.etcd.context.latest_revision import LatestRevision
-from raftudp.serving.change_feed import Batch
-from raftudp.serving.key_ranges import KeyRange
-from raftudp.store.keys.intervals import NO_END
+from raftudp.gateways.etcd.context.latest_revision import LatestRevision
+from raftudp.gateways.shared.change_feed import Batch
+from raftudp.gateways.shared.key_ranges import KeyRange
 
 RETRY_S: Final = 0.2
 JOIN_RETRY_S: Final = 0.005

@@ -10,10 +10,10 @@ from binascii import b2a_base64
 from typing import Final, NamedTuple, Protocol, TypeAlias
 
 from raftudp import native
-from raftudp.etcd.protocol.json_messages import fields_of
-from raftudp.etcd.protocol.messages import Proto, pb
-from raftudp.etcd.protocol.streams import Encoded, JsonParts, Response
-from raftudp.store.keys.records import KeyValue, key_value_of
+from raftudp.core.store.keys.records import KeyValue, key_value_of
+from raftudp.gateways.etcd.protocol.json_messages import fields_of
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.protocol.streams import Encoded, JsonParts, Response
 
 Parts: TypeAlias = list[bytes]
 _LENGTH_DELIMITED: Final = 2

@@ -23,7 +23,7 @@ from raftudp.errors import (
     RestoreInProgress,
     StoreFull,
 )
-from raftudp.serving.responses import HttpError
+from raftudp.gateways.shared.responses import HttpError
 
 
 class Code(IntEnum):

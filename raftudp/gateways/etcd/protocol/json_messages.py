@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple, NoReturn
 
 from google.protobuf.descriptor import Descriptor, FieldDescriptor
 
-from raftudp.etcd.protocol.messages import Proto
+from raftudp.gateways.etcd.protocol.messages import Proto
 
 DEPTH_MAXIMUM: Final = 100
 """Of nested messages, as in protobuf's binary form."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.serving.access.rights import KeySet
-from raftudp.store.keys import intervals as key_intervals
+from raftudp.core.store.keys import intervals as key_intervals
+from raftudp.gateways.shared.access.rights import KeySet
 
 NO_END: Final = b"\0"
 """As the end of a range: all keys from its start on."""

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
-from raftudp.etcd.protocol.messages import Proto
+from raftudp.gateways.etcd.protocol.messages import Proto
 
 
 class Encoded(NamedTuple):

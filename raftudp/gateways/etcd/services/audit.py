@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from raftudp.etcd.context.etcd_caller import EtcdCaller
-from raftudp.etcd.services.plans import AuditedChange
+from raftudp.core.store.keys.commands import Compare, DeleteRange, PutKey, Step, Txn
+from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
+from raftudp.gateways.etcd.services.plans import AuditedChange
 from raftudp.limits import KEY_BYTES_MAXIMUM
-from raftudp.store.keys.commands import Compare, DeleteRange, PutKey, Step, Txn
 
 
 def change_of(operation: str, parts: Iterable[Compare | Step]) -> AuditedChange | None:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from raftudp.etcd.context.etcd_caller import EtcdCaller
-from raftudp.etcd.protocol import failures
-from raftudp.etcd.protocol.failures import EtcdError
-from raftudp.etcd.protocol.messages import Proto, pb
-from raftudp.serving.access.tokens import ADMINISTRATOR, name_in
-from raftudp.serving.responses import HttpError
+from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
+from raftudp.gateways.etcd.protocol import failures
+from raftudp.gateways.etcd.protocol.failures import EtcdError
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.shared.access.tokens import ADMINISTRATOR, name_in
+from raftudp.gateways.shared.responses import HttpError
 
 
 async def authenticate(caller: EtcdCaller, request: Proto) -> Proto:

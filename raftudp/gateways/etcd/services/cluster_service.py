@@ -5,15 +5,18 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from raftudp.diagnosis.judgement import is_full
-from raftudp.etcd.context.etcd_caller import MEMBER_ID, EtcdCaller
-from raftudp.etcd.protocol.failures import Code, EtcdError
-from raftudp.etcd.protocol.key_ranges import NO_END
-from raftudp.etcd.protocol.messages import Proto, pb
-from raftudp.serving.access.rights import Right
-from raftudp.wire.client_messages import StatusAnswer
+from raftudp.formats.wire.client_messages import StatusAnswer
+from raftudp.gateways.etcd.context.etcd_caller import MEMBER_ID, EtcdCaller
+from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
+from raftudp.gateways.etcd.protocol.key_ranges import NO_END
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.shared.access.rights import Right
 
 VERSION: Final = "3.5.24"
-"""Clients choose their features by this number. See raftudp/etcd/README.md#the-reported-version."""
+"""Clients choose their features by this number.
+
+See raftudp/gateways/etcd/README.md#the-reported-version.
+"""
 CLUSTER_VERSION: Final = "3.5.0"
 SIZE_MINIMUM: Final = 1
 """For an empty store and an unknown size. Newer versions of etcdctl divide by the size."""

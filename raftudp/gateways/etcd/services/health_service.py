@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from raftudp.etcd.context.etcd_caller import EtcdCaller
-from raftudp.etcd.protocol import failures
-from raftudp.etcd.protocol.failures import Code, EtcdError
-from raftudp.etcd.protocol.messages import Proto, pb
-from raftudp.etcd.protocol.streams import MessageStream, until_first_ends
+from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
+from raftudp.gateways.etcd.protocol import failures
+from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.protocol.streams import MessageStream, until_first_ends
 
 
 async def check(caller: EtcdCaller, request: Proto) -> Proto:

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.etcd.context.etcd_caller import EtcdCaller
-from raftudp.store.keys.commands import Compare, GetRange, PutKey, Relation, Target, Txn
+from raftudp.core.store.keys.commands import Compare, GetRange, PutKey, Relation, Target, Txn
+from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
 
 KEY: Final = b"compact_rev_key"
 CREATE_IF_ABSENT: Final = Txn(

@@ -18,33 +18,8 @@ from raftudp.client.keys import (
 from raftudp.client.keys.failures import error_of
 from raftudp.client.requests import ReadRange, is_long
 from raftudp.client.results import Value, Written
-from raftudp.etcd.context.etcd_caller import EtcdCaller
-from raftudp.etcd.protocol import failures
-from raftudp.etcd.protocol.answer_formats import fill_item
-from raftudp.etcd.protocol.failures import Code, EtcdError
-from raftudp.etcd.protocol.key_ranges import NO_END
-from raftudp.etcd.protocol.messages import Proto, pb
-from raftudp.etcd.services import kubernetes_compactor
-from raftudp.etcd.services.audit import change_of, note_outcomes
-from raftudp.etcd.services.plans import AuditedChange, Later, Plan
-from raftudp.etcd.services.range_service import (
-    PART_WORK,
-    SMALL_TRANSACTION_PARTS,
-    TARGETS,
-    execute,
-    key_of,
-    one_large_key,
-    range_of,
-    read_many,
-)
-from raftudp.etcd.services.small_answers import small_response
-from raftudp.limits import (
-    ETCD_UNCOUNTED_BYTES,
-    TRANSACTION_KEYS_MAXIMUM,
-)
-from raftudp.serving.turns import CALL_WORK, SMALL_CALL_WORK
-from raftudp.store.keys import commands
-from raftudp.store.keys.commands import (
+from raftudp.core.store.keys import commands
+from raftudp.core.store.keys.commands import (
     Compare,
     DeleteRange,
     Failure,
@@ -56,7 +31,32 @@ from raftudp.store.keys.commands import (
     Step,
     Txn,
 )
-from raftudp.store.keys.visibility import USER_KEYS
+from raftudp.core.store.keys.visibility import USER_KEYS
+from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
+from raftudp.gateways.etcd.protocol import failures
+from raftudp.gateways.etcd.protocol.answer_formats import fill_item
+from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
+from raftudp.gateways.etcd.protocol.key_ranges import NO_END
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.services import kubernetes_compactor
+from raftudp.gateways.etcd.services.audit import change_of, note_outcomes
+from raftudp.gateways.etcd.services.plans import AuditedChange, Later, Plan
+from raftudp.gateways.etcd.services.range_service import (
+    PART_WORK,
+    SMALL_TRANSACTION_PARTS,
+    TARGETS,
+    execute,
+    key_of,
+    one_large_key,
+    range_of,
+    read_many,
+)
+from raftudp.gateways.etcd.services.small_answers import small_response
+from raftudp.gateways.shared.turns import CALL_WORK, SMALL_CALL_WORK
+from raftudp.limits import (
+    ETCD_UNCOUNTED_BYTES,
+    TRANSACTION_KEYS_MAXIMUM,
+)
 
 _Earlier: TypeAlias = dict[Range, Failure | None]
 """The reads of a transaction at earlier revisions, and how each fails. None until that is known."""

@@ -1,6 +1,6 @@
 """Builds answers of any size within the gateway's memory.
 
-See raftudp/etcd/README.md#large-answers.
+See raftudp/gateways/etcd/README.md#large-answers.
 """
 
 from __future__ import annotations
@@ -11,13 +11,13 @@ from typing import Final
 
 from raftudp.client.keys import KeyValue, Range, ranges
 from raftudp.common.sizes import size_text
-from raftudp.etcd.context.etcd_caller import EtcdCaller
-from raftudp.etcd.protocol.answer_formats import JSON, PROTOBUF, Field, Parts
-from raftudp.etcd.protocol.failures import AnswerTooLarge
+from raftudp.core.store.keys.commands import Page
+from raftudp.core.store.keys.records import key_value_of, record_of
+from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
+from raftudp.gateways.etcd.protocol.answer_formats import JSON, PROTOBUF, Field, Parts
+from raftudp.gateways.etcd.protocol.failures import AnswerTooLarge
+from raftudp.gateways.shared.turns import CALL_WORK, PIECE_WORK, work_of
 from raftudp.limits import ETCD_ANSWER_BYTES_MAXIMUM, HTTP_SMALL_BYTES, LIST_BYTES_MAXIMUM
-from raftudp.serving.turns import CALL_WORK, PIECE_WORK, work_of
-from raftudp.store.keys.commands import Page
-from raftudp.store.keys.records import key_value_of, record_of
 
 ITEM_BYTES: Final = 300
 """What a `KeyValue` takes besides its key and value, while it is sorted."""

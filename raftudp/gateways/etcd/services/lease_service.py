@@ -6,15 +6,15 @@ import asyncio
 from typing import Final
 
 from raftudp.client.keys import LeaseNotFound
-from raftudp.etcd.context.etcd_caller import EtcdCaller
-from raftudp.etcd.context.open_streams import OpenStream
-from raftudp.etcd.protocol import failures
-from raftudp.etcd.protocol.answer_formats import Parts, field_of
-from raftudp.etcd.protocol.failures import EtcdError
-from raftudp.etcd.protocol.messages import Proto, pb
-from raftudp.etcd.protocol.streams import MessageStream
-from raftudp.etcd.services.large_answers import LargeAnswer
-from raftudp.serving.turns import Share, pieces
+from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
+from raftudp.gateways.etcd.context.open_streams import OpenStream
+from raftudp.gateways.etcd.protocol import failures
+from raftudp.gateways.etcd.protocol.answer_formats import Parts, field_of
+from raftudp.gateways.etcd.protocol.failures import EtcdError
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.protocol.streams import MessageStream
+from raftudp.gateways.etcd.services.large_answers import LargeAnswer
+from raftudp.gateways.shared.turns import Share, pieces
 
 TTL_S_MINIMUM: Final = 2
 """etcd with its default settings raises shorter times to this."""

@@ -10,25 +10,25 @@ from typing import Any, Final, NamedTuple
 
 from raftudp.client.keys import Compacted, KeyValue, LeaseNotFound, Range, TxnResult
 from raftudp.client.keys.keyspace import new_lease_id
+from raftudp.core.store.keys import commands
+from raftudp.core.store.keys.commands import Compare, DeleteRange, PutKey, Relation, Target, Txn
 from raftudp.errors import ClientError, InvalidRequest
-from raftudp.etcd.context.etcd_caller import EtcdCaller
-from raftudp.etcd.context.lock_queues import QueuePlace, QueuePlaces
-from raftudp.etcd.context.open_streams import OpenStream
-from raftudp.etcd.context.watch_sources import RETRY_S
-from raftudp.etcd.protocol import failures
-from raftudp.etcd.protocol.answer_formats import fill_item
-from raftudp.etcd.protocol.failures import Code, EtcdError
-from raftudp.etcd.protocol.key_ranges import prefix_end
-from raftudp.etcd.protocol.messages import Proto, pb
-from raftudp.etcd.protocol.streams import MessageStream
-from raftudp.etcd.services.audit import note_outcomes
-from raftudp.etcd.services.plans import Later
+from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
+from raftudp.gateways.etcd.context.lock_queues import QueuePlace, QueuePlaces
+from raftudp.gateways.etcd.context.open_streams import OpenStream
+from raftudp.gateways.etcd.context.watch_sources import RETRY_S
+from raftudp.gateways.etcd.protocol import failures
+from raftudp.gateways.etcd.protocol.answer_formats import fill_item
+from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
+from raftudp.gateways.etcd.protocol.key_ranges import prefix_end
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.protocol.streams import MessageStream
+from raftudp.gateways.etcd.services.audit import note_outcomes
+from raftudp.gateways.etcd.services.plans import Later
+from raftudp.gateways.shared.change_feed import Reading
+from raftudp.gateways.shared.responses import DONE
+from raftudp.gateways.shared.turns import CALL_WORK, work_of
 from raftudp.limits import KEY_BYTES_MAXIMUM
-from raftudp.serving.change_feed import Reading
-from raftudp.serving.responses import DONE
-from raftudp.serving.turns import CALL_WORK, work_of
-from raftudp.store.keys import commands
-from raftudp.store.keys.commands import Compare, DeleteRange, PutKey, Relation, Target, Txn
 
 DEFAULT_TTL_S: Final = 60
 """A request without a lease gets a new one. As in etcd, nobody renews it."""

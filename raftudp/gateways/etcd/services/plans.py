@@ -1,6 +1,6 @@
 """What a service makes of a small call, without waiting.
 
-See raftudp/etcd/README.md#batches.
+See raftudp/gateways/etcd/README.md#batches.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import TypeAlias
 
 from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Value
-from raftudp.etcd.protocol.messages import Proto
+from raftudp.gateways.etcd.protocol.messages import Proto
 
 AuditedChange: TypeAlias = tuple[str, tuple[bytes, ...], int]
 """For the audit log: the operation, its keys, and the size of what it writes."""

@@ -9,17 +9,17 @@ from raftudp.client.keys import Range, RangeResult, TxnResult, ranges
 from raftudp.client.keys.transactions import RangeReads
 from raftudp.client.requests import ReadRange
 from raftudp.client.results import Value
-from raftudp.etcd.context.etcd_caller import EtcdCaller
-from raftudp.etcd.protocol import failures
-from raftudp.etcd.protocol.answer_formats import Field, Parts, field_of
-from raftudp.etcd.protocol.failures import EtcdError
-from raftudp.etcd.protocol.messages import Proto, pb
-from raftudp.etcd.protocol.streams import Response
-from raftudp.etcd.services.audit import note_outcomes
-from raftudp.etcd.services.large_answers import AnswerKeys, LargeAnswer, keys_for
+from raftudp.core.store.keys.commands import Page, Prefixes, Target, Txn
+from raftudp.core.store.keys.records import record_of
+from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
+from raftudp.gateways.etcd.protocol import failures
+from raftudp.gateways.etcd.protocol.answer_formats import Field, Parts, field_of
+from raftudp.gateways.etcd.protocol.failures import EtcdError
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.protocol.streams import Response
+from raftudp.gateways.etcd.services.audit import note_outcomes
+from raftudp.gateways.etcd.services.large_answers import AnswerKeys, LargeAnswer, keys_for
 from raftudp.limits import KEY_BYTES_MAXIMUM
-from raftudp.store.keys.commands import Page, Prefixes, Target, Txn
-from raftudp.store.keys.records import record_of
 
 SMALL_TRANSACTION_PARTS: Final = 16
 PART_WORK: Final = 4

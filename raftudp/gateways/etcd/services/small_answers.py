@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from raftudp.client.keys import ranges
-from raftudp.etcd.context.etcd_caller import EtcdCaller
-from raftudp.etcd.protocol.answer_formats import fill_item
-from raftudp.etcd.protocol.messages import Proto, pb
-from raftudp.etcd.services.range_service import SMALL_TRANSACTION_PARTS, range_of
+from raftudp.core.store.keys.commands import Page, Receipt
+from raftudp.core.store.keys.records import KeyValue, key_value_of
+from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
+from raftudp.gateways.etcd.protocol.answer_formats import fill_item
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.services.range_service import SMALL_TRANSACTION_PARTS, range_of
 from raftudp.limits import ETCD_UNCOUNTED_BYTES
-from raftudp.store.keys.commands import Page, Receipt
-from raftudp.store.keys.records import KeyValue, key_value_of
 
 
 def small_response(

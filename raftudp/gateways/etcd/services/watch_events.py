@@ -9,14 +9,14 @@ from itertools import groupby
 from typing import Final, NamedTuple
 
 from raftudp.client.keys import KeyValue
-from raftudp.etcd.protocol.answer_formats import fill_item
-from raftudp.etcd.protocol.json_messages import fields_of
-from raftudp.etcd.protocol.messages import Proto, pb
-from raftudp.etcd.protocol.streams import Encoded, JsonParts
+from raftudp.core.store.keys.changes import KeyChange
+from raftudp.gateways.etcd.protocol.answer_formats import fill_item
+from raftudp.gateways.etcd.protocol.json_messages import fields_of
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.protocol.streams import Encoded, JsonParts
+from raftudp.gateways.shared.change_feed import Batch, bytes_of
+from raftudp.gateways.shared.turns import MESSAGE_WORK, Share, pieces, work_of
 from raftudp.limits import KIB, MIB
-from raftudp.serving.change_feed import Batch, bytes_of
-from raftudp.serving.turns import MESSAGE_WORK, Share, pieces, work_of
-from raftudp.store.keys.changes import KeyChange
 
 FRAGMENT_BYTES: Final = MIB
 LARGE_BYTES: Final = 4 * KIB

@@ -8,21 +8,21 @@ from collections import OrderedDict, deque
 from typing import Final, NamedTuple
 
 from raftudp.client.keys import Compacted
+from raftudp.core.store.keys.intervals import NO_END
 from raftudp.errors import ClientError, InvalidRequest
-from raftudp.etcd.context.etcd_caller import EtcdCaller
-from raftudp.etcd.context.open_streams import OpenStream
-from raftudp.etcd.context.watch_sources import JOIN_RETRY_S, RETRY_S, Missing
-from raftudp.etcd.protocol import failures
-from raftudp.etcd.protocol.failures import EtcdError, etcd_error
-from raftudp.etcd.protocol.messages import Proto, pb
-from raftudp.etcd.protocol.streams import MessageStream
-from raftudp.etcd.services.watch_events import events_of, form_of, with_events
+from raftudp.gateways.etcd.context.etcd_caller import EtcdCaller
+from raftudp.gateways.etcd.context.open_streams import OpenStream
+from raftudp.gateways.etcd.context.watch_sources import JOIN_RETRY_S, RETRY_S, Missing
+from raftudp.gateways.etcd.protocol import failures
+from raftudp.gateways.etcd.protocol.failures import EtcdError, etcd_error
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.protocol.streams import MessageStream
+from raftudp.gateways.etcd.services.watch_events import events_of, form_of, with_events
+from raftudp.gateways.shared.change_feed import OVERHEAD_BYTES, Batch, FeedReader, Reading
+from raftudp.gateways.shared.key_ranges import KeyRange
+from raftudp.gateways.shared.responses import HttpError
+from raftudp.gateways.shared.turns import CALL_WORK, MESSAGE_WORK, pieces
 from raftudp.limits import KEY_BYTES_MAXIMUM, KIB, MIB
-from raftudp.serving.change_feed import OVERHEAD_BYTES, Batch, FeedReader, Reading
-from raftudp.serving.key_ranges import KeyRange
-from raftudp.serving.responses import HttpError
-from raftudp.serving.turns import CALL_WORK, MESSAGE_WORK, pieces
-from raftudp.store.keys.intervals import NO_END
 
 NO_WATCH: Final = -1
 """The ID in a response that is about no single watch."""

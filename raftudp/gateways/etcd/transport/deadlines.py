@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from raftudp.etcd.protocol.failures import Code
+from raftudp.gateways.etcd.protocol.failures import Code
 
 TOO_LATE: Final = Code.DEADLINE_EXCEEDED, "context deadline exceeded"
 INVALID_TIMEOUT: Final = "malformed grpc-timeout: send up to 8 digits and a unit, such as 500m"

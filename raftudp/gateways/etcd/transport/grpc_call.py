@@ -14,15 +14,18 @@ from urllib.parse import quote
 from google.protobuf.message import DecodeError
 from starlette.requests import ClientDisconnect
 
-from raftudp.etcd.context.etcd_caller import CallOrigin
-from raftudp.etcd.protocol.failures import Code, EtcdError
-from raftudp.etcd.protocol.messages import Proto
-from raftudp.etcd.protocol.streams import Encoded
-from raftudp.etcd.transport.deadlines import INVALID_TIMEOUT, TOO_LATE, seconds_of
-from raftudp.etcd.transport.http2.compression import HeaderField, encode
-from raftudp.etcd.transport.http2.frames import DEFAULT_WINDOW_BYTES, Reason
-from raftudp.etcd.transport.http2.stream import Stream
-from raftudp.etcd.transport.http2_socket import Http2Socket, StreamCall
+from raftudp.gateways.etcd.context.etcd_caller import CallOrigin
+from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
+from raftudp.gateways.etcd.protocol.messages import Proto
+from raftudp.gateways.etcd.protocol.streams import Encoded
+from raftudp.gateways.etcd.transport.deadlines import INVALID_TIMEOUT, TOO_LATE, seconds_of
+from raftudp.gateways.etcd.transport.http2.compression import HeaderField, encode
+from raftudp.gateways.etcd.transport.http2.frames import DEFAULT_WINDOW_BYTES, Reason
+from raftudp.gateways.etcd.transport.http2.stream import Stream
+from raftudp.gateways.etcd.transport.http2_socket import Http2Socket, StreamCall
+from raftudp.gateways.shared.quota import Memory, Reservation
+from raftudp.gateways.shared.stall_timer import StallTimer
+from raftudp.gateways.shared.turns import work_of
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     ETCD_HEAD_BYTES_MAXIMUM,
@@ -31,9 +34,6 @@ from raftudp.limits import (
     HTTP_SMALL_BYTES,
     HTTP_TRANSFER_TIMEOUT_S,
 )
-from raftudp.serving.quota import Memory, Reservation
-from raftudp.serving.stall_timer import StallTimer
-from raftudp.serving.turns import work_of
 
 TIMER_ERROR_S: Final = 0.002
 """Timers round to milliseconds. A client must see its own deadline pass before the gateway's."""

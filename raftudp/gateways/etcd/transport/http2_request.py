@@ -9,14 +9,14 @@ from urllib.parse import unquote
 
 from starlette.types import Message, Scope
 
-from raftudp.etcd.transport.http2.compression import encode
-from raftudp.etcd.transport.http2.stream import Stream
-from raftudp.etcd.transport.http2_socket import Http2Socket, StreamCall
+from raftudp.gateways.etcd.transport.http2.compression import encode
+from raftudp.gateways.etcd.transport.http2.stream import Stream
+from raftudp.gateways.etcd.transport.http2_socket import Http2Socket, StreamCall
+from raftudp.gateways.shared.application import Application
+from raftudp.gateways.shared.connections import CONNECTION, Connection
+from raftudp.gateways.shared.password_checks import AttemptSource
+from raftudp.gateways.shared.turns import CALL_WORK
 from raftudp.limits import HTTP_DISCARDED_BYTES_MAXIMUM
-from raftudp.serving.application import Application
-from raftudp.serving.connections import CONNECTION, Connection
-from raftudp.serving.password_checks import AttemptSource
-from raftudp.serving.turns import CALL_WORK
 
 DISCARD_S: Final = 5.0
 """An error waits so long for the rest of its request."""

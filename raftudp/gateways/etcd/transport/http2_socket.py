@@ -7,21 +7,21 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Final
 
-from raftudp.etcd.calls.call_limits import SOME_CALLS, CallLimits
-from raftudp.etcd.context.unsent_events import ConnectionEvents
-from raftudp.etcd.transport.http2.connection import Http2Connection
-from raftudp.etcd.transport.http2.frames import DEFAULT_WINDOW_BYTES, Reason
-from raftudp.etcd.transport.http2.sender import OUTPUT_BYTES
-from raftudp.etcd.transport.http2.stream import Stream
+from raftudp.gateways.etcd.calls.call_limits import SOME_CALLS, CallLimits
+from raftudp.gateways.etcd.context.unsent_events import ConnectionEvents
+from raftudp.gateways.etcd.transport.http2.connection import Http2Connection
+from raftudp.gateways.etcd.transport.http2.frames import DEFAULT_WINDOW_BYTES, Reason
+from raftudp.gateways.etcd.transport.http2.sender import OUTPUT_BYTES
+from raftudp.gateways.etcd.transport.http2.stream import Stream
+from raftudp.gateways.shared.connections import Connection
+from raftudp.gateways.shared.stall_timer import StallTimer
+from raftudp.gateways.shared.turns import CALL_WORK, work_of
 from raftudp.limits import (
     ETCD_CALLS_MAXIMUM,
     ETCD_HEAD_BYTES_MAXIMUM,
     HTTP_SMALL_BYTES,
     HTTP_TRANSFER_TIMEOUT_S,
 )
-from raftudp.serving.connections import Connection
-from raftudp.serving.stall_timer import StallTimer
-from raftudp.serving.turns import CALL_WORK, work_of
 
 GO_PING_DELAY_S: Final = 0.5
 """Go's client widens its windows only after this answer. So a large response ends the delay."""

@@ -15,12 +15,16 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Send
 
-from raftudp.etcd.protocol import failures
-from raftudp.etcd.protocol.failures import Code, EtcdError
-from raftudp.etcd.protocol.json_messages import DECODER, fields_of, message_from
-from raftudp.etcd.protocol.messages import Proto, pb
-from raftudp.etcd.protocol.streams import Encoded, JsonParts, until_first_ends
-from raftudp.etcd.transport.deadlines import INVALID_TIMEOUT, TOO_LATE, seconds_of
+from raftudp.gateways.etcd.protocol import failures
+from raftudp.gateways.etcd.protocol.failures import Code, EtcdError
+from raftudp.gateways.etcd.protocol.json_messages import DECODER, fields_of, message_from
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.protocol.streams import Encoded, JsonParts, until_first_ends
+from raftudp.gateways.etcd.transport.deadlines import INVALID_TIMEOUT, TOO_LATE, seconds_of
+from raftudp.gateways.shared.connections import CONNECTION
+from raftudp.gateways.shared.requests import read_body, release_body
+from raftudp.gateways.shared.responses import JSON, BytesResponse, json_response
+from raftudp.gateways.shared.turns import MESSAGE_WORK, Share, pieces, work_of
 from raftudp.limits import (
     ETCD_HEAD_BYTES_MAXIMUM,
     HTTP_JSON_BYTES_MAXIMUM,
@@ -28,10 +32,6 @@ from raftudp.limits import (
     KIB,
     TRANSACTION_KEYS_MAXIMUM,
 )
-from raftudp.serving.connections import CONNECTION
-from raftudp.serving.requests import read_body, release_body
-from raftudp.serving.responses import JSON, BytesResponse, json_response
-from raftudp.serving.turns import MESSAGE_WORK, Share, pieces, work_of
 
 OBJECTS_MAXIMUM: Final = 3 * TRANSACTION_KEYS_MAXIMUM
 """In one request. Each part of a transaction has two."""

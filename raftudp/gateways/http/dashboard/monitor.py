@@ -15,9 +15,9 @@ from raftudp.common.clock import monotonic_us
 from raftudp.diagnosis.commands import Places
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.errors import ClientError
-from raftudp.gateway.dashboard.recorder import Recorder
-from raftudp.gateway.dashboard.view import cluster_view
-from raftudp.local.controls import Controls
+from raftudp.gateways.http.dashboard.recorder import Recorder
+from raftudp.gateways.http.dashboard.view import cluster_view
+from raftudp.operations.local.controls import Controls
 from raftudp.timeline.chart_data import chart_data
 
 VIEW_AGE_US: Final = 200_000

@@ -8,17 +8,17 @@ from collections.abc import Mapping
 from operator import attrgetter
 from typing import Final
 
-from raftudp.consensus.trace import Action, TraceEvent
-from raftudp.consensus.vocabulary import ServerId
+from raftudp.core.consensus.trace import Action, TraceEvent
+from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.diagnosis.evidence import Evidence
+from raftudp.formats.wire.client_messages import HistoryAnswer, PastEvent, StatusAnswer
 from raftudp.limits import PAGE_COMMITS_MAXIMUM, PAGE_EVENTS_MAXIMUM
-from raftudp.runtime.log.log_messages import STATES, message_of
-from raftudp.runtime.log.telemetry import snake_case
+from raftudp.server.runtime.log.log_messages import STATES, message_of
+from raftudp.server.runtime.log.telemetry import snake_case
 from raftudp.timeline.causal_order import in_causal_order
 from raftudp.timeline.events import OBSERVED, Event
 from raftudp.timeline.lanes import CANDIDATE, FOLLOWER, JOINING, LEADER, PRE_CANDIDATE, spans
 from raftudp.timeline.story import ENDS_PROCESS
-from raftudp.wire.client_messages import HistoryAnswer, PastEvent, StatusAnswer
 
 TOLERANCE_US: Final = 2_000_000
 """Servers report ages, not times. Two times that are computed from ages can differ by this much."""

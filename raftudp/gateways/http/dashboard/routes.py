@@ -12,16 +12,16 @@ from starlette.routing import Route
 
 from raftudp.diagnosis.environment import places_of
 from raftudp.errors import ConfigurationError, RaftudpError
-from raftudp.gateway.caller import Caller
-from raftudp.gateway.dashboard.monitor import Monitor
-from raftudp.gateway.request_input import Query, json_body, require_known
-from raftudp.gateway.routing import WithoutToken, route
-from raftudp.gateway.shared_state import HttpState
+from raftudp.gateways.http.caller import Caller
+from raftudp.gateways.http.dashboard.monitor import Monitor
+from raftudp.gateways.http.request_input import Query, json_body, require_known
+from raftudp.gateways.http.routing import WithoutToken, route
+from raftudp.gateways.http.shared_state import HttpState
+from raftudp.gateways.shared.access.rights import Right
+from raftudp.gateways.shared.responses import DONE, UNKNOWN, HttpError, json_response
 from raftudp.limits import KIB, TTL_MS_MINIMUM
-from raftudp.local.controls import Controls
-from raftudp.replica.expiry.ttl_expiry import MARGIN_DIVISOR
-from raftudp.serving.access.rights import Right
-from raftudp.serving.responses import DONE, UNKNOWN, HttpError, json_response
+from raftudp.operations.local.controls import Controls
+from raftudp.server.replica.expiry.ttl_expiry import MARGIN_DIVISOR
 from raftudp.timeline.bundle import Bundle, bundle
 
 FILES: Final = (

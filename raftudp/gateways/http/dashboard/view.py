@@ -11,8 +11,8 @@ from raftudp.diagnosis.commands import INIT
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.judgement import judge
-from raftudp.gateway.dashboard.recorder import role_of
-from raftudp.local.controls import Faults
+from raftudp.gateways.http.dashboard.recorder import role_of
+from raftudp.operations.local.controls import Faults
 
 _ROLES: Final = {"blank": "empty", "learner": "catching up"}
 _WITHOUT_MAJORITY: Final = {"members-down", "members-catching-up", "quorum-lost"}

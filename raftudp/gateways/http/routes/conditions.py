@@ -11,10 +11,10 @@ from typing import Final, TypeVar
 from starlette.requests import Request
 
 from raftudp.client.keys.watches import Position, position_from
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import InvalidRequest
-from raftudp.gateway.caller import Caller, ConditionFailed
-from raftudp.serving.responses import HttpError
+from raftudp.gateways.http.caller import Caller, ConditionFailed
+from raftudp.gateways.shared.responses import HttpError
 
 ATTEMPTS_MAXIMUM: Final = 16
 ANY: Final = "*"

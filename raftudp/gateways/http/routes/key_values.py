@@ -9,18 +9,18 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from raftudp.client.inspection.json_fields import item_fields, lease_text, number_fields
-from raftudp.gateway.caller import Caller
-from raftudp.gateway.request_input import Query, path_after
-from raftudp.gateway.responses import quoted, value_response
-from raftudp.gateway.routes.conditions import conditions_of, etag_of, etag_template
-from raftudp.gateway.routes.once import once
-from raftudp.gateway.routes.pages import page_fields, page_wanted
-from raftudp.gateway.routing import route
-from raftudp.gateway.unsupported_headers import refuse_unsupported_headers
-from raftudp.gateway.versioned_keys import Lifetime, Versioned
+from raftudp.gateways.http.caller import Caller
+from raftudp.gateways.http.request_input import Query, path_after
+from raftudp.gateways.http.responses import quoted, value_response
+from raftudp.gateways.http.routes.conditions import conditions_of, etag_of, etag_template
+from raftudp.gateways.http.routes.once import once
+from raftudp.gateways.http.routes.pages import page_fields, page_wanted
+from raftudp.gateways.http.routing import route
+from raftudp.gateways.http.unsupported_headers import refuse_unsupported_headers
+from raftudp.gateways.http.versioned_keys import Lifetime, Versioned
+from raftudp.gateways.shared.requests import read_body
+from raftudp.gateways.shared.responses import DONE, JSON, BytesResponse, HttpError, json_response
 from raftudp.limits import VALUE_BYTES_MAXIMUM
-from raftudp.serving.requests import read_body
-from raftudp.serving.responses import DONE, JSON, BytesResponse, HttpError, json_response
 
 _PATH: Final = b"/v1/keys/"
 _FOR_EVER: Final = Lifetime()

@@ -9,14 +9,14 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from raftudp.client.inspection.json_fields import lease_fields, lease_text, text_or_base64
-from raftudp.gateway.caller import Caller
-from raftudp.gateway.idempotency import REPLAYED
-from raftudp.gateway.request_input import Query, lease_in, query_without_body
-from raftudp.gateway.routes.once import once
-from raftudp.gateway.routes.pages import continued
-from raftudp.gateway.routing import route
+from raftudp.gateways.http.caller import Caller
+from raftudp.gateways.http.idempotency import REPLAYED
+from raftudp.gateways.http.request_input import Query, lease_in, query_without_body
+from raftudp.gateways.http.routes.once import once
+from raftudp.gateways.http.routes.pages import continued
+from raftudp.gateways.http.routing import route
+from raftudp.gateways.shared.responses import DONE, HttpError, json_response
 from raftudp.limits import HTTP_SMALL_BYTES, INTEGER_MAXIMUM, LEASE_TTL_MS_MAXIMUM
-from raftudp.serving.responses import DONE, HttpError, json_response
 
 
 async def _list(request: Request, caller: Caller) -> Response:

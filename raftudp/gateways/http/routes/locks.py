@@ -12,14 +12,19 @@ from raftudp.client.calls import LOCK_TTL_S
 from raftudp.client.inspection.json_fields import lock_fields
 from raftudp.client.locks.lock_progress import LOCK_PREFIX, Holder, holder_of
 from raftudp.common.clock import boot_us
-from raftudp.gateway.caller import Caller, LockClaim, lock_outcome_unknown
-from raftudp.gateway.idempotency import REPLAYED
-from raftudp.gateway.request_input import Query, path_after, query_without_body, while_connected
-from raftudp.gateway.routes.once import once
-from raftudp.gateway.routes.pages import page_fields, page_wanted
-from raftudp.gateway.routing import route
+from raftudp.gateways.http.caller import Caller, LockClaim, lock_outcome_unknown
+from raftudp.gateways.http.idempotency import REPLAYED
+from raftudp.gateways.http.request_input import (
+    Query,
+    path_after,
+    query_without_body,
+    while_connected,
+)
+from raftudp.gateways.http.routes.once import once
+from raftudp.gateways.http.routes.pages import page_fields, page_wanted
+from raftudp.gateways.http.routing import route
+from raftudp.gateways.shared.responses import DONE, HttpError, json_response
 from raftudp.limits import HTTP_LOCK_WAIT_S_MAXIMUM, HTTP_SMALL_BYTES, INTEGER_MAXIMUM
-from raftudp.serving.responses import DONE, HttpError, json_response
 
 _PATH: Final = b"/v1/locks/"
 

@@ -7,13 +7,13 @@ from typing import Final
 from starlette.requests import Request
 from starlette.responses import Response
 
-from raftudp.gateway.caller import Caller
-from raftudp.gateway.request_input import Query
-from raftudp.gateway.responses import value_response
-from raftudp.gateway.routes.once import once
-from raftudp.gateway.routing import route
+from raftudp.gateways.http.caller import Caller
+from raftudp.gateways.http.request_input import Query
+from raftudp.gateways.http.responses import value_response
+from raftudp.gateways.http.routes.once import once
+from raftudp.gateways.http.routing import route
+from raftudp.gateways.shared.requests import read_body
 from raftudp.limits import CALL_BYTES_MAXIMUM
-from raftudp.serving.requests import read_body
 
 
 async def _call(request: Request, caller: Caller) -> Response:

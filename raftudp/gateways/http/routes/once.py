@@ -9,12 +9,12 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 
 from raftudp.errors import ClientError
-from raftudp.gateway.caller import Caller
-from raftudp.gateway.idempotency import new_attempt, raise_for_all_attempts
-from raftudp.gateway.routing import RouteHandler, RunsOnce, shared_of
+from raftudp.gateways.http.caller import Caller
+from raftudp.gateways.http.idempotency import new_attempt, raise_for_all_attempts
+from raftudp.gateways.http.routing import RouteHandler, RunsOnce, shared_of
+from raftudp.gateways.shared.requests import read_body
+from raftudp.gateways.shared.responses import MAY_STILL_CHANGE, UNKNOWN, HttpError
 from raftudp.limits import HTTP_IDEMPOTENCY_KEY_BYTES_MAXIMUM
-from raftudp.serving.requests import read_body
-from raftudp.serving.responses import MAY_STILL_CHANGE, UNKNOWN, HttpError
 
 Refresh: TypeAlias = Callable[[Request, Caller, Response], Awaitable[Response]]
 _DECIDED: Final = (404, 409, 412, 422)

@@ -9,10 +9,10 @@ from starlette.responses import Response
 
 from raftudp import limits
 from raftudp.client.inspection.json_fields import JsonObject
-from raftudp.gateway.responses import EVENT_STREAM
-from raftudp.gateway.routing import WithoutToken, route
-from raftudp.serving.access.rights import Right
-from raftudp.serving.responses import DONE, NOT_DONE, UNKNOWN, json_response
+from raftudp.gateways.http.responses import EVENT_STREAM
+from raftudp.gateways.http.routing import WithoutToken, route
+from raftudp.gateways.shared.access.rights import Right
+from raftudp.gateways.shared.responses import DONE, NOT_DONE, UNKNOWN, json_response
 from raftudp.version import __version__
 
 _ERRORS: Final = {

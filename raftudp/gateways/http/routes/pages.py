@@ -7,9 +7,9 @@ from urllib.parse import urlencode
 from starlette.requests import Request
 
 from raftudp.client.inspection.json_fields import JsonObject
-from raftudp.gateway.caller import PageWanted
-from raftudp.gateway.request_input import Query
-from raftudp.gateway.versioned_keys import VersionedPage
+from raftudp.gateways.http.caller import PageWanted
+from raftudp.gateways.http.request_input import Query
+from raftudp.gateways.http.versioned_keys import VersionedPage
 
 
 def page_wanted(request: Request) -> PageWanted:

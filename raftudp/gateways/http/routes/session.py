@@ -7,10 +7,10 @@ from typing import Final
 from starlette.requests import Request
 from starlette.responses import Response
 
-from raftudp.gateway.caller import Caller
-from raftudp.gateway.gateway_settings import sign_in_url
-from raftudp.gateway.request_input import Query, json_body, require_known
-from raftudp.gateway.routing import (
+from raftudp.gateways.http.caller import Caller
+from raftudp.gateways.http.gateway_settings import sign_in_url
+from raftudp.gateways.http.request_input import Query, json_body, require_known
+from raftudp.gateways.http.routing import (
     WithoutToken,
     caller_of,
     cookie_name,
@@ -18,12 +18,12 @@ from raftudp.gateway.routing import (
     route,
     shared_of,
 )
-from raftudp.gateway.sign_in import CODE_S, SESSION_S
+from raftudp.gateways.http.sign_in import CODE_S, SESSION_S
+from raftudp.gateways.shared.access.rights import Right
+from raftudp.gateways.shared.proxies import is_https, public_path, public_url
+from raftudp.gateways.shared.requests import header
+from raftudp.gateways.shared.responses import DONE, HttpError, json_response
 from raftudp.limits import KIB
-from raftudp.serving.access.rights import Right
-from raftudp.serving.proxies import is_https, public_path, public_url
-from raftudp.serving.requests import header
-from raftudp.serving.responses import DONE, HttpError, json_response
 
 _COPIES_STAY: Final = (
     "this browser is signed out, but a copy of its cookie stays valid, because the cluster does not"

@@ -9,11 +9,11 @@ from starlette.responses import Response
 
 from raftudp.client.inspection.json_fields import why_fields
 from raftudp.client.inspection.status_fields import status_fields
-from raftudp.gateway.caller import Caller
-from raftudp.gateway.request_input import Query
-from raftudp.gateway.routing import route
-from raftudp.serving.access.rights import Right
-from raftudp.serving.responses import json_response
+from raftudp.gateways.http.caller import Caller
+from raftudp.gateways.http.request_input import Query
+from raftudp.gateways.http.routing import route
+from raftudp.gateways.shared.access.rights import Right
+from raftudp.gateways.shared.responses import json_response
 
 
 async def _status(request: Request, caller: Caller) -> Response:

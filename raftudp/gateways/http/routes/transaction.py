@@ -8,15 +8,15 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from raftudp.client.inspection.json_fields import bytes_from_json
-from raftudp.gateway.caller import Caller, LockClaim
-from raftudp.gateway.request_input import Query, json_body, require_known
-from raftudp.gateway.responses import quoted
-from raftudp.gateway.routes.conditions import etag_of, version_in
-from raftudp.gateway.routes.once import once
-from raftudp.gateway.routing import route
-from raftudp.gateway.versioned_keys import Expectation
+from raftudp.gateways.http.caller import Caller, LockClaim
+from raftudp.gateways.http.request_input import Query, json_body, require_known
+from raftudp.gateways.http.responses import quoted
+from raftudp.gateways.http.routes.conditions import etag_of, version_in
+from raftudp.gateways.http.routes.once import once
+from raftudp.gateways.http.routing import route
+from raftudp.gateways.http.versioned_keys import Expectation
+from raftudp.gateways.shared.responses import DONE, HttpError, json_response
 from raftudp.limits import HTTP_JSON_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM
-from raftudp.serving.responses import DONE, HttpError, json_response
 
 
 async def _transact(request: Request, caller: Caller) -> Response:

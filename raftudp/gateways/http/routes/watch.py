@@ -10,12 +10,12 @@ from starlette.types import Receive, Scope, Send
 
 from raftudp.client.keys.watches import position_from
 from raftudp.errors import ClientError, InvalidRequest
-from raftudp.gateway.caller import Caller
-from raftudp.gateway.request_input import Query, while_connected
-from raftudp.gateway.responses import EVENT_STREAM, RECONNECT, error_event
-from raftudp.gateway.routing import route
-from raftudp.gateway.watches import INCOMPLETE, Start
-from raftudp.serving.responses import HttpError
+from raftudp.gateways.http.caller import Caller
+from raftudp.gateways.http.request_input import Query, while_connected
+from raftudp.gateways.http.responses import EVENT_STREAM, RECONNECT, error_event
+from raftudp.gateways.http.routing import route
+from raftudp.gateways.http.watches import INCOMPLETE, Start
+from raftudp.gateways.shared.responses import HttpError
 
 PATH: Final = "/v1/watch"
 _HEADERS: Final = [(b"content-type", EVENT_STREAM.encode()), (b"x-accel-buffering", b"no")]

@@ -9,17 +9,10 @@ from dataclasses import replace
 from typing import Final
 
 from raftudp.client.udp_client import Client
+from raftudp.core.store.keys.visibility import USER_KEYS
 from raftudp.errors import ClientError, ConfigurationError, NotDone, StoreFull
-from raftudp.limits import (
-    ALL_RIGHTS_REPORT_PREFIX,
-    KEY_BYTES_MAXIMUM,
-    NAME_BYTES_MAXIMUM,
-    TOKEN_MARK_PREFIX,
-    TOKEN_PREFIXES_MAXIMUM,
-    TOKEN_RECORD_PREFIX,
-)
-from raftudp.serving.access.rights import KeySet, Right, Rights
-from raftudp.serving.access.tokens import (
+from raftudp.gateways.shared.access.rights import KeySet, Right, Rights
+from raftudp.gateways.shared.access.tokens import (
     ADMINISTRATOR,
     NAME,
     TokenHash,
@@ -30,7 +23,14 @@ from raftudp.serving.access.tokens import (
     new_token,
     record_key,
 )
-from raftudp.store.keys.visibility import USER_KEYS
+from raftudp.limits import (
+    ALL_RIGHTS_REPORT_PREFIX,
+    KEY_BYTES_MAXIMUM,
+    NAME_BYTES_MAXIMUM,
+    TOKEN_MARK_PREFIX,
+    TOKEN_PREFIXES_MAXIMUM,
+    TOKEN_RECORD_PREFIX,
+)
 
 ALL_RIGHTS_ADVICE: Final = (
     "After a loss of the cluster's data, that includes names that had limited rights. Declare the"

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from raftudp.store.keys.visibility import APPLICATION_KEYS, USER_KEYS
+from raftudp.core.store.keys.visibility import APPLICATION_KEYS, USER_KEYS
 
 
 class Right(StrEnum):

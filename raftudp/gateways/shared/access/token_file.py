@@ -10,8 +10,8 @@ from typing import Final
 from raftudp.common.user_files import read_limited
 from raftudp.common.user_text import decode, without_residue
 from raftudp.errors import ConfigurationError, TextError
+from raftudp.gateways.shared.access.tokens import ADMINISTRATOR, new_token
 from raftudp.limits import KEY_FILE_BYTES_MAXIMUM
-from raftudp.serving.access.tokens import ADMINISTRATOR, new_token
 
 HOW_TO_CREATE: Final = "To create a token file:\n(umask 077; raftudp keygen | tail -n 1 > token)"
 _TOKEN: Final = re.compile(r"[!-~]{16,1024}")

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
+from raftudp.gateways.shared.access.rights import GRANTABLE, KeySet, Rights
 from raftudp.limits import NAME_BYTES_MAXIMUM, TOKEN_RECORD_PREFIX
-from raftudp.serving.access.rights import GRANTABLE, KeySet, Rights
 
 ADMINISTRATOR: Final = "administrator"
 """The name of the token in the gateway's token file. It has no record."""

@@ -12,12 +12,12 @@ from typing import Any, Final, NamedTuple
 from raftudp.common.user_files import read_limited
 from raftudp.common.user_text import decode
 from raftudp.errors import ConfigurationError, TextError
+from raftudp.gateways.shared.access.management import rights_from
+from raftudp.gateways.shared.access.passwords import Password, hashed_password, plain_password
+from raftudp.gateways.shared.access.rights import GRANTABLE, Right, Rights
+from raftudp.gateways.shared.access.tokens import ADMINISTRATOR
+from raftudp.gateways.shared.watched_files import InvalidContents
 from raftudp.limits import USER_NAME_BYTES_MAXIMUM, USERS_FILE_BYTES_MAXIMUM
-from raftudp.serving.access.management import rights_from
-from raftudp.serving.access.passwords import Password, hashed_password, plain_password
-from raftudp.serving.access.rights import GRANTABLE, Right, Rights
-from raftudp.serving.access.tokens import ADMINISTRATOR
-from raftudp.serving.watched_files import InvalidContents
 
 _PASSWORD_FIELDS: Final = ("password", "password_file", "password_hash")
 _FIELDS: Final = (*_PASSWORD_FIELDS, "read", "write", "allow")

@@ -1,1 +1,1 @@
-"""Reads etcd's snapshots. See raftudp/administration/README.md#etcds-snapshots."""
+"""Reads etcd's snapshots. See raftudp/operations/administration/README.md#etcds-snapshots."""

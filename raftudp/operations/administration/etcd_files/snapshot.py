@@ -15,12 +15,14 @@ from itertools import islice
 from operator import itemgetter
 from typing import IO, Final, TypeAlias
 
-from raftudp.administration.backup_file import BackupFacts, EtcdFacts, shown_key
-from raftudp.administration.etcd_files import records
-from raftudp.administration.etcd_files.bolt import BoltFile
 from raftudp.common.sizes import size_text
 from raftudp.common.sqlite import replace_rows
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.keys.intervals import prefix_end
+from raftudp.core.store.keys.leases import lease_name
+from raftudp.core.store.keys.records import KeyValue, record_of
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.slices import LeasesSlice
 from raftudp.errors import BackupError, DecodeError
 from raftudp.feature_level import BACKUP_LEVEL
 from raftudp.limits import (
@@ -37,11 +39,9 @@ from raftudp.limits import (
     SNAPSHOT_SLICE_BYTES,
     VALUE_BYTES_MAXIMUM,
 )
-from raftudp.store.keys.intervals import prefix_end
-from raftudp.store.keys.leases import lease_name
-from raftudp.store.keys.records import KeyValue, record_of
-from raftudp.store.keys.slices import RecordsSlice
-from raftudp.store.slices import LeasesSlice
+from raftudp.operations.administration.backup_file import BackupFacts, EtcdFacts, shown_key
+from raftudp.operations.administration.etcd_files import records
+from raftudp.operations.administration.etcd_files.bolt import BoltFile
 
 NAMES_MAXIMUM: Final = 20
 """So many keys are named for each reason to refuse them."""

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Final, assert_never
 
-from raftudp.consensus.inputs import (
+from raftudp.core.consensus.inputs import (
     CreateRequested,
     Input,
     LevelRequested,
@@ -27,19 +27,14 @@ from raftudp.consensus.inputs import (
     SkipRequested,
     TransferRequested,
 )
-from raftudp.consensus.outputs import Proposal, ServerStatus
-from raftudp.consensus.vocabulary import Role, Term
-from raftudp.encoding.records import encode_command
+from raftudp.core.consensus.outputs import Proposal, ServerStatus
+from raftudp.core.consensus.vocabulary import Role, Term
+from raftudp.core.store.commands import Command
+from raftudp.core.store.restores.commands import PLACEHOLDER
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.feature_level import LEVEL_SUPPORTED
-from raftudp.limits import CHALLENGES_MAXIMUM, IDENTIFIER_BYTES
-from raftudp.replica.admin.machine_comparison import NO_CLIENT
-from raftudp.replica.expiry.ttl_expiry import leader_command
-from raftudp.replica.received import Origin, RequestReport
-from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.store.commands import Command
-from raftudp.store.restores.commands import PLACEHOLDER
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire.client_messages import (
+from raftudp.formats.encoding.records import encode_command
+from raftudp.formats.wire.client_messages import (
     AddMember,
     Admin,
     AdminAnswer,
@@ -61,6 +56,11 @@ from raftudp.wire.client_messages import (
     Stop,
     Transfer,
 )
+from raftudp.limits import CHALLENGES_MAXIMUM, IDENTIFIER_BYTES
+from raftudp.server.replica.admin.machine_comparison import NO_CLIENT
+from raftudp.server.replica.expiry.ttl_expiry import leader_command
+from raftudp.server.replica.received import Origin, RequestReport
+from raftudp.server.replica.response_batcher import ResponseBatcher
 
 _NOBODY: Final = LeaderHint("", "")
 CHALLENGE_VALID_US: Final = 10_000_000

@@ -1,16 +1,16 @@
 """Decides when a leader lets all replicas compare the user's own state machine
-(`raftudp.store.machines.own_machine`).
+(`raftudp.core.store.machines.own_machine`).
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from raftudp.consensus.inputs import CommandsProposed
-from raftudp.encoding.records import encode_command
+from raftudp.core.consensus.inputs import CommandsProposed
+from raftudp.core.store.commands import Command, CompareMachines
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.records import encode_command
 from raftudp.limits import IDENTIFIER_BYTES, MACHINE_COMPARED_BYTES_MAXIMUM
-from raftudp.store.commands import Command, CompareMachines
-from raftudp.store.state_machine import ReplicatedState
 
 INTERVAL_US: Final = 5_000_000
 """The shortest time between two comparisons."""

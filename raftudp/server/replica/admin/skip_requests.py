@@ -1,17 +1,17 @@
 """Checks the log before an administrator may skip a command. The log may be long, so this is done
-in steps. See raftudp/machines/README.md#sessions.
+in steps. See raftudp/core/state_machines/README.md#sessions.
 """
 
 from __future__ import annotations
 
 from contextlib import suppress
 
-from raftudp.consensus.server import Server
-from raftudp.consensus.vocabulary import EntryKind, Role
-from raftudp.store.skip_check import SkipCheck
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import COMMAND_WORK
-from raftudp.wire.client_messages import RefusalReason
+from raftudp.core.consensus.server import Server
+from raftudp.core.consensus.vocabulary import EntryKind, Role
+from raftudp.core.store.skip_check import SkipCheck
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import COMMAND_WORK
+from raftudp.formats.wire.client_messages import RefusalReason
 
 
 class SkipRequests:

@@ -10,20 +10,20 @@ from collections.abc import Callable, Sequence
 from functools import lru_cache
 from typing import Any, Final
 
-from raftudp.compat.limits import KEY_BYTES_OLD, MESSAGE_BYTES_OLD, VALUE_BYTES_OLD
-from raftudp.encoding.changes import decode_page
+from raftudp.common.compat.limits import KEY_BYTES_OLD, MESSAGE_BYTES_OLD, VALUE_BYTES_OLD
+from raftudp.core.store.commands import Outcome
+from raftudp.core.store.keys.changes import Loss, Place
+from raftudp.core.store.keys.commands import Failure, Page
+from raftudp.core.store.keys.intervals import range_after
+from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.records import head_bytes, index_of, revision_of
+from raftudp.formats.encoding.changes import decode_page
+from raftudp.formats.wire import client_messages as wire
+from raftudp.formats.wire.client_messages import RefusalReason
+from raftudp.formats.wire.compat import messages as old
 from raftudp.limits import INTEGER_MAXIMUM
-from raftudp.replica.compat.changes import encode_changes
-from raftudp.replica.response_batcher import ANSWER_OVERHEAD_BYTES
-from raftudp.store.commands import Outcome
-from raftudp.store.keys.changes import Loss, Place
-from raftudp.store.keys.commands import Failure, Page
-from raftudp.store.keys.intervals import range_after
-from raftudp.store.keys.items import Item
-from raftudp.store.keys.records import head_bytes, index_of, revision_of
-from raftudp.wire import client_messages as wire
-from raftudp.wire.client_messages import RefusalReason
-from raftudp.wire.compat import messages as old
+from raftudp.server.replica.compat.changes import encode_changes
+from raftudp.server.replica.response_batcher import ANSWER_OVERHEAD_BYTES
 
 
 def can_read(key: bytes, record: bytes = b"") -> bool:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import groupby
 
-from raftudp.encoding import cbor
-from raftudp.encoding.fields import integer, key, stored_value
+from raftudp.core.store.keys.changes import KeyChange
 from raftudp.errors import DecodeError
-from raftudp.store.keys.changes import KeyChange
+from raftudp.formats.encoding import cbor
+from raftudp.formats.encoding.fields import integer, key, stored_value
 
 
 def encode_changes(changes: Sequence[KeyChange]) -> bytes:

@@ -12,11 +12,11 @@ from __future__ import annotations
 
 from typing import Final
 
+from raftudp.formats.wire.client_messages import WatchPage
+from raftudp.formats.wire.compat.messages import WatchAnswer, WatchRequest
 from raftudp.limits import WATCHES_MAXIMUM
-from raftudp.replica.compat.answers import watch_answer
-from raftudp.replica.compat.changes import decode_changes, encode_changes
-from raftudp.wire.client_messages import WatchPage
-from raftudp.wire.compat.messages import WatchAnswer, WatchRequest
+from raftudp.server.replica.compat.answers import watch_answer
+from raftudp.server.replica.compat.changes import decode_changes, encode_changes
 
 OLD_CLIENT_US: Final = 10_000_000
 """For how long a lock has no queue after an old client tried to get it."""

@@ -10,25 +10,25 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
+from raftudp.core.store.commands import CommandKey, Operation, Outcome, PutWithTtl
+from raftudp.core.store.keys.changes import Place
+from raftudp.core.store.keys.commands import GetRange, RevokeLease, Txn
+from raftudp.core.store.keys.intervals import range_after
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.wire import client_messages as wire
+from raftudp.formats.wire.client_decoders import lease_names
+from raftudp.formats.wire.compat import messages as old
 from raftudp.limits import LOCK_PREFIX
-from raftudp.replica.compat import answers
-from raftudp.replica.compat.locks import OldLocks
-from raftudp.replica.received import (
+from raftudp.server.replica.compat import answers
+from raftudp.server.replica.compat.locks import OldLocks
+from raftudp.server.replica.received import (
     AdaptedOrigin,
     AnswerTo,
     Origin,
     RequestReport,
     UnversionedOrigin,
 )
-from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.store.commands import CommandKey, Operation, Outcome, PutWithTtl
-from raftudp.store.keys.changes import Place
-from raftudp.store.keys.commands import GetRange, RevokeLease, Txn
-from raftudp.store.keys.intervals import range_after
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire import client_messages as wire
-from raftudp.wire.client_decoders import lease_names
-from raftudp.wire.compat import messages as old
+from raftudp.server.replica.response_batcher import ResponseBatcher
 
 TRANSLATED: Final = frozenset(
     {kind for kind, _ in old.REQUESTS.values()} - {old.PartsReceived}

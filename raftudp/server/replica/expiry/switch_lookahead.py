@@ -12,19 +12,19 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from raftudp.consensus.vocabulary import Entry, EntryKind, Index
-from raftudp.encoding.records import decode_command
+from raftudp.core.consensus.vocabulary import Entry, EntryKind, Index
+from raftudp.core.store import commands, short_commands
+from raftudp.core.store.commands import Command, CommandKey, Operation, Outcome, Result
+from raftudp.core.store.keys import commands as keyspace
+from raftudp.core.store.keys.executor import KeyspaceExecutor
+from raftudp.core.store.keys.leases import lease_name
+from raftudp.core.store.keys.records import head_bytes, lease_of
+from raftudp.core.store.restores.commands import CancelRestore, RestoreBlock, SwitchRestore
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import CHANGE_WORK, COMMAND_WORK, finish, work_of
 from raftudp.errors import DecodeError
+from raftudp.formats.encoding.records import decode_command
 from raftudp.limits import LOCK_PREFIX, RESERVED_PREFIX, RIGHTS_PREFIXES
-from raftudp.store import commands, short_commands
-from raftudp.store.commands import Command, CommandKey, Operation, Outcome, Result
-from raftudp.store.keys import commands as keyspace
-from raftudp.store.keys.executor import KeyspaceExecutor
-from raftudp.store.keys.leases import lease_name
-from raftudp.store.keys.records import head_bytes, lease_of
-from raftudp.store.restores.commands import CancelRestore, RestoreBlock, SwitchRestore
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, finish, work_of
 
 _UNRELATED: Final = frozenset(
     {

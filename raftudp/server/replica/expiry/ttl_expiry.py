@@ -21,21 +21,21 @@ from __future__ import annotations
 from heapq import heappop, heappush
 from typing import Final, NamedTuple
 
-from raftudp.consensus.inputs import CommandsProposed, Input
-from raftudp.consensus.state import NEVER
-from raftudp.encoding.records import encode_command
+from raftudp.core.consensus.inputs import CommandsProposed, Input
+from raftudp.core.consensus.state import NEVER
+from raftudp.core.store.commands import Command, ExpireKey, Operation
+from raftudp.core.store.keys.commands import ExpireLease
+from raftudp.core.store.keys.leases import lease_id
+from raftudp.core.store.keys.range_reads import SEEK_WORK
+from raftudp.core.store.keys.times_to_live import TimesToLive, TimeToLive
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import COMMAND_WORK, PASSED_PER_KEY, STEP_WORK
+from raftudp.formats.encoding.records import encode_command
+from raftudp.formats.wire.client_messages import RenewalAnswer, RenewLeases
 from raftudp.limits import IDENTIFIER_BYTES, LEASE_ID_BYTES, SMALL_WORK
-from raftudp.replica.expiry.unapplied import UnappliedCommands
-from raftudp.replica.scheduling.alarms import NOW, Alarm
-from raftudp.replica.scheduling.log_work import LogWork
-from raftudp.store.commands import Command, ExpireKey, Operation
-from raftudp.store.keys.commands import ExpireLease
-from raftudp.store.keys.leases import lease_id
-from raftudp.store.keys.range_reads import SEEK_WORK
-from raftudp.store.keys.times_to_live import TimesToLive, TimeToLive
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import COMMAND_WORK, PASSED_PER_KEY, STEP_WORK
-from raftudp.wire.client_messages import RenewalAnswer, RenewLeases
+from raftudp.server.replica.expiry.unapplied import UnappliedCommands
+from raftudp.server.replica.scheduling.alarms import NOW, Alarm
+from raftudp.server.replica.scheduling.log_work import LogWork
 
 PROPOSAL: Final = "expiries"
 """The token of the proposal. Its outcome does not matter: what did not expire is proposed again."""

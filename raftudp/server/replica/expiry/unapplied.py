@@ -12,24 +12,24 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, TypeAlias
 
-from raftudp.consensus.vocabulary import Entry, EntryKind, Index
-from raftudp.encoding.records import decode_command, operation_type
-from raftudp.errors import DecodeError
-from raftudp.limits import RIGHTS_PREFIXES, SYSTEM_PREFIX
-from raftudp.replica.expiry.switch_lookahead import SwitchLookahead
-from raftudp.store.commands import Operation, RenewTtl, changed_keys, decoding_work
-from raftudp.store.keys.commands import (
+from raftudp.core.consensus.vocabulary import Entry, EntryKind, Index
+from raftudp.core.store.commands import Operation, RenewTtl, changed_keys, decoding_work
+from raftudp.core.store.keys.commands import (
     DeletePrefix,
     ExpireLease,
     GrantLease,
     RevokeLease,
     Txn,
 )
-from raftudp.store.keys.leases import lease_name
-from raftudp.store.keys.records import lease_of
-from raftudp.store.restores.commands import RestoreBlock, SwitchRestore
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import COMMAND_WORK, work_of
+from raftudp.core.store.keys.leases import lease_name
+from raftudp.core.store.keys.records import lease_of
+from raftudp.core.store.restores.commands import RestoreBlock, SwitchRestore
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import COMMAND_WORK, work_of
+from raftudp.errors import DecodeError
+from raftudp.formats.encoding.records import decode_command, operation_type
+from raftudp.limits import RIGHTS_PREFIXES, SYSTEM_PREFIX
+from raftudp.server.replica.expiry.switch_lookahead import SwitchLookahead
 
 LatestEntries: TypeAlias = Callable[[Index, int], tuple[Index, list[Entry]]]
 """`Server.latest_entries`."""

@@ -7,20 +7,20 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from raftudp.congestion.runs import Run
-from raftudp.replica.received import Origin, RequestReport
-from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.store import commands
-from raftudp.store.commands import Operation
-from raftudp.store.keys import commands as keyspace
-from raftudp.store.keys.visibility import (
+from raftudp.core.congestion.runs import Run
+from raftudp.core.store import commands
+from raftudp.core.store.commands import Operation
+from raftudp.core.store.keys import commands as keyspace
+from raftudp.core.store.keys.visibility import (
     APPLICATION_KEYS,
     RESTORE_LOCK,
     application_may_change,
     deletable_intervals,
 )
-from raftudp.wire import client_messages as messages
-from raftudp.wire.client_messages import RefusalReason, Request, StatusAnswer
+from raftudp.formats.wire import client_messages as messages
+from raftudp.formats.wire.client_messages import RefusalReason, Request, StatusAnswer
+from raftudp.server.replica.received import Origin, RequestReport
+from raftudp.server.replica.response_batcher import ResponseBatcher
 
 _is_visible: Final = APPLICATION_KEYS.shows
 _FOR_APPLICATIONS: Final = frozenset(

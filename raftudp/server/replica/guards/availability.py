@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, TypeAlias
 
-from raftudp.consensus.outputs import ServerStatus
-from raftudp.consensus.vocabulary import Cluster, Role
+from raftudp.core.consensus.outputs import ServerStatus
+from raftudp.core.consensus.vocabulary import Cluster, Role
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.feature_level import SERVING_LEVEL
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire import client_messages as wire
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire import client_messages as wire
+from raftudp.formats.wire.client_messages import (
     Ask,
     Backup,
     LeaderHint,

@@ -9,7 +9,13 @@ from __future__ import annotations
 
 from typing import Final, Protocol
 
-from raftudp.consensus.vocabulary import Index
+from raftudp.core.consensus.vocabulary import Index
+from raftudp.core.store.commands import CommandKey, CompareAndSet, Operation, Put, PutWithTtl
+from raftudp.core.store.keys.commands import DeleteRange, GrantLease, PutKey, Txn
+from raftudp.core.store.keys.visibility import RESTORE_LOCK
+from raftudp.core.store.restores.commands import BeginRestore, RestoreBlock
+from raftudp.core.store.restores.pending import memory_of
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.limits import (
     ACCESS_PREFIX,
     CERTIFICATE_REPORT_PREFIX,
@@ -24,12 +30,6 @@ from raftudp.limits import (
     TOKEN_RECORD_PREFIX,
     UNCOMMITTED_BYTES_MAXIMUM,
 )
-from raftudp.store.commands import CommandKey, CompareAndSet, Operation, Put, PutWithTtl
-from raftudp.store.keys.commands import DeleteRange, GrantLease, PutKey, Txn
-from raftudp.store.keys.visibility import RESTORE_LOCK
-from raftudp.store.restores.commands import BeginRestore, RestoreBlock
-from raftudp.store.restores.pending import memory_of
-from raftudp.store.state_machine import ReplicatedState
 
 UNLIMITED: Final = 2**62
 UNCHECKED_TRANSACTIONS_MAXIMUM: Final = 2_048
@@ -51,7 +51,7 @@ _WITH_RESERVE: Final = (
 
 
 class LogSize(Protocol):
-    """The part of `consensus.server.Server` that is needed here."""
+    """The part of `core.consensus.server.Server` that is needed here."""
 
     @property
     def last_log_index(self) -> Index:

@@ -12,12 +12,12 @@ from __future__ import annotations
 
 from typing import Final
 
+from raftudp.core.store.keys.leases import lease_id
+from raftudp.core.store.keys.visibility import USER_KEYS, View
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.wire import client_messages as wire
 from raftudp.limits import LOCK_PREFIX, SYSTEM_PREFIX, TOKEN_RECORD_PREFIX
-from raftudp.replica.expiry.ttl_expiry import Renewal
-from raftudp.store.keys.leases import lease_id
-from raftudp.store.keys.visibility import USER_KEYS, View
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.wire import client_messages as wire
+from raftudp.server.replica.expiry.ttl_expiry import Renewal
 
 _DATA: Final = View(LOCK_PREFIX, SYSTEM_PREFIX)
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from raftudp.core.store.commands import CommandKey, Operation, changed_keys
+from raftudp.core.store.keys.commands import DeletePrefix
+from raftudp.core.store.keys.intervals import prefix_end
+from raftudp.core.store.keys.visibility import deletable_intervals
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.limits import TOKEN_RECORD_PREFIX
-from raftudp.replica.received import Origin, RequestReport
-from raftudp.store.commands import CommandKey, Operation, changed_keys
-from raftudp.store.keys.commands import DeletePrefix
-from raftudp.store.keys.intervals import prefix_end
-from raftudp.store.keys.visibility import deletable_intervals
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.server.replica.received import Origin, RequestReport
 
 
 class TokenAudit:

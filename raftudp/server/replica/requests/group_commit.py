@@ -13,11 +13,11 @@ from __future__ import annotations
 from collections.abc import Sequence, Sized
 from typing import Final
 
-from raftudp.consensus.state import NEVER
-from raftudp.encoding.records import is_plain_write
+from raftudp.core.consensus.state import NEVER
+from raftudp.formats.encoding.records import is_plain_write
+from raftudp.formats.wire.client_messages import Write
 from raftudp.limits import KIB
-from raftudp.replica.received import ReceivedRequest
-from raftudp.wire.client_messages import Write
+from raftudp.server.replica.received import ReceivedRequest
 
 CALLERS_MINIMUM: Final = 5
 """Fewer callers never wait."""

@@ -10,11 +10,11 @@ from collections import OrderedDict
 from collections.abc import Hashable
 from typing import Final, NamedTuple
 
-from raftudp.consensus.state import NEVER
+from raftudp.core.consensus.state import NEVER
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import PASSED_PER_KEY
 from raftudp.limits import MIB, REPEATED_WITHIN_US
-from raftudp.replica.scheduling.alarms import NOW, Alarm
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import PASSED_PER_KEY
+from raftudp.server.replica.scheduling.alarms import NOW, Alarm
 
 LATEST_BYTES: Final = 8 * MIB
 LATEST_KEPT_US: Final = 5_000_000

@@ -5,19 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, Protocol
 
-from raftudp.congestion.runs import Run
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.congestion.runs import Run
+from raftudp.core.consensus.vocabulary import Cluster
+from raftudp.core.store.work import CHANGE_WORK, COMMAND_WORK, Stepwise, work_of
 from raftudp.errors import DecodeError
-from raftudp.limits import LEASE_ID_BYTES, SMALL_WORK, WAITING_WORK_MAXIMUM
-from raftudp.replica.received import Origin, ReceivedRequest
-from raftudp.replica.requests.group_commit import GroupCommit
-from raftudp.replica.requests.large_messages import parts_work
-from raftudp.replica.scheduling.alarms import NOW, Alarm
-from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.replica.scheduling.log_work import LogWork
-from raftudp.replica.scheduling.turns import WorkQueues
-from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, Stepwise, work_of
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire.client_messages import (
     Backup,
     HistoryRequest,
     MemberBackup,
@@ -29,7 +21,15 @@ from raftudp.wire.client_messages import (
     Status,
     Write,
 )
-from raftudp.wire.codec import decode_request
+from raftudp.formats.wire.codec import decode_request
+from raftudp.limits import LEASE_ID_BYTES, SMALL_WORK, WAITING_WORK_MAXIMUM
+from raftudp.server.replica.received import Origin, ReceivedRequest
+from raftudp.server.replica.requests.group_commit import GroupCommit
+from raftudp.server.replica.requests.large_messages import parts_work
+from raftudp.server.replica.scheduling.alarms import NOW, Alarm
+from raftudp.server.replica.scheduling.budget import WorkBudget
+from raftudp.server.replica.scheduling.log_work import LogWork
+from raftudp.server.replica.scheduling.turns import WorkQueues
 
 SMALL_COMMAND_BYTES: Final = 1_536
 """A Write with one such command, such as the renewal of a lock, never waits for its turn."""

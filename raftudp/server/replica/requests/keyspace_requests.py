@@ -12,23 +12,13 @@ from contextlib import suppress
 from itertools import accumulate
 from typing import Final, TypeAlias, assert_never
 
-from raftudp.consensus.inputs import CommandsProposed
-from raftudp.consensus.outputs import ServerStatus
-from raftudp.consensus.vocabulary import FIRST_EPOCH, Role
-from raftudp.encoding.keyspace import decode_reading, encode_result
-from raftudp.feature_level import SERVING_LEVEL
-from raftudp.limits import (
-    CALL_RESULT_BYTES_MAXIMUM,
-    LIST_BYTES_MAXIMUM,
-    LIST_ITEMS_MAXIMUM,
-    SMALL_WORK,
-)
-from raftudp.replica.expiry.ttl_expiry import LEASE_MARGIN_US, LeaseExpiry, leader_command
-from raftudp.replica.scheduling.log_work import LogWork
-from raftudp.store.commands import decoding_work
-from raftudp.store.keys.change_log import ChangesMissing
-from raftudp.store.keys.changes import Place
-from raftudp.store.keys.commands import (
+from raftudp.core.consensus.inputs import CommandsProposed
+from raftudp.core.consensus.outputs import ServerStatus
+from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Role
+from raftudp.core.store.commands import decoding_work
+from raftudp.core.store.keys.change_log import ChangesMissing
+from raftudp.core.store.keys.changes import Place
+from raftudp.core.store.keys.commands import (
     AdvanceEpoch,
     Failure,
     GetRange,
@@ -37,13 +27,15 @@ from raftudp.store.keys.commands import (
     Receipt,
     Txn,
 )
-from raftudp.store.keys.leases import lease_id, lease_name
-from raftudp.store.keys.range_reads import ITEM_OVERHEAD_BYTES, SEEK_WORK, read_page
-from raftudp.store.keys.records import lease_of
-from raftudp.store.keys.revisions import revision_by_clock
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import Stepwise, work_of
-from raftudp.wire.client_messages import (
+from raftudp.core.store.keys.leases import lease_id, lease_name
+from raftudp.core.store.keys.range_reads import ITEM_OVERHEAD_BYTES, SEEK_WORK, read_page
+from raftudp.core.store.keys.records import lease_of
+from raftudp.core.store.keys.revisions import revision_by_clock
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import Stepwise, work_of
+from raftudp.feature_level import SERVING_LEVEL
+from raftudp.formats.encoding.keyspace import decode_reading, encode_result
+from raftudp.formats.wire.client_messages import (
     Answer,
     KeyspaceRead,
     LeaseAnswer,
@@ -55,6 +47,14 @@ from raftudp.wire.client_messages import (
     TxnAnswer,
     TxnRequest,
 )
+from raftudp.limits import (
+    CALL_RESULT_BYTES_MAXIMUM,
+    LIST_BYTES_MAXIMUM,
+    LIST_ITEMS_MAXIMUM,
+    SMALL_WORK,
+)
+from raftudp.server.replica.expiry.ttl_expiry import LEASE_MARGIN_US, LeaseExpiry, leader_command
+from raftudp.server.replica.scheduling.log_work import LogWork
 
 PROPOSAL: Final = "revisions"
 RETRY_US: Final = 100_000

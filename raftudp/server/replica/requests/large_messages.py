@@ -10,26 +10,26 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
 from typing import Final, cast
 
-from raftudp.congestion.path import NEVER
-from raftudp.congestion.runs import Run, piece_of
-from raftudp.congestion.shared_uplink import SharedUplink
+from raftudp.core.congestion.path import NEVER
+from raftudp.core.congestion.runs import Run, piece_of
+from raftudp.core.congestion.shared_uplink import SharedUplink
+from raftudp.core.store.work import BYTES_PER_KEY, work_of
 from raftudp.errors import EncodeError
+from raftudp.formats.wire.client_messages import Part, PartsArrived, RequestRefused
+from raftudp.formats.wire.codec import encode_answer
+from raftudp.formats.wire.part_sender import PartSender
+from raftudp.formats.wire.parts import PartReceiver, Unacknowledged, first_part
 from raftudp.limits import (
     MESSAGE_BYTES_MAXIMUM,
     TRANSFER_BYTES_MAXIMUM,
     TRANSFER_BYTES_PER_PEER_MAXIMUM,
     TRANSFERS_MAXIMUM,
 )
-from raftudp.replica.received import AdaptedOrigin, AnswerTo, Origin
-from raftudp.replica.requests.range_requests import Series
-from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
-from raftudp.replica.scheduling.alarms import Alarm
-from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.store.work import BYTES_PER_KEY, work_of
-from raftudp.wire.client_messages import Part, PartsArrived, RequestRefused
-from raftudp.wire.codec import encode_answer
-from raftudp.wire.part_sender import PartSender
-from raftudp.wire.parts import PartReceiver, Unacknowledged, first_part
+from raftudp.server.replica.received import AdaptedOrigin, AnswerTo, Origin
+from raftudp.server.replica.requests.range_requests import Series
+from raftudp.server.replica.response_batcher import ResponseBatcher, encoding_work
+from raftudp.server.replica.scheduling.alarms import Alarm
+from raftudp.server.replica.scheduling.budget import WorkBudget
 
 ANSWERED_US: Final = 1_000_000
 """For so long after a large answer has arrived, the same request gets no second one. The client has

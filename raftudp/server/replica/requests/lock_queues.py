@@ -17,17 +17,17 @@ from dataclasses import dataclass, field
 from operator import attrgetter
 from typing import Final
 
-from raftudp.consensus.state import NEVER
+from raftudp.core.consensus.state import NEVER
+from raftudp.core.store.keys.changes import Loss, Place
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import CHANGE_WORK, PASSED_PER_KEY, REFUSAL_WORK, STEP_WORK, Stepwise
+from raftudp.formats.wire.client_messages import LockTurn, LockWait, RefusalReason, WatchPage
 from raftudp.limits import WATCHES_MAXIMUM
-from raftudp.replica.received import Origin
-from raftudp.replica.requests.watch_requests import TICK_US
-from raftudp.replica.response_batcher import ResponseBatcher
-from raftudp.replica.scheduling.alarms import NOW, Alarm
-from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.store.keys.changes import Loss, Place
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import CHANGE_WORK, PASSED_PER_KEY, REFUSAL_WORK, STEP_WORK, Stepwise
-from raftudp.wire.client_messages import LockTurn, LockWait, RefusalReason, WatchPage
+from raftudp.server.replica.received import Origin
+from raftudp.server.replica.requests.watch_requests import TICK_US
+from raftudp.server.replica.response_batcher import ResponseBatcher
+from raftudp.server.replica.scheduling.alarms import NOW, Alarm
+from raftudp.server.replica.scheduling.budget import WorkBudget
 
 ATTEMPT_US: Final = 50_000
 """How long a client has for its attempt before the next one is told."""

@@ -5,21 +5,21 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, TypeAlias
 
-from raftudp.replica.received import Origin
-from raftudp.replica.requests.history_release import HistoryRelease
-from raftudp.store.keys.change_log import ChangesMissing
-from raftudp.store.keys.changes import Place
-from raftudp.store.keys.commands import Failure, Page
-from raftudp.store.keys.range_reads import estimate_page, read_page
-from raftudp.store.keys.records import page_bytes
-from raftudp.store.keys.visibility import USER_KEYS, View, view_of
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import Stepwise
-from raftudp.wire.client_messages import (
+from raftudp.core.store.keys.change_log import ChangesMissing
+from raftudp.core.store.keys.changes import Place
+from raftudp.core.store.keys.commands import Failure, Page
+from raftudp.core.store.keys.range_reads import estimate_page, read_page
+from raftudp.core.store.keys.records import page_bytes
+from raftudp.core.store.keys.visibility import USER_KEYS, View, view_of
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import Stepwise
+from raftudp.formats.wire.client_messages import (
     RangePage,
     RangePages,
     RequestRefused,
 )
+from raftudp.server.replica.received import Origin
+from raftudp.server.replica.requests.history_release import HistoryRelease
 
 _NO_PAGE: Final = Page(0, (), ())
 Series: TypeAlias = Iterator[int | RangePage | RequestRefused]

@@ -18,41 +18,16 @@ from dataclasses import dataclass, field
 from typing import Final, TypeAlias, assert_never
 
 from raftudp.common.histogram import Durations
-from raftudp.consensus.inputs import ReadRequested
-from raftudp.consensus.outputs import ReadGrant, Refusal
-from raftudp.consensus.reading import ROUND_WAIT_US
-from raftudp.consensus.state import NEVER
-from raftudp.consensus.vocabulary import FIRST_EPOCH
-from raftudp.errors import DecodeError, EncodeError
-from raftudp.feature_level import SERVING_LEVEL
-from raftudp.limits import (
-    KIB,
-    PENDING_READS_MAXIMUM,
-    REVISION_BYTES,
-    RIGHTS_PREFIXES,
-    SMALL_WORK,
-    SYSTEM_PREFIX,
-)
-from raftudp.replica.expiry.switch_lookahead import SwitchLookahead
-from raftudp.replica.expiry.ttl_expiry import Renewal, TtlExpiry, with_margin_us
-from raftudp.replica.expiry.unapplied import UnappliedCommands
-from raftudp.replica.guards.restore_refusals import refuses_read
-from raftudp.replica.received import Origin, RequestReport
-from raftudp.replica.requests import range_requests
-from raftudp.replica.requests.history_release import HistoryRelease
-from raftudp.replica.requests.keyspace_requests import CHECK_WORK, KeyspaceRequests
-from raftudp.replica.requests.large_messages import LargeMessages
-from raftudp.replica.requests.write_requests import RENEWALS_RESERVE, SLOW_US
-from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
-from raftudp.replica.scheduling.alarms import NOW, Alarm
-from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.replica.scheduling.turns import WorkQueues
-from raftudp.replica.snapshots.backup_requests import Backups
-from raftudp.store.keys.intervals import ABOVE_ALL_KEYS
-from raftudp.store.keys.leases import FIND_WORK, lease_name
-from raftudp.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, NUMBERS_AT
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import (
+from raftudp.core.consensus.inputs import ReadRequested
+from raftudp.core.consensus.outputs import ReadGrant, Refusal
+from raftudp.core.consensus.reading import ROUND_WAIT_US
+from raftudp.core.consensus.state import NEVER
+from raftudp.core.consensus.vocabulary import FIRST_EPOCH
+from raftudp.core.store.keys.intervals import ABOVE_ALL_KEYS
+from raftudp.core.store.keys.leases import FIND_WORK, lease_name
+from raftudp.core.store.keys.records import LONG_FLAG, LONG_HEAD_BYTES, NUMBERS_AT
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import (
     BYTES_PER_KEY,
     CHANGE_WORK,
     COMMAND_WORK,
@@ -62,7 +37,9 @@ from raftudp.store.work import (
     finish,
     work_of,
 )
-from raftudp.wire.client_messages import (
+from raftudp.errors import DecodeError, EncodeError
+from raftudp.feature_level import SERVING_LEVEL
+from raftudp.formats.wire.client_messages import (
     Answer,
     Ask,
     AskAnswer,
@@ -87,6 +64,29 @@ from raftudp.wire.client_messages import (
     TxnAnswer,
     TxnRequest,
 )
+from raftudp.limits import (
+    KIB,
+    PENDING_READS_MAXIMUM,
+    REVISION_BYTES,
+    RIGHTS_PREFIXES,
+    SMALL_WORK,
+    SYSTEM_PREFIX,
+)
+from raftudp.server.replica.expiry.switch_lookahead import SwitchLookahead
+from raftudp.server.replica.expiry.ttl_expiry import Renewal, TtlExpiry, with_margin_us
+from raftudp.server.replica.expiry.unapplied import UnappliedCommands
+from raftudp.server.replica.guards.restore_refusals import refuses_read
+from raftudp.server.replica.received import Origin, RequestReport
+from raftudp.server.replica.requests import range_requests
+from raftudp.server.replica.requests.history_release import HistoryRelease
+from raftudp.server.replica.requests.keyspace_requests import CHECK_WORK, KeyspaceRequests
+from raftudp.server.replica.requests.large_messages import LargeMessages
+from raftudp.server.replica.requests.write_requests import RENEWALS_RESERVE, SLOW_US
+from raftudp.server.replica.response_batcher import ResponseBatcher, encoding_work
+from raftudp.server.replica.scheduling.alarms import NOW, Alarm
+from raftudp.server.replica.scheduling.budget import WorkBudget
+from raftudp.server.replica.scheduling.turns import WorkQueues
+from raftudp.server.replica.snapshots.backup_requests import Backups
 
 ReadItem: TypeAlias = (
     GetRequest | RangePages | Ask | LifetimeRequest | Backup | KeyspaceRead | Renewal

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from raftudp.consensus.vocabulary import Index
-from raftudp.replica.expiry.switch_lookahead import SwitchLookahead
-from raftudp.replica.expiry.unapplied import LatestEntries, UnappliedCommands
-from raftudp.replica.requests.keyspace_requests import KeyspaceRequests
-from raftudp.replica.requests.read_requests import Reads
-from raftudp.replica.requests.write_requests import WriteRequests
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.core.consensus.vocabulary import Index
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.server.replica.expiry.switch_lookahead import SwitchLookahead
+from raftudp.server.replica.expiry.unapplied import LatestEntries, UnappliedCommands
+from raftudp.server.replica.requests.keyspace_requests import KeyspaceRequests
+from raftudp.server.replica.requests.read_requests import Reads
+from raftudp.server.replica.requests.write_requests import WriteRequests
 
 
 class SwitchRenewals:

@@ -5,24 +5,24 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple, TypeAlias
 
-from raftudp.encoding.changes import encode_page
-from raftudp.limits import WATCH_ANSWER_BYTES
-from raftudp.replica.received import AdaptedOrigin, Origin
-from raftudp.store.keys.change_log import ChangesMissing
-from raftudp.store.keys.changes import Loss, Place, change_of
-from raftudp.store.keys.commands import Failure, StoredEvent
-from raftudp.store.keys.event_reads import read_events, read_revisions
-from raftudp.store.keys.intervals import Interval
-from raftudp.store.keys.revisions import Revisions
-from raftudp.store.keys.visibility import USER_KEYS, view_of
-from raftudp.store.restores.kept_changes import KeptChanges
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import Stepwise, work_of
-from raftudp.wire.client_messages import (
+from raftudp.core.store.keys.change_log import ChangesMissing
+from raftudp.core.store.keys.changes import Loss, Place, change_of
+from raftudp.core.store.keys.commands import Failure, StoredEvent
+from raftudp.core.store.keys.event_reads import read_events, read_revisions
+from raftudp.core.store.keys.intervals import Interval
+from raftudp.core.store.keys.revisions import Revisions
+from raftudp.core.store.keys.visibility import USER_KEYS, view_of
+from raftudp.core.store.restores.kept_changes import KeptChanges
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import Stepwise, work_of
+from raftudp.formats.encoding.changes import encode_page
+from raftudp.formats.wire.client_messages import (
     EventsAnswer,
     Watch,
     WatchPage,
 )
+from raftudp.limits import WATCH_ANSWER_BYTES
+from raftudp.server.replica.received import AdaptedOrigin, Origin
 
 ChangesAnswer: TypeAlias = WatchPage | EventsAnswer
 

@@ -17,12 +17,16 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
-from raftudp.consensus.state import NEVER
+from raftudp.core.consensus.state import NEVER
+from raftudp.core.store.keys.intervals import common_prefix
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import CHANGE_WORK, PASSED_PER_KEY, Stepwise
+from raftudp.formats.wire.client_messages import RefusalReason, Watch
 from raftudp.limits import LIST_ITEMS_MAXIMUM, WATCHES_MAXIMUM
-from raftudp.replica.guards.restore_refusals import refuses_read
-from raftudp.replica.received import Origin
-from raftudp.replica.requests.history_release import HistoryRelease
-from raftudp.replica.requests.watch_answers import (
+from raftudp.server.replica.guards.restore_refusals import refuses_read
+from raftudp.server.replica.received import Origin
+from raftudp.server.replica.requests.history_release import HistoryRelease
+from raftudp.server.replica.requests.watch_answers import (
     Search,
     WatchResult,
     failure_of,
@@ -31,14 +35,10 @@ from raftudp.replica.requests.watch_answers import (
     search_before_switch,
     search_of,
 )
-from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
-from raftudp.replica.scheduling.alarms import NOW, Alarm
-from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.replica.scheduling.turns import WorkQueues
-from raftudp.store.keys.intervals import common_prefix
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import CHANGE_WORK, PASSED_PER_KEY, Stepwise
-from raftudp.wire.client_messages import RefusalReason, Watch
+from raftudp.server.replica.response_batcher import ResponseBatcher, encoding_work
+from raftudp.server.replica.scheduling.alarms import NOW, Alarm
+from raftudp.server.replica.scheduling.budget import WorkBudget
+from raftudp.server.replica.scheduling.turns import WorkQueues
 
 TICK_US: Final = 50_000
 """Waiting ends at multiples of this time, so that many watches need few iterations of the loop."""

@@ -20,31 +20,10 @@ from typing import Final, NamedTuple
 from unicodedata import ucd_3_2_0
 
 from raftudp.common.histogram import Durations
-from raftudp.consensus.inputs import CommandsProposed
-from raftudp.consensus.outputs import Refusal
-from raftudp.consensus.vocabulary import FIRST_EPOCH, Cluster
-from raftudp.encoding.keyspace import encode_result
-from raftudp.encoding.records import decode_command, encode_command
-from raftudp.errors import DecodeError, EncodeError
-from raftudp.feature_level import SERVING_LEVEL
-from raftudp.limits import (
-    PENDING_WRITES_MAXIMUM,
-    SMALL_WORK,
-    TOKEN_MINIMUM_MAXIMUM,
-    TOKEN_RECORD_PREFIX,
-)
-from raftudp.replica.expiry.switch_lookahead import EarlyResult
-from raftudp.replica.guards.application_rights import may_run
-from raftudp.replica.guards.data_limit import UNCHECKED_TRANSACTIONS_MAXIMUM, DataLimit
-from raftudp.replica.guards.token_audit import TokenAudit
-from raftudp.replica.received import Origin, ReceivedRequest, RequestReport, UnversionedOrigin
-from raftudp.replica.requests.keyspace_requests import KeyspaceRequests
-from raftudp.replica.requests.lock_queues import LockQueues
-from raftudp.replica.response_batcher import ResponseBatcher, encoding_work
-from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.replica.scheduling.log_work import LogWork
-from raftudp.replica.scheduling.turns import WorkQueues
-from raftudp.store.commands import (
+from raftudp.core.consensus.inputs import CommandsProposed
+from raftudp.core.consensus.outputs import Refusal
+from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Cluster
+from raftudp.core.store.commands import (
     BRANCH_PART_WORK,
     OF_LEADERS,
     CallStatus,
@@ -61,7 +40,7 @@ from raftudp.store.commands import (
     Transaction,
     decoding_work,
 )
-from raftudp.store.keys.commands import (
+from raftudp.core.store.keys.commands import (
     AdvanceRevision,
     DeletePrefix,
     KeepLease,
@@ -69,17 +48,50 @@ from raftudp.store.keys.commands import (
     Txn,
     is_keyspace_operation,
 )
-from raftudp.store.keys.revisions import revision_by_clock
-from raftudp.store.restores.commands import BeginRestore, RestoreBlock, SwitchRestore
-from raftudp.store.state_machine import AppliedWrite, ReplicatedState
-from raftudp.store.work import CHANGE_WORK, COMMAND_WORK, REFUSAL_WORK, STEP_WORK, Stepwise, work_of
-from raftudp.wire.client_messages import (
+from raftudp.core.store.keys.revisions import revision_by_clock
+from raftudp.core.store.restores.commands import BeginRestore, RestoreBlock, SwitchRestore
+from raftudp.core.store.state_machine import AppliedWrite, ReplicatedState
+from raftudp.core.store.work import (
+    CHANGE_WORK,
+    COMMAND_WORK,
+    REFUSAL_WORK,
+    STEP_WORK,
+    Stepwise,
+    work_of,
+)
+from raftudp.errors import DecodeError, EncodeError
+from raftudp.feature_level import SERVING_LEVEL
+from raftudp.formats.encoding.keyspace import encode_result
+from raftudp.formats.encoding.records import decode_command, encode_command
+from raftudp.formats.wire.client_messages import (
     Called,
     RefusalReason,
     SessionOpened,
     Write,
     WriteResult,
 )
+from raftudp.limits import (
+    PENDING_WRITES_MAXIMUM,
+    SMALL_WORK,
+    TOKEN_MINIMUM_MAXIMUM,
+    TOKEN_RECORD_PREFIX,
+)
+from raftudp.server.replica.expiry.switch_lookahead import EarlyResult
+from raftudp.server.replica.guards.application_rights import may_run
+from raftudp.server.replica.guards.data_limit import UNCHECKED_TRANSACTIONS_MAXIMUM, DataLimit
+from raftudp.server.replica.guards.token_audit import TokenAudit
+from raftudp.server.replica.received import (
+    Origin,
+    ReceivedRequest,
+    RequestReport,
+    UnversionedOrigin,
+)
+from raftudp.server.replica.requests.keyspace_requests import KeyspaceRequests
+from raftudp.server.replica.requests.lock_queues import LockQueues
+from raftudp.server.replica.response_batcher import ResponseBatcher, encoding_work
+from raftudp.server.replica.scheduling.budget import WorkBudget
+from raftudp.server.replica.scheduling.log_work import LogWork
+from raftudp.server.replica.scheduling.turns import WorkQueues
 
 SLOW_US: Final = 100_000
 """A request that takes longer is logged."""

@@ -1,6 +1,6 @@
 """How the components of a replica say that they have work.
 
-An iteration calls only the components that are due. See raftudp/replica/README.md#alarms.
+An iteration calls only the components that are due. See raftudp/server/replica/README.md#alarms.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, TypeAlias
 
-from raftudp.consensus.state import NEVER
+from raftudp.core.consensus.state import NEVER
 
 NOW: Final = 0
 """A time that has always passed."""

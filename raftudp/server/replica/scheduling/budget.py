@@ -1,11 +1,12 @@
 """The *budget* is how much work one iteration of the event loop may do besides Raft's messages.
 
-Work is counted in keys (`store.work`). Each kind of work has its own *share* of the budget, so that
-no kind can stop another. An *allowance* is the limit for one call, usually the rest of a share.
+Work is counted in keys (`core.store.work`). Each kind of work has its own *share* of the budget, so
+that no kind can stop another. An *allowance* is the limit for one call, usually the rest of a
+share.
 
 For example, `Dispatcher.run` gets an allowance of 4,096, takes some requests in, and returns the
 work 100. Then 3,996 are left of the share for requests. A step is never interrupted, so the last
-one may exceed the allowance. See raftudp/replica/README.md#the-budget.
+one may exceed the allowance. See raftudp/server/replica/README.md#the-budget.
 """
 
 from __future__ import annotations

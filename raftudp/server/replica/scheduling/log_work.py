@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 
-from raftudp.consensus.vocabulary import Index
+from raftudp.core.consensus.vocabulary import Index
 from raftudp.limits import UNAPPLIED_SHARES_MAXIMUM
 
 

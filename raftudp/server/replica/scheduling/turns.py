@@ -16,12 +16,12 @@ from heapq import heappop, heappush
 from itertools import count
 from typing import Final
 
-from raftudp.consensus.state import NEVER
+from raftudp.core.consensus.state import NEVER
+from raftudp.core.store.keys.range_reads import SEEK_WORK
+from raftudp.core.store.work import COMMAND_WORK, Stepwise
 from raftudp.limits import REPEATED_WITHIN_US, SMALL_WORK, WAITING_PER_CALLER_DIVISOR
-from raftudp.replica.scheduling.alarms import NOW, Alarm
-from raftudp.replica.scheduling.budget import WorkBudget
-from raftudp.store.keys.range_reads import SEEK_WORK
-from raftudp.store.work import COMMAND_WORK, Stepwise
+from raftudp.server.replica.scheduling.alarms import NOW, Alarm
+from raftudp.server.replica.scheduling.budget import WorkBudget
 
 
 class _Job:

@@ -16,15 +16,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
-from raftudp.consensus.vocabulary import Entry, SnapshotHead
-from raftudp.encoding.log_tail import RECORD_ENTRIES, encode_tail
+from raftudp.core.consensus.vocabulary import Entry, SnapshotHead
+from raftudp.core.store.keys.visibility import RESTORE_LOCK
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import work_of
 from raftudp.feature_level import BACKUP_LEVEL
+from raftudp.formats.encoding.log_tail import RECORD_ENTRIES, encode_tail
+from raftudp.formats.wire.client_messages import Backup, BackupBlock, MemberBackup
 from raftudp.limits import BACKUP_BLOCK_BYTES, BACKUP_BLOCKS_AHEAD, BACKUP_TIMEOUT_US
-from raftudp.replica.snapshots.snapshot_steps import SnapshotSource
-from raftudp.store.keys.visibility import RESTORE_LOCK
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import work_of
-from raftudp.wire.client_messages import Backup, BackupBlock, MemberBackup
+from raftudp.server.replica.snapshots.snapshot_steps import SnapshotSource
 
 SILENCE_US: Final = 2_000_000
 """A download that has stood still for so long gives way to a restore."""

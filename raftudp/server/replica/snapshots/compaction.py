@@ -11,7 +11,7 @@ from bisect import bisect_left
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from raftudp.consensus.vocabulary import Index
+from raftudp.core.consensus.vocabulary import Index
 from raftudp.limits import LOG_BYTES_KEPT, LOG_ENTRIES_KEPT
 
 TRIGGER_FACTOR: Final = 2

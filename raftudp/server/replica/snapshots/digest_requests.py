@@ -11,15 +11,15 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from raftudp.consensus.vocabulary import Index
+from raftudp.core.consensus.vocabulary import Index
+from raftudp.core.store.keys.range_reads import SEEK_WORK
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.slices import slice_work
+from raftudp.core.store.state_digest import StateDigest
+from raftudp.core.store.state_machine import FrozenState, ReplicatedState
+from raftudp.core.store.work import work_of
+from raftudp.formats.wire.client_messages import DigestAnswer, DigestRequest
 from raftudp.limits import DIGEST_TIMEOUT_US, DIGESTS_MAXIMUM
-from raftudp.store.keys.range_reads import SEEK_WORK
-from raftudp.store.keys.slices import RecordsSlice
-from raftudp.store.slices import slice_work
-from raftudp.store.state_digest import StateDigest
-from raftudp.store.state_machine import FrozenState, ReplicatedState
-from raftudp.store.work import work_of
-from raftudp.wire.client_messages import DigestAnswer, DigestRequest
 
 
 @dataclass(slots=True)

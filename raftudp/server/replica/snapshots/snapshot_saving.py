@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from raftudp.consensus.vocabulary import Index
+from raftudp.core.consensus.vocabulary import Index
 
 
 class SnapshotStream(Protocol):

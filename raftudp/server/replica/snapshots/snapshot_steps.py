@@ -12,14 +12,25 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable
 from typing import Any, Final
 
-from raftudp.congestion.ranges import Ranges
-from raftudp.congestion.runs import Run, only, piece_of, run_of
-from raftudp.consensus.inputs import Input, SnapshotArrived, SnapshotDamaged, SnapshotProduced
-from raftudp.consensus.messages import InstallSnapshot
-from raftudp.consensus.outputs import PieceReceived, PieceToSend
-from raftudp.consensus.vocabulary import Index, ServerId, SnapshotHead
-from raftudp.encoding.snapshots import SnapshotDecoder, SnapshotEncoder, check_sizes, encode_slice
+from raftudp.core.congestion.ranges import Ranges
+from raftudp.core.congestion.runs import Run, only, piece_of, run_of
+from raftudp.core.consensus.inputs import Input, SnapshotArrived, SnapshotDamaged, SnapshotProduced
+from raftudp.core.consensus.messages import InstallSnapshot
+from raftudp.core.consensus.outputs import PieceReceived, PieceToSend
+from raftudp.core.consensus.vocabulary import Index, ServerId, SnapshotHead
+from raftudp.core.store.keys.range_reads import SEEK_WORK
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.shared_slices import shared
+from raftudp.core.store.slices import Slice, slice_work
+from raftudp.core.store.state_machine import FrozenState, ReplicatedState
+from raftudp.core.store.work import work_of
 from raftudp.errors import DecodeError
+from raftudp.formats.encoding.snapshots import (
+    SnapshotDecoder,
+    SnapshotEncoder,
+    check_sizes,
+    encode_slice,
+)
 from raftudp.limits import (
     DATAGRAMS_PER_WAKEUP,
     REORDER_BYTES_MAXIMUM,
@@ -27,14 +38,8 @@ from raftudp.limits import (
     SNAPSHOT_PIECE_BYTES_MAXIMUM,
     SNAPSHOT_PIECES_AHEAD_MAXIMUM,
 )
-from raftudp.replica.received import FormatFault
-from raftudp.replica.snapshots.snapshot_saving import SnapshotFiles, SnapshotStream
-from raftudp.store.keys.range_reads import SEEK_WORK
-from raftudp.store.keys.slices import RecordsSlice
-from raftudp.store.shared_slices import shared
-from raftudp.store.slices import Slice, slice_work
-from raftudp.store.state_machine import FrozenState, ReplicatedState
-from raftudp.store.work import work_of
+from raftudp.server.replica.received import FormatFault
+from raftudp.server.replica.snapshots.snapshot_saving import SnapshotFiles, SnapshotStream
 
 ENCODED_SLICES_KEPT: Final = 8
 """Of a snapshot that is encoded when it is sent: one for each follower, and one for repetitions."""

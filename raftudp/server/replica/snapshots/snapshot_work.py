@@ -9,28 +9,28 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from raftudp.congestion.runs import message_of
-from raftudp.consensus.inputs import Input, LogCompacted
-from raftudp.consensus.messages import AddressedMessage, InstallSnapshot
-from raftudp.consensus.outputs import Outputs, PieceToSend
-from raftudp.consensus.server import Server
-from raftudp.consensus.state import NEVER
-from raftudp.consensus.vocabulary import Cluster, ServerId, SnapshotHead
+from raftudp.core.congestion.runs import message_of
+from raftudp.core.consensus.inputs import Input, LogCompacted
+from raftudp.core.consensus.messages import AddressedMessage, InstallSnapshot
+from raftudp.core.consensus.outputs import Outputs, PieceToSend
+from raftudp.core.consensus.server import Server
+from raftudp.core.consensus.state import NEVER
+from raftudp.core.consensus.vocabulary import Cluster, ServerId, SnapshotHead
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import PASSED_PER_KEY, STEP_WORK
 from raftudp.errors import EncodeError
 from raftudp.limits import SNAPSHOT_BACKLOG_BYTES, SNAPSHOTS_PER_PROCESS_BITS
-from raftudp.replica.received import FormatFault
-from raftudp.replica.scheduling.alarms import NOW, Alarm
-from raftudp.replica.snapshots.backup_requests import Backups
-from raftudp.replica.snapshots.compaction import Compaction
-from raftudp.replica.snapshots.digest_requests import Digests
-from raftudp.replica.snapshots.snapshot_saving import SnapshotFiles, SnapshotStream
-from raftudp.replica.snapshots.snapshot_steps import (
+from raftudp.server.replica.received import FormatFault
+from raftudp.server.replica.scheduling.alarms import NOW, Alarm
+from raftudp.server.replica.snapshots.backup_requests import Backups
+from raftudp.server.replica.snapshots.compaction import Compaction
+from raftudp.server.replica.snapshots.digest_requests import Digests
+from raftudp.server.replica.snapshots.snapshot_saving import SnapshotFiles, SnapshotStream
+from raftudp.server.replica.snapshots.snapshot_steps import (
     IncomingSnapshots,
     OutgoingSnapshots,
     SnapshotSource,
 )
-from raftudp.store.state_machine import ReplicatedState
-from raftudp.store.work import PASSED_PER_KEY, STEP_WORK
 
 DISK_WAIT_US: Final = 2_000
 """Saving a snapshot pauses for so long when the disk is behind."""

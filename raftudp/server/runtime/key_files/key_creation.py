@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from raftudp.disk.durability import sync
-from raftudp.wire.envelope import KeyRing
-from raftudp.wire.keys import SHARED_KEY_BYTES
+from raftudp.formats.wire.envelope import KeyRing
+from raftudp.formats.wire.keys import SHARED_KEY_BYTES
+from raftudp.system.disk.durability import sync
 
 
 def new_key_text() -> str:

@@ -12,10 +12,10 @@ from typing import Final
 from raftudp.common.sentences import listed
 from raftudp.diagnosis.commands import kubectl_command
 from raftudp.errors import ConfigurationError, KubernetesError
-from raftudp.kubernetes.api import KubernetesApi
-from raftudp.kubernetes.replica_pods import pods_with_key
-from raftudp.kubernetes.secret_fields import DATA_KEY, Secret, SecretName
-from raftudp.runtime.key_files.key_creation import new_key_text
+from raftudp.server.runtime.key_files.key_creation import new_key_text
+from raftudp.system.kubernetes.api import KubernetesApi
+from raftudp.system.kubernetes.replica_pods import pods_with_key
+from raftudp.system.kubernetes.secret_fields import DATA_KEY, Secret, SecretName
 
 SECRET: Final = "secret:"  # noqa: S105  # a prefix, not a password
 

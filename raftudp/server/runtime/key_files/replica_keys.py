@@ -7,11 +7,11 @@ from pathlib import Path
 
 from raftudp.common.user_files import stamp_of
 from raftudp.errors import KeyFileError
-from raftudp.runtime.configuration import read_keys
-from raftudp.runtime.log.telemetry import Telemetry
-from raftudp.runtime.transport.datagram_transport import DatagramTransport
-from raftudp.wire.envelope import KeyRing
-from raftudp.wire.keys import COPY_ADVICE
+from raftudp.formats.wire.envelope import KeyRing
+from raftudp.formats.wire.keys import COPY_ADVICE
+from raftudp.server.runtime.configuration import read_keys
+from raftudp.server.runtime.log.telemetry import Telemetry
+from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
 
 
 class ReplicaKeys:

@@ -11,8 +11,8 @@ import click
 
 from raftudp.common.program import variable
 from raftudp.errors import MachineError, RaftudpError, StorageError
-from raftudp.runtime.configuration import LOG_FORMATS
-from raftudp.runtime.log.telemetry import Telemetry, configure_logging
+from raftudp.server.runtime.configuration import LOG_FORMATS
+from raftudp.server.runtime.log.telemetry import Telemetry, configure_logging
 
 
 def report(

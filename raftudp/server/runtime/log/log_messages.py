@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from raftudp.consensus.trace import Action, TraceEvent
-from raftudp.wire import replica_states
+from raftudp.core.consensus.trace import Action, TraceEvent
+from raftudp.formats.wire import replica_states
 
 EVENTS: Final[Mapping[Action, str]] = {
     Action.BIND: "This replica belongs to a cluster now.",

@@ -5,12 +5,12 @@ from __future__ import annotations
 import logging
 from typing import Final
 
+from raftudp.core.store.restores.commands import PLACEHOLDER
+from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.judgement import pending_restore
 from raftudp.diagnosis.restore_report import RestoreReport
-from raftudp.runtime.log.telemetry import Telemetry
-from raftudp.store.restores.commands import PLACEHOLDER
-from raftudp.store.state_machine import ReplicatedState
+from raftudp.server.runtime.log.telemetry import Telemetry
 
 PLACEHOLDER_UPDATES: Final = 25
 """About 5 s. A command that has created the cluster can take its lock only after that creation."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.consensus.outputs import ServerStatus
-from raftudp.consensus.vocabulary import Role
+from raftudp.core.consensus.outputs import ServerStatus
+from raftudp.core.consensus.vocabulary import Role
 from raftudp.diagnosis.judgement import tolerated_failures
 
 SILENT_US: Final = 2_000_000

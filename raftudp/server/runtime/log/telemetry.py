@@ -14,20 +14,25 @@ from functools import partial
 from typing import Any, Final
 
 from raftudp.common.sizes import size_text
-from raftudp.consensus.outputs import ServerStatus
-from raftudp.consensus.trace import Action, TraceEvent
-from raftudp.consensus.vocabulary import NO_MEMBERSHIP, Membership, ServerId
+from raftudp.core.consensus.outputs import ServerStatus
+from raftudp.core.consensus.trace import Action, TraceEvent
+from raftudp.core.consensus.vocabulary import NO_MEMBERSHIP, Membership, ServerId
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN, DATAGRAM_BYTES_MINIMUM
-from raftudp.network.paths import PathChange
-from raftudp.network.udp import GsoRefusal
-from raftudp.replica.guards.data_limit import DataLimit
-from raftudp.replica.received import FormatFault, RequestReport
-from raftudp.runtime.file_worker import FileWorker
-from raftudp.runtime.log.data_warnings import DataWarnings, Fullness
-from raftudp.runtime.log.log_messages import STATES, message_of, refusals_message, request_message
-from raftudp.runtime.log.plain_structlog import structlog
-from raftudp.runtime.log.silent_members import SILENT_US, SilentMembers
-from raftudp.runtime.log.text_lines import text_line
+from raftudp.server.replica.guards.data_limit import DataLimit
+from raftudp.server.replica.received import FormatFault, RequestReport
+from raftudp.server.runtime.file_worker import FileWorker
+from raftudp.server.runtime.log.data_warnings import DataWarnings, Fullness
+from raftudp.server.runtime.log.log_messages import (
+    STATES,
+    message_of,
+    refusals_message,
+    request_message,
+)
+from raftudp.server.runtime.log.plain_structlog import structlog
+from raftudp.server.runtime.log.silent_members import SILENT_US, SilentMembers
+from raftudp.server.runtime.log.text_lines import text_line
+from raftudp.system.network.paths import PathChange
+from raftudp.system.network.udp import GsoRefusal
 
 LINES_PER_SECOND: Final = 20
 """The limit for each event that others can cause. The next line of the event has the number of

@@ -11,12 +11,12 @@ import logging
 from collections.abc import Callable
 from typing import Final
 
-from raftudp.consensus.outputs import ServerStatus
-from raftudp.consensus.vocabulary import FIRST_EPOCH, Membership, Role
+from raftudp.core.consensus.outputs import ServerStatus
+from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Membership, Role
 from raftudp.errors import FoundingError
-from raftudp.marker.content import Marker, MarkerContent, MarkerState
-from raftudp.network.addresses import Starter, is_short_form, start_thread
-from raftudp.runtime.log.telemetry import Telemetry
+from raftudp.server.runtime.log.telemetry import Telemetry
+from raftudp.system.marker.content import Marker, MarkerContent, MarkerState
+from raftudp.system.network.addresses import Starter, is_short_form, start_thread
 
 RETRY_US: Final = 10_000_000
 

@@ -11,13 +11,13 @@ import logging
 from collections.abc import Callable
 from typing import Final
 
-from raftudp.consensus.vocabulary import Cluster
+from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.diagnosis.advice import OWN_MARKER_MISSING, OWN_OTHER_MARKER
 from raftudp.errors import FoundingError
-from raftudp.marker.content import Marker, MarkerContent, MarkerState
-from raftudp.marker.file_marker import FileMarker
-from raftudp.network.addresses import Starter, start_thread
-from raftudp.runtime.log.telemetry import Telemetry
+from raftudp.server.runtime.log.telemetry import Telemetry
+from raftudp.system.marker.content import Marker, MarkerContent, MarkerState
+from raftudp.system.marker.file_marker import FileMarker
+from raftudp.system.network.addresses import Starter, start_thread
 
 INTERVAL_US: Final = 10_000_000
 """How often a marker that is not a file is read. Each time is a request to a server."""

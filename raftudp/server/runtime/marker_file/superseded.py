@@ -1,14 +1,14 @@
 """Decides at the start whether the data on disk is outdated, because the cluster was recovered
 without this replica.
 
-See raftudp/disk/README.md#the-marker-file-at-a-start.
+See raftudp/system/disk/README.md#the-marker-file-at-a-start.
 """
 
 from __future__ import annotations
 
-from raftudp.consensus.vocabulary import Cluster, ServerId
+from raftudp.core.consensus.vocabulary import Cluster, ServerId
 from raftudp.errors import ConfigurationError
-from raftudp.marker.content import MarkerContent, MarkerState
+from raftudp.system.marker.content import MarkerContent, MarkerState
 
 
 def is_superseded(content: MarkerContent | None, identity: ServerId, cluster: Cluster) -> bool:

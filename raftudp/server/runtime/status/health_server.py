@@ -25,9 +25,7 @@ from prometheus_client.registry import Collector
 
 from raftudp.common.clock import monotonic_us
 from raftudp.common.histogram import BOUNDS_US, Histogram
-from raftudp.network.addresses import HostPort
-from raftudp.network.binding import bind
-from raftudp.runtime.status.health import (
+from raftudp.server.runtime.status.health import (
     COUNTERS,
     GAUGES,
     IN_SECONDS,
@@ -36,6 +34,8 @@ from raftudp.runtime.status.health import (
     STATES,
     HealthState,
 )
+from raftudp.system.network.addresses import HostPort
+from raftudp.system.network.binding import bind
 
 REQUEST_TIMEOUT_S: Final = 5.0
 REQUESTS_AT_A_TIME_MAXIMUM: Final = 16

@@ -11,8 +11,8 @@ from typing import Final
 
 from raftudp.diagnosis.commands import kubectl_command
 from raftudp.errors import KubernetesError
-from raftudp.kubernetes.api import KubernetesApi, Object, object_path
-from raftudp.network.addresses import Starter, start_thread
+from raftudp.system.kubernetes.api import KubernetesApi, Object, object_path
+from raftudp.system.network.addresses import Starter, start_thread
 
 UID_VARIABLE: Final = "POD_UID"
 """The environment variable with the pod's UID, which `kubectl describe` needs to find the Events.

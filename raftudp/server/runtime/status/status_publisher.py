@@ -8,29 +8,29 @@ from typing import Final
 
 from raftudp.common.clock import time_of_day_us
 from raftudp.common.recent_maximum import RecentMaximum
-from raftudp.consensus.outputs import ServerStatus
+from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.diagnosis.commands import NO_SITE, Site
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.level_figure import level_figure
 from raftudp.diagnosis.path_figures import path_figures
 from raftudp.diagnosis.stopped_machine import StoppedMachine
-from raftudp.network.udp import UdpSocket
-from raftudp.replica.replica import Replica
-from raftudp.replica.self_report import ROLE_NAMES
-from raftudp.runtime.disk_storage import DiskStorage
-from raftudp.runtime.log.restore_log import RestoreLog, report_of
-from raftudp.runtime.log.telemetry import Telemetry
-from raftudp.runtime.status.health import HealthState, StatusSnapshot, message_label
-from raftudp.runtime.status.history_age import HistoryAge
-from raftudp.runtime.status.pod_events import (
+from raftudp.formats.wire import replica_states
+from raftudp.server.replica.replica import Replica
+from raftudp.server.replica.self_report import ROLE_NAMES
+from raftudp.server.runtime.disk_storage import DiskStorage
+from raftudp.server.runtime.log.restore_log import RestoreLog, report_of
+from raftudp.server.runtime.log.telemetry import Telemetry
+from raftudp.server.runtime.status.health import HealthState, StatusSnapshot, message_label
+from raftudp.server.runtime.status.history_age import HistoryAge
+from raftudp.server.runtime.status.pod_events import (
     MAY_HOLD_ONLY_COPY,
     REASONS_OF_STATES,
     WAITS_FOR_OTHERS,
 )
-from raftudp.runtime.stopping.graceful_shutdown import GracefulShutdown
-from raftudp.runtime.transport.datagram_transport import DatagramTransport
-from raftudp.runtime.transport.peer_versions import too_old_finding
-from raftudp.wire import replica_states
+from raftudp.server.runtime.stopping.graceful_shutdown import GracefulShutdown
+from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
+from raftudp.server.runtime.transport.peer_versions import too_old_finding
+from raftudp.system.network.udp import UdpSocket
 
 QUIET_WAIT_US: Final = 5_000_000
 """Most replicas end within this time after a stop request. A replica that takes longer reports what

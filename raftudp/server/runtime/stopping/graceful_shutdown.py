@@ -1,10 +1,10 @@
 """Decides when a replica that was told to stop may end, and what it does until then.
 
 A leader hands over leadership first. A follower asks the leader for permission, and the leader
-permits one stop after the other (`consensus.stop_permission`). A replica that does not come back
-asks the leader to remove it from the membership instead. After a timeout the replica ends without
-permission. The timeout is longer while the replica may have the only copy of the data, in memory.
-See raftudp/docs/reference/replicas.md#stopping-a-replica.
+permits one stop after the other (`core.consensus.stop_permission`). A replica that does not come
+back asks the leader to remove it from the membership instead. After a timeout the replica ends
+without permission. The timeout is longer while the replica may have the only copy of the data, in
+memory. See raftudp/docs/reference/replicas.md#stopping-a-replica.
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
-from raftudp.consensus.outputs import ServerStatus
-from raftudp.consensus.quorum import quorum_size
-from raftudp.consensus.vocabulary import Role
+from raftudp.core.consensus.outputs import ServerStatus
+from raftudp.core.consensus.quorum import quorum_size
+from raftudp.core.consensus.vocabulary import Role
 
 TRANSFER_INTERVAL_US: Final = 100_000
 

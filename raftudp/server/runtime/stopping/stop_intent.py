@@ -17,10 +17,10 @@ from typing import Final, NamedTuple, TypeGuard
 from urllib.parse import quote
 
 from raftudp.errors import KubernetesError
-from raftudp.kubernetes.api import DELETED, KubernetesApi, Object, object_path
-from raftudp.kubernetes.pod_names import set_and_ordinal
 from raftudp.limits import MEMBERS_MAXIMUM
-from raftudp.network.addresses import Starter, start_thread
+from raftudp.system.kubernetes.api import DELETED, KubernetesApi, Object, object_path
+from raftudp.system.kubernetes.pod_names import set_and_ordinal
+from raftudp.system.network.addresses import Starter, start_thread
 
 TIMEOUT_S: Final = 3.0
 """The timeout for each step of a request to the API server."""

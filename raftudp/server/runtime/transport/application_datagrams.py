@@ -8,14 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from raftudp.congestion.runs import datagram_count
-from raftudp.consensus.vocabulary import Cluster, ServerId
-from raftudp.limits import IDENTIFIER_BYTES
-from raftudp.network.udp import Datagrams, SocketAddress
-from raftudp.replica.received import AnswerTo
-from raftudp.wire.batches import decrypt_batch, encrypt_answers
-from raftudp.wire.client_messages import Answer
-from raftudp.wire.envelope import (
+from raftudp.core.congestion.runs import datagram_count
+from raftudp.core.consensus.vocabulary import Cluster, ServerId
+from raftudp.formats.wire.batches import decrypt_batch, encrypt_answers
+from raftudp.formats.wire.client_messages import Answer
+from raftudp.formats.wire.envelope import (
     KEY_ID,
     DatagramDecryptor,
     DatagramEncryptor,
@@ -23,6 +20,9 @@ from raftudp.wire.envelope import (
     KeyRing,
     Kind,
 )
+from raftudp.limits import IDENTIFIER_BYTES
+from raftudp.server.replica.received import AnswerTo
+from raftudp.system.network.udp import Datagrams, SocketAddress
 
 
 class ApplicationDatagrams:

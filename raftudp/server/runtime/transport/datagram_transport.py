@@ -9,37 +9,14 @@ from collections.abc import Sequence
 from operator import attrgetter
 from typing import Final, NamedTuple
 
-from raftudp.congestion.path import NEVER
-from raftudp.congestion.runs import count_by_class, datagram_count, split_segments
-from raftudp.consensus.messages import AddressedMessage, DiscoveryMessage, EpochNotice, Message
-from raftudp.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
+from raftudp.core.congestion.path import NEVER
+from raftudp.core.congestion.runs import count_by_class, datagram_count, split_segments
+from raftudp.core.consensus.messages import AddressedMessage, DiscoveryMessage, EpochNotice, Message
+from raftudp.core.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.diagnosis.path_figures import DATAGRAM_BYTES
 from raftudp.errors import EncodeError
-from raftudp.limits import (
-    DATAGRAM_BYTES_LOOPBACK,
-    FIGURES_MAXIMUM,
-    HEARD_MAXIMUM,
-    IDENTIFIER_BYTES,
-    LARGE_DATAGRAM_BYTES,
-)
-from raftudp.network.addresses import NAMES_MET_MAXIMUM, AddressBook
-from raftudp.network.paths import WORTHWHILE_BYTES, PathChange, Paths
-from raftudp.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
-from raftudp.replica.failed_answers import fault_of, substitute_for
-from raftudp.replica.received import (
-    EARLIER_ORIGINS,
-    AnswerTo,
-    FormatFault,
-    Origin,
-    ReceivedRequest,
-    UnversionedOrigin,
-)
-from raftudp.runtime.transport.application_datagrams import ApplicationDatagrams
-from raftudp.runtime.transport.duplicate_process import DuplicateProcessWatch
-from raftudp.runtime.transport.old_figures import packed_figures
-from raftudp.runtime.transport.peer_versions import PeerVersions
-from raftudp.wire.batches import decrypt_batch, encrypt_answers, encrypt_messages
-from raftudp.wire.client_messages import (
+from raftudp.formats.wire.batches import decrypt_batch, encrypt_answers, encrypt_messages
+from raftudp.formats.wire.client_messages import (
     PROBE,
     AddressAnswer,
     AddressRequest,
@@ -53,10 +30,10 @@ from raftudp.wire.client_messages import (
     Request,
     probe_arrived,
 )
-from raftudp.wire.codec import (
+from raftudp.formats.wire.codec import (
     encode_request,
 )
-from raftudp.wire.envelope import (
+from raftudp.formats.wire.envelope import (
     ANY_SERVER,
     CLIENT_NAME,
     DatagramDecryptor,
@@ -66,6 +43,29 @@ from raftudp.wire.envelope import (
     Kind,
     Route,
 )
+from raftudp.limits import (
+    DATAGRAM_BYTES_LOOPBACK,
+    FIGURES_MAXIMUM,
+    HEARD_MAXIMUM,
+    IDENTIFIER_BYTES,
+    LARGE_DATAGRAM_BYTES,
+)
+from raftudp.server.replica.failed_answers import fault_of, substitute_for
+from raftudp.server.replica.received import (
+    EARLIER_ORIGINS,
+    AnswerTo,
+    FormatFault,
+    Origin,
+    ReceivedRequest,
+    UnversionedOrigin,
+)
+from raftudp.server.runtime.transport.application_datagrams import ApplicationDatagrams
+from raftudp.server.runtime.transport.duplicate_process import DuplicateProcessWatch
+from raftudp.server.runtime.transport.old_figures import packed_figures
+from raftudp.server.runtime.transport.peer_versions import PeerVersions
+from raftudp.system.network.addresses import NAMES_MET_MAXIMUM, AddressBook
+from raftudp.system.network.paths import WORTHWHILE_BYTES, PathChange, Paths
+from raftudp.system.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
 
 HEARD_WITHIN_US: Final = 5_000_000
 """A diagnosis tells the size of datagrams only for peers that were heard within this time."""

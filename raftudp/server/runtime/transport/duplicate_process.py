@@ -3,14 +3,14 @@
 With a disk, an instance continues in a new process after a restart. So other servers see a new
 process ID under the same instance ID, once for each restart. If the old process still sends
 messages long after that, both are running, and their votes and acknowledgements are worthless. See
-raftudp/disk/README.md#old-copies-of-a-data-directory.
+raftudp/system/disk/README.md#old-copies-of-a-data-directory.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from raftudp.consensus.vocabulary import ServerId
+from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.limits import SENDING_PROCESSES_MAXIMUM
 
 OVERLAP_US: Final = 5_000_000

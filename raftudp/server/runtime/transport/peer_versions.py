@@ -2,7 +2,7 @@
 
 The question is a client's `Status` request, because every release answers it. The answer holds for
 one process, so a replica may restart with another version.
-See raftudp/consensus/README.md#versions-of-peers.
+See raftudp/core/consensus/README.md#versions-of-peers.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import Any, Final
 
-from raftudp.compat import releases
-from raftudp.congestion.runs import message_of
-from raftudp.consensus.messages import AddressedMessage
+from raftudp.common.compat import releases
+from raftudp.core.congestion.runs import message_of
+from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.diagnosis.finding import Finding
 from raftudp.errors import DecodeError
-from raftudp.network.udp import SocketAddress
-from raftudp.wire.client_messages import PROBE, Part, Request, Status, StatusAnswer
-from raftudp.wire.codec import decode_answer
-from raftudp.wire.compat.parts import PartReceiver
-from raftudp.wire.replica_states import PEERS_TOO_OLD
+from raftudp.formats.wire.client_messages import PROBE, Part, Request, Status, StatusAnswer
+from raftudp.formats.wire.codec import decode_answer
+from raftudp.formats.wire.compat.parts import PartReceiver
+from raftudp.formats.wire.replica_states import PEERS_TOO_OLD
+from raftudp.system.network.udp import SocketAddress
 
 ASK_INTERVAL_US: Final = 40_000
 """The shortest time between two questions. The next heartbeat repeats a lost one."""

@@ -6,15 +6,15 @@ from collections.abc import Callable
 
 import pytest
 
-from raftudp.compat.levels import KEYSPACE, ONE_REVISION
-from raftudp.compat.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE_BYTES_OLD
-from raftudp.encoding.records import encode_command
+from raftudp.common.compat.levels import KEYSPACE, ONE_REVISION
+from raftudp.common.compat.limits import COMMAND_BYTES_OLD, KEY_BYTES_OLD, VALUE_BYTES_OLD
+from raftudp.core.store import commands as c
+from raftudp.core.store.commands import Operation, Outcome
+from raftudp.core.store.keys import commands as k
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.encoding.records import encode_command
 from raftudp.limits import TOKEN_BYTES_MAXIMUM
-from raftudp.store import commands as c
-from raftudp.store.commands import Operation, Outcome
-from raftudp.store.keys import commands as k
-from raftudp.store.state_machine import ReplicatedState
-from tests.store.applying import apply, machine_with_session, write
+from tests.core.store.applying import apply, machine_with_session, write
 
 
 def nested(*compares: k.Compare, step: k.Step | None = None) -> k.Txn:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.consensus.vocabulary import NO_MEMBERSHIP
+from raftudp.core.consensus.vocabulary import NO_MEMBERSHIP
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.reports import ServerReport
-from raftudp.gateway.dashboard import recorder as module
-from raftudp.gateway.dashboard.recorder import Recorder
+from raftudp.formats.wire.client_messages import HistoryAnswer, LeaderHint, PastEvent, StatusAnswer
+from raftudp.gateways.http.dashboard import recorder as module
+from raftudp.gateways.http.dashboard.recorder import Recorder
 from raftudp.timeline.lanes import spans
 from raftudp.timeline.story import story
-from raftudp.wire.client_messages import HistoryAnswer, LeaderHint, PastEvent, StatusAnswer
 
 SECOND = 1_000_000
 FOLLOWER = StatusAnswer(

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.compat.levels import ONE_REVISION
-from raftudp.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
-from raftudp.store.commands import Outcome, Put
-from raftudp.wire import client_messages as w
-from raftudp.wire.compat import messages as old_wire
-from tests.replica.in_memory_cluster import InMemoryCluster, only
+from raftudp.common.compat.levels import ONE_REVISION
+from raftudp.common.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
+from raftudp.core.store.commands import Outcome, Put
+from raftudp.formats.wire import client_messages as w
+from raftudp.formats.wire.compat import messages as old_wire
+from tests.server.replica.in_memory_cluster import InMemoryCluster, only
 
 LONG = Put(b"b" * (KEY_BYTES_OLD + 1), b"")
 LARGE = Put(b"b", bytes(VALUE_BYTES_OLD + 1))

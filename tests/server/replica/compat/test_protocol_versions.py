@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.encoding import cbor
+from raftudp.core.store.commands import Put
+from raftudp.core.store.keys.changes import Place
+from raftudp.core.store.keys.commands import GetRange
 from raftudp.feature_level import FLOOR, SERVING_LEVEL
-from raftudp.replica.compat.answers import BY_TYPE
-from raftudp.replica.compat.translator import _current
-from raftudp.replica.received import UnversionedOrigin
-from raftudp.store.commands import Put
-from raftudp.store.keys.changes import Place
-from raftudp.store.keys.commands import GetRange
-from raftudp.wire import client_messages as w
-from raftudp.wire.codec import decode_answer, decode_request, encode_answer
-from raftudp.wire.compat import messages as old
-from tests.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
+from raftudp.formats.encoding import cbor
+from raftudp.formats.wire import client_messages as w
+from raftudp.formats.wire.codec import decode_answer, decode_request, encode_answer
+from raftudp.formats.wire.compat import messages as old
+from raftudp.server.replica.compat.answers import BY_TYPE
+from raftudp.server.replica.compat.translator import _current
+from raftudp.server.replica.received import UnversionedOrigin
+from tests.server.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
 
 
 @pytest.mark.parametrize("fields", [(999, 7, b"x"), (26, 7, bytes(16), (99, "x"))])

@@ -12,8 +12,8 @@ from typing import Any
 import grpc
 from google.protobuf.json_format import MessageToDict
 
-from raftudp.etcd.calls.methods import METHODS
-from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.calls.methods import METHODS
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from tests.suites.integration.gateway.callers import TIMEOUT_S
 
 BY_NAME = {one.name.partition("/")[2]: one for one in METHODS if one.json_paths}

@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager, contextmanager
 from typing import Any, NamedTuple, Protocol
 
 from raftudp import Change, Client, Item, LocalCluster
-from raftudp.etcd.protocol.messages import Proto
+from raftudp.gateways.etcd.protocol.messages import Proto
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.gateway.callers import TIMEOUT_S, Http, cluster_options
 

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from raftudp import LocalCluster
-from raftudp.serving.access.token_file import create_token_file, read_token_file
+from raftudp.gateways.shared.access.token_file import create_token_file, read_token_file
 from tests.suites.integration.gateway.callers import TIMEOUT_S, cluster_options, until
 from tests.suites.integration.replicas import clean_environment, free_ports
 

@@ -18,11 +18,11 @@ import pytest
 from raftudp import LocalCluster
 from raftudp.cli.access import access
 from raftudp.errors import ConfigurationError
-from raftudp.serving.access.management import add_token, remove_token, rights_from
-from raftudp.serving.certificate import Certificate
-from raftudp.serving.settings import GatewaySettings
+from raftudp.gateways.shared.access.management import add_token, remove_token, rights_from
+from raftudp.gateways.shared.certificate import Certificate
+from raftudp.gateways.shared.settings import GatewaySettings
 from tests.command_runner import CommandRunner
-from tests.serving.authority import Authority
+from tests.gateways.shared.authority import Authority
 from tests.suites.integration.etcd.clients import BY_NAME, Grpc, Json
 from tests.suites.integration.etcd.servers import administrator_token, etcdctl, log_of, server
 

@@ -16,7 +16,7 @@ import grpc
 import pytest
 
 from raftudp import AsyncClient, LocalCluster
-from tests.serving.authority import Authority, Days, write_bundle
+from tests.gateways.shared.authority import Authority, Days, write_bundle
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.etcd.servers import etcdctl, log_of, program, server
 from tests.suites.integration.gateway.callers import TIMEOUT_S, until

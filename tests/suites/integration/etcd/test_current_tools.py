@@ -8,7 +8,7 @@ import grpc
 import pytest
 
 from raftudp import LocalCluster
-from raftudp.etcd.protocol.messages import pb
+from raftudp.gateways.etcd.protocol.messages import pb
 from tests.suites.integration.etcd.clients import Grpc, Json
 from tests.suites.integration.etcd.servers import administrator_token, real_etcd, server
 from tests.suites.integration.gateway.callers import TIMEOUT_S, until

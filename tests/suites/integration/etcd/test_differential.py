@@ -18,9 +18,9 @@ from typing import Any
 import grpc
 import pytest
 
-from raftudp.etcd.protocol.messages import pb
+from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.limits import KEY_BYTES_MAXIMUM
-from tests.etcd.test_json import ACCEPTED, REFUSED
+from tests.gateways.etcd.test_json import ACCEPTED, REFUSED
 from tests.suites.integration.etcd.clients import Grpc, Json, as_fields
 from tests.suites.integration.etcd.random_requests import FUTURE, LEASES, Fields, RandomRequests
 from tests.suites.integration.etcd.servers import real_etcd

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from raftudp import LocalCluster
-from raftudp.serving.access import management
+from raftudp.gateways.shared.access import management
 from tests.suites.integration.etcd.servers import OPEN, etcdctl, etcdctl_command, running, server
 from tests.suites.integration.etcd.test_programs_across_restores import Administrator
 from tests.suites.integration.gateway.callers import Http, gateway_process, until

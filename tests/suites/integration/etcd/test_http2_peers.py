@@ -19,11 +19,11 @@ import grpc
 import pytest
 
 from raftudp import LocalCluster
-from raftudp.etcd.protocol.messages import pb
+from raftudp.gateways.etcd.protocol.messages import pb
 from raftudp.limits import MIB
-from tests.etcd import raw_http2 as raw
-from tests.etcd.raw_http2 import message, put
-from tests.serving.authority import Authority
+from tests.gateways.etcd import raw_http2 as raw
+from tests.gateways.etcd.raw_http2 import message, put
+from tests.gateways.shared.authority import Authority
 from tests.suites.integration.etcd.clients import Grpc, Json
 from tests.suites.integration.etcd.servers import (
     OPEN,

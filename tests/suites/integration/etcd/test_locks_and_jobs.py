@@ -14,7 +14,7 @@ from patroni.dcs.etcd import DnsCachingResolver
 from patroni.dcs.etcd3 import Etcd3Client
 
 from raftudp import LocalCluster
-from raftudp.etcd.protocol.messages import pb
+from raftudp.gateways.etcd.protocol.messages import pb
 from tests.suites.integration.etcd.clients import Grpc, Json, as_fields
 from tests.suites.integration.etcd.servers import (
     OPEN,

@@ -13,11 +13,11 @@ from typing import Any
 
 import pytest
 
-from tests.kubernetes.api_server import write_certificate
 from tests.suites.integration.etcd.clients import Json
 from tests.suites.integration.etcd.servers import accepts, tcp_ports
 from tests.suites.integration.gateway.callers import TIMEOUT_S, until
 from tests.suites.integration.test_machines_with_systemd import NAMES, Machines
+from tests.system.kubernetes.api_server import write_certificate
 
 UNIT = "raftudp-etcd"
 PUT = json.dumps({"key": "L3NlcnZpY2UvYQ==", "value": "MQ=="})

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from raftudp import LocalCluster
-from raftudp.etcd.protocol.messages import pb
+from raftudp.gateways.etcd.protocol.messages import pb
 from tests.suites.integration.etcd.servers import OPEN, server_process, tcp_ports
 from tests.suites.performance.stress.grpc_client import Call, Connection, connect, encoded
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from raftudp.limits import TOKEN_RECORD_PREFIX
-from tests.administration.etcd_files import member_file, put
+from tests.operations.administration.etcd_files import member_file, put
 from tests.suites.integration.commands import raftudp
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.etcd.servers import (

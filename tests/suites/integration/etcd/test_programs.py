@@ -12,7 +12,7 @@ import dns.query
 import pytest
 
 from raftudp import LocalCluster
-from raftudp.serving.access.management import add_token, rights_from
+from raftudp.gateways.shared.access.management import add_token, rights_from
 from tests.suites.integration.etcd.clients import Grpc, Json
 from tests.suites.integration.etcd.databases import Database
 from tests.suites.integration.etcd.servers import (

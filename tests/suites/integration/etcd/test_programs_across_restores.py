@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 
 from raftudp import AsyncClient, ChangesLost, Held, LocalCluster, NotDone, RestoreInProgress
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.backup import back_up
-from raftudp.administration.replacement import Replacement, new_name
-from raftudp.administration.restore import restore
-from raftudp.administration.restore_plan import RestoreOptions
-from raftudp.marker.file_marker import FileMarker
-from raftudp.serving.access import management
-from raftudp.serving.access.tokens import hash_of
+from raftudp.gateways.shared.access import management
+from raftudp.gateways.shared.access.tokens import hash_of
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.administration.backup import back_up
+from raftudp.operations.administration.replacement import Replacement, new_name
+from raftudp.operations.administration.restore import restore
+from raftudp.operations.administration.restore_plan import RestoreOptions
+from raftudp.system.marker.file_marker import FileMarker
 from raftudp_shell.commands.prefix_deletion import delete_prefix
 from tests.shell.fakes import context_for
 from tests.suites.integration.gateway.callers import TIMEOUT_S

@@ -13,10 +13,10 @@ import pytest
 from raftudp import ChangesLost, Client, LocalCluster, RestoreInProgress
 from raftudp.client.keys import blocking
 from raftudp.client.restore_requests import RestoreRequests
+from raftudp.core.store.commands import Outcome
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.restores.commands import BeginRestore, RestoreBlock, Source, SwitchRestore
 from raftudp.limits import USER_MARK_PREFIX
-from raftudp.store.commands import Outcome
-from raftudp.store.keys.slices import RecordsSlice
-from raftudp.store.restores.commands import BeginRestore, RestoreBlock, Source, SwitchRestore
 from tests.suites.integration.etcd.servers import OPEN, server
 from tests.suites.integration.gateway.callers import TIMEOUT_S, Http, gateway_process, until
 

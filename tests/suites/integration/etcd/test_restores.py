@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from raftudp import Client
-from raftudp.administration import backup_file
 from raftudp.limits import LOCK_PREFIX
+from raftudp.operations.administration import backup_file
 from tests.suites.integration.commands import raftudp, shell
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.etcd.servers import OPEN, server

@@ -7,8 +7,8 @@ from pathlib import Path
 import grpc
 
 from raftudp import LocalCluster
-from raftudp.serving.access.passwords import new_hash
-from raftudp.serving.access.token_file import create_token_file
+from raftudp.gateways.shared.access.passwords import new_hash
+from raftudp.gateways.shared.access.token_file import create_token_file
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.etcd.servers import etcdctl, server
 from tests.suites.integration.etcd.test_access import DENIED, Authority

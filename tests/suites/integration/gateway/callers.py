@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from raftudp import LocalCluster
-from raftudp.serving.access.token_file import create_token_file, read_token_file
+from raftudp.gateways.shared.access.token_file import create_token_file, read_token_file
 from tests.suites.integration.replicas import free_ports
 
 TIMEOUT_S = 60

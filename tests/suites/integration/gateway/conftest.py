@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from raftudp import Client, LocalCluster
-from raftudp.gateway.local_gateway import LocalGateway
+from raftudp.gateways.http.local_gateway import LocalGateway
 from tests.suites.integration.gateway.callers import Http
 
 

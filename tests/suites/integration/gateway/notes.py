@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftudp.machines.protocol import Rejected
+from raftudp.core.state_machines.protocol import Rejected
 
 
 class Notes:

@@ -14,9 +14,9 @@ import pytest
 from raftudp import LocalCluster
 from raftudp.cli.http import http as command
 from raftudp.cli.keygen import keygen
-from raftudp.gateway.local_gateway import LocalGateway
-from raftudp.serving.access.token_file import read_token_file
-from raftudp.wire.keys import application_key_text
+from raftudp.formats.wire.keys import application_key_text
+from raftudp.gateways.http.local_gateway import LocalGateway
+from raftudp.gateways.shared.access.token_file import read_token_file
 from tests.command_runner import CommandRunner
 from tests.suites.integration.gateway.callers import (
     TIMEOUT_S,

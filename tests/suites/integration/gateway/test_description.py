@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from raftudp import Client, LocalCluster
-from raftudp.gateway.app import ROUTES
-from raftudp.gateway.local_gateway import LocalGateway
+from raftudp.gateways.http.app import ROUTES
+from raftudp.gateways.http.local_gateway import LocalGateway
 from tests.suites.integration.gateway.callers import Http, until
 from tests.suites.integration.replicas import free_ports
 from tests.suites.manual import DOCS, block

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from raftudp import LocalCluster
-from raftudp.serving.access.management import add_token, rights_from
+from raftudp.gateways.shared.access.management import add_token, rights_from
 from tests.suites.integration.gateway.callers import Http, gateway_process, until
 from tests.suites.integration.replicas import RealCluster
 

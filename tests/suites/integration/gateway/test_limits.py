@@ -10,10 +10,10 @@ from http.client import IncompleteRead
 import pytest
 
 from raftudp import Client, LocalCluster
-from raftudp.gateway import shared_state
-from raftudp.gateway.local_gateway import LocalGateway
+from raftudp.gateways.http import shared_state
+from raftudp.gateways.http.local_gateway import LocalGateway
+from raftudp.gateways.shared import connections, requests
 from raftudp.limits import HTTP_HEAD_BYTES_MAXIMUM
-from raftudp.serving import connections, requests
 from tests.suites.integration.gateway.callers import TIMEOUT_S, Http, until
 
 

@@ -13,7 +13,7 @@ import pytest
 import uvloop
 
 from raftudp import Client, LocalCluster, LockHeld
-from raftudp.gateway.local_gateway import LocalGateway
+from raftudp.gateways.http.local_gateway import LocalGateway
 from raftudp.limits import KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 from tests.suites.integration.gateway.callers import Http, answer_of, until
 

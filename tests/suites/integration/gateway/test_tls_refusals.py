@@ -13,12 +13,12 @@ from typing import Any
 import pytest
 import uvloop
 
-from raftudp.serving.certificate import Certificate
-from raftudp.serving.gateway_log import GatewayLog
-from raftudp.serving.settings import GatewaySettings
-from raftudp.serving.tls_listener import TlsListener
-from raftudp.serving.tls_refusals import TlsRefusals
-from tests.serving.authority import Authority
+from raftudp.gateways.shared.certificate import Certificate
+from raftudp.gateways.shared.gateway_log import GatewayLog
+from raftudp.gateways.shared.settings import GatewaySettings
+from raftudp.gateways.shared.tls_listener import TlsListener
+from raftudp.gateways.shared.tls_refusals import TlsRefusals
+from tests.gateways.shared.authority import Authority
 from tests.suites.integration.gateway.callers import TIMEOUT_S
 
 

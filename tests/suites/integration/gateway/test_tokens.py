@@ -10,11 +10,11 @@ from itertools import islice
 import pytest
 
 from raftudp import Client, LocalCluster
-from raftudp.administration.restore_lock import LOCK
 from raftudp.cli.access import access as command
-from raftudp.gateway import sign_in
-from raftudp.gateway.local_gateway import LocalGateway
-from raftudp.serving.access.tokens import hash_of, record_key
+from raftudp.gateways.http import sign_in
+from raftudp.gateways.http.local_gateway import LocalGateway
+from raftudp.gateways.shared.access.tokens import hash_of, record_key
+from raftudp.operations.administration.restore_lock import LOCK
 from tests.command_runner import CommandRunner
 from tests.suites.integration.gateway.callers import Answer, Http, answer_of, cluster_options, until
 

@@ -10,7 +10,7 @@ import pytest
 
 from raftudp import Client
 from raftudp.client.keys import DeleteRange, PutKey, Txn, blocking
-from raftudp.gateway import watches
+from raftudp.gateways.http import watches
 from tests.suites.integration.gateway.callers import Http, until
 
 

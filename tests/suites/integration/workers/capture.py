@@ -44,6 +44,9 @@ def capture(replica: str) -> Iterator[tuple[str, list[bytes]]]:
 
 
 def key_and_nonce(datagram: bytes) -> tuple[bytes, bytes]:
-    """What the encryption key is derived from, and the counter. See raftudp/wire/README.md."""
+    """What the encryption key is derived from, and the counter.
+
+    See raftudp/formats/wire/README.md.
+    """
     prefix_bytes = datagram[1]
     return datagram[3:23], datagram[prefix_bytes : prefix_bytes + 8]

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from raftudp.serving.access.management import add_token, rights_from
+from raftudp.gateways.shared.access.management import add_token, rights_from
 from tests.suites.integration.etcd.servers import OPEN, tcp_ports
 from tests.suites.performance import api_loads as loads
 from tests.suites.performance.api_loads import EtcdTarget, Generated, Target

@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftudp.errors import ClientError
-from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from raftudp.limits import ETCD_OPERATIONS_MAXIMUM
 from tests.suites.integration.replicas import clean_environment, until_timeout
 from tests.suites.performance.comparison.group import Group, Pair, Values

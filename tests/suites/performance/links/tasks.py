@@ -106,8 +106,8 @@ def put_and_get(place: Place, value_bytes: int) -> Task:
 
 def backup(place: Place, file: str) -> Task:
     """The time of a backup. The client knows the leader already."""
-    from raftudp.administration.administrative_command import CommandSettings
-    from raftudp.administration.backup import back_up
+    from raftudp.operations.administration.administrative_command import CommandSettings
+    from raftudp.operations.administration.backup import back_up
 
     with Client(**place) as client:
         client.get("first")

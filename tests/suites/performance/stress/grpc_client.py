@@ -18,7 +18,7 @@ from urllib.parse import unquote
 
 from jh2._hazmat import Decoder  # the public one is pure Python, and much slower
 
-from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, RESET, SETTINGS, PING, WINDOW_UPDATE = 0, 1, 3, 4, 6, 8

@@ -7,7 +7,7 @@ from collections import deque
 
 from raftudp import AsyncClient
 from raftudp.errors import ChangesLost, ClientError, NoAnswer
-from raftudp.etcd.protocol.messages import pb
+from raftudp.gateways.etcd.protocol.messages import pb
 from tests.suites.performance.stress.grpc_client import Call, CallError, Connection, encoded
 from tests.suites.performance.stress.keys import current_revision, key, put_all
 from tests.suites.performance.stress.systems import RaftudpSystem

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from itertools import islice
 
-from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from raftudp.limits import ETCD_OPERATIONS_MAXIMUM
 from tests.suites.performance.stress.trial import Trial, for_each
 

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from itertools import takewhile
 
-from raftudp.etcd.protocol.messages import pb
+from raftudp.gateways.etcd.protocol.messages import pb
 from tests.suites.performance.stress.grpc_client import Call, Connection, encoded
 from tests.suites.performance.stress.trial import Trial, for_each
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import math
 
-from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from tests.suites.performance.stress.grpc_client import CallError
 from tests.suites.performance.stress.keys import all_keys, key, put_all
 from tests.suites.performance.stress.leases import Keeper

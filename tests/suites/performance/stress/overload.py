@@ -15,9 +15,9 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing, suppress
 from itertools import cycle
 
-from raftudp.benchmark.load import Level, LoadGenerator
-from raftudp.benchmark.workload import Workload
-from raftudp.etcd.protocol.messages import pb
+from raftudp.gateways.etcd.protocol.messages import pb
+from raftudp.operations.benchmark.load import Level, LoadGenerator
+from raftudp.operations.benchmark.workload import Workload
 from tests.suites.performance.stress.grpc_client import Call, Connection, encoded
 from tests.suites.performance.stress.keys import put_all
 from tests.suites.performance.stress.systems import RaftudpSystem

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from raftudp import AsyncClient
 from raftudp.errors import ClientError
-from raftudp.etcd.protocol.messages import pb
+from raftudp.gateways.etcd.protocol.messages import pb
 from tests.suites.performance.measuring import parser_for
 from tests.suites.performance.stress.grpc_client import CallError, connect
 

@@ -14,7 +14,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import TypeVar
 
 from raftudp.errors import ClientError
-from raftudp.etcd.protocol.messages import Proto, pb
+from raftudp.gateways.etcd.protocol.messages import Proto, pb
 from tests.suites.performance.figures import ROOT
 from tests.suites.performance.measuring import AbsentError, peak_bytes, processor_s, reset_peak
 from tests.suites.performance.stress.grpc_client import RETRY_S, CallError, Connection, connect

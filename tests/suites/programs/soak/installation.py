@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from raftudp import Client
-from raftudp.local.partition import Partition
+from raftudp.operations.local.partition import Partition
 from tests.suites.integration.cluster_status import answers, is_voter, leader_of
 from tests.suites.integration.etcd.servers import (
     OPEN,

@@ -12,8 +12,8 @@ from contextlib import suppress
 
 from hpack import Decoder
 
-from raftudp.etcd.protocol.messages import pb
-from tests.etcd.raw_http2 import DATA, HEADERS, PREFACE
+from raftudp.gateways.etcd.protocol.messages import pb
+from tests.gateways.etcd.raw_http2 import DATA, HEADERS, PREFACE
 
 KEEP_ALIVE = (":path", "/etcdserverpb.Lease/LeaseKeepAlive")
 

@@ -23,9 +23,9 @@ from raftudp import (
 from raftudp.client.keys import leases
 from raftudp.client.locks import held_lock, keeper, lock_attempt, presence
 from raftudp.client.requests import Question
-from raftudp.store.keys.commands import GrantLease
-from raftudp.wire.client_messages import RENEWALS_MAXIMUM
-from tests.gateway.memory_store import MemoryClient, MemoryStore, failing, no_fault
+from raftudp.core.store.keys.commands import GrantLease
+from raftudp.formats.wire.client_messages import RENEWALS_MAXIMUM
+from tests.gateways.http.memory_store import MemoryClient, MemoryStore, failing, no_fault
 
 pytestmark = pytest.mark.timeout(120)
 TTL_S = 300

@@ -17,7 +17,7 @@ import pytest
 
 from raftudp import AsyncClient, Client, InvalidRequest
 from raftudp.client.watches import mirror as mirror_module
-from raftudp.wire.client_messages import RefusalReason, Watch
+from raftudp.formats.wire.client_messages import RefusalReason, Watch
 from tests.client.world import RECOVERED, once, refuses
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 

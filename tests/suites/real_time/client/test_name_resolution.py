@@ -10,8 +10,8 @@ import pytest
 
 from raftudp import Client, NoAnswer, NotDone
 from raftudp.client.connection import link
-from raftudp.network.addresses import LookUp, look_up_for
-from raftudp.network.udp import SocketAddress
+from raftudp.system.network.addresses import LookUp, look_up_for
+from raftudp.system.network.udp import SocketAddress
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 Resolve = Callable[[str], None]

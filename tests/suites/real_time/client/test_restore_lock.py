@@ -10,10 +10,15 @@ from unittest.mock import Mock
 import pytest
 
 from raftudp import Client, LockHeld
-from raftudp.administration import restore_lock
-from raftudp.administration.administrative_command import CommandSettings
-from raftudp.administration.restore_lock import LOCK, RestoreLock, Superseded, dismiss_command
-from raftudp.store.keys.visibility import RESTORE_LOCK
+from raftudp.core.store.keys.visibility import RESTORE_LOCK
+from raftudp.operations.administration import restore_lock
+from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.administration.restore_lock import (
+    LOCK,
+    RestoreLock,
+    Superseded,
+    dismiss_command,
+)
 from tests.suites.integration.replicas import wait_until
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 

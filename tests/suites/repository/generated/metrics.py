@@ -5,8 +5,14 @@ from __future__ import annotations
 from prometheus_client.core import Metric
 
 from raftudp.common.histogram import BOUNDS_US, Histogram
-from raftudp.runtime.status.health import COUNTERS, GAUGES, PEER_GAUGES, HealthState, StatusSnapshot
-from raftudp.runtime.status.health_server import StatusCollector
+from raftudp.server.runtime.status.health import (
+    COUNTERS,
+    GAUGES,
+    PEER_GAUGES,
+    HealthState,
+    StatusSnapshot,
+)
+from raftudp.server.runtime.status.health_server import StatusCollector
 from tests.suites.repository.generated import ROOT, table
 
 PAGE = ROOT / "raftudp/docs/reference/metrics.md"

@@ -8,7 +8,7 @@ import click
 
 from raftudp.cli.serve import serve
 from raftudp.common.program import variable
-from raftudp.runtime.configuration import DEFAULTS
+from raftudp.server.runtime.configuration import DEFAULTS
 from tests.suites.repository.generated import ROOT, table
 
 PAGE = ROOT / "raftudp/docs/reference/settings.md"

@@ -9,7 +9,7 @@ from hpack.exceptions import HPACKDecodingError
 from hpack.huffman_table import decode_huffman
 from hpack.table import HeaderTable
 
-from raftudp.etcd.transport.http2.frames import ProtocolViolation, Reason
+from raftudp.gateways.etcd.transport.http2.frames import ProtocolViolation, Reason
 
 HeaderField: TypeAlias = tuple[bytes, bytes]
 """The name and the value of a header."""

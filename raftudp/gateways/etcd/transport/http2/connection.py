@@ -12,9 +12,9 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.etcd.transport.http2 import floods, frames
-from raftudp.etcd.transport.http2.compression import encode
-from raftudp.etcd.transport.http2.frames import (
+from raftudp.gateways.etcd.transport.http2 import floods, frames
+from raftudp.gateways.etcd.transport.http2.compression import encode
+from raftudp.gateways.etcd.transport.http2.frames import (
     ACK,
     DATA,
     DEFAULT_WINDOW_BYTES,
@@ -32,9 +32,9 @@ from raftudp.etcd.transport.http2.frames import (
     Reason,
     Setting,
 )
-from raftudp.etcd.transport.http2.heads import Head, Heads
-from raftudp.etcd.transport.http2.sender import Sender
-from raftudp.etcd.transport.http2.stream import Stream
+from raftudp.gateways.etcd.transport.http2.heads import Head, Heads
+from raftudp.gateways.etcd.transport.http2.sender import Sender
+from raftudp.gateways.etcd.transport.http2.stream import Stream
 
 WINDOW_BYTES: Final = 4 * 1_024 * 1_024
 """What a connection may send before the application has acknowledged it."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftudp.etcd.transport.http2.frames import ProtocolViolation, Reason
+from raftudp.gateways.etcd.transport.http2.frames import ProtocolViolation, Reason
 
 CREDIT_MAXIMUM: Final = 2_048
 CREDIT_PER_SECOND: Final = 512

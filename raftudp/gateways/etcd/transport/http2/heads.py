@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-from raftudp.etcd.transport.http2.compression import ENTRY_BYTES, Decoder, HeaderField
+from raftudp.gateways.etcd.transport.http2.compression import ENTRY_BYTES, Decoder, HeaderField
 
 KNOWN_BLOCKS_MAXIMUM: Final = 16
 KNOWN_BLOCK_BYTES_MAXIMUM: Final = 512

@@ -6,9 +6,9 @@ from collections import OrderedDict, deque
 from collections.abc import Iterable
 from typing import Final
 
-from raftudp.etcd.transport.http2.compression import EMPTY_TABLE, TABLE_BYTES
-from raftudp.etcd.transport.http2.floods import FRAME_COST, Credit
-from raftudp.etcd.transport.http2.frames import (
+from raftudp.gateways.etcd.transport.http2.compression import EMPTY_TABLE, TABLE_BYTES
+from raftudp.gateways.etcd.transport.http2.floods import FRAME_COST, Credit
+from raftudp.gateways.etcd.transport.http2.frames import (
     CONTINUATION,
     DATA,
     DEFAULT_WINDOW_BYTES,
@@ -22,7 +22,7 @@ from raftudp.etcd.transport.http2.frames import (
     Reason,
     frame,
 )
-from raftudp.etcd.transport.http2.stream import Stream
+from raftudp.gateways.etcd.transport.http2.stream import Stream
 
 OUTPUT_BYTES: Final = 63 * 1_024
 """So much data is made into frames at a time. The rest waits in its streams, without a copy."""

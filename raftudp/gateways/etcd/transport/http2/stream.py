@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections import deque
 
-from raftudp.etcd.transport.http2.frames import DEFAULT_WINDOW_BYTES
-from raftudp.etcd.transport.http2.heads import Head
+from raftudp.gateways.etcd.transport.http2.frames import DEFAULT_WINDOW_BYTES
+from raftudp.gateways.etcd.transport.http2.heads import Head
 
 
 class Stream:

@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, suppre
 from functools import partial
 from pathlib import Path
 
-from tests.serving.authority import Authority
+from tests.gateways.shared.authority import Authority
 from tests.suites.integration.released_version import NEW
 from tests.suites.integration.replicas import until_timeout
 from tests.suites.programs.kubernetes import FAILURES, ON_LOOPBACK, ApiServerAlone
