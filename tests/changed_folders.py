@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[1]
-MAIN_PARTS = ("client", "consensus", "replica", "shell", "store", "wire")
+MAIN_PARTS = ("client", "core/consensus", "core/store", "formats/wire", "server/replica", "shell")
 QUICK_SUITES = ("calls", "fuzz", "performance", "real_time", "released", "repository")
 
 
@@ -42,6 +42,10 @@ def _names_for(file: Path) -> Iterable[str]:
         case ("tests", "suites", suite, *_):
             if suite in QUICK_SUITES:
                 return [f"suites/{suite}"]
+        case ("raftudp" | "tests", group, folder, *_) if (
+            ROOT / "tests" / group / folder / "__init__.py"
+        ).exists():
+            return [f"{group}/{folder}"]
         case ("raftudp" | "tests", folder, *_):
             return [folder] if (ROOT / "tests" / folder).is_dir() else MAIN_PARTS
     return ["suites/repository"]

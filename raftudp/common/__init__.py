@@ -1,1 +1,1 @@
-"""Small helpers that several folders use: clock, sizes, durations, users' text, program start."""
+"""Small helpers that several folders use, and the numbers of earlier releases (`compat`)."""

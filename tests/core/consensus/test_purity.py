@@ -23,6 +23,7 @@ HELPERS = [
     ROOT / "raftudp" / f"{name}.py"
     for name in ("common/histogram", "common/recent_maximum", "errors", "feature_level", "limits")
 ]
+assert CORE and STORE and CONGESTION and REPLICA, "a folder was moved, and would not be checked"
 PURE = [*OLD_DATA, *CORE, *CONGESTION, *STORE, *MACHINES, *REPLICA, *HELPERS]
 
 ALLOWED_MODULES = {

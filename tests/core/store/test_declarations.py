@@ -40,7 +40,7 @@ def test_a_command_is_declared_completely(kind: Any) -> None:
     if kind not in (k.Txn, k.RevokeLease):
         assert len(fields) == len(kind._fields), "name the kind of each field"
     if kind is not k.DeletePrefix:
-        assert "deleted prefix" not in fields, "handle it like DeletePrefix in all of replica/"
+        assert "deleted prefix" not in fields, "handle it like DeletePrefix in server/replica/"
 
 
 def test_each_kind_of_field_has_a_check() -> None:

@@ -136,7 +136,9 @@ class Trials:
         for name in sorted(names, key=self._cost_s.__getitem__):
             file = name.partition("::")[0]
             spent[file] += self._cost_s[name]
-            nearness = (f"/{path.parts[1]}/" in file) + 2 * (path.stem in file)
+            nearness = path.is_relative_to(Path("raftudp", *Path(file).parts[1:-1])) + 2 * (
+                path.stem in file
+            )
             ranks[name] = spent[file] / 5 ** (nearness + 2 * (name in self._killers[mutant.path]))
         return sorted(ranks, key=ranks.__getitem__)
 

@@ -134,7 +134,7 @@ def shell_commands(node: Node) -> Iterator[str]:
 
 def log_events() -> Iterator[str]:
     """The log events whose names occur literally in the runtime."""
-    for path in Path(raftudp.__file__).parent.glob("runtime/**/*.py"):
+    for path in Path(raftudp.__file__).parent.glob("server/runtime/**/*.py"):
         for node in ast.walk(ast.parse(path.read_text())):
             if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute):
                 if node.func.attr in {"log_event", "_log_limited"} and len(node.args) > 1:

@@ -15,7 +15,8 @@ from tests.changed_folders import changed_files, folders_for
     [
         ("shell/raftudp_shell/entry.py", "shell"),
         ("raftudp/client/session/roster.py", "client"),
-        ("tests/gateways/http/world.py", "gateway"),
+        ("tests/gateways/http/world.py", "gateways/http"),
+        ("raftudp/core/store/keys/leases.py", "core/store"),
         ("tests/suites/fuzz/targets.py", "suites/fuzz"),
         ("tests/suites/kubernetes/conftest.py", "suites/repository"),
         ("raftudp/core/store/README.md", "suites/repository"),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import tomllib
 from collections.abc import Iterator
 from graphlib import TopologicalSorter
 
@@ -14,6 +15,7 @@ MODULES = {
     .removesuffix(".__init__"): path
     for path in SOURCES
 }
+GROUPS = ("core", "formats", "gateways", "operations", "server", "system")
 LOADED_BY_NAME = {
     "raftudp": "the exported names, which it also imports for type checkers",
     "raftudp.cli.main": "a subcommand",
@@ -40,6 +42,20 @@ def imports_of(module: str) -> Iterator[str]:
 def test_no_files_import_each_other() -> None:
     """The contract on circles does not see one between a package's `__init__.py` and its files."""
     TopologicalSorter({module: {*imports_of(module)} - {module} for module in MODULES}).prepare()
+
+
+def test_each_folder_of_a_group_has_a_layer() -> None:
+    """import-linter can check that only for the folders directly below `raftudp`."""
+    settings = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]
+    (layers,) = (one["layers"] for one in settings["contracts"] if one["id"] == "folders")
+    listed = {f"raftudp.{name}" for name in " ".join(layers).split() if "." in name}
+    groups = {f"raftudp.{group}" for group in GROUPS}
+    assert listed == {module for module in MODULES if module.rpartition(".")[0] in groups}
+
+
+def test_groups_import_nothing() -> None:
+    """Otherwise a program that uses one folder of a group would load the others too."""
+    assert not [name for group in (*GROUPS, "common") for name in imports_of(f"raftudp.{group}")]
 
 
 def test_only_known_modules_import_by_name() -> None:

@@ -1,0 +1,1 @@
+"""The algorithms: Raft, the store, congestion control, and users' state machines."""

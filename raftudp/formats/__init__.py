@@ -1,0 +1,1 @@
+"""Messages, log entries and snapshots as bytes, and the encryption of datagrams."""

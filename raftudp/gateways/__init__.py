@@ -1,0 +1,1 @@
+"""The processes that offer the store over HTTP and etcd's API."""

@@ -1,0 +1,1 @@
+"""What an operator does: create, install, back up, restore and measure a cluster."""

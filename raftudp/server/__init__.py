@@ -1,0 +1,1 @@
+"""A replica, and the process that runs it."""
