@@ -8,8 +8,11 @@ with Client() as client:
 
 from __future__ import annotations
 
+import sys
 from importlib import import_module
 from typing import TYPE_CHECKING
+
+from raftudp.common.compat.moved_modules import MovedModules
 
 if TYPE_CHECKING:
     from raftudp.client.async_client import AsyncClient
@@ -80,6 +83,8 @@ if TYPE_CHECKING:
     from raftudp.formats.wire.client_messages import DiagnosisAnswer, HistoryAnswer, StatusAnswer
     from raftudp.operations.local.local_cluster import LocalCluster
     from raftudp.version import __version__
+
+sys.meta_path.append(MovedModules())
 
 __all__ = [
     "Administered",

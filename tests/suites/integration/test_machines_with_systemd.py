@@ -171,7 +171,7 @@ def test_backups_go_on_after_going_back(machines: Machines, tmp_path: Path) -> N
         [sys.executable, "-m", *words, "--root", machines.first], cwd=previous, check=True
     )
     unit = (machines.first / "etc/systemd/system/raftudp-backup.service").read_text()
-    released = (previous / "raftudp/operations/systemd/units/raftudp-backup.service").read_text()
+    released = next(previous.glob("raftudp/**/units/raftudp-backup.service")).read_text()
     assert re.sub(r"\S+/bin/raftudp", "/opt/raftudp/bin/raftudp", unit) == released
     assert start.startswith("systemctl start raftudp-backup")
     assert "Saved" in machines.start_backup(PYTHONPATH=str(previous)).communicate()[0]

@@ -112,7 +112,7 @@ def test_a_read_loads_only_what_it_needs(up: None, program: str) -> None:
     assert not loaded & {"raftudp.operations.administration", "raftudp.core.store.keys.history"}
     assert not loaded & {"asyncio", "raftudp.version", "raftudp.core.consensus.server"}
     assert not loaded & {"dataclasses", "importlib.metadata", "json", "logging", "structlog"}
-    assert sum(name.startswith("raftudp") for name in loaded) <= 152, "load a new one on first use"
+    assert sum(name.startswith("raftudp") for name in loaded) <= 156, "load a new one on first use"
 
 
 @pytest.mark.parametrize(

@@ -34,6 +34,31 @@ FAKE_REPLICAS = "tests/client/world.py"
 """Today's file is used. The old one may speak a protocol that clients no longer support."""
 MOVED: dict[str, dict[str, str]] = {
     "0.8.0": {
+        # The folders are in groups now. A pickle in a test must keep its old name.
+        "raftudp.consensus": "raftudp.core.consensus",
+        "raftudp.store": "raftudp.core.store",
+        "raftudp.congestion": "raftudp.core.congestion",
+        "raftudp.machines": "raftudp.core.state_machines",
+        "raftudp.wire": "raftudp.formats.wire",
+        "raftudp.encoding": "raftudp.formats.encoding",
+        "raftudp.disk": "raftudp.system.disk",
+        "raftudp.network": "raftudp.system.network",
+        "raftudp.kubernetes": "raftudp.system.kubernetes",
+        "raftudp.marker": "raftudp.system.marker",
+        "raftudp.replica": "raftudp.server.replica",
+        "raftudp.runtime": "raftudp.server.runtime",
+        "raftudp.gateway": "raftudp.gateways.http",
+        "raftudp.etcd": "raftudp.gateways.etcd",
+        "raftudp.serving": "raftudp.gateways.shared",
+        "raftudp.administration": "raftudp.operations.administration",
+        "raftudp.local": "raftudp.operations.local",
+        "raftudp.systemd": "raftudp.operations.systemd",
+        "raftudp.benchmark": "raftudp.operations.benchmark",
+        "raftudp.compat": "raftudp.common.compat",
+        "craftudp.core.store": "craftudp.store",
+        # Today's fake replicas use helpers of the old tests.
+        "tests.core.store": "tests.store",
+        "tests.formats.wire": "tests.wire",
         # Two lists of methods lack the new ones.
         "RETURN_OBJECTS = {": 'RETURN_OBJECTS = {"view", "queue",',
         'without = {"close",': 'without = {"view", "queue", "close",',

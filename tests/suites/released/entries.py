@@ -7,8 +7,12 @@ import json
 import sys
 from typing import Any
 
-from raftudp.core.store import state_machine
-from raftudp.formats.encoding.records import decode_command
+try:
+    from raftudp.core.store import state_machine
+    from raftudp.formats.encoding.records import decode_command
+except ModuleNotFoundError:  # up to 0.8.0
+    from raftudp.encoding.records import decode_command
+    from raftudp.store import state_machine
 
 Entry = tuple[int, str, int | str]
 """Its term, its kind, and a level or bytes in hex."""

@@ -1,0 +1,37 @@
+"""Lets Python find exported classes in the modules that had them up to 0.8.0.
+
+A pickle names the module of each class, and editors write such imports into programs. Python asks
+this finder last, so other imports don't get slower.
+"""
+
+from importlib import import_module
+from importlib.machinery import ModuleSpec
+from types import ModuleType
+from typing import Final
+
+MOVED: Final = {
+    "raftudp.consensus.vocabulary": "raftudp.core.consensus.vocabulary",
+    "raftudp.local.local_cluster": "raftudp.operations.local.local_cluster",
+    "raftudp.machines.protocol": "raftudp.core.state_machines.protocol",
+    "raftudp.store.commands": "raftudp.core.store.commands",
+    "raftudp.store.keys.items": "raftudp.core.store.keys.items",
+    "raftudp.wire.client_messages": "raftudp.formats.wire.client_messages",
+}
+_PACKAGES: Final = {name.rpartition(".")[0] for name in MOVED}
+
+
+class MovedModules:
+    """A finder and loader for `sys.meta_path`. An old module gets the names of the new one."""
+
+    def find_spec(self, name: str, _path: object, _target: object = None) -> ModuleSpec | None:
+        if name not in MOVED and name not in _PACKAGES:
+            return None
+        return ModuleSpec(name, self, is_package=name in _PACKAGES)  # type: ignore[arg-type]  # `importlib.abc` is slow to load
+
+    def create_module(self, _spec: ModuleSpec) -> None:
+        """Let Python create an empty module."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        if module.__name__ in MOVED:
+            for name, value in vars(import_module(MOVED[module.__name__])).items():
+                vars(module).setdefault(name, value)

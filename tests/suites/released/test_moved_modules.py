@@ -1,0 +1,36 @@
+"""Pickles and imports that name the modules of earlier releases still work."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from importlib import import_module
+
+import pytest
+
+from tests.suites.integration.released_version import released_source
+
+DUMP = """
+import pickle, sys, raftudp
+exports = {name: getattr(raftudp, name) for name in raftudp.__all__ if name != "__version__"}
+pickle.dump((exports, raftudp.Item(b"k", b"v", 9), raftudp.Rejected("no")), sys.stdout.buffer)
+"""
+LOAD = """
+import pickle, sys
+exports, item, error = pickle.load(sys.stdin.buffer)
+import raftudp
+assert all(kind is getattr(raftudp, name) for name, kind in exports.items())
+assert item.revision == 9 and error.args == ("no",)
+"""
+
+
+def test_pickles_find_each_exported_class() -> None:
+    """Also in a process that has not imported raftudp yet."""
+    pickled = subprocess.check_output([sys.executable, "-c", DUMP], cwd=released_source("0.8.0"))
+    subprocess.run([sys.executable, "-c", LOAD], input=pickled, check=True)
+
+
+def test_an_internal_module_has_only_its_new_name() -> None:
+    """A second copy of a module would have other classes."""
+    with pytest.raises(ModuleNotFoundError):
+        import_module("raftudp.consensus.server")
