@@ -10,6 +10,7 @@ from raftudp.cli.main import COMMANDS
 from raftudp.core.consensus.trace import Action
 from raftudp.server.runtime.log.telemetry import snake_case
 from tests.suites.manual import DOCS
+from tests.suites.repository.test_imports import GROUPS
 from tests.suites.repository.test_references import LINK, without_code
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -82,12 +83,14 @@ def test_each_log_event_of_the_other_programs_is_described() -> None:
 
 
 def test_each_folder_has_a_page_for_developers() -> None:
-    """The table of folders links to it."""
-    overview = (ROOT / "raftudp/README.md").read_text()
-    folders = sorted(path.parent.name for path in ROOT.glob("raftudp/*/__init__.py"))
-    assert "replica" in folders
-    missing = [name for name in folders if f"[`{name}/`]({name}/README.md)" not in overview]
-    assert not missing
+    """The page above it links to it, and the picture of the folders has it."""
+    picture = (ROOT / "raftudp/README.md").read_text().split("```")[1]
+    for parent in (ROOT / "raftudp" / group for group in ("", "common", *GROUPS)):
+        overview = (parent / "README.md").read_text()
+        folders = [path.parent.name for path in parent.glob("*/__init__.py")]
+        assert folders
+        assert not [name for name in folders if f"[`{name}/`]({name}/README.md)" not in overview]
+        assert not [name for name in folders if f"─ {name}/" not in picture]
 
 
 def test_each_subcommand_is_described() -> None:
