@@ -120,8 +120,10 @@ def test_a_move_is_tried_beside_etcd(tmp_path: Path) -> None:
 
 
 def wait_for_etcd(hosts: Hosts) -> None:
+    """A new cluster is healthy before it knows its version, which Patroni needs."""
     port = hosts.addresses["10.0.0.1:2379"]
     until(lambda: etcdctl(port, "endpoint", "health", check=False).returncode == 0)
+    hosts.wait_for("3.5.", block(MOVE_BACK, ".etcdcluster").text)
 
 
 def resume_patroni(hosts: Hosts, step: CodeBlock) -> None:
