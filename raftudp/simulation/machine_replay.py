@@ -10,7 +10,7 @@ from raftudp.client.requests import AskMachine
 from raftudp.client.results import Replied
 from raftudp.core.state_machines.loading import explained
 from raftudp.core.store.commands import Call, CallAnswer, CallStatus
-from raftudp.core.store.machines.runner import WRONG_RESULT
+from raftudp.core.store.user_machine.runner import WRONG_RESULT
 from raftudp.simulation.checks.violations import Violation, first_difference
 from raftudp.simulation.clients import Done
 from raftudp.simulation.restore_model import Switched

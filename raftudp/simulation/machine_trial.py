@@ -9,7 +9,7 @@ from __future__ import annotations
 from random import Random
 from typing import Final
 
-from raftudp.core.store.machines.runner import MachineRunner
+from raftudp.core.store.user_machine.runner import MachineRunner
 from raftudp.errors import MachineError
 from raftudp.simulation.checks.violations import Violation, first_difference
 from raftudp.simulation.machine_replay import MachineReplay

@@ -23,8 +23,8 @@ from raftudp.core.consensus.trace import TraceEvent
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.core.store.commands import Command, Result
 from raftudp.core.store.keys.history import HistoryLimits
-from raftudp.core.store.machines.runner import MachineRunner
 from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.user_machine.runner import MachineRunner
 from raftudp.core.store.work import STEP_WORK, Stepwise
 from raftudp.diagnosis.level_figure import SUPPORTED_LEVEL, level_figure
 from raftudp.errors import EncodeError

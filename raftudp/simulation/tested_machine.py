@@ -11,7 +11,7 @@ from raftudp.core.state_machines.loading import find_machine
 from raftudp.core.state_machines.numbers import machine_number
 from raftudp.core.state_machines.protocol import StateMachine
 from raftudp.core.store.commands import Call
-from raftudp.core.store.machines.runner import MachineRunner
+from raftudp.core.store.user_machine.runner import MachineRunner
 from raftudp.errors import ConfigurationError
 
 

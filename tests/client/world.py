@@ -23,8 +23,8 @@ from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, Serve
 from raftudp.core.store.commands import Command, Outcome, Put, UseMachine
 from raftudp.core.store.keys.changes import Loss, Place
 from raftudp.core.store.keys.commands import Failure, Page
-from raftudp.core.store.machines.runner import MachineRunner
 from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.user_machine.runner import MachineRunner
 from raftudp.core.store.work import finish
 from raftudp.diagnosis.commands import Places
 from raftudp.errors import ClientError

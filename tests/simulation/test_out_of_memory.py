@@ -13,7 +13,7 @@ from raftudp.core.consensus import skipping
 from raftudp.core.consensus.state import State
 from raftudp.core.consensus.vocabulary import EntryKind
 from raftudp.core.store.commands import CallAnswer
-from raftudp.core.store.machines.own_machine import OwnMachine
+from raftudp.core.store.user_machine.own_machine import OwnMachine
 from raftudp.errors import ClientError
 from raftudp.formats.wire.client_messages import SkipCommand
 from raftudp.simulation.checks.violations import Violation

@@ -44,8 +44,6 @@ from raftudp.core.store.keys.key_value_store import KeyValueStore
 from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
 from raftudp.core.store.keys.times_to_live import TimesToLive
 from raftudp.core.store.keys.visibility import RESTORE_LOCK
-from raftudp.core.store.machines.own_machine import OwnMachine
-from raftudp.core.store.machines.runner import MachineOutOfMemory, MachineRunner
 from raftudp.core.store.restores.commands import (
     RESTORE_OPERATIONS,
     BeginRestore,
@@ -72,6 +70,8 @@ from raftudp.core.store.slices import (
     Slice,
 )
 from raftudp.core.store.state_digest import StateDigest
+from raftudp.core.store.user_machine.own_machine import OwnMachine
+from raftudp.core.store.user_machine.runner import MachineOutOfMemory, MachineRunner
 from raftudp.core.store.work import CHANGE_WORK, STEP_WORK, Stepwise, finish, work_of
 from raftudp.errors import DecodeError
 from raftudp.feature_level import SERVING_LEVEL

@@ -19,8 +19,8 @@ from raftudp.common.machine_memory import free_in_container
 from raftudp.core.consensus.vocabulary import NOTHING, Entry, SnapshotHead
 from raftudp.core.state_machines.loading import find_machine
 from raftudp.core.state_machines.protocol import StateMachine
-from raftudp.core.store.machines.runner import MachineRunner
 from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.user_machine.runner import MachineRunner
 from raftudp.errors import BackupError, DamageError, MachineError
 from raftudp.formats.encoding.log_tail import TailDecoder
 from raftudp.formats.encoding.snapshots import SnapshotDecoder

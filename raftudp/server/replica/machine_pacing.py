@@ -10,8 +10,8 @@ from raftudp.core.consensus.inputs import EntriesApplied, Input, TransferRequest
 from raftudp.core.consensus.server import Server
 from raftudp.core.consensus.state import NEVER
 from raftudp.core.consensus.vocabulary import Index
-from raftudp.core.store.machines.runner import MachineOutOfMemory
 from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.user_machine.runner import MachineOutOfMemory
 from raftudp.formats.wire.client_messages import RefusalReason
 from raftudp.server.replica.admin.skip_requests import SkipRequests
 from raftudp.server.replica.applier import AT_ONCE, Applier

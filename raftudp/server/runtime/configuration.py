@@ -18,7 +18,7 @@ from raftudp.common.user_text import decode
 from raftudp.core.state_machines.loading import find_machine
 from raftudp.core.state_machines.protocol import StateMachine
 from raftudp.core.store.keys.history import default_history_bytes
-from raftudp.core.store.machines.runner import MachineRunner
+from raftudp.core.store.user_machine.runner import MachineRunner
 from raftudp.errors import ConfigurationError, KeyFileError, TextError
 from raftudp.formats.wire.envelope import KeyRing
 from raftudp.formats.wire.keys import COPY_ADVICE

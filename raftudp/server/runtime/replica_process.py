@@ -27,8 +27,8 @@ from raftudp.core.consensus.server import Server, ServerConfiguration
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.core.state_machines.numbers import machine_number
 from raftudp.core.store.keys.history import HistoryLimits
-from raftudp.core.store.machines.runner import MachineOutOfMemory, MachineRunner
 from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.user_machine.runner import MachineOutOfMemory, MachineRunner
 from raftudp.diagnosis.commands import Places, Site
 from raftudp.diagnosis.environment import pod_for_commands
 from raftudp.diagnosis.own_state import OwnStateJudge

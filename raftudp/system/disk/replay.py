@@ -12,9 +12,9 @@ from typing import Final
 from raftudp.core.consensus.log import Log
 from raftudp.core.consensus.vocabulary import Entry, EntryKind, Index, SnapshotHead
 from raftudp.core.store.keys.history import HistoryLimits
-from raftudp.core.store.machines.runner import MachineRunner
 from raftudp.core.store.slices import MachineSlice, RestoreSlice, Slice
 from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.user_machine.runner import MachineRunner
 from raftudp.formats.encoding.records import decode_command
 from raftudp.limits import MIB
 from raftudp.system.disk.without_machine import KeysDecoder, for_keys_only

@@ -8,9 +8,9 @@ from raftudp.core.store.keys.event_reads import read_revisions
 from raftudp.core.store.keys.history import HistoryLimits
 from raftudp.core.store.keys.intervals import Interval, prefix_end
 from raftudp.core.store.keys.key_value_store import KeyValueStore
-from raftudp.core.store.machines.runner import MachineRunner
 from raftudp.core.store.slices import Slice
 from raftudp.core.store.state_machine import FrozenState, ReplicatedState
+from raftudp.core.store.user_machine.runner import MachineRunner
 from raftudp.core.store.work import Stepwise, finish
 from raftudp.formats.encoding.records import decode_command, encode_command
 

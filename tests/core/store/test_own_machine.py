@@ -26,10 +26,10 @@ from raftudp.core.store.commands import (
     Result,
     UseMachine,
 )
-from raftudp.core.store.machines.journal import BYTES_MINIMUM
-from raftudp.core.store.machines.own_machine import COMMANDS_UNTIL_RETRY
-from raftudp.core.store.machines.runner import MachineOutOfMemory, MachineRunner
 from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.user_machine.journal import BYTES_MINIMUM
+from raftudp.core.store.user_machine.own_machine import COMMANDS_UNTIL_RETRY
+from raftudp.core.store.user_machine.runner import MachineOutOfMemory, MachineRunner
 from raftudp.errors import MachineError
 from raftudp.formats.encoding.records import decode_command
 from raftudp.limits import CALL_RESULT_BYTES_MAXIMUM, MACHINE_NAME_BYTES_MAXIMUM

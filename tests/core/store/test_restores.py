@@ -12,7 +12,6 @@ from raftudp.core.store.keys.revisions import ETCD_LEAD, STEP
 from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
 from raftudp.core.store.login_record import LoginRecord, encode_logins
 from raftudp.core.store.machine_slice import MachineSlice
-from raftudp.core.store.machines.runner import MachineOutOfMemory, MachineRunner
 from raftudp.core.store.restores.commands import (
     BeginRestore,
     CancelRestore,
@@ -24,6 +23,7 @@ from raftudp.core.store.restores.commands import (
 from raftudp.core.store.restores.kept_keys import merged_access
 from raftudp.core.store.skip_check import SkipCheck
 from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.user_machine.runner import MachineOutOfMemory, MachineRunner
 from raftudp.errors import DecodeError
 from raftudp.feature_level import RESTORES, SERVING_LEVEL
 from raftudp.formats.encoding.records import decode_command, encode_command

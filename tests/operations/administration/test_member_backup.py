@@ -21,7 +21,7 @@ from raftudp.operations.administration.backup_places import InMemory
 from raftudp.operations.administration.member_backup import MachineChoice, back_up_directory
 from raftudp.system.disk.files import RealFiles
 from raftudp.system.disk.inspection import inspect
-from tests.suites.integration.gateway.notes import Notes
+from tests.suites.integration.http_gateway.notes import Notes
 from tests.system.disk.test_inspection import contents
 from tests.system.disk.written_instance import KEY, adopt, command, created, write
 

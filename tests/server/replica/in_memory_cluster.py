@@ -18,8 +18,8 @@ from raftudp.core.consensus.server import Server, ServerConfiguration
 from raftudp.core.consensus.trace import TraceEvent
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, Role, ServerId
 from raftudp.core.store.commands import Command, Operation, Put
-from raftudp.core.store.machines.runner import MachineRunner
 from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.user_machine.runner import MachineRunner
 from raftudp.errors import EncodeError
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.formats.encoding.records import decode_command, encode_command

@@ -10,7 +10,7 @@ import pytest
 
 from raftudp.core.consensus.trace import Action
 from raftudp.core.store.commands import Call, Put
-from raftudp.core.store.machines import own_machine
+from raftudp.core.store.user_machine import own_machine
 from raftudp.formats.wire.client_messages import (
     Admin,
     GetRequest,

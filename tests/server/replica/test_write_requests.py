@@ -8,8 +8,8 @@ import pytest
 
 from raftudp.core.store.commands import Command, Delete, OpenSession, Put, RestoreMachine
 from raftudp.core.store.keys.commands import PlainPut
-from raftudp.core.store.machines.runner import MachineRunner
 from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.user_machine.runner import MachineRunner
 from raftudp.feature_level import FLOOR
 from raftudp.formats.encoding.records import decode_command, encode_command
 from raftudp.formats.wire.client_messages import Write, WriteAnswer, WriteRefused

@@ -25,7 +25,7 @@ from tests.suites.browser.live_page import (
     sign_in,
 )
 from tests.suites.browser.screens import MARKUP, check_screens
-from tests.suites.integration.gateway.callers import cluster_options
+from tests.suites.integration.http_gateway.callers import cluster_options
 from tests.suites.integration.replicas import free_ports
 
 pytestmark = pytest.mark.timeout(300)

@@ -13,7 +13,7 @@ from tests.suites.integration.etcd.servers import (
     running,
     tcp_ports,
 )
-from tests.suites.integration.gateway.callers import Http, cluster_options
+from tests.suites.integration.http_gateway.callers import Http, cluster_options
 from tests.suites.integration.released_version import released_source
 from tests.suites.integration.replicas import RealCluster, wait_until
 

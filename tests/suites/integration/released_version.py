@@ -21,7 +21,7 @@ import pytest
 
 from raftudp import Client, native
 from tests.suites.integration.cluster_status import wait_for_voters
-from tests.suites.integration.gateway.callers import Http
+from tests.suites.integration.http_gateway.callers import Http
 from tests.suites.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
 from tests.suites.integration.writers import Told, Writers
 from tests.suites.released.sources import PREVIOUS, build_native_module, unpack_package

@@ -25,7 +25,7 @@ from tests.suites.integration.test_backups import raftudp
 
 pytestmark = pytest.mark.timeout(180)
 BEGIN = BeginRestore(1, "monday", Source.SAME_CLUSTER, 1, 100, expects_empty=False)
-NOTES = "tests.suites.integration.gateway.notes:Notes"
+NOTES = "tests.suites.integration.http_gateway.notes:Notes"
 
 
 def backup(*words: object) -> Result:

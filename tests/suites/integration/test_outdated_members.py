@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.suites.integration.cluster_status import wait_for_voters
-from tests.suites.integration.gateway.callers import Http
+from tests.suites.integration.http_gateway.callers import Http
 from tests.suites.integration.released_version import NEW, cluster_of, python_of, start
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
 from tests.suites.released.sources import TOO_OLD

@@ -13,7 +13,7 @@ from raftudp import Client, NotDone, OutcomeUnknown, Watch
 from raftudp.feature_level import FLOOR
 from raftudp.operations.administration import backup_file
 from tests.suites.integration.cluster_status import wait_for_voters
-from tests.suites.integration.gateway.callers import Http
+from tests.suites.integration.http_gateway.callers import Http
 from tests.suites.integration.relay import DrawnFaults
 from tests.suites.integration.released_servers import servers_of
 from tests.suites.integration.released_version import (

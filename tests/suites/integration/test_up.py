@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.suites.integration.gateway.callers import Http
+from tests.suites.integration.http_gateway.callers import Http
 from tests.suites.integration.up_process import (
     DEADLINE_S,
     command,

@@ -21,7 +21,12 @@ from statistics import median
 
 from raftudp import Client, LocalCluster
 from raftudp.gateways.shared.access.management import add_token, rights_from
-from tests.suites.integration.gateway.callers import Http, cluster_options, gateway_process, until
+from tests.suites.integration.http_gateway.callers import (
+    Http,
+    cluster_options,
+    gateway_process,
+    until,
+)
 
 WATCHERS = 200
 CASES = {"a setting": "settings/", "every write": "benchmark-"}

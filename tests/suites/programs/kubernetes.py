@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from tests.suites.integration.etcd.servers import program, running, tcp_ports
-from tests.suites.integration.gateway.callers import TIMEOUT_S
+from tests.suites.integration.http_gateway.callers import TIMEOUT_S
 from tests.suites.integration.replicas import ROOT, until_timeout
 from tests.suites.integration.up_process import wait_until_gone
 

@@ -22,7 +22,7 @@ import pytest
 from raftudp import LocalCluster
 from tests.gateways.shared.authority import Authority
 from tests.suites.integration.etcd.servers import accepts, etcdctl, program, running, tcp_ports
-from tests.suites.integration.gateway.callers import until
+from tests.suites.integration.http_gateway.callers import until
 from tests.suites.integration.replicas import clean_environment
 from tests.suites.manual import block, blocks
 from tests.suites.programs.kubernetes import Kubernetes, Refused, any_kubernetes

@@ -12,7 +12,7 @@ import pytest
 
 from raftudp.diagnosis.commands import UNKNOWN_BACKUP
 from tests.suites.integration.cluster_status import answers
-from tests.suites.integration.gateway.callers import Http
+from tests.suites.integration.http_gateway.callers import Http
 from tests.suites.integration.released_version import NEW
 from tests.suites.manual import block, blocks
 from tests.suites.programs.soak.installation import Installation

@@ -21,8 +21,8 @@ from raftudp.core.store.commands import (
     RestoreMachine,
     UseMachine,
 )
-from raftudp.core.store.machines.runner import MachineOutOfMemory, MachineRunner, described
 from raftudp.core.store.slices import MachineSlice
+from raftudp.core.store.user_machine.runner import MachineOutOfMemory, MachineRunner, described
 from raftudp.errors import MachineError
 from raftudp.limits import DIGEST_BYTES
 

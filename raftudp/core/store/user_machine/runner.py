@@ -17,7 +17,7 @@ from typing import Final
 
 from raftudp.core.state_machines.protocol import Rejected, StateMachine
 from raftudp.core.store.commands import CHANGED, RESTORED, CallAnswer, CallStatus, UseMachine
-from raftudp.core.store.machines.journal import MachineJournal
+from raftudp.core.store.user_machine.journal import MachineJournal
 from raftudp.errors import MachineError
 from raftudp.limits import (
     CALL_RESULT_BYTES_MAXIMUM,

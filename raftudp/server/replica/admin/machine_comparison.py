@@ -1,5 +1,5 @@
 """Decides when a leader lets all replicas compare the user's own state machine
-(`raftudp.core.store.machines.own_machine`).
+(`raftudp.core.store.user_machine.own_machine`).
 """
 
 from __future__ import annotations

@@ -14,7 +14,7 @@ from google.protobuf.json_format import MessageToDict
 
 from raftudp.gateways.etcd.calls.methods import METHODS
 from raftudp.gateways.etcd.protocol.messages import Proto, pb
-from tests.suites.integration.gateway.callers import TIMEOUT_S
+from tests.suites.integration.http_gateway.callers import TIMEOUT_S
 
 BY_NAME = {one.name.partition("/")[2]: one for one in METHODS if one.json_paths}
 BY_NAME |= {one.name: one for one in METHODS if not one.json_paths}

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple, Protocol
 from raftudp import Change, Client, Item, LocalCluster
 from raftudp.gateways.etcd.protocol.messages import Proto
 from tests.suites.integration.etcd.clients import Grpc
-from tests.suites.integration.gateway.callers import TIMEOUT_S, Http, cluster_options
+from tests.suites.integration.http_gateway.callers import TIMEOUT_S, Http, cluster_options
 
 PREFIX = "k/"
 RANGE = {"key": b"k/", "range_end": b"k0"}

@@ -17,7 +17,7 @@ import pytest
 
 from raftudp import LocalCluster
 from raftudp.gateways.shared.access.token_file import create_token_file, read_token_file
-from tests.suites.integration.gateway.callers import TIMEOUT_S, cluster_options, until
+from tests.suites.integration.http_gateway.callers import TIMEOUT_S, cluster_options, until
 from tests.suites.integration.replicas import clean_environment, free_ports
 
 OPEN = ("--anonymous-token", "administrator")

@@ -9,7 +9,7 @@ from pathlib import Path
 from tests.suites.integration.commands import raftudp
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.etcd.servers import OPEN, server
-from tests.suites.integration.gateway.callers import cluster_options, until
+from tests.suites.integration.http_gateway.callers import cluster_options, until
 from tests.suites.integration.replicas import RealCluster
 
 

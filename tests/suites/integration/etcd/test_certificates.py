@@ -19,7 +19,7 @@ from raftudp import AsyncClient, LocalCluster
 from tests.gateways.shared.authority import Authority, Days, write_bundle
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.etcd.servers import etcdctl, log_of, program, server
-from tests.suites.integration.gateway.callers import TIMEOUT_S, until
+from tests.suites.integration.http_gateway.callers import TIMEOUT_S, until
 
 FIELDS = {"tls.crt": "certificate", "tls.key": "key", "ca.crt": "client-ca"}
 

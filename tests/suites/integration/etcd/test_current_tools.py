@@ -11,7 +11,7 @@ from raftudp import LocalCluster
 from raftudp.gateways.etcd.protocol.messages import pb
 from tests.suites.integration.etcd.clients import Grpc, Json
 from tests.suites.integration.etcd.servers import administrator_token, real_etcd, server
-from tests.suites.integration.gateway.callers import TIMEOUT_S, until
+from tests.suites.integration.http_gateway.callers import TIMEOUT_S, until
 
 
 def get(port: int, path: str) -> tuple[int, bytes]:

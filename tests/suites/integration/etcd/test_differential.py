@@ -24,7 +24,7 @@ from tests.gateways.etcd.test_json import ACCEPTED, REFUSED
 from tests.suites.integration.etcd.clients import Grpc, Json, as_fields
 from tests.suites.integration.etcd.random_requests import FUTURE, LEASES, Fields, RandomRequests
 from tests.suites.integration.etcd.servers import real_etcd
-from tests.suites.integration.gateway.callers import TIMEOUT_S
+from tests.suites.integration.http_gateway.callers import TIMEOUT_S
 
 REQUESTS = 500
 PROBE = 9_999

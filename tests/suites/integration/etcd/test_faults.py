@@ -21,7 +21,7 @@ from raftudp.simulation.checks.history import CompareArgument, History, Operatio
 from raftudp.simulation.checks.linearizability import SearchResult, check
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.etcd.servers import OPEN, etcdctl_command, server_process, tcp_ports
-from tests.suites.integration.gateway.callers import until
+from tests.suites.integration.http_gateway.callers import until
 
 KEYS = [b"history/%d" % number for number in range(4)]
 OPTIONS = (*OPEN, "--timeout", "1", "--log-level", "warning")

@@ -25,7 +25,7 @@ from tests.suites.integration.etcd.interfaces import (
 )
 from tests.suites.integration.etcd.servers import OPEN, server
 from tests.suites.integration.etcd.test_administration import lose_data, run
-from tests.suites.integration.gateway.callers import cluster_options, gateway_process, until
+from tests.suites.integration.http_gateway.callers import cluster_options, gateway_process, until
 from tests.suites.integration.replicas import RealCluster
 
 KEYS = [f"{PREFIX}{number}" for number in range(7)]

@@ -35,7 +35,7 @@ from tests.suites.integration.etcd.servers import (
     server,
     tcp_ports,
 )
-from tests.suites.integration.gateway.callers import TIMEOUT_S, Http, until
+from tests.suites.integration.http_gateway.callers import TIMEOUT_S, Http, until
 from tests.suites.integration.replicas import clean_environment
 
 GRPC_HEADERS = ("-H", "content-type: application/grpc", "-H", "te: trailers")

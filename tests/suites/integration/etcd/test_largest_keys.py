@@ -16,7 +16,7 @@ from raftudp import Client, InvalidRequest, LocalCluster
 from raftudp.client.inspection.json_fields import lease_text
 from raftudp.limits import KEY_BYTES_MAXIMUM, LOCK_PREFIX, VALUE_BYTES_MAXIMUM
 from tests.suites.integration.etcd.clients import Grpc, Json
-from tests.suites.integration.gateway.callers import TIMEOUT_S, Http, gateway_process
+from tests.suites.integration.http_gateway.callers import TIMEOUT_S, Http, gateway_process
 from tests.suites.integration.test_many_keys import shell
 
 pytestmark = pytest.mark.timeout(300)

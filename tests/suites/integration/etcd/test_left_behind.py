@@ -8,7 +8,7 @@ import pytest
 from raftudp import LocalCluster, NoAnswer, RaftudpError
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.etcd.servers import OPEN, server
-from tests.suites.integration.gateway.callers import until
+from tests.suites.integration.http_gateway.callers import until
 
 QUIET = (*OPEN, "--advertise-urls", "http://127.0.0.1:2379")
 """Such a server reads and writes nothing for its list of members."""

@@ -25,7 +25,7 @@ from tests.suites.integration.etcd.servers import (
     server_process,
     tcp_ports,
 )
-from tests.suites.integration.gateway.callers import Http, until
+from tests.suites.integration.http_gateway.callers import Http, until
 
 REVISIONS = ("revision", "rev", "create_revision", "mod_revision")
 

@@ -22,7 +22,7 @@ from tests.suites.integration.etcd.servers import (
     server,
 )
 from tests.suites.integration.etcd.test_restores import restore, without_cluster
-from tests.suites.integration.gateway.callers import until
+from tests.suites.integration.http_gateway.callers import until
 from tests.suites.integration.replicas import RealCluster, clean_environment
 
 pytestmark = pytest.mark.timeout(300)

@@ -23,7 +23,7 @@ from tests.suites.integration.etcd.servers import (
     server,
     tcp_ports,
 )
-from tests.suites.integration.gateway.callers import until
+from tests.suites.integration.http_gateway.callers import until
 
 
 def test_etcdctl_and_raftudp_share_the_keys(cluster: LocalCluster, port: int) -> None:

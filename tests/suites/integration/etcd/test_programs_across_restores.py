@@ -19,7 +19,7 @@ from raftudp.operations.administration.restore_plan import RestoreOptions
 from raftudp.system.marker.file_marker import FileMarker
 from raftudp_shell.commands.prefix_deletion import delete_prefix
 from tests.shell.fakes import context_for
-from tests.suites.integration.gateway.callers import TIMEOUT_S
+from tests.suites.integration.http_gateway.callers import TIMEOUT_S
 
 
 class Administrator:

@@ -18,7 +18,7 @@ from raftudp.core.store.keys.slices import RecordsSlice
 from raftudp.core.store.restores.commands import BeginRestore, RestoreBlock, Source, SwitchRestore
 from raftudp.limits import USER_MARK_PREFIX
 from tests.suites.integration.etcd.servers import OPEN, server
-from tests.suites.integration.gateway.callers import TIMEOUT_S, Http, gateway_process, until
+from tests.suites.integration.http_gateway.callers import TIMEOUT_S, Http, gateway_process, until
 
 KEY = {"key": base64.b64encode(b"a").decode()}
 

@@ -14,7 +14,7 @@ from raftudp.operations.administration import backup_file
 from tests.suites.integration.commands import raftudp, shell
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.etcd.servers import OPEN, server
-from tests.suites.integration.gateway.callers import until
+from tests.suites.integration.http_gateway.callers import until
 from tests.suites.integration.released_version import released_source, run_program
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
 from tests.suites.integration.test_backups import answer, on

@@ -16,7 +16,7 @@ from raftudp import LocalCluster
 from raftudp.limits import MIB
 from tests.suites.integration.etcd.clients import Grpc, Json
 from tests.suites.integration.etcd.servers import OPEN, server, server_process, tcp_ports
-from tests.suites.integration.gateway.callers import TIMEOUT_S, Http, until
+from tests.suites.integration.http_gateway.callers import TIMEOUT_S, Http, until
 
 
 def below(prefix: bytes) -> dict[str, Any]:

@@ -8,12 +8,12 @@ import pytest
 
 from raftudp import Client, LocalCluster
 from raftudp.gateways.http.local_gateway import LocalGateway
-from tests.suites.integration.gateway.callers import Http
+from tests.suites.integration.http_gateway.callers import Http
 
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[LocalCluster]:
-    with LocalCluster(1, machine="tests.suites.integration.gateway.notes:Notes") as cluster:
+    with LocalCluster(1, machine="tests.suites.integration.http_gateway.notes:Notes") as cluster:
         yield cluster
 
 

@@ -18,7 +18,7 @@ from raftudp.formats.wire.keys import application_key_text
 from raftudp.gateways.http.local_gateway import LocalGateway
 from raftudp.gateways.shared.access.token_file import read_token_file
 from tests.command_runner import CommandRunner
-from tests.suites.integration.gateway.callers import (
+from tests.suites.integration.http_gateway.callers import (
     TIMEOUT_S,
     Http,
     answer_of,

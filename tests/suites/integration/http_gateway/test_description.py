@@ -15,7 +15,7 @@ import pytest
 from raftudp import Client, LocalCluster
 from raftudp.gateways.http.app import ROUTES
 from raftudp.gateways.http.local_gateway import LocalGateway
-from tests.suites.integration.gateway.callers import Http, until
+from tests.suites.integration.http_gateway.callers import Http, until
 from tests.suites.integration.replicas import free_ports
 from tests.suites.manual import DOCS, block
 

@@ -12,7 +12,7 @@ import pytest
 
 from raftudp import LocalCluster
 from raftudp.gateways.shared.access.management import add_token, rights_from
-from tests.suites.integration.gateway.callers import Http, gateway_process, until
+from tests.suites.integration.http_gateway.callers import Http, gateway_process, until
 from tests.suites.integration.replicas import RealCluster
 
 

@@ -14,7 +14,7 @@ from raftudp.gateways.http import shared_state
 from raftudp.gateways.http.local_gateway import LocalGateway
 from raftudp.gateways.shared import connections, requests
 from raftudp.limits import HTTP_HEAD_BYTES_MAXIMUM
-from tests.suites.integration.gateway.callers import TIMEOUT_S, Http, until
+from tests.suites.integration.http_gateway.callers import TIMEOUT_S, Http, until
 
 
 @pytest.mark.parametrize(

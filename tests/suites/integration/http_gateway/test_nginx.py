@@ -15,7 +15,7 @@ from typing import NamedTuple
 import pytest
 
 from raftudp import Client, LocalCluster
-from tests.suites.integration.gateway.callers import (
+from tests.suites.integration.http_gateway.callers import (
     Http,
     gateway_process,
     https,

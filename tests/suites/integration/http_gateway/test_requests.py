@@ -15,7 +15,7 @@ import uvloop
 from raftudp import Client, LocalCluster, LockHeld
 from raftudp.gateways.http.local_gateway import LocalGateway
 from raftudp.limits import KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
-from tests.suites.integration.gateway.callers import Http, answer_of, until
+from tests.suites.integration.http_gateway.callers import Http, answer_of, until
 
 
 @pytest.mark.parametrize(

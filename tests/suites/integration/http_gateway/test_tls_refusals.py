@@ -19,7 +19,7 @@ from raftudp.gateways.shared.settings import GatewaySettings
 from raftudp.gateways.shared.tls_listener import TlsListener
 from raftudp.gateways.shared.tls_refusals import TlsRefusals
 from tests.gateways.shared.authority import Authority
-from tests.suites.integration.gateway.callers import TIMEOUT_S
+from tests.suites.integration.http_gateway.callers import TIMEOUT_S
 
 
 class Greeter(asyncio.Protocol):

@@ -16,7 +16,13 @@ from raftudp.gateways.http.local_gateway import LocalGateway
 from raftudp.gateways.shared.access.tokens import hash_of, record_key
 from raftudp.operations.administration.restore_lock import LOCK
 from tests.command_runner import CommandRunner
-from tests.suites.integration.gateway.callers import Answer, Http, answer_of, cluster_options, until
+from tests.suites.integration.http_gateway.callers import (
+    Answer,
+    Http,
+    answer_of,
+    cluster_options,
+    until,
+)
 
 Access = Callable[..., str]
 

@@ -11,7 +11,7 @@ import pytest
 from raftudp import Client
 from raftudp.client.keys import DeleteRange, PutKey, Txn, blocking
 from raftudp.gateways.http import watches
-from tests.suites.integration.gateway.callers import Http, until
+from tests.suites.integration.http_gateway.callers import Http, until
 
 
 def test_contents_and_then_changes(http: Http, client: Client) -> None:

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from http.client import HTTPException
 from itertools import cycle
 
-from tests.suites.integration.gateway.callers import Answer, Http
+from tests.suites.integration.http_gateway.callers import Answer, Http
 from tests.suites.programs.soak.installation import Installation
 from tests.suites.programs.soak.locks import JOB, HoldLost, Wanted
 

@@ -23,7 +23,7 @@ import psycopg
 import yaml
 
 from tests.suites.integration.etcd.databases import Database
-from tests.suites.integration.gateway.callers import Http
+from tests.suites.integration.http_gateway.callers import Http
 from tests.suites.manual import CodeBlock, block
 from tests.suites.programs.soak.installation import Installation
 from tests.suites.programs.soak.program import Program
