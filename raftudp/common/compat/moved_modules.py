@@ -1,4 +1,4 @@
-"""Lets Python find exported classes in the modules that had them up to 0.8.0.
+"""Lets Python find exported classes and their results in the modules that had them up to 0.8.0.
 
 A pickle names the module of each class, and editors write such imports into programs. Python asks
 this finder last, so other imports don't get slower.
@@ -10,11 +10,13 @@ from types import ModuleType
 from typing import Final
 
 MOVED: Final = {
+    "raftudp.administration.cluster_creation": "raftudp.operations.administration.cluster_creation",
     "raftudp.consensus.vocabulary": "raftudp.core.consensus.vocabulary",
     "raftudp.local.local_cluster": "raftudp.operations.local.local_cluster",
     "raftudp.machines.protocol": "raftudp.core.state_machines.protocol",
     "raftudp.store.commands": "raftudp.core.store.commands",
     "raftudp.store.keys.items": "raftudp.core.store.keys.items",
+    "raftudp.store.keys.records": "raftudp.core.store.keys.records",
     "raftudp.wire.client_messages": "raftudp.formats.wire.client_messages",
 }
 _PACKAGES: Final = {name.rpartition(".")[0] for name in MOVED}

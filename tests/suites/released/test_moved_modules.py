@@ -13,11 +13,15 @@ from tests.suites.integration.released_version import released_source
 DUMP = """
 import pickle, sys, raftudp
 exports = {name: getattr(raftudp, name) for name in raftudp.__all__ if name != "__version__"}
-pickle.dump((exports, raftudp.Item(b"k", b"v", 9), raftudp.Rejected("no")), sys.stdout.buffer)
+from raftudp.administration.cluster_creation import CreatedCluster
+from raftudp.store.keys.records import KeyValue
+in_results = CreatedCluster, KeyValue
+objects = exports, in_results, raftudp.Item(b"k", b"v", 9), raftudp.Rejected("no")
+pickle.dump(objects, sys.stdout.buffer)
 """
 LOAD = """
 import pickle, sys
-exports, item, error = pickle.load(sys.stdin.buffer)
+exports, _, item, error = pickle.load(sys.stdin.buffer)
 import raftudp
 assert all(kind is getattr(raftudp, name) for name, kind in exports.items())
 assert item.revision == 9 and error.args == ("no",)
