@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 import tomllib
 from collections.abc import Iterator
 from graphlib import TopologicalSorter
@@ -52,6 +53,22 @@ def test_each_folder_of_a_group_has_a_layer() -> None:
     listed = {f"raftudp.{name}" for name in " ".join(layers).split() if "." in name}
     groups = {f"raftudp.{group}" for group in GROUPS}
     assert listed == {module for module in MODULES if module.rpartition(".")[0] in groups}
+
+
+def test_a_folder_imports_only_those_below_it_in_the_picture() -> None:
+    """raftudp/README.md says so. A folder and its subfolders may import each other."""
+    picture = (ROOT / "raftudp/README.md").read_text().split("```")[1]
+    folders, parent = [], ""
+    for indent, name in re.findall(r"(?m)^(.*)[├└]── (\w+)/", picture):
+        folders.append(f"{parent}{name}." if indent else (parent := f"raftudp.{name}."))
+
+    def folder_of(module: str) -> str:
+        return max((one for one in folders if f"{module}.".startswith(one)), key=len, default="")
+
+    arrows = {(folder_of(one), folder_of(other)) for one in MODULES for other in imports_of(one)}
+    arrows = {(one, other) for one, other in arrows if one and not one.startswith(other)}
+    assert arrows
+    assert not [(one, other) for one, other in arrows if folders.index(one) > folders.index(other)]
 
 
 def test_groups_import_nothing() -> None:
