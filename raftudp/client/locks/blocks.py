@@ -61,7 +61,9 @@ class _OneUse(Generic[KeeperT, T]):
 
 
 class KeptBlock(_OneUse[ThreadKeeper, T]):
-    """For `with`. As a decorator, it has a new block for each call."""
+    """A context manager that gives the keeper a job while its block runs. As a decorator, it makes
+    a new job for each call.
+    """
 
     def __enter__(self) -> T:
         keeper, job, value = self._begin()

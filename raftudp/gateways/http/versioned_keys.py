@@ -155,7 +155,7 @@ class VersionedKeys:
         lifetime: Lifetime,
         within: Prefixes = (),
     ) -> Position | None:
-        """As `put`. None if it is not as expected."""
+        """Like `put`, if the key matches `expected`. Returns None if it does not."""
         cluster = await self._cluster_of([expected])
         if cluster is None:
             return None

@@ -147,7 +147,7 @@ class _ReadAhead:
         """The number of blocks; 0 while it is not known."""
 
     def fetch(self, number: int, server: str | None, timeout_s: float) -> Fetched:
-        """`number` is that of the previous call, plus one if its block had data."""
+        """Fetch one block. Ask for the same `number` until it has data, then for the next one."""
         if server is not None and number:
             self._ask_ahead(number, server, timeout_s)
         fetched = self._arrived.pop(number, None) or self._wait_for(number)

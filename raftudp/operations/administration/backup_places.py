@@ -114,7 +114,7 @@ class NewFile:
                 os.posix_fadvise(self._file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
     def finish(self) -> None:
-        """Give it its name. An earlier file of that name is replaced if `may_replace`."""
+        """Sync the file and give it its name. It replaces an earlier file if `may_replace`."""
         self._file.flush()
         os.fsync(self._file.fileno())
         if not self._has_name:

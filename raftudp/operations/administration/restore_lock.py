@@ -43,7 +43,7 @@ def dismiss_command(client: Client, timeout_s: float) -> None:
 
 
 class RestoreLock:
-    """The lock of one command. It is held only while that makes progress."""
+    """Lets one `restore` command run at a time. A command that makes no progress loses it."""
 
     def __init__(self, client: Client, settings: CommandSettings) -> None:
         self._client = client

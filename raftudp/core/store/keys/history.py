@@ -108,7 +108,7 @@ class ChangeHistory:
 
     @property
     def size_bytes(self) -> int:
-        """About how much it has, as that counts for its limit."""
+        """The approximate size of the history, which counts against its limit."""
         logs = (self.changes, self.deletions)
         sizes = [log.size_bytes + log.previous_bytes + log.open_bytes for log in logs]
         return sum(sizes) + self._ranges_bytes

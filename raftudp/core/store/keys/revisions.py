@@ -66,7 +66,9 @@ class Revisions(NamedTuple):
         return self._replace(before_advance=revision - 1, compacted=revision, restored=restored)
 
     def continued(self, revision: int) -> int:
-        """The revision of this cluster that stands for one that a caller of etcd's API names."""
+        """Translate the revision of a restored etcd snapshot into this cluster's revision with the
+        same keys. Other revisions are unchanged.
+        """
         return self.before_advance + 1 if revision == self.restored != 0 else revision
 
     def unified(self, index: int) -> Revisions:

@@ -130,7 +130,7 @@ class Switch:
         return new
 
     def _renewed(self, records: Sequence[bytes]) -> list[bytes]:
-        """Times to live that begin now. So an expiry that was proposed earlier ends none."""
+        """Restart these times to live. An expiry from before the switch then deletes no key."""
         renewed_at = self._index.to_bytes(REVISION_BYTES)
         return [renewed_at + record[REVISION_BYTES:] for record in records]
 

@@ -59,7 +59,9 @@ def _adapted(origin: AdaptedOrigin, pages: Series) -> Series:
 
 
 class _Client:
-    """What is sent to one process. It is kept when it is idle, because it knows the path."""
+    """The large answers on their way to one client process. The object is kept while it is idle,
+    because its sender has measured the network path.
+    """
 
     def __init__(self, origin: Origin, body_bytes: int) -> None:
         self.origin = origin

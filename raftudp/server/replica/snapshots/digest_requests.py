@@ -73,8 +73,8 @@ class Digests:
         return self._current is not None
 
     def begin(self, *, is_frozen: bool) -> None:
-        """Called when the store has applied `next_index`. `is_frozen`: somebody else reads it
-        now.
+        """Begin the digest, when the store has applied `next_index`. If another reader has frozen
+        the store (`is_frozen`), drop the request.
         """
         index = self._state_machine.last_applied
         assert index == self.next_index
