@@ -335,6 +335,21 @@ def test_a_removal_counts_in_an_epoch_that_is_not_open_yet() -> None:
         record.commit(Entry(term, EntryKind.MEMBERSHIP, without), term)
 
 
+def test_an_epoch_that_never_opened_does_not_count_for_later_calls() -> None:
+    cluster = opened()
+    cluster.cut_off("a", "c")
+    for _ in range(2):
+        cluster.recover("b")
+        cluster.time_out("b")
+    record = cluster.checks.newest = cluster.checks.epoch_records[-1]
+    term, without = record.committed[-1].term, Membership(record.membership.members, ("c",))
+    record.commit(Entry(term, EntryKind.OPEN, record.cluster), term)
+    record.commit(Entry(term, EntryKind.MEMBERSHIP, without), term)
+    readmission = MemberCalls(cluster.checks).watching("c", removes=False)
+    with pytest.raises(Violation, match="but never was"), readmission:
+        pass
+
+
 # ---- planted bugs in a whole cluster
 
 

@@ -16,7 +16,7 @@ from typing import Final
 from raftudp.core.consensus.vocabulary import Cluster, Index, Membership
 from raftudp.errors import NotDone
 from raftudp.simulation.checks.between_servers import Checks
-from raftudp.simulation.checks.epoch_record import EpochRecord
+from raftudp.simulation.checks.epoch_record import EpochRecord, is_before
 from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.checks.violations import Violation
 
@@ -78,7 +78,7 @@ class MemberCalls:
         seen: list[Membership] = []
         for record in self._checks.epoch_records:
             # An epoch answers administrators before it is open to clients.
-            if record.cluster == call.ended.cluster or not record.is_open:
+            if not is_before(self._checks.epoch_records, record.cluster, call.ended.cluster):
                 start = committed.get(record.cluster, 0)
                 seen += [known for index, _, known in record.memberships if index <= start][-1:]
                 seen += [known for index, _, known in record.memberships if index > start]
