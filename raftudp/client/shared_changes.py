@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from functools import cached_property
-
 from raftudp.client.results import Change
 from raftudp.core.store.keys.changes import KeyChange
 
@@ -11,10 +9,10 @@ from raftudp.core.store.keys.changes import KeyChange
 class SharedChanges(tuple[KeyChange, ...]):
     """The changes of one answer. Watches that have shared the request have the same object."""
 
-    @cached_property
-    def converted(self) -> list[Change | None]:
+    def __init__(self, _changes: object) -> None:
+        # Not a `cached_property`: in Python 3.11 it has a lock, which a fork may leave locked.
+        self.converted: list[Change | None] = [None] * len(self)
         """The results of `convert` so far. A large revision would take too long in one step."""
-        return [None] * len(self)
 
     def convert(self, number: int) -> Change:
         """One of the changes, as users get it."""
