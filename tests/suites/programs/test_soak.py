@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import math
 import os
 from contextlib import ExitStack
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from hpack import Encoder
@@ -21,7 +23,9 @@ from tests.suites.programs.soak.locks import (
     SHORT,
     ContendedLock,
     ExpiringLock,
+    Grant,
     Hold,
+    HoldLost,
     broken_promise,
     conflict,
 )
@@ -107,6 +111,16 @@ def test_a_hold_lasts_as_long_as_promised(ended: float, is_broken: bool) -> None
     silent = Hold("a", 7, began=1, guaranteed_until=9, released=12)
     successor = Hold("b", 8, began=ended, guaranteed_until=20, released=11)
     assert bool(broken_promise(silent, [successor])) == is_broken
+
+
+def test_a_lock_that_is_lost_before_its_first_renewal_is_a_violation() -> None:
+    installation, contender = Mock(), Mock()
+    contender.take.return_value = Grant(7, guaranteed_until=math.inf)
+    contender.guaranteed_until.side_effect = HoldLost
+    lock = ContendedLock(installation, "lock", [contender], SEED)
+    lock.stopping.set()
+    lock._attempt(contender)
+    assert "too early" in installation.report.violation.call_args.args[0]
 
 
 def test_a_renewal_of_etcdctl_counts_from_its_own_request() -> None:

@@ -13,7 +13,7 @@ from tests.suites.integration.etcd.servers import etcdctl_command, running
 from tests.suites.programs.soak import faults
 from tests.suites.programs.soak.installation import Installation
 from tests.suites.programs.soak.lease_relay import LeaseRelay
-from tests.suites.programs.soak.locks import JOB, HoldLost, Wanted
+from tests.suites.programs.soak.locks import JOB, Grant, HoldLost, Wanted
 from tests.suites.programs.soak.program import Program
 from tests.suites.programs.soak.report import PROGRESS_S, eventually
 
@@ -36,7 +36,7 @@ class EtcdctlLock:
     def _words(self) -> list[str]:
         return ["lock", f"--ttl={self._ttl_s}", self._lock]
 
-    def take(self) -> int | None:
+    def take(self) -> Grant | None:
         words = self._words()
         command = etcdctl_command(self._relay.ports, "--write-out=json", *words)
         self._started = time.monotonic()
@@ -50,11 +50,14 @@ class EtcdctlLock:
                 self._installation.report.violation(f"etcdctl {words[0]}: won without its key")
             return None
         self._lease = items[0]["lease"]
-        return items[0]["create_revision"]
+        return Grant(items[0]["create_revision"], self._promise())
 
     def guaranteed_until(self) -> float:
         if self._lease in self._relay.ended:
             raise HoldLost
+        return self._promise()
+
+    def _promise(self) -> float:
         return self._relay.renewed.get(self._lease, self._started) + self._ttl_s
 
     def paused(self) -> AbstractContextManager[None]:

@@ -10,7 +10,7 @@ from itertools import cycle
 
 from tests.suites.integration.http_gateway.callers import Answer, Http
 from tests.suites.programs.soak.installation import Installation
-from tests.suites.programs.soak.locks import JOB, HoldLost, Wanted
+from tests.suites.programs.soak.locks import JOB, Grant, HoldLost, Wanted
 
 
 class HttpLock:
@@ -38,12 +38,12 @@ class HttpLock:
             raise HoldLost
         return None
 
-    def take(self) -> int | None:
+    def take(self) -> Grant | None:
         asked = time.monotonic()
         if (answer := self._request("POST", f"ttl={self._ttl_s}&wait=10")) is None:
             return None
         self._token, self._until = answer["token"], asked + answer["left_s"]
-        return answer["token"]
+        return Grant(answer["token"], self._until)
 
     def guaranteed_until(self) -> float:
         asked = time.monotonic()

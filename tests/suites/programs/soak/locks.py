@@ -41,6 +41,13 @@ SHORT = Wanted("short", 4)
 """Each new leader starts a time to live again. This one often ends between two elections."""
 
 
+class Grant(NamedTuple):
+    """What a contender is told when it gets the lock."""
+
+    fencing_number: int
+    guaranteed_until: float
+
+
 class HoldLost(Exception):
     """The holder has learned that it no longer has the lock."""
 
@@ -48,8 +55,8 @@ class HoldLost(Exception):
 class Contender(Protocol):
     name: str
 
-    def take(self) -> int | None:
-        """Wait for the lock. Returns the fencing number, or None after an error."""
+    def take(self) -> Grant | None:
+        """Wait for the lock. Returns None after an error."""
 
     def guaranteed_until(self) -> float:
         """The end of the promise to the holder; 0 if that is not known now. May raise HoldLost."""
@@ -142,10 +149,12 @@ class JudgedLock(Program):
 
     def _attempt(self, contender: Contender) -> None:
         try:
-            if (number := contender.take()) is None:
+            if (grant := contender.take()) is None:
                 self.report.count(f"{self._name}: attempts without the lock")
                 return
-            hold = Hold(contender.name, number, time.monotonic(), 0)
+            hold = Hold(
+                contender.name, grant.fencing_number, time.monotonic(), grant.guaranteed_until
+            )
             hold.update(contender)
             self.report.log("holders", f"{self._name}: {hold}")
             if hold.began < hold.guaranteed_until:

@@ -29,7 +29,8 @@ def take_leased_key(client: Client, name: str, ttl_s: int) -> None:
 
 
 def hold(held: Held | Lease, fencing_number: int) -> None:
-    print(fencing_number)
+    now, left_s = time.monotonic(), held.left_s
+    print(f"{fencing_number} {now + left_s}")
     while (request := input()) != "release":
         if request != "until":
             drop_answers(request == "cut off")

@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 
 from tests.suites.programs.soak import faults, python_holder
 from tests.suites.programs.soak.installation import Installation
-from tests.suites.programs.soak.locks import JOB, HoldLost, Wanted
+from tests.suites.programs.soak.locks import JOB, Grant, HoldLost, Wanted
 
 
 class PythonLock:
@@ -40,11 +40,11 @@ class PythonLock:
             self._process.stdin.write(request + b"\n")
         return self._process.stdout.readline()
 
-    def take(self) -> int | None:
+    def take(self) -> Grant | None:
         if self._process is None:
             self._start()
-        token = self._ask(b"take").strip()
-        return int(token) if token else None
+        words = self._ask(b"take").split()
+        return Grant(int(words[0]), float(words[1])) if words else None
 
     def guaranteed_until(self) -> float:
         answer = b"" if self._is_paused else self._ask(b"until").strip()
