@@ -15,7 +15,6 @@ from collections.abc import Callable, Sequence
 from raftudp.core.consensus.inputs import ReadRequested
 from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.core.consensus.outputs import Outputs, ReadGrant
-from raftudp.core.consensus.quorum import quorum_size
 from raftudp.core.consensus.recovered import RecoveredState
 from raftudp.core.consensus.state import State
 from raftudp.core.consensus.trace import Action, TraceEvent
@@ -33,7 +32,7 @@ from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.simulation.checks.epoch_record import EpochRecord, is_before
 from raftudp.simulation.checks.incomplete_entries import IncompleteEntries
 from raftudp.simulation.checks.instance_state import InstanceState, Moment
-from raftudp.simulation.checks.membership_rules import MembershipChecks
+from raftudp.simulation.checks.membership_rules import MembershipChecks, majority_of
 from raftudp.simulation.checks.violations import Violation, first_difference
 
 DIGEST_INTERVAL = 64
@@ -276,7 +275,7 @@ class Checks:
         if identity not in members:
             raise Violation("membership", f"{identity} leads, but is no member")
         voters = [member for member in members if votes.get((member, term)) == identity]
-        if len(voters) < quorum_size(state.membership):
+        if len(voters) < majority_of(state.membership):
             raise Violation(
                 "election", f"{identity} leads term {term} with only the votes of {voters}"
             )
@@ -498,7 +497,7 @@ class Checks:
             holders = sum(
                 self._instances[i].holds(index, entry.term) for i in membership.identities()
             )
-            if holders >= quorum_size(membership):
+            if holders >= majority_of(membership):
                 return
         raise Violation(
             "commitment", f"{state.identity} commits {index}, which only {holders} servers have"

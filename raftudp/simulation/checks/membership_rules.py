@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 
-from raftudp.core.consensus.quorum import quorum_size
 from raftudp.core.consensus.state import State
 from raftudp.core.consensus.vocabulary import Entry, Index, Membership, ServerId
 from raftudp.simulation.checks.epoch_record import EpochRecord, MemberChange, changes
@@ -22,6 +21,11 @@ HEARD_US_MAXIMUM = 400_000
 """A leader may still count on a server that died at most this long ago: the shortest election
 timeout, plus the error of a slow clock. The time that its answers took is added.
 """
+
+
+def majority_of(membership: Membership) -> int:
+    """The size of a quorum. The checks compute it themselves, to find a fault in the core's."""
+    return len(membership.members) // 2 + 1
 
 
 class MembershipChecks:
@@ -110,14 +114,14 @@ class MembershipChecks:
             delay_us = 0 if progress is None else progress.delay_us * 9 // 8
             lately = self._now_us() - HEARD_US_MAXIMUM - delay_us
             heard += self._died_us.get(identity, lately) >= lately
-        if heard < quorum_size(membership):
+        if heard < majority_of(membership):
             raise Violation(
                 "guard", f"the leader can have heard from only {heard} members of {membership}"
             )
 
     def _note_race(self, membership: Membership) -> None:
         alive = sum(identity not in self._died_us for identity in membership.identities())
-        if alive < quorum_size(membership):
+        if alive < majority_of(membership):
             self.raced.append(membership)
 
     # ---- when a membership is committed
