@@ -29,6 +29,7 @@ jobs:
           python-version: "3.13"
       - run: pip install .
       - name: Simulate
+        timeout-minutes: 40 # after the job's own timeout, the next step would not run
         # A repeated job keeps its run ID, and so its seeds.
         run: |
           raftudp --version | tee output.txt
