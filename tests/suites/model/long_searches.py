@@ -8,10 +8,6 @@ import sys
 from tests.suites.model.spin import Bounds, search
 
 LONG_SEARCHES = {
-    "alone": Bounds(members=1, new_names=2, entries=3, followers_commit=True),
-    "shrinking": Bounds(removable="ABC"),
-    "split-votes": Bounds(members=4),
-    "epochs": Bounds(terms=3, entries=1, recovers=True, followers_commit=True),
     "survivor": Bounds(
         members=2,
         new_names=1,

@@ -32,6 +32,10 @@ SEARCHES: dict[str, tuple[Bounds, set[str]]] = {
     ),
     "four": (Bounds(members=4, terms=3, removable="AB", candidates="AB"), {"REMOVE", *CHANGES}),
     "recovery": (RECOVERY._replace(terms=3), {"NEW_EPOCH", "ADD_IN_NEW_EPOCH"}),
+    "alone": (Bounds(members=1, new_names=2, entries=3, followers_commit=True), {"ADD"}),
+    "shrinking": (Bounds(removable="ABC"), {"REMOVE"}),
+    "split-votes": (Bounds(members=4), set()),
+    "epochs": (Bounds(terms=3, entries=1, recovers=True, followers_commit=True), {"NEW_EPOCH"}),
 }
 """With what each one must reach."""
 
