@@ -22,7 +22,7 @@ from raftudp.server.replica.requests.group_commit import (
 from tests.server.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
 
 PUT = Put(b"k", b"v")
-MS = 1_000
+GAP_US = INTERVAL_US_MAXIMUM // 10
 
 
 def write_of(client: int, operation: Operation = PUT, cut: int | None = None) -> ReceivedRequest:
@@ -32,7 +32,7 @@ def write_of(client: int, operation: Operation = PUT, cut: int | None = None) ->
 
 
 class Leader:
-    """Has just answered some callers, whose writes came one in each millisecond."""
+    """Has just answered some callers, whose writes came at equal intervals."""
 
     def __init__(self, callers: int = 40, processes: int = 3) -> None:
         self.unanswered = [None] * (callers - 1)
@@ -41,7 +41,9 @@ class Leader:
             self.arrive(write_of(number % processes, RevokeLease(1)))
         self.unanswered.clear()
 
-    def arrive(self, *requests: ReceivedRequest, after_us: int = MS) -> Sequence[ReceivedRequest]:
+    def arrive(
+        self, *requests: ReceivedRequest, after_us: int = GAP_US
+    ) -> Sequence[ReceivedRequest]:
         self.now_us += after_us
         return self.group.admit(requests, self.now_us)
 
@@ -57,14 +59,14 @@ def test_a_round_waits_for_most_callers_and_keeps_their_order(operation: Operati
 
 
 def test_writes_that_keep_arriving_have_a_time_limit() -> None:
-    leader, count = Leader(), INTERVAL_US_MAXIMUM // MS
+    leader, count = Leader(), INTERVAL_US_MAXIMUM // GAP_US
     assert [len(leader.arrive(write_of(n))) for n in range(count)] == [0] * (count - 1) + [count]
 
 
 def test_the_round_begins_earlier_if_no_more_writes_arrive() -> None:
     leader = Leader()
     assert not leader.arrive(write_of(1), write_of(2))
-    assert leader.group.due_us < leader.now_us + 5 * MS
+    assert leader.group.due_us < leader.now_us + 5 * GAP_US
     assert len(leader.wait()) == 2
 
 

@@ -28,7 +28,7 @@ AWAITED_SHARE: Final = 3 / 4
 FULL_COMMANDS: Final = 64
 FULL_BYTES: Final = 64 * KIB
 """A larger group saves little, and would leave the followers idle."""
-INTERVAL_US_MAXIMUM: Final = 10_000
+INTERVAL_US_MAXIMUM: Final = 5_000
 """A wait ends at most this long after the previous round. So in a quiet cluster none waits."""
 SILENT_GAPS: Final = 4
 """Writes have stopped arriving after so many times the usual gap between two of them."""
