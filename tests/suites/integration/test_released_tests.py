@@ -37,6 +37,7 @@ MOVED: dict[str, dict[str, str]] = {
         # The folders are in groups now. A pickle in a test must keep its old name.
         "raftudp.consensus": "raftudp.core.consensus",
         "raftudp.store": "raftudp.core.store",
+        "raftudp.core.store.machines": "raftudp.core.store.user_machine",
         "raftudp.congestion": "raftudp.core.congestion",
         "raftudp.machines": "raftudp.core.state_machines",
         "raftudp.wire": "raftudp.formats.wire",
