@@ -511,9 +511,10 @@ def test_short_and_long_numbers_are_read(
 
     def taken_by(decoder: Callable[[bytes], object], encoded: bytes) -> object:
         try:
-            return decoder(encoded)
+            decoded = decoder(encoded)
         except DecodeError:
             return None
+        return None if type(decoded) is w.UnknownRequest else decoded  # a replica refuses it
 
     message = data.draw(messages)
     (code,) = (code for code, (kind, _) in decoders.items() if kind is type(message))
