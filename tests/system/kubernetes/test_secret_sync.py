@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import base64
+from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from structlog.testing import capture_logs
@@ -14,12 +16,18 @@ from raftudp.server.runtime.key_files.key_creation import new_key_text
 from raftudp.system.kubernetes.secret_fields import Secret, SecretName
 from raftudp.system.kubernetes.secret_sync import SecretSync
 from tests.command_runner import CommandRunner
-from tests.system.kubernetes.api_server import ApiServer
+from tests.system.kubernetes.api_server import ApiServer, running_api_server
 
 pytestmark = pytest.mark.thorough
 
 KEY, TOKEN = SecretName("here", "key"), SecretName("here", "token")
 APPLICATIONS = (SecretName("here", "application"), SecretName("there", "application"))
+
+
+@pytest.fixture
+def server(tmp_path: Path) -> Iterator[ApiServer]:
+    with running_api_server(tmp_path) as server:
+        yield server
 
 
 def set_cluster_key(server: ApiServer, key: bytes | None) -> None:
