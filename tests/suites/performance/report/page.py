@@ -27,7 +27,7 @@ You can also [measure your own cluster](../../../raftudp/docs/guides/operate/ben
 
 ## Where raftudp is slower
 
-In these cases, the median ratio is worse for raftudp by {margin:.0%} or more, even if it won some rounds.
+Here the median ratio is worse for raftudp by {margin:.0%} or more, even if it won some rounds.
 Bold means a factor of two or more.
 [Where the time goes](README.md#where-the-time-goes) gives reasons.
 
