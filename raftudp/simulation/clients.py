@@ -339,7 +339,9 @@ class SimulatedClient(SimulatedCaller):
     def _submit(self, operation: SimulatedOperation) -> int:
         now_us = self._schedule.now_us
         moment = self._checks.moment()
-        if moment.cluster is not None and moment.cluster.cluster_id != self._cluster_id:
+        # A delayed answer to the previous session may have bound the new one to the lost cluster.
+        bound_to = {self._cluster_id, self._session.cluster_id or self._cluster_id}
+        if moment.cluster is not None and bound_to != {moment.cluster.cluster_id}:
             self._start_again(moment.cluster.cluster_id)
         handle = self._session.submit(operation, now_us, now_us + TIMEOUT_US)
         self._open[handle] = Invocation(operation, now_us, moment)
