@@ -143,6 +143,17 @@ class TaskMirror(MirrorState[AsyncWatch, K, V]):
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
+    def _caller(self) -> object:
+        return asyncio.current_task()
+
+    async def sync(self, timeout: float | None = None) -> None:
+        """As `Mirror.sync`. It starts a mirror that was not started yet."""
+        timeout_s = calls.call_timeout(timeout, self._watch._timeout_s)
+        self._require_syncable()
+        if self._task is None or self._is_abandoned:
+            self._restart()
+        await self._sync(timeout_s)
+
     async def close(self) -> None:
         """Stop the updates. The contents can still be read."""
         is_abandoned, task, self._task = self._is_abandoned, self._task, None

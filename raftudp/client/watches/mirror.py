@@ -6,18 +6,22 @@ import copy
 import inspect
 import logging
 import math
-import sys
 import threading
 from abc import abstractmethod
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, Generic, Self, TypeAlias, TypeVar, cast, overload
 
+from raftudp.client import calls
+from raftudp.client.connection.uwsgi import call_in_workers, uwsgi_will_fork
 from raftudp.client.coroutines import run_blocking
+from raftudp.client.keys.watches import Position
 from raftudp.client.not_copied import NotCopied
+from raftudp.client.requests import ListKeys, ReadChanges
+from raftudp.client.results import Changes, Listing
 from raftudp.client.watches.mirror_form import NO_VALUE, K, MirrorForm, NoValue, PlainForm, V
 from raftudp.client.watches.watch_iterator import Watch, WatchState
-from raftudp.common.clock import monotonic_us
+from raftudp.common.clock import monotonic_s, monotonic_us
 from raftudp.errors import ChangesLost, ClientError, InvalidRequest, NoAnswer, NotDone
 from raftudp.formats.wire.forks import fork_count
 
@@ -28,12 +32,24 @@ RETRY_S: Final = 1.0
 """How long to wait after a failure before the replicas are asked again."""
 RESTART_S: Final = 1.0
 """How long the first read in a forked process waits for `on_change`, or with `wait=False`."""
+SYNC_POLL_S: Final = 0.002
+"""How often `sync` checks whether the mirror has caught up."""
 
 T = TypeVar("T")
 W = TypeVar("W", bound=WatchState)
 OnChange: TypeAlias = Callable[[dict[K, V]], object]
 
 _LOG: Final = logging.getLogger(__name__)
+
+
+def starts_at_first_read() -> bool:
+    """Whether a blocking mirror that is created now defers its start.
+
+    Such a mirror starts its thread and loads its contents at its first read or `sync`, as in a
+    forked process. Until then it needs no cluster. Only where uWSGI will fork, `wait` still loads
+    the contents at once, and reads load them without a thread.
+    """
+    return uwsgi_will_fork()
 
 
 class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
@@ -73,6 +89,10 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
         """The watch from which the contents are."""
         self._current_us = -math.inf
         """When a replica last told that the contents are complete."""
+        self._shown: Position | None = None
+        """The contents have all changes up to here, and `on_change` has returned for them."""
+        self._notifier: object = None
+        """The thread or task that is in `on_change`."""
         self._fork_count = fork_count()
 
     @property
@@ -152,6 +172,46 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
         """The keys and values at one moment."""
         return self.copy().items()
 
+    # ---- waiting for writes
+
+    @abstractmethod
+    def _caller(self) -> object:
+        """The current thread or task."""
+
+    def _require_syncable(self) -> None:
+        if self._is_closed.is_set():
+            raise ClientError("`sync` failed: this mirror is closed, so it gets no more changes")
+        if not self._is_forked and self._notifier == self._caller():
+            raise InvalidRequest(
+                "`sync` can't be called in `on_change`: the mirror gets no changes until that"
+                " function returns. Read the key with `get` of the client instead"
+            )
+
+    async def _sync(self, timeout_s: float) -> None:
+        """Wait until the mirror shows the leader's current revision."""
+        end_s = monotonic_s() + timeout_s
+        # The mirror's own watch may wait at a replica, which does not answer for other prefixes.
+        probe = self._start_watch()
+        probe._timeout_s = timeout_s
+        wanted = await _current_position(probe)
+        behind: Position | None = None
+        while True:
+            self._require_syncable()
+            shown = self._shown
+            probe._timeout_s = max(end_s - monotonic_s(), SYNC_POLL_S)
+            if shown is not None and shown != behind:
+                if shown.cluster != wanted.cluster:  # either of them can be the older one
+                    wanted = await _current_position(probe)
+                is_complete = await _is_complete(probe, shown, wanted)
+                if is_complete:
+                    return
+                behind = None if is_complete is None else shown
+            if monotonic_s() >= end_s:
+                why = self._failure or "`on_change` is slow, or the mirror's replica is behind"
+                message = f"no answer: the mirror has not caught up within {timeout_s:g} s: {why}"
+                raise NoAnswer(message, "slow")
+            await self._pause(SYNC_POLL_S)
+
     # ---- updating
 
     @abstractmethod
@@ -199,12 +259,18 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
             raise copy.copy(failure) or ClientError("the mirror was closed before it had contents")
 
     async def _read(self) -> None:
-        await self._watch._read()
-        if self._update(self._watch) and self._on_change is not None:
+        watch = self._watch
+        await watch._read()
+        if self._update(watch) and self._on_change is not None:
+            self._notifier = self._caller()
             try:
                 await self._notify(self._on_change)
             except Exception:
                 _LOG.exception("`on_change` of a mirror failed")
+            finally:
+                self._notifier = None
+        if watch is self._source:
+            self._shown = watch._progress.position
 
     def _update(self, watch: WatchState) -> bool:
         """Apply what the watch has read. A new watch replaces the contents, once it has them all.
@@ -225,6 +291,30 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
             if is_new or watch.is_current:
                 self._current_us = monotonic_us()
         return is_new or bool(changes)
+
+
+async def _current_position(probe: WatchState) -> Position:
+    """A position that follows all finished writes. Raises ClientError."""
+    answer = await probe._ask(ListKeys(probe._progress.prefix, limit=1))
+    if isinstance(answer, ClientError):
+        raise answer
+    assert isinstance(answer, Listing)
+    assert answer.cluster is not None
+    return Position(answer.cluster, answer.revision)
+
+
+async def _is_complete(probe: WatchState, shown: Position, wanted: Position) -> bool | None:
+    """Whether no key under the prefix has changed between these positions. None if the replica
+    that answered does not know that yet.
+    """
+    if shown.cluster != wanted.cluster:
+        return False
+    if shown.revision >= wanted.revision:
+        return True
+    answer = await probe._ask(ReadChanges(probe._progress.prefix, *shown, wait_ms=0))
+    if not isinstance(answer, Changes) or answer.changes:
+        return False  # the mirror's own watch gets these changes, or this error, too
+    return answer.revision >= wanted.revision or None
 
 
 def _pause_after(error: NoAnswer | NotDone) -> float:
@@ -252,10 +342,17 @@ class ThreadMirror(MirrorState[Watch, K, V]):
         super().__init__(form, start_watch, on_change, wait=wait)
         self._restarts: dict[int, threading.Lock] = {}
         """By `fork_count`."""
-        if wait:
+        self._is_deferred = starts_at_first_read()
+        """Whether the thread has yet to start."""
+        self._next_load_s = -math.inf
+        """When a read loads the contents again, where no thread may run."""
+        if uwsgi_will_fork():
+            call_in_workers(self._start_with_worker)
+        if wait and (uwsgi_will_fork() or not self._is_deferred):
             run_blocking(self._read_contents)
-        _warn_if_workers_can_hang()
-        self._thread.start()
+            self._next_load_s = monotonic_s() + RETRY_S
+        if not self._is_deferred:
+            self._thread.start()
 
     def _reset(self) -> None:
         self._has_tried: threading.Event = threading.Event()
@@ -263,15 +360,54 @@ class ThreadMirror(MirrorState[Watch, K, V]):
         self._thread = threading.Thread(target=self._run, name="raftudp mirror", daemon=True)
         super()._reset()
 
-    def _require_current(self) -> None:
-        if self._fork_count != fork_count():
-            with self._restarts.setdefault(fork_count(), threading.Lock()):
-                if self._is_forked and self._is_closed.is_set():
-                    self._close_copy()
-                elif self._is_forked:
+    def _caller(self) -> object:
+        return threading.get_ident()
+
+    def _start_with_worker(self) -> None:
+        """A worker may never read a mirror that has `on_change`. And the first process of uWSGI can
+        become a worker itself.
+        """
+        if self._on_change is not None or not self._is_forked:
+            self._start_here()
+
+    def _start_here(self) -> None:
+        """Start the thread, if the start was deferred or the process was forked."""
+        with self._restarts.setdefault(fork_count(), threading.Lock()):
+            if not (self._is_deferred or self._is_forked):
+                return
+            if self._is_closed.is_set():
+                self._close_copy()
+            elif uwsgi_will_fork():
+                if self._is_forked:
+                    self._reset()
+                self._is_deferred = True
+                return
+            else:
+                if self._is_forked or self._source is None:
                     self._is_restarting, self._failure = True, None
                     self._reset()
-                    self._thread.start()
+                self._thread.start()
+            self._is_deferred = False
+
+    def _load(self, timeout_s: float) -> None:
+        """Read all contents in the caller's thread. Raises ClientError."""
+        self._next_load_s = math.inf  # `on_change` may read the mirror
+        try:
+            self._watch = self._start_watch()
+            usual_s, self._watch._timeout_s = self._watch._timeout_s, timeout_s
+            try:
+                run_blocking(self._read_contents)
+            finally:
+                self._watch._timeout_s = usual_s
+        finally:
+            self._next_load_s = monotonic_s() + RETRY_S
+
+    def _require_current(self) -> None:
+        if self._is_deferred or self._fork_count != fork_count():
+            self._start_here()
+            if self._is_deferred and self._notifier is None and monotonic_s() >= self._next_load_s:
+                with suppress(ClientError):  # the last contents stay
+                    self._load(RESTART_S)
         # `on_change` runs in the mirror's thread, and may read the mirror.
         if self._is_restarting and threading.current_thread() is not self._thread:
             self._wait_for_restart()
@@ -283,6 +419,21 @@ class ThreadMirror(MirrorState[Watch, K, V]):
         if self._waits:
             self._require_contents()
         self._is_restarting = False
+
+    def sync(self, timeout: float | None = None) -> None:
+        """Wait until the mirror shows all writes that any client finished before this call, and
+        `on_change` has returned for them.
+
+        Raises NoAnswer after `timeout`, which is the mirror's by default. Raises ClientError if the
+        mirror is closed, and InvalidRequest in `on_change`.
+        """
+        timeout_s = calls.call_timeout(timeout, self._watch._timeout_s)
+        self._start_here()
+        self._require_syncable()
+        if self._is_deferred:
+            self._load(timeout_s)
+        else:
+            run_blocking(self._sync, timeout_s)
 
     def close(self) -> None:
         """Stop the updates. The contents can still be read."""
@@ -308,20 +459,6 @@ class ThreadMirror(MirrorState[Watch, K, V]):
 
     async def _pause(self, seconds: float) -> None:
         self._is_closed.wait(seconds)
-
-
-def _warn_if_workers_can_hang() -> None:
-    """The master of uWSGI forks without Python's global lock. If a thread has that lock, the worker
-    waits for it before any Python code runs. So only an option of uWSGI can prevent that.
-    """
-    uwsgi = sys.modules.get("uwsgi")
-    if uwsgi is None or not hasattr(uwsgi, "masterpid"):
-        return
-    if uwsgi.masterpid() and not uwsgi.worker_id() and "py-call-uwsgi-fork-hooks" not in uwsgi.opt:
-        _LOG.warning(
-            "a raftudp mirror runs in the master process of uWSGI, so new workers can hang."
-            " Start uWSGI with --py-call-uwsgi-fork-hooks or --lazy-apps"
-        )
 
 
 class Mirror(ThreadMirror[bytes, bytes]):

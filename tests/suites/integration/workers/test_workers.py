@@ -144,19 +144,6 @@ def test_every_worker_is_right(cluster: RealCluster, server: str, tmp_path: Path
     assert len({key for key, _ in used}) > len(processes())  # the capture has all of them
 
 
-@pytest.mark.parametrize("option", ["", "--py-call-uwsgi-fork-hooks", "--lazy-apps"])
-def test_a_mirror_warns_if_workers_of_uwsgi_can_hang(
-    cluster: RealCluster, option: str, tmp_path: Path
-) -> None:
-    shutil.copy(Path(__file__).with_name("application.py"), tmp_path)
-    variables = {"RAFTUDP_SERVERS": cluster.servers, "RAFTUDP_KEY_FILE": str(cluster.key_file)}
-    (log := tmp_path / "log").touch()
-    line = f"{UWSGI} --processes 1 --logto {log} {option}"
-    with web_server(line, tmp_path, clean_environment() | variables):
-        wait_until(lambda: "WSGI app 0" in log.read_text())
-    assert ("new workers can hang" in log.read_text()) == (not option)
-
-
 def test_the_manuals_lock_in_fastapi_serves_more_requests_than_threads(
     cluster: RealCluster, tmp_path: Path
 ) -> None:
