@@ -17,7 +17,6 @@ from raftudp.client.results import Value, Written
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.fast_path import FastPathSession
 from raftudp.client.session.roster import AnswerSource
-from raftudp.common.compat.releases import is_too_old
 from raftudp.core.congestion.runs import Run, cut
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, ServerId
 from raftudp.core.store.commands import Command, Outcome, Put, UseMachine
@@ -89,6 +88,8 @@ from raftudp.server.replica.requests import range_requests
 from tests.core.store.applying import changes_of
 from tests.formats.wire.old_parts import OldIncoming, OldOutgoing
 
+PROTOCOLS = {"0.6.0": 0, "0.7.0": 1, "0.8.0": 3, "0.9.0": 3}
+"""What the replicas of these releases say."""
 MS = 1_000
 SECOND = 1_000_000
 CLUSTER = Cluster(b"c" * 16, 1, b"e" * 16)
@@ -323,8 +324,8 @@ class Replica:
     def _answer(self, request: Request) -> list[Answer]:
         match request:
             case Hello(number):
-                level = 0 if is_too_old(self.version) else self.state.level
-                protocol = int(self.version > "0.6.0") if is_too_old(self.version) else PROTOCOL
+                protocol = PROTOCOLS.get(self.version, PROTOCOL)
+                level = self.state.level if protocol >= 3 else 0
                 return [HelloAnswer(number, self.process, self.hint, self.is_open, protocol, level)]
             case Write():
                 return [self._write(request)]
@@ -341,7 +342,7 @@ class Replica:
 
     def _range(self, request: RangePages) -> list[Answer]:
         state = self.state.machine
-        if self.version <= "0.6.0":
+        if self.version == "0.6.0":
             return []
         if request.size_bytes:
             steps = range_requests.series(state, ORIGIN, request)
@@ -350,7 +351,7 @@ class Replica:
 
     def _watch(self, watch: Watch | LockWait) -> list[Answer]:
         """The changes. If there are none, the request waits for ever, unless it must not wait."""
-        if self.version <= "0.6.0":
+        if self.version == "0.6.0":
             return []  # this client does not read its answer
         number, prefix, wait_ms = watch.request, watch.key, watch.wait_ms
         after = watch.place.after if isinstance(watch, Watch) else watch.after
@@ -413,7 +414,7 @@ class Replica:
             called = self.state.machine.call_answer(revision)
             assert called is not None
             return Called(client_id, sequence, revision, *called)
-        if sequence == 0 and self.version > "0.6.0":
+        if sequence == 0 and self.version != "0.6.0":
             return SessionOpened(client_id, revision, self.state.level, None)
         return WriteAnswer(client_id, results)
 

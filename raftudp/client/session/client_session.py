@@ -50,7 +50,7 @@ from raftudp.client.session.response_timer import ResponseTimers
 from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
 from raftudp.client.session.timers import Deadlines, Timers
 from raftudp.client.session.writes import RECOVERED, RENEWALS, PendingWrite, Writes
-from raftudp.common.compat.releases import PREVIOUS_PROTOCOL, is_too_old
+from raftudp.common.compat.releases import RECENT_PROTOCOL, is_too_old
 from raftudp.core.congestion.runs import Run
 from raftudp.core.store.commands import Outcome, Put, Transaction
 from raftudp.core.store.keys.commands import PlainPut, Txn
@@ -289,7 +289,7 @@ class Session:
         """Record what an answer shows about the servers, also if no request waits for it."""
         if server is not None and isinstance(answer, HelloAnswer | StatusAnswer):
             if (
-                answer.protocol >= PREVIOUS_PROTOCOL
+                answer.protocol >= RECENT_PROTOCOL
                 if isinstance(answer, HelloAnswer)
                 else not is_too_old(answer.version)
             ):

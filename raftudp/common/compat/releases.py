@@ -6,9 +6,11 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-PREVIOUS: Final = "0.8.0"
-PREVIOUS_PROTOCOL: Final = 3
-"""A replica that says a lower one is asked for its version."""
+PREVIOUS: Final = "0.9.0"
+RECENT_PROTOCOL: Final = 4
+"""The lowest protocol that no release before the previous one says. A replica that says a lower one
+is asked for its version.
+"""
 
 
 def _release(version: str) -> tuple[int, ...]:

@@ -24,14 +24,19 @@ def is_committed(state: State, level: int) -> bool:
 
 
 def too_old_members(state: State) -> tuple[str, ...]:
-    """The running members that the floor would shut out. While there is one, this server starts no
-    election and is not ready. Once the log has the floor, they only count as down.
+    """The running members that are too old. While there is one, this server starts no election and
+    is not ready. Once the log has the floor, they only count as down, if the others are a quorum.
     """
     names = state.levels.too_old_peers
-    if not names or state.log.level >= state.floor:
+    if not names:
         return ()
-    if state.membership.members:
-        return tuple(member.name for member in state.membership.members if member.name in names)
+    members = state.membership.members
+    old = tuple(member.name for member in members if member.name in names)
+    if state.log.level >= state.floor:
+        # A release that is too old can have this level too, so the level does not show a skip.
+        return old if len(members) - len(old) < quorum_size(state.membership) else ()
+    if members:
+        return old
     # This server does not know the members yet. Another leader may still send it the log.
     leader_seen = state.discovery.leader_seen
     is_led_by_one = leader_seen is not None and leader_seen[0] in names

@@ -378,8 +378,11 @@ def flush(
         ):
             previous = progress.next_index - 1
             if not progress.can_read(level) and _is_member_left_behind(state, follower):
-                committed = state.log.level_at(state.commit_index)
-                messages.append(LeftBehind(state.current_term, round_, committed))
+                # One that is too old has said no level, and gets nothing. If it supports this
+                # level, it would take the message for a heartbeat, and be ready.
+                if progress.level is not None:
+                    committed = state.log.level_at(state.commit_index)
+                    messages.append(LeftBehind(state.current_term, round_, committed))
             else:
                 messages.append(_build(state, previous, previous))
                 if heartbeat:

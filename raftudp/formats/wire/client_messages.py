@@ -17,8 +17,10 @@ from raftudp.core.store.keys.changes import Loss, Place
 from raftudp.core.store.keys.commands import Failure, GetRange, Page, StoredEvent
 from raftudp.core.store.keys.intervals import range_after
 
-PROTOCOL: Final = 3
-"""The version of these messages. It rises with each release that adds a request or an answer."""
+PROTOCOL: Final = 4
+"""The version of these messages. It rises with each release that adds a request or an answer, and
+if a release that is too old has the same one.
+"""
 
 
 class RefusalReason(IntEnum):

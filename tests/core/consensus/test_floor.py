@@ -126,6 +126,15 @@ def test_at_the_floor_such_a_member_is_only_reported(one: OneServer) -> None:
     assert not one.time_out().trace
 
 
+def test_at_the_floor_they_stop_a_server_that_has_no_quorum_without_them(one: OneServer) -> None:
+    """A release that is too old may have the floor too."""
+    one.receive("b", AppendEntries(2, 1, 1, 1, 2, (Entry(2, EntryKind.LEVEL, FLOOR),)))
+    one.give(too_old("bcx"))
+    assert one.status().too_old_members == ("b", "c")
+    one.give(too_old("cx"))
+    one.win()
+
+
 @pytest.mark.parametrize(("leader", "expected"), [("b", ()), ("c", ("c",))])
 def test_an_empty_server_judges_by_the_leader(leader: str, expected: tuple[str, ...]) -> None:
     """It does not know the members or their level."""

@@ -13,6 +13,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Any
 
@@ -46,6 +47,12 @@ class Sum:
 
     def load(self, data: bytes) -> None:
         self.total = int(data)
+
+
+@dataclass(frozen=True)
+class Mail:
+    to: str
+    copies: int = 1
 
 
 def connect(kind: Any = Client) -> Any:
@@ -85,7 +92,26 @@ def leave_data(client: Client) -> list[tuple[str, str, int]]:
         client.grant_leases({7: 1_000 * HOUR_S}, timeout=60)
     if VERSION >= (0, 6):
         client.put("leased" * 500, "1", lease=7)
+    if VERSION >= (0, 9):
+        client.view("mails/", Mail).put("first", Mail("ann"))
+        client.increment("visits", 5)
+        jobs = client.queue("jobs/", Mail, attempts=1)
+        jobs.put(Mail("failed"))
+        jobs.work(lambda _: 1 / 0, until_empty=True)
+        jobs.put(Mail("waiting"))
     return items(client)
+
+
+def use_typed_data(client: Client) -> None:
+    """Continue with the objects, the counter and the jobs of `leave_data`."""
+    assert client.view("mails/", Mail).get("first") == Mail("ann")
+    assert client.increment("visits") == 6
+    jobs, done = client.queue("jobs/", Mail), []
+    assert jobs.counts() == (1, 0, 1)
+    for job_id in dict(jobs.failed.items()):
+        jobs.retry(job_id)
+    jobs.work(lambda job: done.append(job.value.to), until_empty=True)
+    assert sorted(done) == ["failed", "waiting"]
 
 
 def use_keys(client: Client) -> None:
@@ -214,6 +240,36 @@ def use_existing_keys(client: Client) -> None:
     client.revoke_lease(lease)
 
 
+def use_views(client: Client) -> None:
+    mails = client.view("mails/", Mail)
+    mails.put("a", Mail("ann"))
+    with mails.watch() as watch, mails.mirror() as mirror:
+        assert next(watch).value == mirror["a"] == mails.get("a") == Mail("ann")
+        mails.update("a", lambda mail: replace(mail, copies=2))
+        assert next(watch).value == Mail("ann", 2)
+    assert dict(mails.items()) == {"a": Mail("ann", 2)} and client.count("mails/") == 1
+    client.put("mails/b", "no JSON")
+    with raises(raftudp.InvalidValue):
+        mails.get("b")
+    assert mails.delete("b") and mails.get("b") is None
+    assert [client.increment("visits", by) for by in (1, 5)] == [1, 6]
+
+
+def use_queues(client: Client) -> None:
+    def send(job: Any) -> None:
+        job.check()
+        job.finish(put={f"sent/{job.value.to}": str(1 // job.value.copies)})
+
+    jobs = client.queue("jobs/", Mail, attempts=1)
+    jobs.put(Mail("ann"))
+    failing = jobs.put(Mail("bob", 0))
+    jobs.work(send, until_empty=True)
+    assert jobs.counts() == (0, 0, 1)
+    jobs.retry(failing)
+    jobs.work(lambda _: None, until_empty=True)
+    assert jobs.counts() == (0, 0, 0) and client.count("sent/") == 1
+
+
 def begin_restore(client: Client) -> None:
     """Send all but the switch. Repeat the block, so that a snapshot has the restore."""
     from raftudp.client.restore_requests import RestoreRequests
@@ -252,6 +308,8 @@ def use_all(client: Client) -> str:
         ((0, 5), use_prefixes),
         ((0, 6), use_leases_and_revisions),
         ((0, 7), use_existing_keys),
+        ((0, 9), use_views),
+        ((0, 9), use_queues),
         ((0, 1), fill_the_store),
     ):
         if since <= VERSION:

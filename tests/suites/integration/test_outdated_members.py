@@ -1,8 +1,9 @@
-"""A member is down while the feature level rises, and returns with a release that lacks it."""
+"""A member is down during an upgrade, and returns with a release that is too old."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
@@ -14,23 +15,24 @@ from tests.suites.released.sources import TOO_OLD
 
 pytestmark = pytest.mark.timeout(300)
 OLD = "ss-0"
+WITHOUT_THE_LEVEL = "0.7.0"
 
 
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
+@pytest.fixture
+def cluster(release: str, tmp_path: Path) -> Iterator[RealCluster]:
     """The old member lacks the key `late`."""
-    directory = tmp_path_factory.mktemp("outdated")
-    cluster = cluster_of(TOO_OLD, "disk", directory)
+    cluster = cluster_of(release, "disk", tmp_path)
     with cluster, cluster.client(timeout=TIMEOUT_S) as client:
         wait_for_voters(client, *cluster.names)
         cluster.end()
         start(cluster, NEW, "ss-1", "ss-2")
         client.put("late", "1")
-        start(cluster, TOO_OLD, OLD)
+        start(cluster, release, OLD)
         yield cluster
 
 
-def test_it_is_named_and_not_ready_until_it_is_upgraded(cluster: RealCluster) -> None:
+@pytest.mark.parametrize("release", [WITHOUT_THE_LEVEL, TOO_OLD])
+def test_it_is_named_and_not_ready_until_it_is_upgraded(release: str, cluster: RealCluster) -> None:
     """Then it gets the data."""
     with cluster.client(timeout=TIMEOUT_S) as client:
 
@@ -40,14 +42,17 @@ def test_it_is_named_and_not_ready_until_it_is_upgraded(cluster: RealCluster) ->
         wait_until(lambda: f'raftudp_peer_outdated{{peer="{OLD}"}} 1' in metrics())
         wait_until(lambda: "raftudp_failures_tolerated 0" in metrics())
         wait_until(lambda: Http(cluster.http[OLD])("GET /readyz").status == 503)
-        wait_until(lambda: client.explain().cause == "member-outdated")
 
         def shell(*words: str) -> str:
             return python_of(NEW, cluster, "-m", "raftudp", *words, status=None)
 
-        wait_until(lambda: f"Upgrade {OLD} before" in shell("why"))
-        wait_until(lambda: '"state": "outdated"' in shell("status", OLD, "--json"))
-        wait_until(lambda: f"Upgrade {OLD} before" in shell("level"))
+        if release == WITHOUT_THE_LEVEL:
+            wait_until(lambda: client.explain().cause == "member-outdated")
+            wait_until(lambda: f"Upgrade {OLD} before" in shell("why"))
+            wait_until(lambda: '"state": "outdated"' in shell("status", OLD, "--json"))
+            wait_until(lambda: f"Upgrade {OLD} before" in shell("level"))
+        else:
+            wait_until(lambda: f"ignores {OLD}, because it runs a version before" in shell("why"))
         cluster.kill(OLD)
         start(cluster, NEW, OLD)
         wait_for_voters(client, *cluster.names)

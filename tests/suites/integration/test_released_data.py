@@ -13,7 +13,7 @@ from raftudp.core.store.restores.commands import SwitchRestore
 from raftudp.feature_level import FLOOR
 from raftudp.operations.administration.member_backup import MachineChoice, back_up_directory
 from tests.suites.integration.cluster_status import wait_for_voters
-from tests.suites.integration.released_program import HOUR_S, LARGE, items
+from tests.suites.integration.released_program import HOUR_S, LARGE, items, use_typed_data
 from tests.suites.integration.released_version import NEW, cluster_of, python_of, run_program, start
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
 from tests.suites.released.sources import RELEASES
@@ -64,6 +64,8 @@ def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Pa
                 assert now.cluster == before[name].cluster == cluster.marker.read().cluster
             assert client.compare().equal
             wait_until(lambda: client.feature_level().level == FLOOR)
+            if "0.9.0" in since:
+                use_typed_data(client)
     pairs = [item[:2] for item in written]
     for file in (backup, tmp_path / "rescued"):
         options = ("--marker", other.marker_file, "--leases", "backup")

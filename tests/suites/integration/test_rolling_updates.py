@@ -28,10 +28,8 @@ from tests.suites.integration.released_version import (
     stop,
 )
 from tests.suites.integration.replicas import (
-    STABLE_LEADER,
     TIMEOUT_S,
     RealCluster,
-    until_timeout,
     wait_until,
 )
 from tests.suites.integration.writers import Writers, check_nothing_lost
@@ -48,11 +46,6 @@ def check_all_done(client: Client, writers: Writers) -> None:
     assert writers.acknowledged
     check_nothing_lost(client, writers)
     assert not any(one.unknown or one.not_done for one in writers.told)
-
-
-def level_of(client: Client) -> int:
-    """A replica reports it only a moment after its start."""
-    return next(level for _ in until_timeout() if (level := client.feature_level().level))
 
 
 def make_leader(cluster: RealCluster, client: Client, name: str) -> None:
@@ -147,7 +140,6 @@ def test_a_rollout_that_skips_a_release_stops(durability: str, tmp_path: Path) -
                         assert [one("GET /readyz").status for one in servers] == [503, 503]
                         assert [one("GET /livez").status for one in servers] == [200, 200]
             roll(cluster, client, PREVIOUS)
-            assert level_of(client) < FLOOR
             roll(cluster, client, NEW, "ss-2")
             wait_until(lambda: Http(cluster.http["ss-2"])("GET /readyz").status == 200)
             check_all_understood(cluster)
@@ -157,7 +149,7 @@ def test_a_rollout_that_skips_a_release_stops(durability: str, tmp_path: Path) -
         assert client.compare().equal
         if durability == "disk":
             stop(cluster, "ss-2")
-            start(cluster, TOO_OLD, "ss-2")
+            start(cluster, "0.7.0", "ss-2")  # it lacks the level of the directory
             assert cluster.wait_until_ended("ss-2") == 2
             assert "run the version that wrote it, or a later one" in cluster.log("ss-2")
 
@@ -167,24 +159,3 @@ def test_a_rollout_from_the_first_release_stops(tmp_path: Path) -> None:
     cluster = cluster_of(RELEASES[0], "memory", tmp_path)
     with cluster, cluster.client() as client, stopped_rollout(RELEASES[0], cluster, client):
         check_new_commands(RELEASES[0], cluster)
-
-
-def test_only_a_new_leader_raises_the_level_to_the_floor(tmp_path: Path) -> None:
-    """New clients and followers work below it, with the same revisions."""
-    cluster = cluster_of(TOO_OLD, "disk", tmp_path, options=STABLE_LEADER)
-    with cluster, cluster.client(timeout=LONG_TIMEOUT_S) as client:
-        wait_for_voters(client, *cluster.names)
-        cluster.end()  # a cluster that the previous release creates has the floor already
-        start(cluster, PREVIOUS, *cluster.names)
-        wait_for_voters(client, *cluster.names)
-        new = min({*cluster.names} - {cluster.leader(client)})
-        roll(cluster, client, NEW, new)
-        with client.watch("large", timeout=LONG_TIMEOUT_S) as watch:
-            watch.read()
-            use(client, watch, client.grant_lease(600).id)
-        wait_until(lambda: client.get("large") in client.store(new).items)
-        assert level_of(client) < FLOOR
-        make_leader(cluster, client, new)
-        wait_until(lambda: client.feature_level().level == FLOOR)
-        assert client.compare().equal
-        check_all_understood(cluster)

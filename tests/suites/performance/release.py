@@ -28,11 +28,6 @@ def build_release(directory: Path) -> Path:
             build_native_module(source, "-O2")
     except (OSError, subprocess.CalledProcessError) as error:
         raise AbsentError(f"the release needs git, the whole history, and cc: {error}") from None
-    # Today's load generators import these folders, which 0.8.0 has one level higher.
-    if not (operations := source / "raftudp/operations").exists():
-        operations.mkdir()
-        for name in ("administration", "benchmark"):
-            (operations / name).symlink_to(f"../{name}")
     return source
 
 

@@ -15,6 +15,7 @@ COMMITS = {
     "0.6.0": "d7a7ac58",
     "0.7.0": "8415dc2a",
     "0.8.0": "c7c28925",
+    "0.9.0": "8eacce50",
 }
 RELEASES = tuple(COMMITS)
 PREVIOUS = RELEASES[-1]
