@@ -173,6 +173,40 @@ asyncio.run(main())
 asyncio.run(lock.__aexit__(None, None, None))
 """,
 }
+DURING_IMPORTS = """
+import os, signal, sys, threading, traceback
+from raftudp import Client
+
+def use():
+    name = str(os.getpid())
+    with client.lock(name), client.lease(60), client.watch(name), client.mirror(name):
+        client.view(name, int).put("a", 1)
+        client.queue(name, int).counts()
+
+def fork():
+    if not (child := os.fork()):
+        signal.alarm(30)
+        try:
+            use()
+        except BaseException:
+            traceback.print_exc()
+        os._exit(0)
+    assert os.waitpid(child, 0)[1] == 0
+
+def fork_in_another_thread(frame, event, _):
+    # At the end of these modules, they and all that import them are locked and unfinished.
+    if event == "return" and frame.f_code.co_name == "<module>":
+        if (name := frame.f_globals["__name__"]) in modules:
+            modules.remove(name)
+            (thread := threading.Thread(target=fork)).start()
+            thread.join()
+
+modules = {"logging", "msgspec", "raftudp.client.locks.held_lock", "raftudp.client.watches.mirror"}
+with Client(timeout=30) as client:
+    sys.setprofile(fork_in_another_thread)
+    use()
+assert not modules, modules
+"""
 
 
 @pytest.mark.parametrize("fork", FORKS)
@@ -187,5 +221,13 @@ def test_a_program_that_forks(cluster: RealCluster, name: str, fork: str, tmp_pa
         "RAFTUDP_NATIVE": native,
     }
     command = [sys.executable, "-Wignore", "-c", HEAD.replace("FORK", function) + PROGRAMS[name]]
+    ended = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert (ended.returncode, ended.stderr) == (0, ""), ended.stderr
+
+
+def test_a_fork_while_another_thread_imports_for_its_first_call(cluster: RealCluster) -> None:
+    variables = {"RAFTUDP_SERVERS": cluster.servers, "RAFTUDP_KEY_FILE": str(cluster.key_file)}
+    command = [sys.executable, "-Wignore", "-c", DURING_IMPORTS]
+    environment = clean_environment() | variables
     ended = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert (ended.returncode, ended.stderr) == (0, ""), ended.stderr
