@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from raftudp.client.connection.key_file import ClientKeys
 from raftudp.client.connection.server_addresses import ServerAddresses, parse_servers
+from raftudp.client.connection.uwsgi import uwsgi_will_fork
 from raftudp.client.requests import ClientOperation, Get
 from raftudp.client.session.client_session import Completion
 from raftudp.client.session.fast_path import FastPathSession
@@ -52,7 +53,7 @@ from raftudp.limits import (
     IDENTIFIER_BYTES,
     LARGE_DATAGRAM_BYTES,
 )
-from raftudp.system.network.addresses import look_up_for
+from raftudp.system.network.addresses import look_up_for, start_thread
 from raftudp.system.network.udp import Datagram, SocketAddress, UdpSocket
 
 if TYPE_CHECKING:
@@ -88,6 +89,13 @@ def _tell(on_recovery: Callable[[int], None], epoch: int) -> None:
         logging.getLogger(__name__).exception(
             "on_recovery, which was told of epoch %d, failed", epoch
         )
+
+
+def _start_look_up(work: Callable[[], None]) -> None:
+    if uwsgi_will_fork():
+        work()  # a lookup can't be cancelled, so its thread could outlast the call
+    else:
+        start_thread(work)
 
 
 def _open_socket() -> UdpSocket:
@@ -147,7 +155,7 @@ class Link:
         )
         self.socket = _open_socket()
         self.socket.use_gro()
-        self._addresses = ServerAddresses(look_up_for(self.socket.family), wake)
+        self._addresses = ServerAddresses(look_up_for(self.socket.family), wake, _start_look_up)
         self.session.roster.resolution_problem = self._addresses.resolution_problem
         self.session.roster.has_key = self._keys.ring is not None
         for server in self.servers:

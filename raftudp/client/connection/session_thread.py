@@ -2,6 +2,9 @@
 
 It has no reference to the `Client`. So a client that is not used any more can be garbage-collected,
 which ends the thread.
+
+In a process that uWSGI will fork, the thread ends whenever no call is under way. The next call
+starts another one for the same session.
 """
 
 from __future__ import annotations
@@ -22,6 +25,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
 from weakref import WeakSet
 
 from raftudp.client import calls
+from raftudp.client.connection.uwsgi import PassingThreads, uwsgi_will_fork
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.requests import ClientOperation, Release, changes_nothing, check_limits
 from raftudp.client.results import Value
@@ -96,7 +100,11 @@ class SessionThread:
         """
         # gevent can replace these at any time. They must be of the same kind as this thread.
         self.new_queue: Final[Callable[[], SimpleQueue[Any]]] = queue.SimpleQueue
-        self.start_thread: Final = _thread.start_new_thread
+        self._threads = PassingThreads(_thread.start_new_thread)
+        self.start_thread: Final = self._threads.start
+        self._paused: list[None] = []
+        """Has an item while no thread runs the session. Whoever takes it must run the session."""
+        self._may_pause = uwsgi_will_fork()
         with ExitStack() as opened:
             self._waker, self._wakened = socket.socketpair()
             for end in (self._waker, self._wakened):
@@ -131,7 +139,10 @@ class SessionThread:
             # The debuggers of PyCharm and VS Code pause all threads at a breakpoint, except those
             # with this attribute. So calls in their console work.
             vars(self._thread)["pydev_do_not_trace"] = True
-            self._thread.start()
+            if self._may_pause:
+                self._paused.append(None)
+            else:
+                self._thread.start()
             opened.pop_all()  # the thread closes them
         _RUNNING.add(self)
 
@@ -201,13 +212,25 @@ class SessionThread:
         wait_s, turns, checks = min(timeout_s, WAIT_S_MAXIMUM), -1, 0
         while checks < STANDSTILL_CHECKS:
             try:
-                return answers.get(timeout=wait_s)
+                answer = answers.get(timeout=wait_s)
             except Empty:
                 if monotonic_us() >= end_us:
                     checks = checks + 1 if turns == self._turns else 0
                     wait_s, turns = STANDSTILL_CHECK_S, self._turns
                     self.wake()
+            else:
+                if self._may_pause:
+                    self.wait_for_threads()
+                return answer
         raise Empty
+
+    def wait_for_threads(self) -> None:
+        """Called at the end of a call: leave no thread behind if uWSGI will fork."""
+        self._threads.wait(lambda: self._has_calls or self._own_locks.has_blocks)
+
+    @property
+    def _has_calls(self) -> bool:
+        return bool(self._submissions or self._taken or self._outcomes or self._renewals)
 
     def interrupt(self, outcome: _Outcome) -> None:
         """Called when the caller was interrupted: end the call."""
@@ -239,7 +262,11 @@ class SessionThread:
             self.leave_to_parent()
         else:
             self._own_locks.close()
-            self.wake()
+            # The garbage collector calls this too, and nobody would wait for a new thread.
+            if self._paused and not self.has_locks and self._take_pause():
+                self._end()
+            else:
+                self.wake()
 
     def leave_to_parent(self) -> None:
         """Called in a forked process: never use or close the files that the parent has too."""
@@ -253,6 +280,7 @@ class SessionThread:
         """
         if not (sys.is_finalizing() or self.link.is_forked):
             self._calls_ended.wait(LOCKS_END_US / 1_000_000 + TURN_END_S)  # it may stand still
+            self.wait_for_threads()
 
     def freeze(self) -> None:
         """Let the thread finish its turn, and begin no other one."""
@@ -274,10 +302,22 @@ class SessionThread:
 
     def wake(self) -> None:
         """End the thread's wait for datagrams, so that it sees new work. This never blocks."""
+        if self._paused and self.fork_count == fork_count() and self._take_pause():
+            try:
+                self.start_thread(self._run)
+            except RuntimeError:  # no thread can start. A caller that waits tries again
+                self._paused.append(None)
         try:
             self._waker.send(b"\0")
         except OSError:
             return  # full: it will wake; closed: it has ended
+
+    def _take_pause(self) -> bool:
+        try:
+            self._paused.pop()
+        except IndexError:
+            return False
+        return True
 
     def _require_open(self, operation: ClientOperation | None) -> None:
         """Raise ClientError if the client is closed. Locks can still be released."""
@@ -306,12 +346,26 @@ class SessionThread:
         try:
             while not self.is_closed:
                 self._turn(self.link.wait_s())
+                if self._may_pause and self._pause():
+                    return
             self._release_locks()
         except BaseException as error:
             self._why_closed = calls.failure_of(error)
-            raise  # Python prints the traceback, which a report of the bug needs
-        finally:
             self._end()
+            raise  # Python prints the traceback, which a report of the bug needs
+        self._end()
+
+    def _pause(self) -> bool:
+        """Give up the session if it has no work and uWSGI will fork. Returns whether it did."""
+        self._may_pause = uwsgi_will_fork()
+        if not self._may_pause or self._is_needed():
+            return False
+        self._paused.append(None)
+        # Work that came just before this has started no thread.
+        return not (self._is_needed() and self._take_pause())
+
+    def _is_needed(self) -> bool:
+        return self._has_calls or self.is_closed or self.link.session.is_ending_locks
 
     def _turn(self, wait_s: float | None) -> None:
         ready = [key.fileobj for key, _ in self._selector.select(wait_s)]

@@ -1,4 +1,4 @@
-"""Tells whether uWSGI will fork this process. Then no thread of a client may outlast a call.
+"""Keeps the threads of a client from outlasting its calls, in a process that uWSGI will fork.
 
 uWSGI forks without Python's global lock. If another thread has that lock, the new worker waits for
 it for ever, before any Python code runs. No hook runs before such a fork.
@@ -7,7 +7,16 @@ it for ever, before any Python code runs. No hook runs before such a fork.
 from __future__ import annotations
 
 import sys
+import time
 from collections.abc import Callable
+from types import FrameType
+from typing import Final
+
+from raftudp.common.clock import monotonic_s
+
+END_S: Final = 5.0
+"""How long a call waits for threads that have only to clean up."""
+END_POLL_S: Final = 0.0005
 
 
 def uwsgi_will_fork() -> bool:
@@ -18,6 +27,59 @@ def uwsgi_will_fork() -> bool:
     if uwsgi is None or not hasattr(uwsgi, "worker_id"):  # a module that only has this name
         return False
     return not (uwsgi.worker_id() or uwsgi.mule_id() or uwsgi.i_am_the_spooler())
+
+
+class PassingThreads:
+    """Starts the threads of one client. Where uWSGI will fork, callers wait for their end."""
+
+    def __init__(self, start: Callable[[Callable[[], None], tuple[()]], int]) -> None:
+        self._start = start
+        self._starting: set[object] = set()
+        self._started: set[FrameType] = set()
+        """The outermost frame of each thread. Its ID would not do: later threads get it again."""
+
+    def start(self, function: Callable[[], None]) -> None:
+        """Raises RuntimeError if no thread can start."""
+
+        def run() -> None:
+            self._started.add(sys._getframe())
+            self._starting.remove(run)
+            function()
+
+        if not uwsgi_will_fork():
+            self._start(function, ())
+            return
+        self._starting.add(run)
+        try:
+            self._start(run, ())
+        except RuntimeError:
+            self._starting.remove(run)
+            raise
+
+    def wait(self, are_needed: Callable[[], bool]) -> None:
+        """Wait until the threads have ended, unless other calls need them."""
+        if not (self._starting or self._started) or not uwsgi_will_fork():
+            return
+        end_s = monotonic_s() + END_S
+        while self._are_running and not are_needed() and monotonic_s() < end_s:
+            time.sleep(END_POLL_S)
+
+    @property
+    def _are_running(self) -> bool:
+        # A thread can't report its own end: it needs the global lock after each such report.
+        is_starting = bool(self._starting)
+        started = self._started.copy()
+        running = started.intersection(map(_outermost, sys._current_frames().values()))
+        self._started -= started - running
+        if _outermost(sys._getframe()) in running:
+            return False  # one of them has made a call, and must not wait for itself
+        return is_starting or bool(self._starting or self._started)
+
+
+def _outermost(frame: FrameType) -> FrameType:
+    while frame.f_back is not None:
+        frame = frame.f_back
+    return frame
 
 
 def call_in_workers(function: Callable[[], None]) -> None:

@@ -26,7 +26,9 @@ class _SessionThread(Protocol):
 
     def new_queue(self) -> SimpleQueue[None]: ...
 
-    def start_thread(self, function: Callable[[], None], arguments: tuple[()], /) -> int: ...
+    def start_thread(self, function: Callable[[], None], /) -> None: ...
+
+    def wait_for_threads(self) -> None: ...
 
     def require_thread(self) -> None: ...
 
@@ -56,7 +58,7 @@ class ThreadKeeper(Keeper):
         if not self._running.locked():
             try:
                 # Ctrl-C in `Thread.start` can become a RuntimeError, or block the thread for ever.
-                self._thread.start_thread(self._run, ())
+                self._thread.start_thread(self._run)
             except RuntimeError as error:  # for example while Python shuts down
                 raise ClientError(f"not done: this call needs a thread: {error}") from None
         if standstill := self._thread.wait_for_job(begun, job.timeout_s):
@@ -73,6 +75,7 @@ class ThreadKeeper(Keeper):
         if still_runs and threading.get_ident() != self._thread_id:
             with suppress(Empty):
                 ended.get(timeout=wait_s)
+        self._thread.wait_for_threads()
 
     def _wake(self) -> None:
         if self._woken.empty():
@@ -92,7 +95,7 @@ class ThreadKeeper(Keeper):
 
     def _log_in_thread(self, write: Callable[[], None]) -> None:
         with suppress(RuntimeError):  # no thread can start; the renewals matter more
-            self._thread.start_thread(write, ())
+            self._thread.start_thread(write)
 
 
 class LostEvent(threading.Event):

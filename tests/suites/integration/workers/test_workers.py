@@ -144,6 +144,29 @@ def test_every_worker_is_right(cluster: RealCluster, server: str, tmp_path: Path
     assert len({key for key, _ in used}) > len(processes())  # the capture has all of them
 
 
+@pytest.mark.parametrize(
+    "options", ["--processes 1", "--processes 2", "--master --mule", "--master --lazy-apps"]
+)
+def test_no_thread_runs_where_uwsgi_forks(
+    cluster: RealCluster, options: str, tmp_path: Path
+) -> None:
+    shutil.copy(Path(__file__).with_name("counted_threads.py"), tmp_path)
+    servers = cluster.servers.replace("127.0.0.1", "localhost")  # names need a resolver
+    variables = {"RAFTUDP_SERVERS": servers, "RAFTUDP_KEY_FILE": str(cluster.key_file)}
+    line = "uwsgi --http-socket fd://{fd} --module counted_threads --need-app"
+    line += f" --virtualenv {sys.prefix} {options}"
+    with (
+        cluster.client(timeout=TIMEOUT_S) as client,
+        web_server(line, tmp_path, clean_environment() | variables) as work,
+    ):
+        (answer,) = work(["first"])
+        assert "--lazy-apps" in options or {*answer["threads"].values()} == {1}, answer
+        client.put("unread/a", options)
+        wait_until(lambda: work(["next"])[0]["unread"] == options)
+        client.put("read/a", options)
+        wait_until(lambda: work(["next"])[0]["read"] == options)
+
+
 def test_the_manuals_lock_in_fastapi_serves_more_requests_than_threads(
     cluster: RealCluster, tmp_path: Path
 ) -> None:
