@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Generic, TypeVar, overload
 
 from raftudp.client import methods
@@ -53,11 +54,7 @@ class ViewCalls(Generic[T]):
         timeout: float | None,
     ) -> T | None:
         keys, full = self._keys, self._keys.full(key)
-
-        def change(data: bytes | None) -> bytes | None:
-            value = function(None if data is None else keys.decode(full, data))
-            return None if value is None else keys.encode(full, value)
-
+        change = partial(keys.updated, full, function=function)
         item = await methods.update(
             self._client, full, change, keep_lease=keep_lease, timeout=timeout
         )
@@ -118,7 +115,11 @@ class TypedView(ViewCalls[T]):
         keep_lease: bool = False,
         timeout: float | None = None,
     ) -> T | None:
-        """Replace the value by `function(value)`, and return it. See `Client.update`."""
+        """Replace the value by `function(value)`, and return it. See `Client.update`.
+
+        Stored fields that the type does not know are kept. None deletes the key, but raises
+        `InvalidValue` if `function` has changed the value in place.
+        """
         return run_blocking(self._update, key, function, keep_lease, timeout)
 
     def items(self, *, timeout: float | None = None) -> list[tuple[str, T]]:

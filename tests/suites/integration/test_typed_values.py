@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import json
+import shlex
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -25,7 +27,12 @@ from raftudp import (
     LockHeld,
 )
 from tests.suites.integration import test_lease_calls
-from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, until_timeout
+from tests.suites.integration.replicas import (
+    TIMEOUT_S,
+    RealCluster,
+    clean_environment,
+    until_timeout,
+)
 
 cluster = test_lease_calls.cluster
 
@@ -132,6 +139,55 @@ def test_an_error_shows_how_to_type_json(other: Client) -> None:
     other.put("v/a", "True")
     with pytest.raises(InvalidValue, match="such as true"):
         other.view("v/", bool).get("a")
+
+
+@pytest.mark.parametrize(
+    ("kind", "text", "value"),
+    [(date, "2026-12-31", date(2026, 12, 31)), (str | None, "text", "text")],
+)
+def test_the_advice_works_in_our_shell_and_in_sh(
+    cluster: RealCluster, other: Client, kind: Any, text: str, value: object
+) -> None:
+    view = other.view("v/", kind)
+    other.put("v/a", text)
+    with pytest.raises(InvalidValue) as raised:
+        view.get("a")
+    word = str(raised.value).partition("In a shell, type ")[2]
+    options = ["--servers", cluster.servers, "--key-file", str(cluster.key_file)]
+    shell = shlex.join([sys.executable, "-m", "raftudp", "shell", *options])
+    subprocess.run(
+        ["sh", "-c", f"{shell} && {shell} put v/sh {word}"],
+        input=f"put v/a {word}\n",
+        text=True,
+        env=clean_environment(),
+        check=True,
+    )
+    assert view.items() == [("a", value), ("sh", value)]
+
+
+def test_a_queue_refuses_a_job_that_would_change(client: Any, other: Client, done: Any) -> None:
+    with pytest.raises(InvalidValue, match=r"\$\.name"):
+        done(client.queue("q/", User).put(User(b"Ada")))
+    assert not other.list()
+
+
+def test_update_does_not_delete_a_changed_value(client: Any, other: Client, done: Any) -> None:
+    def visit(user: User) -> None:
+        user.visits += 1
+
+    users = client.view("users/", User)
+    done(users.put("ada", User("Ada")))
+    with pytest.raises(InvalidValue, match="Return the changed value"):
+        done(users.update("ada", visit))
+    assert done(users.get("ada")) == User("Ada")
+    assert done(users.update("ada", lambda _: None)) is None and not other.list()
+
+
+def test_update_keeps_unknown_fields(client: Any, other: Client, done: Any) -> None:
+    other.put("users/ada", '{"name": "Ada", "blocked": true}')
+    users = client.view("users/", User)
+    assert done(users.update("ada", lambda user: replace(user, visits=1))) == User("Ada", 1)
+    assert json.loads(other.get("users/ada").value) == {"name": "Ada", "visits": 1, "blocked": True}
 
 
 def test_a_view_has_short_keys(client: Any, other: Client, done: Any) -> None:

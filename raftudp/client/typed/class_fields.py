@@ -1,0 +1,137 @@
+"""Describes the fields of dataclasses, classes of attrs, Structs, and models of pydantic.
+
+An instance of such a class is called a record. Neither attrs nor pydantic has to be installed.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections import deque
+from collections.abc import Callable, Mapping
+from functools import lru_cache
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+ABSENT: Final = object()
+"""In place of a field that is not set, or of a default that is not a constant."""
+SCALARS: Final = frozenset({str, int, float, bool, bytes, type(None)})
+SEQUENCES: Final = (list, tuple, deque)
+SETS: Final = (set, frozenset)
+
+
+class RecordField(NamedTuple):
+    """One field of a class."""
+
+    name: str
+    keys: tuple[str, ...]
+    """The names that it can have in JSON."""
+    default: object
+    is_stored: bool = True
+    """False if the class declares that the field is no part of the stored value."""
+    exclude_if: Callable[[Any], bool] | None = None
+    """The same for some values of the field."""
+
+
+def is_model(kind: object) -> bool:
+    """Whether pydantic validates this class."""
+    return hasattr(kind, "__pydantic_validator__")
+
+
+def fields_of(value: object) -> Mapping[str, RecordField] | None:
+    """The fields of a record by name. None for any other value."""
+    kind: type = type(value)
+    return _class_fields(kind)
+
+
+def parts_of(value: Any) -> list[tuple[Any, Any]] | None:
+    """The fields or items of a value, each with its name, key or index. None if it has no parts."""
+    if (fields := fields_of(value)) is not None:
+        named = [(name, getattr(value, name, ABSENT)) for name in fields]
+        return [*named, *extras_of(value).items()]
+    if isinstance(value, dict):
+        return [*value.items()]
+    return [*enumerate(value)] if isinstance(value, SEQUENCES + SETS) else None
+
+
+def contents_of(value: object, outer: tuple[int, ...] = ()) -> object:
+    """A copy of all records and collections in a value, to detect a change in place."""
+    if type(value) in SCALARS:
+        return value
+    if id(value) in outer:  # a field that is not stored may refer to its owner
+        return ...
+    if (parts := parts_of(value)) is None:
+        # Tuples compare by identity first, so the item needs no `==`.
+        return bytes(value) if isinstance(value, bytearray) else (value,)
+    parts += (getattr(value, "__pydantic_private__", None) or {}).items()
+    outer = (*outer, id(value))
+    return [(name, contents_of(part, outer)) for name, part in parts]
+
+
+def extras_of(record: object) -> dict[str, Any]:
+    """The undeclared fields of a model with `extra="allow"`."""
+    return getattr(record, "__pydantic_extra__", None) or {}
+
+
+def places_in_json(value: Any, parsed: Any) -> dict[Any, Any]:
+    """For each part of a value, its key or index in the parsed JSON of that value."""
+    fields = fields_of(value)
+    if isinstance(parsed, dict):
+        if fields is not None:
+            return {
+                name: key
+                for name, field in fields.items()
+                for key in reversed(field.keys)
+                if key in parsed
+            }
+        if isinstance(value, dict):
+            if len(value) == len(parsed) and not any(isinstance(key, str) for key in value):
+                return dict(zip(value, parsed, strict=True))  # such as numbers, which became text
+            return {key: key for key in value if key in parsed}
+    elif isinstance(parsed, list):
+        if isinstance(value, msgspec.Struct):
+            first = 0 if value.__struct_config__.tag is None else 1
+            return dict(zip(value.__struct_fields__, range(first, len(parsed)), strict=False))
+        if isinstance(value, SEQUENCES + SETS) and len(value) == len(parsed):
+            return {index: index for index in range(len(parsed))}
+    return {}
+
+
+def is_root_model(value: object) -> bool:
+    """Whether the JSON of this value is that of its field `root`."""
+    return getattr(type(value), "__pydantic_root_model__", False)
+
+
+@lru_cache(maxsize=1024)
+def _class_fields(kind: Any) -> dict[str, RecordField] | None:
+    if is_model(kind):
+        declared = getattr(kind, "__pydantic_fields__", None) or getattr(kind, "model_fields", {})
+        fields = [_model_field(name, info) for name, info in declared.items()]
+    elif issubclass(kind, msgspec.Struct):
+        names, defaults = kind.__struct_fields__, kind.__struct_defaults__
+        defaults = (ABSENT,) * (len(names) - len(defaults)) + defaults
+        described = zip(names, kind.__struct_encode_fields__, defaults, strict=True)
+        fields = [RecordField(name, (key,), default) for name, key, default in described]
+    elif dataclasses.is_dataclass(kind):
+        fields = [
+            RecordField(one.name, (one.name,), one.default, one.init or one.compare)
+            for one in dataclasses.fields(kind)
+        ]
+    elif hasattr(kind, "__attrs_attrs__"):
+        fields = [
+            RecordField(
+                one.name, (one.name,), one.default, one.eq or (one.init and one.name[0] != "_")
+            )
+            for one in kind.__attrs_attrs__
+        ]
+    else:
+        return None
+    return {field.name: field for field in fields}
+
+
+def _model_field(name: str, info: Any) -> RecordField:
+    accepted = getattr(info.validation_alias, "choices", [info.validation_alias])
+    aliases = [info.serialization_alias, *(getattr(one, "path", [one])[0] for one in accepted)]
+    keys = (*(alias for alias in aliases if isinstance(alias, str)), name)
+    exclude_if = getattr(info, "exclude_if", None)
+    return RecordField(name, keys, info.default, not info.exclude, exclude_if)

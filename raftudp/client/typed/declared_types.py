@@ -1,0 +1,101 @@
+"""Finds the type that the annotations declare for one part of a value."""
+
+from __future__ import annotations
+
+import typing
+from collections.abc import Iterable, Iterator, Mapping
+from functools import lru_cache
+from types import UnionType
+from typing import Any, NamedTuple, TypeVar, get_args, get_origin
+
+from raftudp.client.typed.class_fields import fields_of, is_model
+
+
+class PathStep(NamedTuple):
+    """One step from a value to a part of it."""
+
+    owner: Any
+    """The record or collection, as it was read back."""
+    name: Any
+    """The name of a field, a key, or an index."""
+    is_key: bool = False
+    """Whether the step leads to the key itself, and not to its value."""
+
+
+def declared_at(kind: Any, path: Iterable[PathStep]) -> list[Any]:
+    """The types that are allowed at the end of a path, without their parameters."""
+    hints = [*_alternatives(kind)]
+    for step in path:
+        hints = [one for hint in hints for part in _part(hint, step) for one in _alternatives(part)]
+    return [get_origin(hint) or hint for hint in hints]
+
+
+def _alternatives(hint: Any) -> Iterator[Any]:
+    """The members of a union, without wrappers such as `Annotated`."""
+    origin = get_origin(hint)
+    inner: Iterable[Any]
+    if origin in (typing.Union, UnionType):
+        inner = get_args(hint)
+    elif origin in (typing.Annotated, typing.Final, typing.Required, typing.NotRequired):
+        inner = get_args(hint)[:1]
+    elif isinstance(hint, TypeVar):
+        inner = hint.__constraints__ or [hint.__bound__ or Any]
+    elif isinstance(hint, typing.NewType):
+        inner = [hint.__supertype__]
+    elif type(alias := origin or hint).__name__ == "TypeAliasType":
+        inner = [_filled(alias.__value__, _arguments(hint))]
+    else:
+        yield Any if hint is object else hint
+        return
+    for one in inner:
+        yield from _alternatives(one)
+
+
+def _part(hint: Any, step: PathStep) -> list[Any]:
+    """The type of the part, if `hint` can be the type of its owner."""
+    origin, arguments, owner = get_origin(hint) or hint, get_args(hint), step.owner
+    if hint is Any:
+        return [Any]
+    if not isinstance(origin, type):
+        return []
+    is_typed_dict = hasattr(origin, "__required_keys__")
+    if not isinstance(owner, dict if is_typed_dict else origin):
+        return []
+    if is_typed_dict or hasattr(origin, "_fields") or fields_of(owner) is not None:
+        name = step.owner._fields[step.name] if isinstance(owner, tuple) else step.name
+        return [_filled(_annotations(origin).get(name, Any), _arguments(hint))]
+    if not arguments:
+        return [Any]
+    if isinstance(owner, Mapping):
+        return [arguments[0 if step.is_key else -1]]
+    if origin is tuple and arguments[-1] is not ...:
+        return [*arguments[step.name : step.name + 1]]
+    return [arguments[0]]
+
+
+@lru_cache(maxsize=1024)
+def _annotations(kind: Any) -> dict[str, Any]:
+    if is_model(kind) and hasattr(kind, "model_fields"):
+        return {name: info.annotation for name, info in kind.model_fields.items()}
+    parameters = {one.__name__: one for one in getattr(kind, "__type_params__", ())}
+    return typing.get_type_hints(kind, localns={**parameters, kind.__name__: kind})
+
+
+def _arguments(hint: Any) -> dict[Any, Any]:
+    """The types that a generic class and its bases have for their type variables."""
+    origin = get_origin(hint) or hint
+    own = dict(zip(getattr(origin, "__parameters__", ()), get_args(hint), strict=False))
+    inherited = {
+        variable: _filled(argument, own)
+        for base in getattr(origin, "__orig_bases__", ())
+        for variable, argument in _arguments(base).items()
+    }
+    return inherited | own
+
+
+def _filled(hint: Any, arguments: dict[Any, Any]) -> Any:
+    if isinstance(hint, TypeVar):
+        return arguments.get(hint, hint)
+    if get_origin(hint) and (variables := getattr(hint, "__parameters__", ())):
+        return hint[tuple(arguments.get(variable, variable) for variable in variables)]
+    return hint

@@ -1,0 +1,182 @@
+"""Compares a value with the copy that was read back from its JSON.
+
+`==` is not enough: it names no field, a class may lack it or skip fields, and NaN is not equal to
+itself.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterable
+from datetime import datetime
+from typing import Any, NamedTuple, get_origin
+
+import msgspec
+from msgspec import inspect
+
+from raftudp.client.typed.class_fields import (
+    ABSENT,
+    SCALARS,
+    SEQUENCES,
+    SETS,
+    extras_of,
+    fields_of,
+    is_model,
+)
+from raftudp.client.typed.declared_types import PathStep
+
+
+class ValueDifference(NamedTuple):
+    """A part of a value that has not come back as it was."""
+
+    path: tuple[PathStep, ...]
+    written: Any
+    read: Any
+
+
+def differences(value: Any, copy: Any, *, as_base_class: bool = False) -> list[ValueDifference]:
+    """Two collections of different kinds are one difference, and their items are compared too.
+
+    `as_base_class` compares an instance of a subclass by the fields of the copy.
+    """
+    if type(copy) in SCALARS and is_equal(value, copy):
+        return []
+    if (fields := fields_of(copy)) is not None:
+        is_subclass = type(value) is not type(copy) and _origin(value) is not _origin(copy)
+        if is_subclass and not (as_base_class and isinstance(value, _origin(copy))):
+            return [ValueDifference((), value, copy)]
+        found: list[ValueDifference] = []
+        for name, field in fields.items():
+            written, read = getattr(value, name, ABSENT), getattr(copy, name, ABSENT)
+            if type(written) is type(read) and type(read) in SCALARS and written == read:
+                continue  # the usual case needs no call
+            if field.is_stored and not (field.exclude_if and field.exclude_if(written)):
+                found += _below(copy, name, differences(written, read))
+        if is_model(type(copy)) and (extras := extras_of(value)):
+            read = extras_of(copy)
+            for name, written in extras.items():
+                found += _below(copy, name, differences(written, read.get(name, ABSENT)))
+        return found
+    if isinstance(copy, dict) and isinstance(value, dict):
+        return _in_dicts(value, copy)
+    if isinstance(copy, SEQUENCES + SETS) and isinstance(value, SEQUENCES + SETS):
+        return _in_collections(value, copy)
+    return (
+        []
+        if is_equal(value, copy) or _is_alike(value, copy)
+        else [ValueDifference((), value, copy)]
+    )
+
+
+def has_complete_equality(described: inspect.Type, outer: tuple[type, ...] = ()) -> bool:
+    """Whether `==` looks at all parts of this type's values. It is faster than `differences`."""
+    if isinstance(described, inspect.CustomType | inspect.NamedTupleType):
+        return False
+    if isinstance(described, inspect.DataclassType | inspect.StructType | inspect.TypedDictType):
+        kind = get_origin(described.cls) or described.cls
+        return kind in outer or (
+            _compares_all_fields(kind)
+            and all(has_complete_equality(one.type, (*outer, kind)) for one in described.fields)
+        )
+    inner = [
+        getattr(described, name, None) for name in ("type", "item_type", "key_type", "value_type")
+    ]
+    inner += [*getattr(described, "types", ()), *getattr(described, "item_types", ())]
+    return all(has_complete_equality(one, outer) for one in inner if one is not None)
+
+
+def path_text(path: Iterable[PathStep]) -> str:
+    """A path as msgspec writes it, such as `$.items[0].name`."""
+    return "$" + "".join(
+        f"[{step.name!r}]" if fields_of(step.owner) is None else f".{step.name}" for step in path
+    )
+
+
+def _compares_all_fields(kind: Any) -> bool:
+    if not dataclasses.is_dataclass(kind):
+        return kind.__eq__ in (dict.__eq__, msgspec.Struct.__eq__)
+    code = getattr(vars(kind).get("__eq__"), "__code__", None)
+    is_generated = code is not None and code.co_filename == "<string>"
+    return is_generated and all(one.compare for one in dataclasses.fields(kind))
+
+
+def _in_dicts(value: dict[Any, Any], copy: dict[Any, Any]) -> list[ValueDifference]:
+    if SCALARS.issuperset(map(type, copy.values())) and is_equal(value, copy):
+        return []
+    found: list[ValueDifference] = []
+    if value.keys() != copy.keys() and len(value) == len(copy):  # the keys were converted
+        for (key, written), (new_key, read) in zip(value.items(), copy.items(), strict=True):
+            found += _below(copy, key, differences(key, new_key), is_key=True)
+            found += _below(copy, key, differences(written, read))
+        return found
+    for key in value | copy:
+        found += _below(copy, key, differences(value.get(key, ABSENT), copy.get(key, ABSENT)))
+    return found
+
+
+def _in_collections(value: Any, copy: Any) -> list[ValueDifference]:
+    whole = ValueDifference((), value, copy)
+    names = getattr(copy, "_fields", None)
+    if len(value) != len(copy) or (names and getattr(value, "_fields", names) != names):
+        return [whole._replace(read=ABSENT)]
+    if SCALARS.issuperset(map(type, copy)) and is_equal(value, copy):
+        return []
+    is_same_kind = any(
+        isinstance(value, kind) and isinstance(copy, kind) for kind in (*SEQUENCES, SETS)
+    )
+    found = [] if is_same_kind else [whole]
+    items = _in_order_of(value, copy) if isinstance(copy, SETS) else copy
+    for index, (written, read) in enumerate(zip(value, items, strict=True)):
+        if inner := differences(written, read):
+            found += _below(copy, index, inner)
+    return found
+
+
+def _in_order_of(value: Any, copy: Any) -> list[Any]:
+    """The items of a set, each at the position of its original."""
+    equal = {item: item for item in copy}
+    ordered = [equal.pop(item, ABSENT) if isinstance(value, SETS) else ABSENT for item in value]
+    rest = [*equal]
+    for index, item in enumerate(value):
+        if ordered[index] is ABSENT:
+            alike = (at for at, other in enumerate(rest) if not differences(item, other))
+            ordered[index] = rest.pop(next(alike, 0))
+    return ordered
+
+
+def _below(
+    owner: object, name: object, found: list[ValueDifference], *, is_key: bool = False
+) -> list[ValueDifference]:
+    if not found:
+        return found
+    step = PathStep(owner, name, is_key)
+    return [ValueDifference((step, *path), written, read) for path, written, read in found]
+
+
+def _origin(record: object) -> type:
+    """In pydantic, `Page[int]` is a subclass of `Page`."""
+    generic = getattr(type(record), "__pydantic_generic_metadata__", {})
+    return generic.get("origin") or type(record)
+
+
+def is_equal(value: Any, copy: Any) -> bool:
+    """`==`, or False if that raises an error."""
+    try:
+        return bool(value == copy)
+    except (ArithmeticError, TypeError, ValueError):  # a signalling NaN, or an array of numpy
+        return False
+
+
+def _is_alike(value: Any, copy: Any) -> bool:
+    """Whether two values have the same content, although `==` denies it."""
+    if isinstance(value, datetime) and isinstance(copy, datetime):
+        # In the hour in which clocks change, a time equals no time of another zone.
+        return value.isoformat() == copy.isoformat()
+    if isinstance(value, float) and isinstance(copy, float):
+        return repr(float(value)) == repr(copy)
+    if type(value) is not type(copy) or type(copy) in SCALARS:
+        return False
+    try:  # a class without `==`, which a model stores with its own serializer
+        return not differences(value.__reduce_ex__(2), copy.__reduce_ex__(2))
+    except TypeError:
+        return False

@@ -1,0 +1,257 @@
+"""Converts the values of one type to bytes and back.
+
+A value reads back equal, or it is refused. raftudp/docs/reference/typed-values.md lists the
+conversions that count as equal.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Callable
+from contextlib import suppress
+from functools import lru_cache
+from inspect import isabstract
+from typing import Any, Final
+
+import msgspec
+from msgspec import inspect
+
+from raftudp.client.calls import in_bytes
+from raftudp.client.typed.class_fields import (
+    ABSENT,
+    SEQUENCES,
+    SETS,
+    fields_of,
+    is_model,
+    is_root_model,
+    parts_of,
+    places_in_json,
+)
+from raftudp.client.typed.declared_types import PathStep, declared_at
+from raftudp.client.typed.differences import (
+    ValueDifference,
+    differences,
+    has_complete_equality,
+    is_equal,
+    path_text,
+)
+from raftudp.errors import InvalidRequest
+
+_TYPES: Final = "Use a dataclass, a model of pydantic, or a type such as str, int or dict[str, int]"
+
+
+class ValueFormat:
+    """The stored form of one type. Its methods raise any error that a user's validator raises."""
+
+    def __init__(self, kind: Any) -> None:
+        """Raises InvalidRequest."""
+        self.name: Final = kind.__name__ if isinstance(kind, type) else repr(kind)
+        self._kind = kind
+        self._is_text = self._has_complete_equality = False
+        if is_model(kind):
+            self._from_json = kind.__pydantic_validator__.validate_json
+            return
+        try:
+            self._from_json = msgspec.json.Decoder(kind, dec_hook=_nested_model).decode
+            described = inspect.type_info(kind)
+        except (TypeError, NameError) as error:
+            raise InvalidRequest(f"{self.name} can't be stored: {error}. {_TYPES}") from None
+        if isinstance(described, inspect.CustomType) and not is_model(described.cls):
+            raise InvalidRequest(f"{self.name} can't be stored. {_TYPES}")
+        self._is_text = _is_text(described)
+        self._has_complete_equality = has_complete_equality(described)
+
+    @property
+    def is_json(self) -> bool:
+        return not self._is_text and self._kind is not bytes
+
+    def read(self, data: bytes) -> Any:
+        if self._is_text:
+            return msgspec.convert(data.decode(), self._kind)
+        return data if self._kind is bytes else self._from_json(data)
+
+    def write(self, value: Any) -> bytes:
+        """The bytes from which `read` returns an equal value."""
+        if self._kind is bytes:
+            return bytes(memoryview(value))
+        refusals: list[tuple[float, Exception]] = []
+        # A model may be readable only with the aliases of its fields, or only with their names.
+        for model_json in (_by_alias, _by_name if is_model(type(value)) else _as_own_type):
+            data = self._bytes_of(value, model_json)
+            try:
+                changes = self.changes(value, data)
+            except ValueError as error:
+                refusals.append((math.inf, error))
+                continue
+            if changes and (shorter := _without_defaults(value, data, changes)):
+                data, changes = shorter, self.changes(value, shorter)
+            if not changes:
+                return data
+            refusals.append((len(changes), ValueError(_explanation(changes[0]))))
+        raise min(refusals, key=lambda refusal: refusal[0])[1]
+
+    def changes(self, value: Any, data: bytes) -> list[ValueDifference]:
+        """The parts of `value` that a reader of `data` would not get."""
+        copy = self.read(data)
+        if self._has_complete_equality and is_equal(value, copy):
+            return []
+        found = differences(value, copy, as_base_class=True)
+        return [one for one in found if not self._is_conversion(one)] if found else found
+
+    def _is_conversion(self, difference: ValueDifference) -> bool:
+        """Whether the reference allows this difference."""
+        path, written, read = difference
+        if written is ABSENT or read is ABSENT:
+            return False
+        if read is None and isinstance(written, float) and not math.isfinite(written):
+            return not any(is_model(type(step.owner)) for step in path)
+        declared = declared_at(self._kind, path)
+        if isinstance(written, SEQUENCES + SETS) and isinstance(read, SEQUENCES + SETS):
+            # Such as a tuple for a `Sequence`. The items are compared separately.
+            return any(
+                kind is Any or (isabstract(kind) and isinstance(written, kind)) for kind in declared
+            )
+        return Any in declared and _is_plain_json_of(
+            written, read, is_key=bool(path) and path[-1].is_key
+        )
+
+    def _bytes_of(self, value: Any, model_json: Callable[[Any], msgspec.Raw]) -> bytes:
+        if self._is_text:
+            return in_bytes(msgspec.to_builtins(msgspec.convert(value, self._kind)))
+        try:
+            if is_model(type(value)):
+                return bytes(model_json(value))
+            return msgspec.json.encode(value, enc_hook=model_json)
+        except (TypeError, ValueError) as error:
+            raise ValueError(f"{error} - at `{path_text(_unwritable(value))}`") from error
+
+
+def parse_exactly(data: bytes) -> Any:
+    """Parsed JSON that `msgspec.json.encode` writes again with all digits of its numbers."""
+    return json.loads(data, parse_float=msgspec.Raw, parse_constant=msgspec.Raw)
+
+
+def _without_defaults(value: Any, data: bytes, changes: list[ValueDifference]) -> bytes | None:
+    """Omit the changed fields that hold their default, so that the reader gets that default.
+
+    Classes don't convert a default to the type of its field, as in `folder: Path = "/var/data"`.
+    The default of a factory may be different for the reader, so it is never omitted.
+    """
+    if not any(change.path for change in changes):
+        return None
+    whole, is_shorter = parse_exactly(data), False
+    for change in changes:
+        part, parsed = value, whole
+        for step in change.path:
+            if is_root_model(part):
+                part = part.root
+                continue
+            if (place := places_in_json(part, parsed).get(step.name)) is None:
+                break
+            field = (fields_of(part) or {}).get(step.name)
+            part = dict(parts_of(part) or ())[step.name]
+            if field and isinstance(parsed, dict) and not differences(part, field.default):
+                del parsed[place]
+                is_shorter = True
+                break
+            parsed = parsed[place]
+    return msgspec.json.encode(whole) if is_shorter else None
+
+
+def _is_plain_json_of(written: Any, read: Any, *, is_key: bool) -> bool:
+    """Whether `read` has all data of `written`, in the types of JSON."""
+    if is_key:
+        return isinstance(read, str)
+    try:
+        if fields_of(written) is not None:
+            with suppress(InvalidRequest):  # no reader can use its class
+                _write_as_own_type(written)
+            return isinstance(read, dict | list) or is_root_model(written)
+        return bool(msgspec.json.decode(msgspec.json.encode(written)) == read)
+    except (TypeError, ValueError):
+        return False
+
+
+def _explanation(difference: ValueDifference) -> str:
+    """It shows no value, because that may be a secret."""
+    path, written, read = difference
+    place, kind = f"`{path_text(path)}`", type(written).__name__
+    if path and hasattr(path[-1].owner, "__attrs_attrs__") and path[-1].name.startswith("_"):
+        return (
+            f"{place} is a private attribute, which is not stored. Rename it, or declare it with"
+            " eq=False if it need not be stored"
+        )
+    if read is ABSENT:
+        return f"{place} would not be read back completely. Change the value, or its declared type"
+    if hasattr(written, "get_secret_value"):
+        return f"{place} is a {kind}, which is written as asterisks. Give it a serializer"
+    if type(written) is type(read):
+        return f"{place} would be read back with another value. Check its validator and serializer"
+    return (
+        f"{place} has the type {kind}, and would be read back as {type(read).__name__}."
+        " Convert the value, or change its declared type"
+    )
+
+
+def _unwritable(value: Any) -> tuple[PathStep, ...]:
+    """The path to the part that can't be written as JSON."""
+    for name, part in parts_of(value) or ():
+        try:
+            if is_model(type(value)):
+                value.__pydantic_serializer__.to_json(value, include={name}, warnings=False)
+            elif part is not ABSENT:
+                msgspec.json.encode(part, enc_hook=_by_alias)
+        except (TypeError, ValueError):
+            return (PathStep(value, name), *(() if is_model(type(value)) else _unwritable(part)))
+    return ()
+
+
+def _is_text(described: inspect.Type) -> bool:
+    """Whether all values are strings. They are stored without quotes, as people type them."""
+    match described:
+        case inspect.Metadata():
+            return _is_text(described.type)
+        case inspect.LiteralType():
+            return all(isinstance(value, str) for value in described.values)
+        case inspect.EnumType():
+            return all(isinstance(member.value, str) for member in described.cls)
+        case _:
+            return isinstance(described, inspect.StrType)
+
+
+@lru_cache(maxsize=1024)
+def _format_of(kind: Any) -> ValueFormat:
+    return ValueFormat(kind)
+
+
+def _write_as_own_type(record: object) -> bytes:
+    kind: type = type(record)
+    return _format_of(kind).write(record)
+
+
+def _nested_model(kind: Any, parsed: object) -> object:
+    if kind is object:
+        return parsed
+    if not is_model(kind):
+        raise TypeError(f"{kind!r} can't be read from JSON")
+    return kind.__pydantic_validator__.validate_json(msgspec.json.encode(parsed))
+
+
+def _by_alias(model: Any, *, by_alias: bool = True) -> msgspec.Raw:
+    if not is_model(type(model)):
+        raise TypeError(f"{type(model).__name__} can't be written as JSON")
+    writer = model.__pydantic_serializer__
+    return msgspec.Raw(writer.to_json(model, by_alias=by_alias, round_trip=True, warnings=False))
+
+
+def _by_name(model: Any) -> msgspec.Raw:
+    return _by_alias(model, by_alias=False)
+
+
+def _as_own_type(model: Any) -> msgspec.Raw:
+    """A model inside another type, in the form that its own class can read."""
+    try:
+        return msgspec.Raw(_write_as_own_type(model))
+    except ValueError:  # the check of the whole value reports it, with the whole path
+        return _by_alias(model)
