@@ -7,7 +7,7 @@ Python 3.15 its decorators end the block before a generator or coroutine runs.
 from __future__ import annotations
 
 import inspect
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator
 from contextlib import (
     AbstractAsyncContextManager,
     AsyncContextDecorator,
@@ -32,6 +32,11 @@ Decorated: TypeAlias = Callable[..., Any]
 _NOT_COVERED: Final = (
     "this decorator can't cover the whole run of {!r}. Put it directly above the `def`, or use a"
     " `with` block in the function. An `AsyncClient` needs an `async def`"
+)
+_KINDS_THAT_RUN_LATER: Final = (
+    inspect.isgeneratorfunction,
+    inspect.iscoroutinefunction,
+    inspect.isasyncgenfunction,
 )
 
 
@@ -86,6 +91,9 @@ class KeptBlock(_OneUse[ThreadKeeper, T]):
     def __call__(self, function: Decorated) -> Decorated:
         if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
             return _cover_async(function, self._another_async)
+        # Another decorator can hide that the body runs later. A plain function may return anything.
+        original = inspect.unwrap(function)
+        is_hidden = any(is_kind(original) for is_kind in _KINDS_THAT_RUN_LATER)
 
         def generate(*arguments: object, **options: object) -> Generator[object, object, object]:
             with self._another():
@@ -94,7 +102,7 @@ class KeptBlock(_OneUse[ThreadKeeper, T]):
         def call(*arguments: object, **options: object) -> object:
             with self._another():
                 result = function(*arguments, **options)
-            if _runs_later(result):  # for example below another decorator
+            if is_hidden and _runs_later(result):
                 if inspect.iscoroutine(result):
                     result.close()
                 raise InvalidRequest(_NOT_COVERED.format(function))
@@ -129,10 +137,8 @@ class AsyncKeptBlock(_OneUse["TaskKeeper", T]):
 
 def _runs_later(result: object) -> bool:
     """Whether a call has only prepared the body of a function, and not run it."""
-    if inspect.isgenerator(result):
-        return result.__name__ != "<genexpr>"
-    kinds = (AsyncGenerator, ContextDecorator, AsyncContextDecorator)
-    return inspect.iscoroutine(result) or isinstance(result, kinds)
+    kinds = (Generator, Coroutine, AsyncGenerator, ContextDecorator, AsyncContextDecorator)
+    return isinstance(result, kinds)
 
 
 def _cover_async(

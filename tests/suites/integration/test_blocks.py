@@ -8,6 +8,7 @@ import sys
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import wraps
 from itertools import count
 from typing import Any
 
@@ -200,11 +201,30 @@ def test_a_decorator_refuses_what_it_cannot_cover(client: Client) -> None:
     def generate() -> Iterator[None]:
         yield
 
+    def hidden(function: Callable[..., object]) -> Callable[..., object]:
+        @wraps(function)
+        def call() -> object:
+            return function()
+
+        return call
+
     present = client.present("k", "", ttl=LONG_S)
-    for function in (lambda: asyncio.sleep(0), lambda: iter(generate()), contextmanager(generate)):
+    for function in (hidden(asyncio.Event().wait), hidden(generate), contextmanager(generate)):
         with pytest.raises(InvalidRequest, match="whole run"):
             present(function)()
-    assert [*present(lambda: (one for one in "ab"))()] == ["a", "b"]
+
+
+@pytest.mark.parametrize("name", ["present", "lease"])
+def test_a_plain_function_may_return_a_generator(client: Client, name: str) -> None:
+    """Or a coroutine. The block covers the call."""
+
+    def generate(*values: object) -> Iterator[object]:
+        yield from values
+
+    block = BLOCKS[name](client)
+    assert [*block(lambda: generate(is_kept(client)))()] == [True]
+    assert asyncio.run(block(lambda: asyncio.sleep(0, is_kept(client)))())
+    assert not is_kept(client)
 
 
 def test_a_collected_generator_has_its_lock_to_the_end(
