@@ -19,7 +19,8 @@ if TYPE_CHECKING:
     from raftudp.client.inspection.comparison import Comparison, ServerDigest
     from raftudp.client.keys.leases import AsyncLease, Lease
     from raftudp.client.keys.types import LeaseInfo
-    from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock, Held, Lock
+    from raftudp.client.locks.async_lock import AsyncLock
+    from raftudp.client.locks.held_lock import AsyncHeld, Held, Lock
     from raftudp.client.locks.lock_progress import Holder
     from raftudp.client.queues.async_queue import AsyncJob, AsyncJobQueue
     from raftudp.client.queues.job_queue import Job, JobQueue

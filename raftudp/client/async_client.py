@@ -29,8 +29,9 @@ from raftudp.client.keys.keyspace import ResultReceiver
 from raftudp.client.keys.leases import AsyncLease, existing_lease, new_lease
 from raftudp.client.keys.watches import new_watch
 from raftudp.client.locks.async_leader import run_as_leader_async
+from raftudp.client.locks.async_lock import AsyncLock
 from raftudp.client.locks.blocks import AsyncKeptBlock
-from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock
+from raftudp.client.locks.held_lock import AsyncHeld
 from raftudp.client.locks.jobs import KeeperJob
 from raftudp.client.locks.lock_progress import Holder
 from raftudp.client.locks.own_locks import OwnLocks

@@ -9,7 +9,8 @@ import threading
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar
 
-from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock
+from raftudp.client.locks.async_lock import AsyncLock
+from raftudp.client.locks.held_lock import AsyncHeld
 from raftudp.client.locks.leader_loop import Candidate, WrongFunction, check_function
 from raftudp.client.locks.termination import EARLIER_HANDLER_S, SigtermHandler
 

@@ -1,18 +1,18 @@
-"""The context managers that `lock` returns, and what their blocks get."""
+"""What `Client.lock` returns, and what the blocks of both clients get. See also `async_lock`."""
 
 from __future__ import annotations
 
+import sys
 import threading
-from abc import abstractmethod
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Final, Generic, TypeAlias, TypeVar
+from weakref import WeakSet
 
 from raftudp.client.calls import lock_timeout
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.locks.jobs import (
-    GIVEN_UP_S,
     RELEASE_TIMEOUT_S,
     AskCluster,
     JobSteps,
@@ -30,10 +30,8 @@ from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError, InvalidRequest, LockHeld, LockLost, OutcomeUnknown
 from raftudp.formats.wire.forks import fork_count
 
-if TYPE_CHECKING:  # a blocking program does not load them
+if TYPE_CHECKING:  # a blocking program does not load it
     import asyncio
-
-    from raftudp.client.locks.task_keeper import TaskKeeper  # noqa: F401  # in a quoted type
 
 
 IN_USE: Final = (
@@ -41,12 +39,26 @@ IN_USE: Final = (
     " the same time"
 )
 NOT_ENTERED: Final = "this thread or task did not enter this lock, and no other one holds it"
+NOT_ACQUIRED: Final = (
+    "nothing was released, because `acquire` has failed in this thread or task. Call `release` only"
+    " after `acquire` has returned True"
+)
 STILL_INSIDE: Final = (
     "not done: another `with` block of this lock object has lost the lock, and has not ended. End"
     " a block when `held.lost` is set"
 )
 HeldT = TypeVar("HeldT", "Held", "AsyncHeld")
 KeeperT = TypeVar("KeeperT", bound=Keeper)
+LockUser: TypeAlias = tuple[int, object]
+"""A `fork_count` with a thread or task. After a fork, the same thread is another user."""
+
+
+class NothingToRelease(ClientError, RuntimeError):
+    """`threading.Lock` and `asyncio.Lock` raise RuntimeError in this case."""
+
+
+class NotHeld(ClientError, AttributeError):
+    """`hasattr`, `inspect.getmembers` and mocks expect an AttributeError from a property."""
 
 
 class _Validity(NotCopied):
@@ -167,7 +179,7 @@ class AsyncHeld(_Validity):
         self.lost.set()
 
 
-class _LockJob(KeeperJob, Generic[KeeperT, HeldT]):
+class LockJob(KeeperJob, Generic[KeeperT, HeldT]):
     """Gets, renews and releases the lock of one block."""
 
     def __init__(self, keeper: KeeperT, wanted: LockWanted, kind: type[HeldT]) -> None:
@@ -178,6 +190,8 @@ class _LockJob(KeeperJob, Generic[KeeperT, HeldT]):
         self._wanted = wanted
         self._progress = wanted.start()
         self.attempt: Final = LockAttempt(wanted, self._progress)
+        self.caller: object = None
+        """The thread or task that wants the lock. It may let another task wait for it."""
 
     @property
     def is_held(self) -> bool:
@@ -244,39 +258,11 @@ class _LockJob(KeeperJob, Generic[KeeperT, HeldT]):
             yield AskCluster(request, self.end_s, is_cancellable=False)
 
 
-class _HandoverJob(_LockJob["TaskKeeper", AsyncHeld]):
-    """Gets a lock for someone else. It is released only if the caller gives up."""
-
-    is_handed_over = False
-
-    def _note_own(self) -> None:
-        """The lock is not this client's own."""
-
-    def keep(self) -> JobSteps:
-        while not self.has_left:
-            yield Pause(inf)
-
-    def end(self) -> JobSteps:
-        if not self.is_handed_over:
-            yield from super().end()
-
-
-def _this_thread() -> object:
-    """Identifies the caller. After a fork, the same thread is another caller."""
-    return fork_count(), threading.current_thread()
-
-
-def _this_task() -> object:
-    import asyncio
-
-    try:
-        return fork_count(), asyncio.current_task()
-    except RuntimeError:  # a forked process leaves its parent's block, and has no event loop
-        return fork_count(), None
-
-
-class _LockObject(NotCopied, Generic[KeeperT, HeldT]):
+class LockObject(NotCopied, Generic[KeeperT, HeldT]):
     """The blocks that use one lock object. Each thread or task can have one."""
+
+    _current: Callable[[], object]
+    """Returns the running thread or task."""
 
     def __init__(
         self,
@@ -295,99 +281,148 @@ class _LockObject(NotCopied, Generic[KeeperT, HeldT]):
         self._wanted = partial(LockWanted, name, start, cluster, timeout_s, waits=waits)
         self._keeper = keeper
         """Returns the keeper of this process. The object may have been created in its parent."""
-        self._jobs: dict[object, _LockJob[KeeperT, HeldT]] = {}
+        self._jobs: dict[LockUser | None, LockJob[KeeperT, HeldT]] = {}
         """By the thread or task that entered the block."""
-        self._inside: dict[int, object] = {}
+        self._inside: dict[int, LockUser] = {}
         """The one whose block runs, by `fork_count`: a forked process has no other threads."""
+        self._without_lock: WeakSet[object] = WeakSet()
+        """Threads or tasks whose `acquire` waits or has failed. Any other one may release the lock
+        for its holder, as with `threading.Lock`.
+        """
 
     @property
     def is_client_closed(self) -> bool:
         """Whether the client was closed, so that the lock can't be taken any more."""
         return self._keeper().own_locks.is_closed
 
+    def locked(self) -> bool:
+        """Whether a thread or task has the lock from this object, and has not released it yet.
+
+        Nothing is sent. `client.holder` tells whether any client has the lock, and `held.check()`
+        whether it was lost.
+        """
+        return self._running_job is not None
+
     @property
     def held(self) -> HeldT:
         """After `acquire`: what a `with` block gets. Raises ClientError before that."""
-        job = self._jobs.get(self._inside.get(fork_count()))
-        if job is None or job.held is None:
-            raise ClientError("this lock object is not held: call `acquire` first")
+        job, caller = self._running_job, self._current()
+        if (
+            job is None
+            or job.held is None
+            or (caller in self._without_lock and job.caller is not caller)
+        ):
+            raise NotHeld("this lock object is not held: call `acquire` first")
         return job.held
 
-    def _new_job(self, kind: type[HeldT], timeout: float | None = None) -> _LockJob[KeeperT, HeldT]:
+    @property
+    def _running_job(self) -> LockJob[KeeperT, HeldT] | None:
+        return self._jobs.get(self._inside.get(fork_count()))
+
+    def _user(self) -> LockUser:
+        return fork_count(), self._current()
+
+    def _new_job(self, kind: type[HeldT], timeout: float | None = None) -> LockJob[KeeperT, HeldT]:
         """`timeout` replaces that of the lock."""
         keeper = self._keeper()
         wanted = self._wanted(keeper.own_locks)
         if timeout is not None:
             timeout_s, waits = lock_timeout(timeout, wanted.timeout_s, wait=True)
             wanted = wanted._replace(timeout_s=timeout_s, waits=waits)
-        return _LockJob(keeper, wanted, kind)
+        return LockJob(keeper, wanted, kind)
 
-    @abstractmethod
-    async def _enter(self, timeout: float | None) -> HeldT:
-        """Get the lock. For the blocking client, this never suspends."""
+    def _note_acquire(self) -> object:
+        """Called before `acquire` begins, because it can fail at any step. Returns the caller."""
+        job, caller = self._running_job, self._current()
+        if caller is not None and (job is None or job.caller is not caller):
+            self._without_lock.add(caller)
+        return caller
 
-    async def _acquire(self, who: object, blocking: bool, timeout: float | None) -> bool:
+    async def _acquire(
+        self,
+        enter: Callable[[float | None], Awaitable[object]],
+        blocking: bool,
+        timeout: float | None,
+    ) -> bool:
         if not blocking and timeout not in (None, -1):
             raise InvalidRequest("use only one of `blocking=False` and `timeout`")
         timeout = (inf if timeout == -1 else timeout) if blocking else 0
         # Other callers don't look at the result, and would go on without the lock.
         may_fail = timeout not in (None, inf)
-        if may_fail and who in self._jobs:
-            return False
+        if self._user() in self._jobs:
+            if may_fail:
+                return False
+            self._without_lock.add(self._current())
+            raise ClientError(IN_USE)
         try:
-            await self._enter(timeout)
+            await enter(timeout)
         except LockHeld:
             if may_fail:
                 return False
             raise
         return True
 
-    def _add(self, who: object, job: _LockJob[KeeperT, HeldT]) -> None:
+    def _may_release(self) -> bool:
+        """False, or an error, if this call of `release` belongs to an `acquire` that has failed."""
+        if (caller := self._current()) not in self._without_lock:
+            return True
+        self._without_lock.discard(caller)
+        if sys.exception() is None:  # in a `finally`, this would hide the error of `acquire`
+            raise NothingToRelease(NOT_ACQUIRED)
+        return False
+
+    def _add(self, who: LockUser, job: LockJob[KeeperT, HeldT]) -> None:
         """Called when a thread or task enters a block."""
         if self._jobs.setdefault(who, job) is not job:
             raise ClientError(IN_USE)
 
-    def _begin(self, who: object, job: _LockJob[KeeperT, HeldT]) -> HeldT:
+    def _begin(self, who: LockUser, job: LockJob[KeeperT, HeldT]) -> HeldT:
         """Called when a block has got the lock. Only one may run, even if that has lost the lock.
         Otherwise `_find` could not know which one is meant.
         """
         if self._inside.setdefault(fork_count(), who) != who:
             raise LockHeld(STILL_INSIDE)
         assert job.held is not None, "the job has begun"
+        if job.caller is not None:
+            self._without_lock.discard(job.caller)
         return job.held
 
-    def _find(self, who: object) -> tuple[object, _LockJob[KeeperT, HeldT]]:
+    def _find(self, who: LockUser) -> tuple[LockUser, LockJob[KeeperT, HeldT]]:
         """Who entered the block that this thread or task leaves, and its job. It may have been
         another one, for example with an ExitStack.
         """
         if who not in self._jobs:
             # The block may have been entered in the parent process.
-            who = self._inside.get(max(self._inside.copy(), default=0))
+            who = self._inside.get(max(self._inside.copy(), default=0), who)
             if who not in self._jobs:
-                raise ClientError(NOT_ENTERED)
+                raise NothingToRelease(NOT_ENTERED)
         return who, self._jobs[who]
 
-    def _remove(self, who: object, job: _LockJob[KeeperT, HeldT]) -> None:
+    def _remove(self, who: LockUser, job: LockJob[KeeperT, HeldT]) -> None:
         """Called when the block has ended, or was not entered. This can be repeated."""
         if self._jobs.get(who) is job:
             if self._inside.get(fork_count()) == who:
                 self._inside.pop(fork_count(), None)
             del self._jobs[who]
 
-    def _end(self, who: object, job: _LockJob[KeeperT, HeldT], error: BaseException | None) -> None:
+    def _end(
+        self, who: LockUser, job: LockJob[KeeperT, HeldT], error: BaseException | None
+    ) -> None:
         """Called when the block has ended with this error. Raises LockLost."""
         self._remove(who, job)
         if error is None and job.held is not None and not job.is_forked:
             job.held.check_time()
 
 
-class Lock(_LockObject[ThreadKeeper, Held]):
+class Lock(LockObject[ThreadKeeper, Held]):
     """Holds a lock during a `with` block. `Client.lock` returns it.
 
     At the end of the block the lock is released. If it was lost before, this raises `LockLost`,
     unless the block raises another error. Several threads can use one object. Then each waits until
     the others have released the lock.
     """
+
+    _current = staticmethod(threading.current_thread)
 
     def acquire(self, blocking: bool = True, timeout: float | None = None) -> bool:
         """Get the lock without a `with` block, as for `threading.Lock`.
@@ -396,11 +431,16 @@ class Lock(_LockObject[ThreadKeeper, Held]):
         waits without a limit. Without arguments, it waits for the lock's timeout as `with` does,
         and then raises `LockHeld`. If no server answers in time, it raises `NotDone`.
         """
-        return run_blocking(self._acquire, _this_thread(), blocking, timeout)
+        self._note_acquire()
+        return run_blocking(self._acquire, self._enter, blocking, timeout)
 
     def release(self) -> None:
-        """Release the lock after `acquire`. Raises `LockLost` if it was lost before."""
-        self.__exit__(None, None)
+        """Release the lock after `acquire`. Raises `LockLost` if it was lost before.
+
+        If `acquire` has failed in this thread, nothing is released.
+        """
+        if self._may_release():
+            self.__exit__(None, None)
 
     async def _enter(self, timeout: float | None) -> Held:
         return self._enter_blocking(timeout)
@@ -409,7 +449,8 @@ class Lock(_LockObject[ThreadKeeper, Held]):
         return self._enter_blocking(None)
 
     def _enter_blocking(self, timeout: float | None) -> Held:
-        who, job = _this_thread(), self._new_job(Held, timeout)
+        who, job = self._user(), self._new_job(Held, timeout)
+        job.caller = self._current()
         try:
             self._add(who, job)
             job.keeper.enter(job)
@@ -422,7 +463,7 @@ class Lock(_LockObject[ThreadKeeper, Held]):
         # Ctrl-C can interrupt any step. The steps are then repeated, or the lock would stay taken.
         found = None
         try:
-            who, job = found = self._find(_this_thread())
+            who, job = found = self._find(self._user())
             try:
                 self._end(who, job, error)
             finally:
@@ -430,59 +471,9 @@ class Lock(_LockObject[ThreadKeeper, Held]):
         except ClientError:
             raise
         except BaseException:
-            self._give_up(*(found or self._find(_this_thread())))
+            self._give_up(*(found or self._find(self._user())))
             raise
 
-    def _give_up(self, who: object, job: _LockJob[ThreadKeeper, Held]) -> None:
+    def _give_up(self, who: LockUser, job: LockJob[ThreadKeeper, Held]) -> None:
         self._remove(who, job)
         job.keeper.leave(job, 0)
-
-
-class AsyncLock(_LockObject["TaskKeeper", AsyncHeld]):
-    """As `Lock`, for `async with`. Several tasks can use one object."""
-
-    may_be_taken = False
-    """Whether `take` has taken the lock, or may have. That is possible after an error too."""
-
-    async def acquire(self, blocking: bool = True, timeout: float | None = None) -> bool:
-        """Get the lock without a block. See `Lock.acquire`."""
-        return await self._acquire(_this_task(), blocking, timeout)
-
-    async def release(self) -> None:
-        """Release the lock after `acquire`. Unlike that of `asyncio.Lock`, it needs `await`."""
-        await self.__aexit__(None, None)
-
-    async def __aenter__(self) -> AsyncHeld:
-        return await self._enter(None)
-
-    async def _enter(self, timeout: float | None) -> AsyncHeld:
-        who, job = _this_task(), self._new_job(AsyncHeld, timeout)
-        try:
-            self._add(who, job)
-            await job.keeper.enter(job)
-            return self._begin(who, job)
-        except BaseException:
-            self._remove(who, job)
-            if not job.has_left:
-                await job.keeper.leave(job, GIVEN_UP_S)
-            raise
-
-    async def __aexit__(self, _: object, error: BaseException | None, *__: object) -> None:
-        who, job = self._find(_this_task())
-        try:
-            self._end(who, job, error)
-        finally:
-            await job.keeper.leave(job, job.end_s)
-
-    async def take(self) -> AsyncHeld:
-        """Get the lock for someone else, who renews and releases it. For the HTTP gateway."""
-        keeper = self._keeper()
-        job = _HandoverJob(keeper, self._wanted(keeper.own_locks), AsyncHeld)
-        try:
-            await job.keeper.enter(job)
-        finally:
-            self.may_be_taken = job.attempt.may_have_lock
-        job.is_handed_over = True
-        await job.keeper.leave(job, 0)
-        assert job.held is not None, "the job has begun"
-        return job.held

@@ -11,10 +11,10 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
-from typing import Final, Generic, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
 from raftudp.client.coroutines import StoppedIteration, run_blocking
-from raftudp.client.locks.held_lock import AsyncHeld, AsyncLock, Held, HeldT, Lock, why_lost
+from raftudp.client.locks.held_lock import AsyncHeld, Held, HeldT, Lock, LockObject, why_lost
 from raftudp.client.locks.termination import Termination
 from raftudp.errors import (
     ClientError,
@@ -41,7 +41,7 @@ _NEEDS_ASYNC: Final = "an `async def` function needs `AsyncClient.run_as_leader`
 _LOG: Final = logging.getLogger(__name__)
 
 T = TypeVar("T")
-LockT = TypeVar("LockT", bound=Lock | AsyncLock)
+LockT = TypeVar("LockT", bound=LockObject[Any, Any])
 
 
 class WrongFunction(InvalidRequest):

@@ -58,6 +58,10 @@ class TaskKeeper(Keeper):
             await self._wait(job, ended)
             timer.cancel()
 
+    def leave_soon(self, job: KeeperJob) -> None:
+        """End a job in the background."""
+        self._leave(job)
+
     async def _wait(self, job: KeeperJob, event: asyncio.Event) -> None:
         try:
             await event.wait()

@@ -10,7 +10,7 @@ from raftudp.client.async_client import AsyncClient
 from raftudp.client.inspection.json_fields import text_or_base64
 from raftudp.client.keys import LeaseForbidden, LeaseInfo, LeaseList
 from raftudp.client.keys.watches import Position
-from raftudp.client.locks.held_lock import AsyncLock
+from raftudp.client.locks.async_lock import AsyncLock
 from raftudp.client.locks.lock_progress import LOCK_PREFIX, holder_of, key_of
 from raftudp.common.clock import boot_us
 from raftudp.core.store.keys.commands import Prefixes

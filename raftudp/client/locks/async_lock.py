@@ -1,0 +1,144 @@
+"""What `AsyncClient.lock` returns."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import sys
+from collections.abc import Callable, Coroutine, Generator
+from functools import cached_property, partial
+from math import inf
+from typing import Any, TypeVar
+
+from raftudp.client.locks.held_lock import AsyncHeld, LockJob, LockObject
+from raftudp.client.locks.jobs import GIVEN_UP_S, JobSteps, Pause
+from raftudp.client.locks.task_keeper import TaskKeeper
+
+FunctionT = TypeVar("FunctionT", bound=Callable[..., Coroutine[Any, Any, Any]])
+
+
+class _HandoverJob(LockJob[TaskKeeper, AsyncHeld]):
+    """Gets a lock for someone else. It is released only if the caller gives up."""
+
+    is_handed_over = False
+
+    def _note_own(self) -> None:
+        """The lock is not this client's own."""
+
+    def keep(self) -> JobSteps:
+        while not self.has_left:
+            yield Pause(inf)
+
+    def end(self) -> JobSteps:
+        if not self.is_handed_over:
+            yield from super().end()
+
+
+class _Optional(Coroutine[Any, Any, None]):
+    """A coroutine that need not be awaited. Python would warn of an ordinary one."""
+
+    def __init__(self, start: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        self._start = start
+
+    @cached_property
+    def _started(self) -> Coroutine[Any, Any, None]:
+        return self._start()
+
+    def __await__(self) -> Generator[Any, None, None]:
+        return self._started.__await__()
+
+    def send(self, value: Any, /) -> Any:
+        return self._started.send(value)
+
+    def throw(self, *error: Any) -> Any:
+        return self._started.throw(*error)
+
+    def close(self) -> None:
+        self._started.close()
+
+
+def _awaited(function: FunctionT) -> FunctionT:
+    """Tell mocks and frameworks that a plain function returns a coroutine."""
+    if sys.version_info >= (3, 12):
+        return inspect.markcoroutinefunction(function)
+    vars(function)["_is_coroutine"] = vars(asyncio.coroutines)["_is_coroutine"]
+    return function
+
+
+def _current_task() -> object:
+    try:
+        return asyncio.current_task()
+    except RuntimeError:  # a forked process leaves its parent's block, and has no event loop
+        return None
+
+
+class AsyncLock(LockObject[TaskKeeper, AsyncHeld]):
+    """As `Lock`, for `async with`. Several tasks can use one object."""
+
+    _current = staticmethod(_current_task)
+
+    may_be_taken = False
+    """Whether `take` has taken the lock, or may have. That is possible after an error too."""
+
+    @_awaited
+    def acquire(
+        self, blocking: bool = True, timeout: float | None = None
+    ) -> Coroutine[Any, Any, bool]:
+        """Get the lock without a block. See `Lock.acquire`."""
+        # An `async def` would not know its caller if `wait_for` or `gather` ran it in another task.
+        return self._acquire(partial(self._enter, self._note_acquire()), blocking, timeout)
+
+    @_awaited
+    def release(self) -> Coroutine[Any, Any, None]:
+        """Release the lock after `acquire`. See `Lock.release`.
+
+        As for `asyncio.Lock`, the call is enough. `await` also waits until the lock is free.
+        """
+        try:
+            asyncio.get_running_loop()
+        except RuntimeError:  # another thread passes the result to `run_coroutine_threadsafe`
+            return self.__aexit__(None, None)
+        if not self._may_release():
+            return _Optional(partial(asyncio.sleep, 0))
+        who, job = self._find(self._user())
+        try:
+            self._end(who, job, None)
+        finally:
+            job.keeper.leave_soon(job)
+        return _Optional(partial(job.keeper.leave, job, job.end_s))
+
+    async def __aenter__(self) -> AsyncHeld:
+        return await self._enter(self._current(), None)
+
+    async def _enter(self, caller: object, timeout: float | None) -> AsyncHeld:
+        who, job = self._user(), self._new_job(AsyncHeld, timeout)
+        job.caller = caller
+        try:
+            self._add(who, job)
+            await job.keeper.enter(job)
+            return self._begin(who, job)
+        except BaseException:
+            self._remove(who, job)
+            if not job.has_left:
+                await job.keeper.leave(job, GIVEN_UP_S)
+            raise
+
+    async def __aexit__(self, _: object, error: BaseException | None, *__: object) -> None:
+        who, job = self._find(self._user())
+        try:
+            self._end(who, job, error)
+        finally:
+            await job.keeper.leave(job, job.end_s)
+
+    async def take(self) -> AsyncHeld:
+        """Get the lock for someone else, who renews and releases it. For the HTTP gateway."""
+        keeper = self._keeper()
+        job = _HandoverJob(keeper, self._wanted(keeper.own_locks), AsyncHeld)
+        try:
+            await job.keeper.enter(job)
+        finally:
+            self.may_be_taken = job.attempt.may_have_lock
+        job.is_handed_over = True
+        await job.keeper.leave(job, 0)
+        assert job.held is not None, "the job has begun"
+        return job.held

@@ -1,0 +1,163 @@
+"""`acquire` and `release` of one lock object in several threads or tasks."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from unittest import mock
+
+import pytest
+
+from raftudp import AsyncClient, AsyncLock, Client, ClientError, InvalidRequest, Lock, LockHeld
+from tests.suites.integration.scripted_servers import KEY, ScriptedServers
+from tests.suites.real_time.client.test_abandoned_locks import TTL_S, taken, wait_until_free
+
+
+def fail_and_release(lock: Lock, *arguments: object) -> None:
+    try:
+        lock.acquire(*arguments)
+    finally:
+        lock.release()
+
+
+@pytest.mark.parametrize(
+    ("arguments", "error"),
+    [((), LockHeld), ((False,), RuntimeError), ((False, 1), InvalidRequest)],
+)
+def test_a_thread_without_the_lock_releases_nothing(
+    servers: ScriptedServers, arguments: tuple[object, ...], error: type[Exception]
+) -> None:
+    """The error of `acquire` stays visible. If it has only returned False, `release` raises."""
+    with Client(servers.addresses, key=KEY) as client, ThreadPoolExecutor(1) as pool:
+        lock = client.lock("n", ttl=TTL_S, wait=False)
+        assert not lock.locked() and lock.acquire()
+        with pytest.raises(error):
+            pool.submit(fail_and_release, lock, *arguments).result()
+        assert lock.locked() and taken(servers)
+        lock.held.check()
+        lock.release()
+        assert not lock.locked() and not taken(servers)
+
+
+def test_a_thread_without_the_lock_gets_no_token(servers: ScriptedServers) -> None:
+    with Client(servers.addresses, key=KEY) as client, ThreadPoolExecutor(1) as pool:
+        lock = client.lock("n", ttl=TTL_S)
+        with lock:
+            assert pool.submit(hasattr, lock, "held").result()
+            assert not pool.submit(lock.acquire, False).result()
+            assert not pool.submit(hasattr, lock, "held").result()
+
+
+def test_a_second_acquire_of_the_holder_releases_nothing(servers: ScriptedServers) -> None:
+    with Client(servers.addresses, key=KEY) as client:
+        lock = client.lock("n", ttl=TTL_S)
+        lock.acquire()
+        with pytest.raises(ClientError, match="already held"):
+            fail_and_release(lock)
+        assert taken(servers) and not lock.acquire(blocking=False)
+        lock.release()
+        assert not taken(servers)
+
+
+def test_another_thread_can_release(servers: ScriptedServers) -> None:
+    """As with `threading.Lock`. That also holds for a thread that has once waited in vain."""
+    with Client(servers.addresses, key=KEY) as client, ThreadPoolExecutor(1) as pool:
+        lock = client.lock("n", ttl=TTL_S)
+        with client.lock("n", ttl=TTL_S):
+            assert not lock.acquire(blocking=False)
+        with lock:
+            pass
+        pool.submit(lock.acquire).result()
+        lock.release()
+        assert not taken(servers)
+        with pytest.raises(RuntimeError):
+            lock.release()
+
+
+def test_a_lock_can_guard_a_condition(servers: ScriptedServers) -> None:
+    def notify() -> None:
+        with changed:
+            changed.notify()
+
+    with Client(servers.addresses, key=KEY) as client, ThreadPoolExecutor(1) as pool:
+        changed = threading.Condition(client.lock("n", ttl=TTL_S))
+        with changed:
+            pool.submit(notify)
+            assert changed.wait(TTL_S)
+        assert not taken(servers)
+
+
+WAITS: dict[str, Callable[[AsyncLock], object]] = {
+    "directly": lambda lock: lock.acquire(),
+    "in another task": lambda lock: asyncio.create_task(lock.acquire()),
+    "cancelled": lambda lock: asyncio.wait_for(lock.acquire(timeout=-1), 0.01),
+    "never begun": lambda lock: asyncio.wait_for(lock.acquire(timeout=-1), 0),
+}
+
+
+@pytest.mark.parametrize("wait", WAITS)
+def test_a_task_without_the_lock_releases_nothing(servers: ScriptedServers, wait: str) -> None:
+    async def waiter(lock: AsyncLock) -> None:
+        try:
+            await WAITS[wait](lock)
+        finally:
+            await lock.release()
+
+    async def run() -> None:
+        async with AsyncClient(servers.addresses, key=KEY) as client:
+            lock = client.lock("n", ttl=TTL_S, wait=False)
+            await asyncio.create_task(lock.acquire())
+            with pytest.raises((LockHeld, TimeoutError)):
+                await asyncio.create_task(waiter(lock))
+            assert lock.locked() and taken(servers)
+            await asyncio.create_task(lock.release())
+            assert not lock.locked() and not taken(servers)
+
+    asyncio.run(run())
+
+
+def test_the_holder_can_start_a_waiting_task(servers: ScriptedServers) -> None:
+    async def run() -> None:
+        async with AsyncClient(servers.addresses, key=KEY) as client:
+            lock = client.lock("n", ttl=TTL_S)
+            await lock.acquire()
+            waiting = asyncio.create_task(lock.acquire())
+            await lock.release()
+            assert await waiting
+            await lock.release()
+            assert not taken(servers)
+
+    asyncio.run(run())
+
+
+def test_release_works_without_await(servers: ScriptedServers) -> None:
+    """As that of `asyncio.Lock`."""
+
+    async def run() -> None:
+        async with AsyncClient(servers.addresses, key=KEY) as client:
+            lock = client.lock("n", ttl=TTL_S)
+            await lock.acquire()
+            lock.release()
+            assert not lock.locked()
+            await asyncio.to_thread(wait_until_free, servers)
+            await lock.acquire()
+            releasing = asyncio.create_task(lock.release())
+            releasing.cancel()
+            with suppress(asyncio.CancelledError):
+                await releasing
+            await asyncio.to_thread(wait_until_free, servers)
+
+    asyncio.run(run())
+
+
+def test_mocks_of_acquire_and_release_can_be_awaited() -> None:
+    async def run() -> None:
+        await lock.acquire()
+        await lock.release()
+
+    lock = mock.create_autospec(AsyncLock, instance=True)
+    asyncio.run(run())
+    lock.release.assert_awaited_once()
