@@ -1,11 +1,12 @@
 """A pytest plugin with fixtures. See raftudp/docs/guides/python/testing.md.
 
 It is not loaded by itself: pytest would then rewrite the assertions of the whole package in every
-project that has raftudp installed.
+project that has raftudp installed. A client may import it before pytest does: PYTEST_DONT_REWRITE.
 """
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -13,13 +14,92 @@ from typing import Final
 
 import pytest
 
+from raftudp.client.connection import pytest_run
 from raftudp.client.udp_client import Client
+from raftudp.common.connection import ConnectionSettings
 from raftudp.errors import RaftudpError
 from raftudp.operations.local.local_cluster import LocalCluster
 
 READY_TIMEOUT_S: Final = 3.0
 """A shared cluster that is not ready after this time is replaced."""
 DELETIONS_AT_A_TIME: Final = 1_000
+
+
+class _SharedCluster:
+    """The shared cluster of one run of pytest. It starts when it is first needed."""
+
+    def __init__(self) -> None:
+        self.tests = 0
+        self.is_collecting = True
+        self.is_configured = False
+        self.directories: pytest.TempPathFactory | None = None
+        self.variables = pytest.MonkeyPatch()
+        self._cluster: LocalCluster | None = None
+        self._started = ExitStack()
+        self._lock = threading.RLock()
+
+    def cluster(self) -> LocalCluster:
+        with self._lock:
+            if self._cluster is None:
+                directory = self.directories.mktemp("raftudp") if self.directories else None
+                self._cluster = self._started.enter_context(LocalCluster(directory=directory))
+            return self._cluster
+
+    def connection(self) -> ConnectionSettings:
+        return _connection_of(self.cluster())
+
+    def empty_cluster(self) -> LocalCluster:
+        """Repair and empty the cluster, or replace it. Then the mirrors are empty too."""
+        with self._lock:
+            if self._cluster is not None and not _reset(self._cluster):
+                self.stop()
+            cluster = self.cluster()
+        self.tests += 1
+        for mirror in [*pytest_run.mirrors.values()]:
+            with suppress(RaftudpError):  # it is closed, or its client is
+                mirror.sync()
+        return cluster
+
+    def stop(self) -> None:
+        self._cluster = None
+        self._started.close()
+
+
+_SHARED: Final = pytest.StashKey[_SharedCluster]()
+
+
+def expect_run() -> None:
+    """For a client that is created just before pytest loads this plugin."""
+    pytest_run.runs.append(_SharedCluster())
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """From now on, a `Client()` at the top of a module uses the shared cluster."""
+    shared = pytest_run.runs[-1] if pytest_run.runs else None
+    if not isinstance(shared, _SharedCluster) or shared.is_configured:
+        pytest_run.runs.append(shared := _SharedCluster())
+    shared.is_configured = True
+    config.stash[_SHARED] = shared
+    config.add_cleanup(shared.stop)
+    config.add_cleanup(lambda: pytest_run.runs.remove(shared))
+
+
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Fixtures of a wider scope run first. One of them may create the program and its client."""
+    shared = item.config.stash[_SHARED]
+    shared.is_collecting = False
+    # This is the object of `tmp_path_factory`, which only a fixture could ask for.
+    shared.directories = getattr(item.config, "_tmp_path_factory", None)
+    if "raftudp_shared_cluster" in getattr(item, "fixturenames", ()):
+        shared.tests += 1
+        _use(shared.cluster(), shared.variables)
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_teardown(item: pytest.Item) -> Iterator[None]:
+    """The variables stay until all fixtures of the test have ended."""
+    yield
+    item.config.stash[_SHARED].variables.undo()
 
 
 @pytest.fixture
@@ -33,11 +113,9 @@ def raftudp_cluster(tmp_path: Path) -> Iterator[LocalCluster]:
 def raftudp_shared_cluster(
     raftudp_cluster_source: Callable[[], LocalCluster], monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[LocalCluster]:
-    """One cluster for all tests, emptied before each. `Client()` without arguments uses it."""
+    """One cluster for all tests, emptied before each. `Client()` without servers uses it."""
     cluster = raftudp_cluster_source()
-    monkeypatch.setenv("RAFTUDP_SERVERS", ",".join(cluster.addresses.values()))
-    monkeypatch.setenv("RAFTUDP_KEY_FILE", str(cluster.key_file))
-    monkeypatch.setenv("RAFTUDP_MARKER", str(cluster.marker_file))
+    _use(cluster, monkeypatch)
     yield cluster
     cluster.close_clients()
 
@@ -49,32 +127,36 @@ def raftudp_client(raftudp_shared_cluster: LocalCluster) -> Client:
 
 
 @pytest.fixture(scope="session")
-def raftudp_cluster_source(
-    tmp_path_factory: pytest.TempPathFactory,
-) -> Iterator[Callable[[], LocalCluster]]:
+def raftudp_cluster_source(pytestconfig: pytest.Config) -> Callable[[], LocalCluster]:
     """For `raftudp_shared_cluster`: returns the emptied cluster, or a new one after a failure."""
-    cluster: LocalCluster | None = None
+    return pytestconfig.stash[_SHARED].empty_cluster
 
-    def empty_cluster() -> LocalCluster:
-        nonlocal cluster
-        if cluster is None or not _reset(cluster):
-            stack.close()
-            cluster = stack.enter_context(
-                LocalCluster(directory=tmp_path_factory.mktemp("raftudp"))
-            )
-        return cluster
 
-    with ExitStack() as stack:
-        yield empty_cluster
+def _connection_of(cluster: LocalCluster) -> ConnectionSettings:
+    servers = ",".join(cluster.addresses.values())
+    return ConnectionSettings(servers, str(cluster.key_file), str(cluster.marker_file))
+
+
+def _use(cluster: LocalCluster, variables: pytest.MonkeyPatch) -> None:
+    """Direct new clients and child processes to the cluster."""
+    for name, value in zip(("SERVERS", "KEY_FILE", "MARKER"), _connection_of(cluster), strict=True):
+        variables.setenv(f"RAFTUDP_{name}", str(value))
 
 
 def _reset(cluster: LocalCluster) -> bool:
-    """Delete all keys. Returns False if a test has left a replica that does not work."""
-    if cluster.processes.running() != cluster.names:
+    """Start the replicas that a test has stopped, and delete all keys. Returns False if the cluster
+    does not work then.
+
+    The ports stay, so child processes that outlive a test keep their cluster.
+    """
+    ended = [name for name in cluster.names if not cluster.processes.is_running(name)]
+    if len(ended) > 1:  # the majority has lost its data
         return False
     with suppress(RaftudpError):  # where partitions are forbidden, there is none
         cluster.heal()
     try:
+        for name in cluster.names:
+            (cluster.start if name in ended else cluster.resume)(name)
         cluster.wait_until_ready(timeout=READY_TIMEOUT_S)
         with cluster.client() as client:
             after = None

@@ -6,6 +6,7 @@ Users derive classes from both. So each new private name of a client begins with
 from __future__ import annotations
 
 import builtins
+import sys
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
@@ -25,6 +26,7 @@ if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
 
     from raftudp.client.connection.followed_up import FollowedUp
     from raftudp.client.connection.link import Link
+    from raftudp.client.connection.pytest_run import FollowedRun
     from raftudp.client.keys import Keyspace
     from raftudp.common.connection import ConnectionSettings
 
@@ -52,6 +54,8 @@ class ClientBase(NotCopied):
     compare_and_set: Overridable[Swapped]
     _raftudp_up: FollowedUp | None = None
     """Only if the client has found a `raftudp up` by itself."""
+    _raftudp_pytest: FollowedRun | None = None
+    """Only under pytest, and if the client was given no servers."""
 
     def __init__(
         self,
@@ -73,29 +77,48 @@ class ClientBase(NotCopied):
         cluster was recovered. It runs in the client's thread or event loop, and must not block.
 
         Without `servers`, the client uses RAFTUDP_SERVERS and RAFTUDP_KEY_FILE, or else the cluster
-        of this user's running `raftudp up`.
+        of this user's running `raftudp up`. In tests with `raftudp.testing`, it uses their cluster.
         """
         from raftudp.client.connection.link import Link
         from raftudp.client.inspection.directory import Directory
-        from raftudp.common.connection import find_connection, is_found_up
         from raftudp.diagnosis.environment import places_of
 
         self._timeout_s = calls.timeout_of(timeout)
         if servers is None:
-            found = find_connection(None, key_file, marker)
-            if key is None and key_file is None and is_found_up(found):
-                from raftudp.client.connection.followed_up import FollowedUp
-
-                self._raftudp_up = FollowedUp(found)
-            servers, found_key_file, marker = found
-            key_file = found_key_file if key is None else key_file
+            key, (servers, key_file, marker) = self._raftudp_find(key, key_file, marker)
         self._places = places_of(marker, key_file)._replace(is_found_up=bool(self._raftudp_up))
         self._open_link = partial(Link, servers, key, self._places, on_recovery=on_recovery)
         self._own_locks = OwnLocks()
         self._directory = Directory(self._start().servers)
 
+    def _raftudp_find(
+        self, key: str | bytes | None, key_file: str | Path | None, marker: str | None
+    ) -> tuple[str | bytes | None, ConnectionSettings]:
+        """Find the cluster of a client without servers. Returns the key to use with it."""
+        from raftudp.common.connection import find_connection, is_found_up
+
+        if is_test := "_pytest" in sys.modules:
+            from raftudp.client.connection.pytest_run import FollowedRun, connection_at_import
+
+            if shared := connection_at_import():
+                self._raftudp_pytest = FollowedRun(shared)
+                return None, shared
+        found = find_connection(None, key_file, marker)
+        if is_test:
+            self._raftudp_pytest = FollowedRun(found)
+        if key is None and key_file is None and is_found_up(found):
+            from raftudp.client.connection.followed_up import FollowedUp
+
+            self._raftudp_up = FollowedUp(found)
+        return key, found if key is None or key_file else found._replace(key_file=None)
+
+    def _raftudp_switch_to_tests(self, shared: ConnectionSettings) -> None:
+        self._raftudp_up = None
+        self._places = self._places._replace(is_found_up=False)
+        self._raftudp_switch(shared)
+
     def _raftudp_switch(self, up: ConnectionSettings) -> None:
-        """Continue with another run of `raftudp up`."""
+        """Continue with another cluster on this machine."""
         from raftudp.client.connection.link import Link
         from raftudp.client.connection.server_addresses import parse_servers
         from raftudp.client.inspection.directory import Directory
@@ -195,8 +218,10 @@ def is_unrelated_up(client: ClientBase, up: ConnectionSettings) -> bool:
 
 
 def follow_up(client: ClientBase) -> None:
-    """Called before a request: continue with a restarted `raftudp up`, unless a block relies on a
-    lock or lease of the old cluster.
+    """Called before a request: continue with the cluster of the tests. Or continue with a restarted
+    `raftudp up`, unless a block relies on a lock or lease of the old cluster.
     """
+    if client._raftudp_pytest is not None:
+        client._raftudp_pytest.follow(client._raftudp_switch_to_tests)
     if client._raftudp_up is not None and not client._own_locks.has_blocks:
         client._raftudp_up.follow(client._raftudp_switch)

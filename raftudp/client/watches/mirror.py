@@ -342,6 +342,8 @@ class ThreadMirror(MirrorState[Watch, K, V]):
         super().__init__(form, start_watch, on_change, wait=wait)
         self._restarts: dict[int, threading.Lock] = {}
         """By `fork_count`."""
+        if followed := self._watch._client._raftudp_pytest:
+            followed.add_mirror(self)
         self._is_deferred = starts_at_first_read()
         """Whether the thread has yet to start."""
         self._next_load_s = -math.inf

@@ -126,7 +126,7 @@ def test_the_pages_need_no_internal_terms() -> None:
     """And this file knows each of their recipes."""
     for recipe in RECIPES.values():
         assert not re.findall("(?i)marker|epoch|session", recipe.page.read_text()), recipe.page
-    assert len(RECIPES) == 14
+    assert len(RECIPES) == 16
 
 
 def test_the_nightly_job_is_repeated_until_it_is_done(
@@ -255,15 +255,6 @@ def test_the_counter_gives_each_number_once(start: Start) -> None:
     """Three processes count at the same time."""
     programs = [start("python counter.py") for _ in range(3)]
     assert sorted(program.expect(r"visit (\d)") for program in programs) == ["1", "2", "3"]
-
-
-def test_the_shared_cluster_is_emptied_or_replaced(start: Start, tmp_path: Path) -> None:
-    """Four tests need two clusters, because the third one kills a replica."""
-    with (tmp_path / "test_visits.py").open("a") as file:
-        file.write("def test_later(raftudp_client): assert not raftudp_client.list()\n")
-    tests = start("pytest test_visits.py --basetemp runs")
-    assert tests.wait() == 0 and "4 passed" in tests.output
-    assert len([*tmp_path.glob("runs/raftudp[0-9]")]) == 2
 
 
 # ---- failures

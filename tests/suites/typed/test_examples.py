@@ -17,7 +17,7 @@ from raftudp import Client
 from tests.suites.manual import DOCS, blocks
 
 ROOT = Path(__file__).resolve().parents[3]
-OTHER_PACKAGES = re.compile(r"(?m)^from (apscheduler|celery|fastapi)\b")
+OTHER_PACKAGES = re.compile(r"(?m)^(from|import) (apscheduler|celery|fastapi|flask|webshop)\b")
 """The user's environment does not have these."""
 
 

@@ -1,0 +1,99 @@
+"""Keeps a `Client()` without servers on the test cluster of `raftudp.testing`.
+
+pytest imports a program's modules before any fixture runs. Variables of the environment alone would
+come too late for a client at the top of a module, which would then use the real cluster.
+"""
+
+from __future__ import annotations
+
+import sys
+import threading
+from collections.abc import Callable
+from importlib import import_module
+from types import FrameType
+from typing import Final, Protocol
+from weakref import WeakValueDictionary
+
+from raftudp.common.connection import ConnectionSettings
+from raftudp.formats.wire.forks import fork_count
+
+PLUGIN: Final = "raftudp.testing"
+
+
+class PytestRun(Protocol):
+    """What a client needs of the plugin."""
+
+    tests: int
+    """How many tests have begun to use the shared cluster."""
+    is_collecting: bool
+
+    def connection(self) -> ConnectionSettings:
+        """The shared cluster. The first call starts it."""
+
+
+class Syncable(Protocol):
+    """A blocking mirror."""
+
+    def sync(self, timeout: float | None = None) -> None: ...
+
+
+runs: Final[list[PytestRun]] = []
+"""The last one is the current run. A test can start another one in the same process."""
+mirrors: Final[WeakValueDictionary[int, Syncable]] = WeakValueDictionary()
+"""The blocking mirrors of the clients that follow a run, by `id`. Each test syncs them first."""
+
+
+def connection_at_import() -> ConnectionSettings | None:
+    """The shared cluster, if pytest is importing the tests and they use the plugin."""
+    if not runs and _is_plugin_named():
+        import_module(PLUGIN).expect_run()
+    return runs[-1].connection() if runs and runs[-1].is_collecting else None
+
+
+def _is_plugin_named() -> bool:
+    """Whether pytest is importing a module with the plugin in its `pytest_plugins`.
+
+    That line follows the imports that create the client, and pytest reads it only after the whole
+    module has run. So only the module's constants can tell.
+    """
+    is_named = False
+    frame: FrameType | None = sys._getframe()
+    while frame is not None:
+        code = frame.f_code
+        is_named |= "pytest_plugins" in code.co_names and PLUGIN in repr(code.co_consts)
+        if is_named and frame.f_globals.get("__name__", "").startswith("_pytest."):
+            return True
+        frame = frame.f_back
+    return False
+
+
+class FollowedRun:
+    """Moves one client to the shared cluster, and never back. Any thread can call it."""
+
+    def __init__(self, connection: ConnectionSettings) -> None:
+        self._connection = connection
+        # A test may have chosen another cluster for its own client. That holds until the next test
+        # with the shared cluster. A client from before the plugin was loaded moves at once.
+        self._seen = (runs[-1], runs[-1].tests) if runs else None
+        self._is_switching = False
+        self._locks: dict[int, threading.RLock] = {}
+        """By `fork_count`. A lock of the parent process may be locked for ever."""
+
+    def add_mirror(self, mirror: Syncable) -> None:
+        """Let no test see what an earlier one has written."""
+        mirrors[id(mirror)] = mirror
+
+    def follow(self, switch: Callable[[ConnectionSettings], None]) -> None:
+        """Call `switch` if the client must move. Other threads wait for it."""
+        if not runs or self._seen == (now := (runs[-1], runs[-1].tests)):
+            return
+        with self._locks.setdefault(fork_count(), threading.RLock()):
+            if self._is_switching:
+                return
+            if (shared := now[0].connection()) != self._connection:
+                self._is_switching = True
+                try:
+                    switch(shared)
+                finally:
+                    self._is_switching = False
+            self._connection, self._seen = shared, now

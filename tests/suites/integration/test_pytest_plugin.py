@@ -1,0 +1,123 @@
+"""A user's project with `raftudp.testing`, while the environment names a real cluster."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from raftudp import LocalCluster
+from tests.suites.manual import block
+
+PAGE = "guides/python/testing.md"
+MORE_TESTS = """
+import asyncio
+import subprocess
+import sys
+
+import pytest
+
+import webshop
+from raftudp import AsyncClient, Client
+
+{plugins}
+
+waiting = AsyncClient()
+lock = webshop.client.lock("report")
+webshop.client.put("at import", "1")
+ports = []
+
+
+@pytest.fixture(scope="session")
+def for_all_tests():
+    with Client() as client:
+        client.put("before the first test", "1")
+        yield client
+        client.delete_prefix("")
+
+
+def test_a_wider_fixture(for_all_tests, raftudp_client):
+    for_all_tests.put("a", "1")
+    assert raftudp_client.get("a")
+
+
+@pytest.mark.parametrize("fault", ["kill", "pause", "kill all", "none"])
+def test_after_a_fault(fault, for_all_tests, raftudp_shared_cluster, raftudp_client):
+    cluster = raftudp_shared_cluster
+    ports.append(cluster.addresses)
+    assert (ports[0] == cluster.addresses) is (fault != "none")
+    assert not webshop.settings and not for_all_tests.list()
+    webshop.client.put("settings/shop", "{{}}")
+    webshop.settings.sync()
+    assert webshop.settings and asyncio.run(waiting.get("settings/shop"))
+    subprocess.run([sys.executable, "-m", "raftudp", "put", "child", "1"], check=True)
+    with lock:
+        assert raftudp_client.holder("report") and raftudp_client.get("child")
+    if fault == "kill all":
+        cluster.processes.kill(cluster.names)
+    elif fault != "none":
+        getattr(cluster, fault)(cluster.leader())
+
+
+def test_without_a_fixture():
+    webshop.orders.put("tea")
+    webshop.orders.work(lambda job: None, until_empty=True)
+
+
+def test_a_test_can_choose_its_cluster(raftudp_client, raftudp_cluster, monkeypatch):
+    monkeypatch.setenv("RAFTUDP_SERVERS", ",".join(raftudp_cluster.addresses.values()))
+    monkeypatch.setenv("RAFTUDP_KEY_FILE", str(raftudp_cluster.key_file))
+    with Client() as client:
+        client.put("a", "1")
+    assert raftudp_cluster.client().get("a") and not raftudp_client.get("a")
+
+
+def test_the_end():
+    asyncio.run(waiting.close())
+"""
+
+
+def write_project(folder: Path, *names: str) -> None:
+    for name in names:
+        (folder / name).write_text(block(PAGE, f"# {name}\n").text)
+
+
+def run_pytest(folder: Path, real: LocalCluster | None, *options: str) -> None:
+    variables = {**os.environ, "XDG_STATE_HOME": str(folder)}
+    if real is not None:
+        variables["RAFTUDP_SERVERS"] = ",".join(real.addresses.values())
+        variables["RAFTUDP_KEY_FILE"] = str(real.key_file)
+    command = [sys.executable, "-m", "pytest", "-W", "error::pytest.PytestWarning", *options]
+    done = subprocess.run(
+        command, cwd=folder, env=variables, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize("place", ["conftest.py", "the test", "a later test"])
+def test_the_real_cluster_stays_untouched(tmp_path: Path, place: str) -> None:
+    """Wherever the plugin is named. The guide's service has a client, a mirror and a queue."""
+    plugins = 'pytest_plugins = ["raftudp.testing"]'
+    write_project(tmp_path, "webshop.py", "test_webshop.py")
+    if place == "conftest.py":
+        write_project(tmp_path, place)
+    elif place == "the test":
+        (tmp_path / "test_more.py").write_text(MORE_TESTS.format(plugins=plugins))
+    else:
+        (tmp_path / "test_visits.py").write_text(plugins)
+    with LocalCluster(1) as real, real.client() as client:
+        client.queue("orders/", str).put("a real order")
+        client.put("settings/shop", '{"limit": 0}')
+        before = client.list()
+        run_pytest(tmp_path, real)
+        assert (after := client.list()) == before and after.revision == before.revision
+
+
+def test_no_other_cluster_is_needed(tmp_path: Path) -> None:
+    """Also if `conftest.py` itself imports the program, and in the workers of xdist."""
+    write_project(tmp_path, "webshop.py", "test_webshop.py")
+    (tmp_path / "conftest.py").write_text("import webshop\n" + block(PAGE, "# conftest.py\n").text)
+    run_pytest(tmp_path, None, "--numprocesses", "1")
