@@ -43,6 +43,10 @@ NOT_ACQUIRED: Final = (
     "nothing was released, because `acquire` has failed in this thread or task. Call `release` only"
     " after `acquire` has returned True"
 )
+FORKED_HOLDER: Final = (
+    "the lock {!r} belongs to the parent process. A forked process can't see whether it is still"
+    " held"
+)
 STILL_INSIDE: Final = (
     "not done: another `with` block of this lock object has lost the lock, and has not ended. End"
     " a block when `held.lost` is set"
@@ -59,6 +63,10 @@ class NothingToRelease(ClientError, RuntimeError):
 
 class NotHeld(ClientError, AttributeError):
     """`hasattr`, `inspect.getmembers` and mocks expect an AttributeError from a property."""
+
+
+class HeldByParent(LockLost, AttributeError):
+    """As `NotHeld`, in a forked process."""
 
 
 class _Validity(NotCopied):
@@ -91,7 +99,7 @@ class _Validity(NotCopied):
         lock.
         """
         if self.is_forked:
-            self.check()
+            raise HeldByParent(FORKED_HOLDER.format(self.name))
         return {self.progress.key: self.progress.value}
 
     @property
@@ -112,10 +120,7 @@ class _Validity(NotCopied):
     def check(self) -> None:
         """Raise `LockLost` if this client may no longer hold the lock, or was closed."""
         if self.is_forked:
-            raise LockLost(
-                f"the lock {self.name!r} belongs to the parent process. A forked process can't see"
-                " whether it is still held"
-            )
+            raise LockLost(FORKED_HOLDER.format(self.name))
         if self._why_ending:
             raise LockLost(f"the lock {self.name!r} ends with this block: {self._why_ending}")
         self.check_time()

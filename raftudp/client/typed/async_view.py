@@ -25,7 +25,7 @@ class AsyncTypedMirror(TaskMirror[str, T]):
     @property
     def errors(self) -> Mapping[str, str]:
         """As `TypedMirror.errors`."""
-        self._require_current()
+        self._start_if_possible()
         return self._form.errors.copy()
 
     def _require_current(self) -> None:

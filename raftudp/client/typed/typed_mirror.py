@@ -70,5 +70,5 @@ class TypedMirror(ThreadMirror[str, T]):
     @property
     def errors(self) -> Mapping[str, str]:
         """The keys whose value in the store does not fit the type, each with the reason."""
-        self._require_current()
+        self._start_if_possible()
         return self._form.errors.copy()

@@ -42,16 +42,6 @@ OnChange: TypeAlias = Callable[[dict[K, V]], object]
 _LOG: Final = logging.getLogger(__name__)
 
 
-def starts_at_first_read() -> bool:
-    """Whether a blocking mirror that is created now defers its start.
-
-    Such a mirror starts its thread and loads its contents at its first read or `sync`, as in a
-    forked process. Until then it needs no cluster. Only where uWSGI will fork, `wait` still loads
-    the contents at once, and reads load them without a thread.
-    """
-    return uwsgi_will_fork()
-
-
 class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
     """The logic of both kinds of mirrors. A driver runs `_follow` in a thread or a task."""
 
@@ -100,9 +90,13 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
         """For how many seconds no replica has confirmed the contents; infinite before the first
         answer. A replica may be behind the leader itself, normally by less than a second.
         """
+        self._start_if_possible()
+        return (monotonic_us() - self._current_us) / 1_000_000
+
+    def _start_if_possible(self) -> None:
+        """For properties, which `hasattr` and mocks read too. They must not raise."""
         with suppress(ClientError):  # then there are no contents
             self._require_current()
-        return (monotonic_us() - self._current_us) / 1_000_000
 
     @property
     def _is_forked(self) -> bool:
@@ -344,16 +338,16 @@ class ThreadMirror(MirrorState[Watch, K, V]):
         """By `fork_count`."""
         if followed := self._watch._client._raftudp_pytest:
             followed.add_mirror(self)
-        self._is_deferred = starts_at_first_read()
-        """Whether the thread has yet to start."""
+        self._is_deferred = uwsgi_will_fork()
+        """Whether the thread has yet to start. Until then, reads load the contents themselves."""
         self._next_load_s = -math.inf
         """When a read loads the contents again, where no thread may run."""
-        if uwsgi_will_fork():
-            call_in_workers(self._start_with_worker)
-        if wait and (uwsgi_will_fork() or not self._is_deferred):
+        if wait:
             run_blocking(self._read_contents)
             self._next_load_s = monotonic_s() + RETRY_S
-        if not self._is_deferred:
+        if self._is_deferred:
+            call_in_workers(self._start_with_worker)
+        else:
             self._thread.start()
 
     def _reset(self) -> None:

@@ -10,7 +10,6 @@ import pytest
 
 from raftudp import AsyncClient, ClientError, InvalidRequest, LocalCluster, NoAnswer
 from raftudp.client.keys import watches
-from raftudp.client.watches import mirror as mirrors
 from raftudp.common.connection import ConnectionSettings
 from tests.suites.integration import test_lease_calls
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
@@ -94,13 +93,3 @@ def test_sync_follows_a_new_cluster_with_lower_revisions(cluster: RealCluster) -
             client._raftudp_switch(ConnectionSettings(cluster.servers, cluster.key_file, None))
             mirror.sync()
             assert mirror.copy() == {b"new/a": b"new"}
-
-
-def test_a_deferred_mirror_needs_no_cluster_until_it_is_read(
-    cluster: RealCluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(mirrors, "starts_at_first_read", lambda: True)
-    with cluster.client(timeout=TIMEOUT_S) as client, client.mirror("deferred/") as mirror:
-        assert client.cluster is None
-        client.put("deferred/a", "1")
-        assert mirror["deferred/a"] == b"1"
