@@ -6,9 +6,11 @@ At a release, `python -m tests.suites.released.names` adds them to the records.
 from __future__ import annotations
 
 import ast
+import asyncio
 import inspect
 import json
 import re
+import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -99,7 +101,9 @@ def bases() -> Iterator[str]:
 
 def parameters(function: Callable[..., object]) -> list[str]:
     """Each has its position, unless it is only a keyword, and its default: `2:ttl=None`."""
-    found = ["async"] if inspect.iscoroutinefunction(function) else []
+    # In Python 3.11, only asyncio knows a plain function that is marked as returning a coroutine.
+    asked = inspect if sys.version_info >= (3, 12) else asyncio
+    found = ["async"] if asked.iscoroutinefunction(function) else []
     for position, one in enumerate(inspect.signature(function).parameters.values()):
         if one.kind in (one.VAR_POSITIONAL, one.VAR_KEYWORD):
             found.append("*=" if one.kind is one.VAR_POSITIONAL else "**=")
