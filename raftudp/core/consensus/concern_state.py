@@ -168,7 +168,7 @@ class LevelState:
     """Which servers are too old for a feature level."""
 
     too_old_peers: frozenset[str] = frozenset()
-    """The latest `TooOldPeersChanged`."""
+    """The latest `TooOldPeersChanged`, without the members that were heard since."""
     too_old_reported: frozenset[str] = frozenset()
     """Those of them that this server has reported as a leader."""
     left_behind_in: Cluster | None = None

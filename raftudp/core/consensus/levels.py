@@ -116,6 +116,16 @@ def machine_obstacle(state: State, now_us: int) -> tuple[Refusal, str] | None:
     return None
 
 
+def forget_levels_of_too_old(state: State, now_us: int) -> None:
+    """Forget the level of each follower that has restarted with a version that is too old.
+
+    One that has answered recently keeps it, because the old process may be another one.
+    """
+    for follower, progress in state.as_leader.progress.items():
+        if follower.name in state.levels.too_old_peers and not state.is_answering(progress, now_us):
+            progress.level = None
+
+
 def note_outdated(state: State) -> None:
     """Report each follower once that does not support the log's level. It gets no data."""
     for name in sorted(state.levels.too_old_peers - state.levels.too_old_reported):

@@ -376,6 +376,9 @@ class Server:
             and state.membership.is_filled_by(sender)
         ):
             state.joined_members.add(sender)
+        if sender.name in state.levels.too_old_peers and state.membership.is_filled_by(sender):
+            # The messages of a process that is too old are dropped. So that one only has its name.
+            state.levels.too_old_peers -= {sender.name}
         if isinstance(message, (AppendEntries, EntryPiece)):
             self._on_append_entries(addressed, message, now_us)
         elif isinstance(message, AppendEntriesResponse):
@@ -1131,6 +1134,7 @@ class Server:
     def _update_membership(self, now_us: int) -> None:
         """Update newcomers and removals, and make one change if it is allowed."""
         state = self._state
+        levels.forget_levels_of_too_old(state, now_us)
         levels.note_outdated(state)
         for receiver, challenge in newcomers.update(state, now_us):
             self._send(receiver, challenge)

@@ -9,6 +9,7 @@ from raftudp.core.consensus.membership import vacated
 from raftudp.core.consensus.messages import (
     AppendEntries,
     DiscoveryResponse,
+    LeftBehind,
     RequestVoteResponse,
     TimeoutNow,
 )
@@ -16,7 +17,7 @@ from raftudp.core.consensus.outputs import ReadGrant, Refusal
 from raftudp.core.consensus.trace import Action
 from raftudp.core.consensus.vocabulary import Entry, EntryKind, Role
 from raftudp.feature_level import FLOOR
-from tests.core.consensus.one_server import OneServer, command, identity
+from tests.core.consensus.one_server import NO_POSITION, SECOND_C, OneServer, command, identity
 
 
 @pytest.fixture
@@ -132,6 +133,52 @@ def test_at_the_floor_they_stop_a_server_that_has_no_quorum_without_them(one: On
     one.give(too_old("bcx"))
     assert one.status().too_old_members == ("b", "c")
     one.give(too_old("cx"))
+    one.win()
+
+
+def heartbeats_for_c(one: OneServer, answering: str) -> int:
+    """How many heartbeats c gets in the second half of four seconds."""
+    counts = []
+    for _ in range(40):
+        one.wait(100)
+        counts.append(len(one.sent(AppendEntries, to="c") + one.sent(LeftBehind, to="c")))
+        one.replicate(answering, level=FLOOR)
+    assert one.state.role is Role.LEADER
+    return sum(counts[20:])
+
+
+def test_a_member_that_goes_back_too_far_gets_no_heartbeat(one: OneServer) -> None:
+    """The level that the leader knows is that of an earlier process."""
+    open_earlier(one)
+    one.win()
+    one.replicate("bc", level=FLOOR)
+    one.give(too_old("c"))
+    assert not heartbeats_for_c(one, answering="b")
+    assert [each.is_left_behind for each in one.status().followers] == [False, True]
+    one.give(too_old(""))
+    assert heartbeats_for_c(one, answering="c")
+
+
+def test_an_old_process_with_the_name_of_a_member_does_not_shut_it_out(one: OneServer) -> None:
+    """Only a message from the member's own instance shows that the old process is another one."""
+    open_earlier(one)
+    one.win()
+    one.replicate("b", level=FLOOR)
+    one.give(too_old("c"))
+    one.greet(SECOND_C)
+    assert not one.sent(AppendEntries, to="c") and one.status().followers[1].is_left_behind
+    one.greet(identity("c"), NO_POSITION)
+    one.wait(100)
+    assert one.sent(AppendEntries, to="c")
+    assert heartbeats_for_c(one, answering="c")
+
+
+def test_old_processes_with_the_names_of_members_prevent_no_election(one: OneServer) -> None:
+    """A member without a leader sends discovery messages."""
+    one.receive("b", AppendEntries(2, 1, 1, 1, 2, (Entry(2, EntryKind.LEVEL, FLOOR),)))
+    one.give(too_old("bc"))
+    one.greet(identity("b"), NO_POSITION)
+    assert not one.status().too_old_members
     one.win()
 
 
