@@ -143,3 +143,8 @@ def test_a_change_of_a_private_attribute_does_not_delete() -> None:
 
     with pytest.raises(InvalidValue, match="in place"):
         updated(Visitor, {}, lambda visitor: setattr(visitor, "_visits", 1))
+
+
+def test_a_new_item_does_not_get_the_fields_of_a_removed_one() -> None:
+    with pytest.raises(InvalidValue, match="may be a new item"):
+        updated(list[Line], [A, B], lambda lines: [lines[0], Line("c", 1)])

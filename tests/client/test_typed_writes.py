@@ -305,3 +305,19 @@ def test_a_class_can_declare_what_is_not_stored() -> None:
         page_size: int | msgspec.UnsetType = msgspec.UNSET
 
     assert read_back(Sparse, Sparse()) == Sparse()
+
+
+@dataclass
+class Untidy:
+    name: str = None
+
+
+class UntidyModel(pydantic.BaseModel):
+    name: str = None
+    others: list[Untidy] = []
+
+
+@pytest.mark.parametrize("value", [Untidy(), UntidyModel(others=[Untidy("a"), Untidy()])])
+def test_none_may_be_the_default_of_any_field(value: object) -> None:
+    keys = TypedKeys("", type(value))
+    assert keys.decode(b"k", keys.encode(b"k", value)) == value

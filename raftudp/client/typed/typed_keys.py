@@ -47,9 +47,12 @@ class TypedKeys(Generic[T]):
         """Raises InvalidValue, unless the value would be read back equal."""
         try:
             data = self._form.write(value)
-            return data if unknown is None else unknown.added_to(value, data)
         except Exception as error:
             raise self._invalid("not done: the new value of", key, error) from error
+        try:
+            return data if unknown is None else unknown.added_to(value, data)
+        except Exception as error:
+            raise InvalidValue(f"not done: in {key_text(key)!r}, {error}", key) from error
 
     def updated(
         self, key: bytes, data: bytes | None, function: Callable[[T | None], T | None]

@@ -193,13 +193,10 @@ def _old_items(
     )
     for index, item in new.items():
         shared = shared_parts(item)
-        if (
-            is_in_order
-            and index in left
-            and shared.get(index, 0) == max(shared.values(), default=0)
-        ):
+        is_in_place = is_in_order and index in left
+        if is_in_place and shared.get(index) == max(shared.values(), default=0):
             origins[index] = index
-        elif any(left[at].has_unknown for at in shared):
+        elif any(left[at].has_unknown for at in (*shared, *([index] if is_in_place else []))):
             raise ValueError(
                 f"the items of `{path_text(path)}` have fields that this type does not know, and"
                 f" item {index} may be a new item or a changed one. Change items in place, or add,"

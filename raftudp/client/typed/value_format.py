@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import json
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
+from dataclasses import is_dataclass
 from functools import lru_cache
 from inspect import isabstract
 from typing import Any, Final
@@ -74,13 +75,15 @@ class ValueFormat:
     def write(self, value: Any) -> bytes:
         """The bytes from which `read` returns an equal value."""
         if self._kind is bytes:
+            if isinstance(value, str):
+                raise TypeError("it is text. Encode it, or use a view of str")
             return bytes(memoryview(value))
         refusals: list[tuple[float, Exception]] = []
         # A model may be readable only with the aliases of its fields, or only with their names.
         for model_json in (_by_alias, _by_name if is_model(type(value)) else _as_own_type):
             data = self._bytes_of(value, model_json)
             try:
-                changes = self.changes(value, data)
+                data, changes = self._readable(value, data)
             except ValueError as error:
                 refusals.append((math.inf, error))
                 continue
@@ -90,6 +93,15 @@ class ValueFormat:
                 return data
             refusals.append((len(changes), ValueError(_explanation(changes[0]))))
         raise min(refusals, key=lambda refusal: refusal[0])[1]
+
+    def _readable(self, value: Any, data: bytes) -> tuple[bytes, list[ValueDifference]]:
+        """If `data` can't be read, try it without the fields that are like `name: str = None`."""
+        try:
+            return data, self.changes(value, data)
+        except ValueError:
+            if not (shorter := _without_defaults(value, data, [*_nones(value, ())])):
+                raise
+        return shorter, self.changes(value, shorter)
 
     def changes(self, value: Any, data: bytes) -> list[ValueDifference]:
         """The parts of `value` that a reader of `data` would not get."""
@@ -130,6 +142,17 @@ class ValueFormat:
 def parse_exactly(data: bytes) -> Any:
     """Parsed JSON that `msgspec.json.encode` writes again with all digits of its numbers."""
     return json.loads(data, parse_float=msgspec.Raw, parse_constant=msgspec.Raw)
+
+
+def _nones(value: Any, path: tuple[PathStep, ...]) -> Iterator[ValueDifference]:
+    """The stored fields and the items that are None, at each level."""
+    fields = fields_of(value) or {}
+    for name, part in parts_of(value) or ():
+        if name not in fields or fields[name].is_stored:
+            below = (*path, PathStep(value, name))
+            yield from (
+                [ValueDifference(below, None, ABSENT)] if part is None else _nones(part, below)
+            )
 
 
 def _without_defaults(value: Any, data: bytes, changes: list[ValueDifference]) -> bytes | None:
@@ -187,6 +210,11 @@ def _explanation(difference: ValueDifference) -> str:
     if hasattr(written, "get_secret_value"):
         return f"{place} is a {kind}, which is written as asterisks. Give it a serializer"
     if type(written) is type(read):
+        if path and is_dataclass(path[-1].owner) and not is_model(type(path[-1].owner)):
+            return (
+                f"{place} would be read back with another value. If `__post_init__` sets it,"
+                " declare it with init=False and compare=False, or use a default_factory"
+            )
         return f"{place} would be read back with another value. Check its validator and serializer"
     return (
         f"{place} has the type {kind}, and would be read back as {type(read).__name__}."
