@@ -51,6 +51,8 @@ STILL_INSIDE: Final = (
     "not done: another `with` block of this lock object has lost the lock, and has not ended. End"
     " a block when `held.lost` is set"
 )
+_FAILED_LOCK: Final = "_raftudp_failed_lock"
+"""An attribute of the errors of `acquire`."""
 HeldT = TypeVar("HeldT", "Held", "AsyncHeld")
 KeeperT = TypeVar("KeeperT", bound=Keeper)
 LockUser: TypeAlias = tuple[int, object]
@@ -349,6 +351,19 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         blocking: bool,
         timeout: float | None,
     ) -> bool:
+        try:
+            return await self._try(enter, blocking, timeout)
+        except BaseException as error:
+            # It may be raised again in another thread or task, which then calls `release`.
+            vars(error)[_FAILED_LOCK] = id(self)
+            raise
+
+    async def _try(
+        self,
+        enter: Callable[[float | None], Awaitable[object]],
+        blocking: bool,
+        timeout: float | None,
+    ) -> bool:
         if not blocking and timeout not in (None, -1):
             raise InvalidRequest("use only one of `blocking=False` and `timeout`")
         timeout = (inf if timeout == -1 else timeout) if blocking else 0
@@ -369,12 +384,25 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
 
     def _may_release(self) -> bool:
         """False, or an error, if this call of `release` belongs to an `acquire` that has failed."""
-        if (caller := self._current()) not in self._without_lock:
+        job, caller, error = self._running_job, self._current(), sys.exception()
+        is_holder = job is not None and job.caller is caller
+        has_its_error = self._is_from_acquire(error)
+        if caller not in self._without_lock and (is_holder or not has_its_error):
             return True
-        self._without_lock.discard(caller)
-        if sys.exception() is None:  # in a `finally`, this would hide the error of `acquire`
+        if is_holder:  # its next call belongs to the `acquire` that has succeeded
+            self._without_lock.discard(caller)
+        if error is None:
             raise NothingToRelease(NOT_ACQUIRED)
+        if not has_its_error:  # a new error would hide this one
+            import logging
+
+            logging.getLogger(__name__).warning(NOT_ACQUIRED)
         return False
+
+    def _is_from_acquire(self, error: BaseException | None) -> bool:
+        """`asyncio.wait_for` raises TimeoutError from the cancellation."""
+        errors = (error, error.__cause__) if error else ()
+        return any(getattr(one, _FAILED_LOCK, None) == id(self) for one in errors)
 
     def _add(self, who: LockUser, job: LockJob[KeeperT, HeldT]) -> None:
         """Called when a thread or task enters a block."""

@@ -116,8 +116,8 @@ class LockAttempt:
         lock = f"the lock {wanted.name!r}"
         if wanted.own_locks.holds(progress.key, boot_us()):
             return LockHeld(
-                f"not done: this client itself holds {lock}, in another `with` block. A lock can't"
-                " be taken twice"
+                f"not done: this client itself holds {lock}, in another thread, task or `with`"
+                " block. A lock has one holder at a time"
             )
         if not wanted.waits:
             return LockHeld(f"not done: another client holds {lock}")

@@ -36,6 +36,8 @@ def test_a_thread_without_the_lock_releases_nothing(
         assert not lock.locked() and lock.acquire()
         with pytest.raises(error):
             pool.submit(fail_and_release, lock, *arguments).result()
+        with pytest.raises(RuntimeError):
+            pool.submit(lock.release).result()
         assert lock.locked() and taken(servers)
         lock.held.check()
         lock.release()
@@ -90,10 +92,29 @@ def test_a_lock_can_guard_a_condition(servers: ScriptedServers) -> None:
         assert not taken(servers)
 
 
+def test_the_error_of_acquire_may_come_from_another_thread(servers: ScriptedServers) -> None:
+    """As with `asyncio.to_thread(lock.acquire)`."""
+    with Client(servers.addresses, key=KEY) as client, ThreadPoolExecutor(1) as holder:
+        lock = client.lock("n", ttl=TTL_S, wait=False)
+        holder.submit(lock.acquire).result()
+        with ThreadPoolExecutor(1) as waiter, pytest.raises(LockHeld):  # noqa: PT012 (finally)
+            try:
+                waiter.submit(lock.acquire).result()
+            finally:
+                lock.release()
+        assert taken(servers)
+        lock.release()
+
+
+async def take(lock: AsyncLock) -> None:
+    await lock.acquire(timeout=-1)
+
+
 WAITS: dict[str, Callable[[AsyncLock], object]] = {
     "directly": lambda lock: lock.acquire(),
     "in another task": lambda lock: asyncio.create_task(lock.acquire()),
     "cancelled": lambda lock: asyncio.wait_for(lock.acquire(timeout=-1), 0.01),
+    "in a function": lambda lock: asyncio.wait_for(asyncio.create_task(take(lock)), 0.01),
     "never begun": lambda lock: asyncio.wait_for(lock.acquire(timeout=-1), 0),
 }
 
