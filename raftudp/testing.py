@@ -6,6 +6,7 @@ project that has raftudp installed. A client may import it before pytest does: P
 
 from __future__ import annotations
 
+import os
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
@@ -37,6 +38,11 @@ class _SharedCluster:
         self._cluster: LocalCluster | None = None
         self._started = ExitStack()
         self._lock = threading.RLock()
+        self._inherited_servers = os.environ.get("RAFTUDP_SERVERS")
+
+    @property
+    def is_for_new_clients(self) -> bool:
+        return self.is_collecting and os.environ.get("RAFTUDP_SERVERS") == self._inherited_servers
 
     def cluster(self) -> LocalCluster:
         with self._lock:
@@ -68,18 +74,23 @@ class _SharedCluster:
 _SHARED: Final = pytest.StashKey[_SharedCluster]()
 
 
-def expect_run() -> None:
-    """For a client that is created just before pytest loads this plugin."""
-    pytest_run.runs.append(_SharedCluster())
-
-
-def pytest_configure(config: pytest.Config) -> None:
+def expect_run() -> _SharedCluster:
     """From now on, a `Client()` at the top of a module uses the shared cluster."""
     shared = pytest_run.runs[-1] if pytest_run.runs else None
     if not isinstance(shared, _SharedCluster) or shared.is_configured:
         pytest_run.runs.append(shared := _SharedCluster())
+    return shared
+
+
+def pytest_addoption() -> None:
+    """With `-p raftudp.testing`, this is the only hook that comes before `conftest.py`."""
+    expect_run()
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """The shared cluster ends with this run."""
+    shared = config.stash[_SHARED] = expect_run()
     shared.is_configured = True
-    config.stash[_SHARED] = shared
     config.add_cleanup(shared.stop)
     config.add_cleanup(lambda: pytest_run.runs.remove(shared))
 
@@ -129,6 +140,9 @@ def raftudp_client(raftudp_shared_cluster: LocalCluster) -> Client:
 @pytest.fixture(scope="session")
 def raftudp_cluster_source(pytestconfig: pytest.Config) -> Callable[[], LocalCluster]:
     """For `raftudp_shared_cluster`: returns the emptied cluster, or a new one after a failure."""
+    if _SHARED not in pytestconfig.stash:  # the fixtures were imported, and not the plugin
+        pytest_configure(pytestconfig)
+        pytestconfig.stash[_SHARED].is_collecting = False
     return pytestconfig.stash[_SHARED].empty_cluster
 
 

@@ -25,7 +25,10 @@ class PytestRun(Protocol):
 
     tests: int
     """How many tests have begun to use the shared cluster."""
-    is_collecting: bool
+
+    @property
+    def is_for_new_clients(self) -> bool:
+        """Whether pytest imports the tests, and these have not chosen a cluster themselves."""
 
     def connection(self) -> ConnectionSettings:
         """The shared cluster. The first call starts it."""
@@ -47,7 +50,7 @@ def connection_at_import() -> ConnectionSettings | None:
     """The shared cluster, if pytest is importing the tests and they use the plugin."""
     if not runs and _is_plugin_named():
         import_module(PLUGIN).expect_run()
-    return runs[-1].connection() if runs and runs[-1].is_collecting else None
+    return runs[-1].connection() if runs and runs[-1].is_for_new_clients else None
 
 
 def _is_plugin_named() -> bool:

@@ -116,8 +116,43 @@ def test_the_real_cluster_stays_untouched(tmp_path: Path, place: str) -> None:
         assert (after := client.list()) == before and after.revision == before.revision
 
 
-def test_no_other_cluster_is_needed(tmp_path: Path) -> None:
-    """Also if `conftest.py` itself imports the program, and in the workers of xdist."""
-    write_project(tmp_path, "webshop.py", "test_webshop.py")
-    (tmp_path / "conftest.py").write_text("import webshop\n" + block(PAGE, "# conftest.py\n").text)
-    run_pytest(tmp_path, None, "--numprocesses", "1")
+OWN_CLUSTER = """
+import os
+
+from raftudp import LocalCluster
+
+pytest_plugins = ["raftudp.testing"]
+
+
+def pytest_configure(config):
+    cluster = config.own_cluster = LocalCluster(1).__enter__()
+    cluster.client().put("own", "1")
+    os.environ["RAFTUDP_SERVERS"] = cluster.addresses["ss-0"]
+    os.environ["RAFTUDP_KEY_FILE"] = str(cluster.key_file)
+"""
+PROGRAM = "from raftudp import Client\nclient = Client()\n"
+FIXTURES = "raftudp_client, raftudp_cluster_source, raftudp_shared_cluster"
+
+
+@pytest.mark.parametrize(
+    ("conftest", "test", "options"),
+    [
+        ("import app\npytest_plugins = ['raftudp.testing']", "app.client.put('a', '1')", ""),
+        ("import app", "app.client.put('a', '1')", "-p raftudp.testing"),
+        (OWN_CLUSTER, "assert app.client.get('own')", ""),
+    ],
+    ids=["program before plugin", "option", "a cluster of its own"],
+)
+def test_no_other_cluster_is_needed(tmp_path: Path, conftest: str, test: str, options: str) -> None:
+    (tmp_path / "app.py").write_text(PROGRAM)
+    (tmp_path / "conftest.py").write_text(conftest)
+    (tmp_path / "test_app.py").write_text(f"import app\ndef test_it(): {test}")
+    run_pytest(tmp_path, None, *options.split())
+
+
+def test_the_fixtures_can_be_imported(tmp_path: Path) -> None:
+    (tmp_path / "test_app.py").write_text(
+        f"from raftudp.testing import {FIXTURES}\n"
+        "def test_it(raftudp_client): raftudp_client.put('a', '1')"
+    )
+    run_pytest(tmp_path, None)
