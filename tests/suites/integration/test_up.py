@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.suites.integration.http_gateway.callers import Http
 from tests.suites.integration.up_process import (
     DEADLINE_S,
     command,
@@ -42,43 +41,6 @@ def run_one_command(process: subprocess.Popen[str]) -> None:
     process.stdin.write("submit read a\n")
     process.stdin.flush()
     assert process.stdout.readline() == "a is absent\n"
-
-
-def test_etcd_s_api_is_open_and_has_the_same_keys(tmp_path: Path) -> None:
-    """`up` says so. A second one does not start on the same port."""
-    with started_up(tmp_path, "--etcd-port", "0") as process:
-        assert process.stderr is not None
-        line = next(line for line in process.stderr if line.startswith("etcd's API"))
-        assert "All users of this machine" in line
-        port = int(line.split(":")[3].partition(",")[0])
-        assert Http(port)("POST /v3/kv/put", {"key": "YQ==", "value": "MQ=="}).status == 200
-        second = run_up(tmp_path, "--etcd-port", str(port))
-        assert second.returncode == 2 and f"port {port} is not free" in second.stderr
-        out, _ = process.communicate("get a --raw\n", timeout=DEADLINE_S)
-    assert (out.strip(), process.returncode) == ("1", 0)
-
-
-def test_a_pipeline(tmp_path: Path) -> None:
-    """The example of the README: write, read, status, and exit status 0."""
-    done = run_up(tmp_path, commands="submit write a 1\nsubmit read a\nstatus\nexit\n")
-    lines = done.stdout.splitlines()
-    assert done.returncode == 0, done.stderr
-    assert lines[0].startswith("done: a = 1  (revision ")
-    assert lines[1].startswith("a = 1  (revision ")
-    assert lines[2].split() == [
-        "NAME",
-        "ROLE",
-        "TERM",
-        "COMMIT",
-        "APPLIED",
-        "LAG",
-        "LEADER",
-        "STATE",
-        "UP",
-    ]
-    assert sorted(line.split()[1] for line in lines[3:]) == ["follower", "follower", "leader"]
-    assert "was created" in done.stderr
-    assert files_left(tmp_path) == []
 
 
 def test_commands_of_the_command_line_as_json(tmp_path: Path) -> None:

@@ -18,7 +18,7 @@ from raftudp import AsyncClient, Client, InvalidRequest, JobLost, NotDone, Store
 from raftudp.client.locks.leader_loop import RETRY_S
 from raftudp.client.queues.queue_keys import QueueKeys
 from raftudp.client.requests import ReadChanges
-from tests.suites.integration import test_typed_values
+from tests.suites.features import test_typed_values
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
 
 cluster, client = test_typed_values.cluster, test_typed_values.client
