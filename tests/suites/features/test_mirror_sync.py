@@ -11,10 +11,7 @@ import pytest
 from raftudp import AsyncClient, ClientError, InvalidRequest, LocalCluster, NoAnswer
 from raftudp.client.keys import watches
 from raftudp.common.connection import ConnectionSettings
-from tests.suites.integration import test_lease_calls
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
-
-cluster = test_lease_calls.cluster
 
 
 def test_sync_waits_for_the_writes_of_another_client(

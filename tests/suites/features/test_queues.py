@@ -18,12 +18,9 @@ from raftudp import AsyncClient, Client, InvalidRequest, JobLost, NotDone, Store
 from raftudp.client.locks.leader_loop import RETRY_S
 from raftudp.client.queues.queue_keys import QueueKeys
 from raftudp.client.requests import ReadChanges
-from tests.suites.features import test_typed_values
+from tests.suites.features.both_clients import LONG_S
+from tests.suites.features.tried import tries
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
-
-cluster, client = test_typed_values.cluster, test_typed_values.client
-other, done = test_typed_values.other, test_typed_values.done
-LONG_S = 600
 
 
 def drain(queue: Any, function: Callable[[Any], Any]) -> Any:
@@ -36,6 +33,8 @@ def drain(queue: Any, function: Callable[[Any], Any]) -> Any:
     return queue.work(awaiting if "Async" in type(queue).__name__ else function, until_empty=True)
 
 
+@pytest.mark.every_python
+@tries(Client="queue", JobQueue="put counts work")
 def test_one_worker_keeps_the_order(client: Any, other: Client, done: Any) -> None:
     queue, seen = client.queue("q", int, ttl=LONG_S), []
     added = [(done(queue.put(number)), number, 1) for number in range(10)]
@@ -44,6 +43,7 @@ def test_one_worker_keeps_the_order(client: Any, other: Client, done: Any) -> No
     assert seen == added and other.list() == other.leases() == []
 
 
+@tries(JobQueue="retry")
 def test_failing_and_invalid_jobs_are_put_aside(client: Any, other: Client, done: Any) -> None:
     queue, seen = client.queue("q/", int, attempts=2, retry_delay=1, ttl=LONG_S), []
     job_id = done(queue.put(0))
@@ -56,6 +56,8 @@ def test_failing_and_invalid_jobs_are_put_aside(client: Any, other: Client, done
     assert seen == [1, 2, 1] and not other.list()
 
 
+@pytest.mark.every_python
+@tries(Job="finish")
 def test_only_the_worker_with_the_claim_finishes(client: Any, other: Client, done: Any) -> None:
     """The first attempt has lost its claim, and the second one expects too much."""
 
@@ -169,6 +171,7 @@ def test_a_job_that_ends_its_worker_uses_an_attempt(
     assert queue.counts() == (0, 1, 0)
 
 
+@tries("StoreFull")
 def test_workers_empty_a_queue_that_has_filled_the_store(tmp_path: Path) -> None:
     """Some jobs are larger than the reserve. The first one fails, and frees nothing."""
     with (

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import inspect
 import json
 import shlex
 import subprocess
 import sys
-from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from datetime import date
 from enum import Enum
@@ -26,7 +24,7 @@ from raftudp import (
     LeaseNotFound,
     LockHeld,
 )
-from tests.suites.integration import test_lease_calls
+from tests.suites.features.both_clients import following
 from tests.suites.integration.replicas import (
     TIMEOUT_S,
     RealCluster,
@@ -34,7 +32,7 @@ from tests.suites.integration.replicas import (
     until_timeout,
 )
 
-cluster = test_lease_calls.cluster
+pytestmark = pytest.mark.every_python
 
 
 @dataclass
@@ -58,34 +56,6 @@ class Login(BaseModel):
 
 Level = Enum("Level", {"INFO": "info"})
 ORDER = Order(dueDate=date(2030, 1, 2))
-
-
-@pytest.fixture
-def done() -> Iterator[Any]:
-    """Returns the result of a call of either client."""
-
-    async def awaited(result: Any) -> Any:
-        return await result
-
-    with asyncio.Runner() as runner:
-        yield lambda result: runner.run(awaited(result)) if inspect.isawaitable(result) else result
-
-
-@pytest.fixture
-def other(cluster: RealCluster) -> Iterator[Client]:
-    with cluster.client(timeout=TIMEOUT_S) as client:
-        client.delete_prefix("")
-        yield client
-
-
-@pytest.fixture(params=[Client, AsyncClient])
-def client(request: Any, cluster: RealCluster, other: Client, done: Any) -> Iterator[Any]:
-    yield (client := request.param(cluster.servers, key_file=cluster.key_file, timeout=TIMEOUT_S))
-    done(client.close())
-
-
-def following(watch: Any) -> Any:
-    return next(watch) if isinstance(watch, Iterator) else anext(watch)
 
 
 @pytest.mark.parametrize(

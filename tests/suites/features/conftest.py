@@ -1,0 +1,49 @@
+"""One replica for all tests that leave it as it is, and both clients for it."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Any
+
+import pytest
+
+from raftudp import AsyncClient, Client, LeaseNotFound
+from tests.suites.features.both_clients import NOTES
+from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
+
+
+@pytest.fixture(scope="session")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
+    with RealCluster(tmp_path_factory.mktemp("shared"), 1, options=["--machine", NOTES]) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def done() -> Iterator[Any]:
+    """Returns the result of a call of either client."""
+
+    async def awaited(result: Any) -> Any:
+        return await result
+
+    with asyncio.Runner() as runner:
+        yield lambda result: runner.run(awaited(result)) if inspect.isawaitable(result) else result
+
+
+@pytest.fixture
+def other(cluster: RealCluster) -> Iterator[Client]:
+    """A blocking client. The cluster has no keys and no leases of earlier tests."""
+    with cluster.client(timeout=TIMEOUT_S) as client:
+        for lease in client.leases():
+            with suppress(LeaseNotFound):  # it has just expired
+                client.revoke_lease(lease)
+        client.delete_prefix("")
+        yield client
+
+
+@pytest.fixture(params=[Client, AsyncClient])
+def client(request: Any, cluster: RealCluster, other: Client, done: Any) -> Iterator[Any]:
+    yield (client := request.param(cluster.servers, key_file=cluster.key_file, timeout=TIMEOUT_S))
+    done(client.close())
