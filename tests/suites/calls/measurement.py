@@ -9,7 +9,6 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Callable
-from functools import partial
 from pathlib import Path
 
 from tests.suites.calls.counter import count_calls
@@ -49,16 +48,14 @@ def main(rows: list[tuple[str, str, int]], *, has_disks: bool, libraries: bool) 
     loads = {
         "Client": client_loads.blocking_load,
         "AsyncClient": client_loads.async_load,
-        "AsyncClients": partial(client_loads.async_load, shares_client=False),
-        "etcd": partial(gateway_loads.gateway_load, gateway_loads.EtcdCaller),
-        "gateway": partial(gateway_loads.gateway_load, gateway_loads.GatewayCaller),
+        "etcd": gateway_loads.etcd_load,
     }
     cluster = programs.Cluster(has_disks=has_disks)
     counted = []
     for way, operation, callers in rows:
         with scheduler.program("front"), loads[way](cluster, operation, callers) as run_round:
             counted.append(_count_row(run_round, callers, libraries=libraries))
-        time.sleep(1.5 if operation == "watch" else 0.01)  # replicas keep a watch for a second
+        time.sleep(0.01)
     Path("counts.json").write_text(json.dumps(counted))
 
 

@@ -1,4 +1,4 @@
-"""Starts three replicas and the gateways, with the functions that their commands use."""
+"""Starts three replicas and a gateway, with the functions that their commands use."""
 
 from __future__ import annotations
 
@@ -33,8 +33,6 @@ KEY_FILE, TOKEN_FILE, SOCKET_FILE = Path("key"), Path("token"), Path("socket")
 VALUE = b"v" * 64
 KEYS = [f"key-{number:02}" for number in range(64)]
 """One for each caller."""
-LIST_LENGTH = 10
-WATCHED = "watched"
 TOKEN_NAME = "load"
 
 
@@ -80,17 +78,11 @@ class Cluster:
         create_cluster(servers, FileMarker(Path("marker")), AdminSteps(self.helper))
         if self.helper.status()[0].answer.role != "leader":
             self.helper.transfer(REPLICAS[0])
-        self.token = add_token(self.helper, TOKEN_NAME, rights_from([""], [""], []))
-        for key in KEYS:
-            keys = [key, *(f"{key}/{number}" for number in range(LIST_LENGTH))]
-            self.helper.transact(put=dict.fromkeys(keys, VALUE))
+        add_token(self.helper, TOKEN_NAME, rights_from([""], [""], []))
+        self.helper.transact(put=dict.fromkeys(KEYS, VALUE))
 
     async def async_client(self) -> AsyncClient:
         return AsyncClient(self.addresses, key_file=KEY_FILE)
-
-    def write_watched(self) -> None:
-        with scheduler.program(""):
-            self.helper.put(WATCHED, VALUE)
 
     def revisions(self) -> dict[str, int]:
         return {item.key.decode(): item.revision for item in self.helper.list("key-")}

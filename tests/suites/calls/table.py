@@ -12,15 +12,6 @@ from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 PAGE = Path(__file__).with_name("COUNTS.md")
-WAYS = {
-    "Client": (1,),
-    "AsyncClient": (1, 64),
-    "AsyncClients": (64,),
-    "etcd": (1, 64),
-    "gateway": (1, 64),
-}
-"""With the numbers of callers."""
-OPERATIONS = ("put", "get", "list", "transaction", "watch")
 PROGRAMS = {
     "front": "client / gateway",
     "leader": "leader",
@@ -39,11 +30,14 @@ class Row(NamedTuple):
 
 
 ROWS = [
-    Row(way, operation, callers)
-    for way, numbers in WAYS.items()
-    for callers in numbers
-    for operation in OPERATIONS
+    Row("Client", "put", 1),
+    Row("Client", "get", 1),
+    Row("AsyncClient", "put", 64),
+    Row("AsyncClient", "get", 64),
+    Row("etcd", "put", 64),
+    Row("etcd", "transaction", 1),
 ]
+"""The hot paths: the latency of one caller, the rate of many, and the update of Kubernetes."""
 
 
 def measure(
@@ -73,13 +67,13 @@ def _line(cells: Sequence[object]) -> str:
 def counted_lines(*, is_native: bool, has_disks: bool = True) -> list[str]:
     """The table for the present code."""
     lines = [
-        _line(["through", "operation", "callers", *PROGRAMS.values(), "replicas"]),
-        _line(["---"] * 2 + ["--:"] * 6),
+        _line(["through", "operation", "callers", *PROGRAMS.values()]),
+        _line(["---"] * 2 + ["--:"] * 5),
     ]
     counted = measure(ROWS, is_native=is_native, has_disks=has_disks)
     for row, calls in zip(ROWS, counted, strict=True):
         totals = [sum(calls.get(program, {}).values()) for program in PROGRAMS]
-        lines.append(_line([*row, *(f"{total:.1f}" for total in (*totals, sum(totals[1:])))]))
+        lines.append(_line([*row, *(f"{total:.1f}" for total in totals)]))
     return lines
 
 
