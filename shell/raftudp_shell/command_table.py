@@ -7,12 +7,12 @@ To add a command:
    its name as value). It returns a `CommandResult`, or raises `RaftudpError` or `WrongUsage`. An
    optional function `failed_fields` returns the JSON fields after an error. `command_to_check`
    returns the command that shows the outcome of an interrupted change; the default is `status`.
-2. Add a row to `_MORE`. Its commands change no abbreviation, and are not in the overview of `help`,
-   which already fills a terminal. Set `changes_state` if the command changes something: then its
-   outcome is unknown after Ctrl-C. The file is loaded when the command is used.
-3. Add its first word to `SECTIONS` in tests/suites/repository/generated/shell_commands.py, which
-   chooses its table in the manual.
-4. Describe its JSON fields in raftudp/docs/reference/json-output.md, and update the manual's table:
+2. Add a row to `_MORE`. Its commands change no abbreviation, and `help` names them after "More:".
+   Set `changes_state` if the command changes something: then its outcome is unknown after Ctrl-C.
+   The file is loaded when the command is used.
+3. Add a step with its line and its result to tests/suites/features/test_shell.py.
+4. Describe its JSON fields in raftudp/docs/reference/json-output.md. Add its first word to
+   `SECTIONS` in tests/suites/repository/generated/shell_commands.py, and update the manual's table:
    `python -m tests.suites.repository.generated shell_commands`.
 """
 
@@ -82,6 +82,7 @@ _START = ShellCommand(
     starts_or_stops=True,
     changes_state=True,
     has_low_priority=True,
+    is_in_overview=False,
 )
 _FORGET = ShellCommand(
     ("forget",),
@@ -138,6 +139,7 @@ def _fault(word: str, help_text: str, *options: CommandOption, ends: bool = Fals
 
 FAULTS: Final = (
     _fault("kill", "end servers at once, as in a crash; 'start' starts them", _YES),
+    _START,
     _fault("pause", "suspend the processes of servers"),
     _fault("resume", "let paused servers continue; without NAME, all", ends=True),
     _fault("cut", "cut each server off from the others, but not from clients"),
@@ -145,7 +147,7 @@ FAULTS: Final = (
     _FORGET,
 )
 """`help` names these in a line of their own."""
-_LOCAL: Final = (_START, *FAULTS, _RECOVER, _INIT)
+_LOCAL: Final = (*FAULTS, _RECOVER, _INIT)
 """Only in the shell of `raftudp up`."""
 _READ = ShellCommand(
     ("submit", "read"),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from textwrap import wrap
 
 from rich.cells import cell_len
 from rich.padding import Padding
@@ -25,6 +26,7 @@ from raftudp_shell.texts import visible
 
 HELP_WIDTH_MINIMUM = 24
 """If fewer columns than this remain beside a command, its description is printed below it."""
+_OVERVIEW_WIDTH = 80
 _GAP = 2
 _ENTER = "<Enter>"
 _HINTS = ("At the prompt, words can be shortened, Tab completes, and '?' explains.",)
@@ -56,7 +58,7 @@ def _overview(root: Node, width: int) -> CommandResult:
     objects = [{"usage": command.usage, "help": command.description} for command in commands]
     others = [one for one in commands if not one.is_in_overview and one.has_low_priority]
     more = dict.fromkeys(one.words[0] for one in others if one not in FAULTS)
-    notes = [f"More: {', '.join(more)}.", *_HINTS]
+    notes = [*wrap(f"More: {', '.join(more)}.", _OVERVIEW_WIDTH, break_on_hyphens=False), *_HINTS]
     if faults := [one.words[0] for one in commands if one in FAULTS]:
         notes.insert(0, f"To try failures: {', '.join(faults)}.")
     return _result(width, rows, notes)._replace(objects=objects)
