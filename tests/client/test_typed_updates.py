@@ -145,6 +145,7 @@ def test_a_change_of_a_private_attribute_does_not_delete() -> None:
         updated(Visitor, {}, lambda visitor: setattr(visitor, "_visits", 1))
 
 
-def test_a_new_item_does_not_get_the_fields_of_a_removed_one() -> None:
+@pytest.mark.parametrize("new", [Line("c", 1), Line("c")])
+def test_a_new_item_does_not_get_the_fields_of_a_removed_one(new: Line) -> None:
     with pytest.raises(InvalidValue, match="may be a new item"):
-        updated(list[Line], [A, B], lambda lines: [lines[0], Line("c", 1)])
+        updated(list[Line], [A, B], lambda lines: [lines[0], new])

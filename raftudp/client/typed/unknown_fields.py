@@ -194,7 +194,8 @@ def _old_items(
     for index, item in new.items():
         shared = shared_parts(item)
         is_in_place = is_in_order and index in left
-        if is_in_place and shared.get(index) == max(shared.values(), default=0):
+        is_closest = shared.get(index) == max(shared.values(), default=0)
+        if is_in_place and is_closest and _is_related(item, left[index]):
             origins[index] = index
         elif any(left[at].has_unknown for at in (*shared, *([index] if is_in_place else []))):
             raise ValueError(
@@ -203,6 +204,13 @@ def _old_items(
                 " remove and reorder them in an update of its own"
             )
     return {index: old.inner[origin] for index, origin in origins.items()}
+
+
+def _is_related(item: object, old: _OldPart) -> bool:
+    """Whether they have an equal part. A default does not count, because new items have it too."""
+    defaults = [(name, field.default) for name, field in (fields_of(item) or {}).items()]
+    own = {*_marks(parts_of(item) or ())}.difference(_marks(defaults))
+    return not own.isdisjoint(_marks(old.parts.items()))
 
 
 def _marks(parts: Iterable[tuple[Any, Any]]) -> list[str]:

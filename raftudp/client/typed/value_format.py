@@ -105,7 +105,10 @@ class ValueFormat:
 
     def changes(self, value: Any, data: bytes) -> list[ValueDifference]:
         """The parts of `value` that a reader of `data` would not get."""
-        copy = self.read(data)
+        try:
+            copy = self.read(data)
+        except msgspec.DecodeError as error:  # in msgspec 0.19, this is no ValueError
+            raise ValueError(str(error)) from error
         if self._has_complete_equality and is_equal(value, copy):
             return []
         found = differences(value, copy, as_base_class=True)
