@@ -19,7 +19,7 @@ from raftudp.client.connection import pytest_run
 from raftudp.client.udp_client import Client
 from raftudp.common.connection import ConnectionSettings
 from raftudp.errors import RaftudpError
-from raftudp.operations.local.local_cluster import LocalCluster
+from raftudp.operations.local.local_cluster import LocalCluster, is_of_this_process
 
 READY_TIMEOUT_S: Final = 3.0
 """A shared cluster that is not ready after this time is replaced."""
@@ -38,11 +38,12 @@ class _SharedCluster:
         self._cluster: LocalCluster | None = None
         self._started = ExitStack()
         self._lock = threading.RLock()
-        self._inherited_servers = os.environ.get("RAFTUDP_SERVERS")
 
     @property
     def is_for_new_clients(self) -> bool:
-        return self.is_collecting and os.environ.get("RAFTUDP_SERVERS") == self._inherited_servers
+        # Any other value may be a real cluster, also one that a module has set with `load_dotenv`.
+        named = os.environ.get("RAFTUDP_SERVERS", "").split(",")[0].rpartition("=")[2]
+        return self.is_collecting and not is_of_this_process(named)
 
     def cluster(self) -> LocalCluster:
         with self._lock:

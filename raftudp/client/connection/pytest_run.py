@@ -28,7 +28,7 @@ class PytestRun(Protocol):
 
     @property
     def is_for_new_clients(self) -> bool:
-        """Whether pytest imports the tests, and these have not chosen a cluster themselves."""
+        """Whether pytest imports the tests, and these have not started a cluster themselves."""
 
     def connection(self) -> ConnectionSettings:
         """The shared cluster. The first call starts it."""

@@ -40,8 +40,9 @@ IN_USE: Final = (
 )
 NOT_ENTERED: Final = "this thread or task did not enter this lock, and no other one holds it"
 NOT_ACQUIRED: Final = (
-    "nothing was released, because `acquire` has failed in this thread or task. Call `release` only"
-    " after `acquire` has returned True"
+    "nothing was released, because `acquire` has failed for this thread or task. Call `release`"
+    " only after `acquire` has returned True. To release in another thread, don't share the lock"
+    " object"
 )
 FORKED_HOLDER: Final = (
     "the lock {!r} belongs to the parent process. A forked process can't see whether it is still"
@@ -387,13 +388,14 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         job, caller, error = self._running_job, self._current(), sys.exception()
         is_holder = job is not None and job.caller is caller
         has_its_error = self._is_from_acquire(error)
-        if caller not in self._without_lock and (is_holder or not has_its_error):
+        has_failed = caller in self._without_lock
+        if not has_failed and (is_holder or not has_its_error):
             return True
         if is_holder:  # its next call belongs to the `acquire` that has succeeded
             self._without_lock.discard(caller)
         if error is None:
             raise NothingToRelease(NOT_ACQUIRED)
-        if not has_its_error:  # a new error would hide this one
+        if not (has_failed and has_its_error):  # a new error would hide this one
             import logging
 
             logging.getLogger(__name__).warning(NOT_ACQUIRED)

@@ -80,6 +80,7 @@ class LocalCluster:
         )
         """The processes, for `raftudp up`."""
         self._clients: list[Client] = []
+        _CLUSTERS.add(self)
 
     @property
     def directory(self) -> Path:
@@ -285,6 +286,14 @@ class LocalCluster:
                 return [name for name in asked if name not in answers]
 
             self.processes.wait_until_answering(names, silent)
+
+
+_CLUSTERS: Final[weakref.WeakSet[LocalCluster]] = weakref.WeakSet()
+
+
+def is_of_this_process(address: str) -> bool:
+    """Whether a replica of a `LocalCluster` has this address."""
+    return any(address in cluster.addresses.values() for cluster in _CLUSTERS)
 
 
 def _clean_up(reserved: ReservedPorts, temporary: TemporaryDirectory | None, owner: int) -> None:

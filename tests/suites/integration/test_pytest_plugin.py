@@ -130,7 +130,14 @@ def pytest_configure(config):
     os.environ["RAFTUDP_SERVERS"] = cluster.addresses["ss-0"]
     os.environ["RAFTUDP_KEY_FILE"] = str(cluster.key_file)
 """
-PROGRAM = "from raftudp import Client\nclient = Client()\n"
+PROGRAM = """
+import os
+
+from raftudp import Client
+
+os.environ.setdefault("RAFTUDP_SERVERS", "from a file such as .env")
+client = Client()
+"""
 FIXTURES = "raftudp_client, raftudp_cluster_source, raftudp_shared_cluster"
 
 

@@ -35,7 +35,13 @@ FAKE_REPLICAS = "tests/client/world.py"
 """Today's file is used. The old one may speak a protocol that clients no longer support."""
 MOVED: dict[str, dict[str, str]] = {}
 """By release: replacements in the old tests, for internal names that were moved or deleted."""
-EXCEPTIONS: dict[str, dict[str, str]] = {}
+EXCEPTIONS: dict[str, dict[str, str]] = {
+    "0.9.0": {
+        "suites/integration/test_blocks.py::test_a_decorator_refuses_what_it_cannot_cover": (
+            "expects a fault: a plain function that returned a generator raised after its writes"
+        ),
+    },
+}
 """By release: the tests that are not run (`client/test_x.py::test_y`), each with its reason."""
 RETRIES = 2
 """For all tests together. Nobody can repair a released test that fails by chance."""
