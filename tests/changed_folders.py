@@ -1,4 +1,4 @@
-"""A plugin for `tox -e quick`: without paths, pytest runs the unit tests of the changed folders."""
+"""A plugin for `tox -e quick`: without paths, pytest runs the tests of the changed folders."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ import pytest
 
 ROOT = Path(__file__).parents[1]
 MAIN_PARTS = ("client", "core/consensus", "core/store", "formats/wire", "server/replica", "shell")
-QUICK_SUITES = ("calls", "fuzz", "performance", "real_time", "released", "repository")
+SOURCES = ("raftudp", "shell")
+QUICK_SUITES = ("calls", "features", "fuzz", "performance", "real_time", "released", "repository")
 
 
 def changed_files(root: Path) -> list[str]:
@@ -29,7 +30,11 @@ def changed_files(root: Path) -> list[str]:
 
 def folders_for(files: Iterable[str]) -> list[str]:
     """The folders that test these files. The main parts if no file is given."""
-    names = {name for file in files for name in _names_for(Path(file))} or MAIN_PARTS
+    paths = [Path(file) for file in files]
+    names = {name for path in paths for name in _names_for(path)} or {*MAIN_PARTS}
+    # Only these tests show that a queue or a command works with real replicas.
+    if not paths or any(path.parts[0] in SOURCES and path.suffix != ".md" for path in paths):
+        names.add("suites/features")
     return sorted(f"tests/{name}" for name in names)
 
 

@@ -1,7 +1,7 @@
 """Settings for all tests: no test fails because the machine is busy.
 
 A plain `tox` tries few examples of each property (`--hypothesis-profile few`), and leaves out tests
-marked `thorough`. `tox -e thorough` runs these, and the usual number of examples.
+marked `thorough` or `slow`. `tox -e thorough` runs these, and the usual number of examples.
 """
 
 from __future__ import annotations
@@ -32,12 +32,6 @@ settings.register_profile("unhurried", unhurried, derandomize=True)
 settings.register_profile("few", unhurried, derandomize=True, max_examples=15)
 settings.register_profile("random", unhurried, derandomize=False)
 settings.load_profile("unhurried")
-
-
-def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption(
-        "--without", nargs="+", action="extend", dest="ignore", help="--ignore for several paths"
-    )
 
 
 def pytest_configure(config: pytest.Config) -> None:

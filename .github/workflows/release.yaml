@@ -24,10 +24,10 @@ jobs:
       - uses: azure/setup-helm@v4
       - name: Check that the tag is the version of the package
         run: grep --line-regexp --fixed-strings "__version__ = \"${GITHUB_REF_NAME#v}\"" raftudp/version.py
-      - name: Test, and build the wheels
+      - name: Build the wheels
         run: |
           pip install tox hatchling
-          tox run -e py313,deployment,wheels
+          tox run -e wheels
           python -m hatchling build -t sdist
       - name: Package the chart and the manifest with the published images
         id: package
@@ -44,31 +44,17 @@ jobs:
             dist
             kubernetes
 
-  programs:
+  test:
     if: vars.IMAGE_REGISTRY != ''
-    runs-on: ubuntu-latest
-    timeout-minutes: 120
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          fetch-depth: 0 # the soak test starts with the previous release
-      - uses: actions/setup-python@v5
-        with:
-          python-version: "3.13"
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          environment-name: programs
-          create-args: --channel conda-forge kubernetes-server=1.34 postgresql
-      - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends etcd-server etcd-client
-      - name: Test with other people's programs
-        run: |
-          export PATH=$PATH:$MAMBA_ROOT_PREFIX/envs/programs/bin
-          type kube-apiserver etcd etcdctl postgres # without them, tests would be skipped
-          pip install tox
-          tox run -e programs
+    strategy:
+      matrix:
+        stage: [standard, long, kubernetes]
+    uses: ./.github/workflows/stage.yaml
+    with:
+      arguments: ${{ matrix.stage }}
 
   publish:
-    needs: [build, programs]
+    needs: [build, test]
     runs-on: ubuntu-latest
     permissions:
       contents: write

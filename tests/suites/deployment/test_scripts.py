@@ -42,8 +42,8 @@ def cluster(tmp_path: Path) -> StandIns:
 
 
 def test_shellcheck_finds_nothing() -> None:
-    """In the scripts of deploy/ and in .ci/run."""
-    scripts = (*DEPLOY.glob("*.sh"), *DEPLOY.glob("*.bash"), ROOT / ".ci" / "run")
+    """In the scripts of deploy/ and .ci/."""
+    scripts = (*DEPLOY.glob("*.sh"), *DEPLOY.glob("*.bash"), *(ROOT / ".ci").iterdir())
     done = run("shellcheck", "--external-sources", *map(str, scripts))
     assert done.returncode == 0, done.stdout
 

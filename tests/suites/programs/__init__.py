@@ -1,1 +1,1 @@
-"""Long runs with other people's programs. Only `tox -e programs` runs them."""
+"""Long runs with other people's programs."""

@@ -23,7 +23,9 @@ from tests.changed_folders import changed_files, folders_for
     ],
 )
 def test_a_file_selects_its_tests(file: str, folder: str) -> None:
-    assert folders_for([file]) == [f"tests/{folder}"]
+    is_source = not file.startswith("tests/") and file.endswith(".py")
+    features = ["tests/suites/features"] if is_source else []
+    assert folders_for([file]) == sorted([f"tests/{folder}", *features])
 
 
 def test_a_shared_module_selects_the_main_parts() -> None:

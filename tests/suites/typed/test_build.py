@@ -10,6 +10,7 @@ from zipfile import ZipFile
 
 import pytest
 
+pytestmark = pytest.mark.thorough
 ROOT = Path(__file__).resolve().parents[3]
 LIBRARY = "raftudp/native/_native.abi3.so"
 REASON = "raftudp/native/not_built.txt"

@@ -1,0 +1,32 @@
+"""tox.ini and `.ci/run` leave out no test, and use the versions that they claim."""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from configparser import ConfigParser
+
+from tests.suites.repository.test_references import ROOT
+
+PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
+TOX = ConfigParser(interpolation=None)
+TOX.read(ROOT / "tox.ini")
+
+
+def test_each_test_outside_of_the_default_folders_is_named() -> None:
+    skipped = PROJECT["tool"]["pytest"]["ini_options"]["norecursedirs"]
+    script = re.sub(r"(?m)^ *#.*", "", (ROOT / ".ci/run").read_text())
+    commands = [TOX["common"]["integration"], TOX["testenv:model"]["commands"], script]
+    named = [ROOT / path for path in re.findall(r"tests/suites/[\w/.]+", " ".join(commands))]
+    files = [path for folder in skipped for path in (ROOT / "tests").glob(f"{folder}/**/test_*.py")]
+    assert files
+    assert [path for path in files if not any(map(path.is_relative_to, named))] == []
+
+
+def test_the_lowest_versions_are_those_of_the_package() -> None:
+    project = PROJECT["project"]
+    required = str([project["dependencies"], project["optional-dependencies"]])
+    pinned = (ROOT / "tests/lowest-versions.txt").read_text()
+    assert dict(re.findall(r"([\w-]+)==([\d.]+)", pinned)) == dict(
+        re.findall(r"([\w-]+)>=([\d.]+)", required)
+    )
