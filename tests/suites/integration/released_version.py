@@ -5,14 +5,13 @@ Their source comes from the history of this repository, and uses the packages th
 
 from __future__ import annotations
 
-import atexit
+import fcntl
 import json
 import os
 import re
 import shutil
 import subprocess
 import sys
-import tempfile
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -24,25 +23,39 @@ from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.http_gateway.callers import Http
 from tests.suites.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
 from tests.suites.integration.writers import Told, Writers
-from tests.suites.released.sources import PREVIOUS, build_native_module, unpack_package
+from tests.suites.released.sources import COMMITS, PREVIOUS, build_native_module, unpack_package
 
 NEW = "new"
 """Stands for this checkout in place of a release."""
+SOURCES = ROOT / ".pytest_cache" / "releases"
 
 
 @cache
 def released_source(release: str) -> Path:
-    """A folder with the package of a release. Skips the test where there is none."""
+    """A folder with the package of a release. Skips the test where there is none.
+
+    All workers and later runs share it, because compiling a release takes seconds.
+    """
     if release == NEW:
         return ROOT
-    source = Path(tempfile.mkdtemp(prefix=f"raftudp-{release}-"))
-    atexit.register(shutil.rmtree, source, ignore_errors=True)
-    try:
-        unpack_package(release, source)
-    except (OSError, subprocess.CalledProcessError) as error:
-        pytest.skip(f"a release needs git and the whole history: {error}")
-    if release == PREVIOUS and native.IS_ACTIVE and shutil.which("cc"):
-        build_native_module(source, "-O0")  # it has decoders of its own
+    has_native_module = release == PREVIOUS and native.IS_ACTIVE and shutil.which("cc")
+    source = SOURCES / f"{COMMITS[release]}{'-native' if has_native_module else ''}"
+    SOURCES.mkdir(parents=True, exist_ok=True)
+    with source.with_suffix(".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not (source / "complete").exists():
+            shutil.rmtree(source, ignore_errors=True)
+            source.mkdir()
+            try:
+                unpack_package(release, source)
+            except (OSError, subprocess.CalledProcessError) as error:
+                pytest.skip(f"a release needs git and the whole history: {error}")
+            if has_native_module:
+                build_native_module(source, "-O0")  # it has decoders of its own
+            # Otherwise all replicas of the first cluster compile the same files at the same time.
+            command = [sys.executable, "-m", "raftudp", "serve", "--help"]
+            subprocess.check_output(command, cwd=source)
+            (source / "complete").touch()
     return source
 
 
