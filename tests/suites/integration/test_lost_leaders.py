@@ -9,10 +9,10 @@ import pytest
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
 from tests.suites.integration.writers import Writers, check_nothing_lost
 
-CLUSTERS = 10
+REPETITIONS = [pytest.param(number, marks=pytest.mark.scheduled) for number in range(1, 10)]
 
 
-@pytest.mark.parametrize("number", range(CLUSTERS))
+@pytest.mark.parametrize("number", [0, *REPETITIONS])
 def test_two_leaders_in_a_row(
     number: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
