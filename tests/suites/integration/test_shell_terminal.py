@@ -29,14 +29,15 @@ they start.
 """
 TIMEOUT_S = 3.0
 """The time to wait for a completion before Tab is pressed again."""
+one_replica = pytest.mark.parametrize("terminal", [1], indirect=True)
 _STEERING = re.compile(r"\x1b\[[0-9;?]*[a-zA-Z]|\r")
 
 
 class Terminal:
     """A terminal of 80 columns that runs `raftudp up`."""
 
-    def __init__(self, directory: Path) -> None:
-        program, *arguments = command()
+    def __init__(self, directory: Path, replicas: int = 3) -> None:
+        program, *arguments = command(f"--replicas={replicas}")
         self.process = pexpect.spawn(
             program,
             arguments,
@@ -87,9 +88,9 @@ class Terminal:
 
 
 @pytest.fixture
-def terminal(tmp_path: Path) -> Iterator[Terminal]:
+def terminal(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Terminal]:
     """A terminal at the first prompt of the shell."""
-    terminal = Terminal(tmp_path)
+    terminal = Terminal(tmp_path, getattr(request, "param", 3))
     try:
         yield terminal
     finally:
@@ -120,6 +121,7 @@ def test_a_session(terminal: Terminal, tmp_path: Path) -> None:
     assert files_left(tmp_path) == []
 
 
+@one_replica
 def test_a_value_in_quotes_goes_on_in_the_next_line(terminal: Terminal) -> None:
     """Pasted lines are not run as commands. Ctrl-C and Ctrl-D end only this command."""
     terminal.run("put precious 1")
@@ -189,6 +191,7 @@ def test_ctrl_c_clears_the_line_and_breaks_off_a_command(terminal: Terminal) -> 
     assert terminal.end() == 3
 
 
+@one_replica
 def test_ctrl_c_twice_on_an_empty_line_leaves(terminal: Terminal) -> None:
     """The first Ctrl-C prints a hint. A command in between resets the count."""
     terminal.type(CTRL_C)
@@ -212,7 +215,7 @@ def test_history_is_kept_across_runs_for_its_user_alone(tmp_path: Path) -> None:
     history = tmp_path / "raftudp" / "history"
     assert stat.S_IMODE(history.stat().st_mode) == 0o600
     assert "no" not in history.read_text().splitlines()  # an answer is no command
-    second = Terminal(tmp_path)
+    second = Terminal(tmp_path, 1)
     second.press_until(UP, "submit read remembered")
     second.type("\r")
     assert "remembered is absent" in second.shown()
@@ -220,6 +223,7 @@ def test_history_is_kept_across_runs_for_its_user_alone(tmp_path: Path) -> None:
     assert second.end() == 0
 
 
+@one_replica
 def test_a_long_dump_is_paged(terminal: Terminal) -> None:
     """A list of keys that is longer than the screen is shown page by page.
 

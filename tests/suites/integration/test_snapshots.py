@@ -23,8 +23,8 @@ from tests.suites.integration.relay import DrawnFaults
 from tests.suites.integration.replicas import RealCluster, time_s, until_timeout
 
 pytestmark = pytest.mark.timeout(580)
-KEYS = 40_000
-VALUE_BYTES = 1_000
+KEYS = 10_000
+VALUE_BYTES = 4_000
 """With its keys, the data is 40 MB, which is more than twice what the log keeps."""
 OUTSTANDING, WRITERS = 512, 8
 LONG_TIMEOUT_S = 240.0

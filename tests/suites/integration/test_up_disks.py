@@ -32,6 +32,19 @@ def run(directory: Path, *commands: str, options: tuple[str, ...] = ()) -> list[
     return [json.loads(line) for line in done.stdout.splitlines()]
 
 
+@pytest.fixture(scope="module")
+def first_run(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    directory = tmp_path_factory.mktemp("first")
+    run(directory, "submit write a 1")
+    return directory / "data"
+
+
+@pytest.fixture
+def data(first_run: Path, tmp_path: Path) -> Path:
+    """The data directory after one run, which has written the key `a`."""
+    return shutil.copytree(first_run, tmp_path / "data")
+
+
 def instance_ids(answers: list[dict[str, Any]]) -> dict[str, str]:
     """The instance IDs that `status` shows."""
     return {answer["name"]: answer["incarnation"] for answer in answers if "incarnation" in answer}
@@ -127,16 +140,15 @@ def test_a_run_that_was_killed_is_gone_on_with(tmp_path: Path) -> None:
     assert found["value"] == "1"
 
 
-def test_a_founding_that_was_broken_off_begins_anew(tmp_path: Path) -> None:
+def test_a_founding_that_was_broken_off_begins_anew(tmp_path: Path, data: Path) -> None:
     """No client was served before the cluster was complete, so no data is lost."""
-    run(tmp_path, "submit write a 1")
-    marker = tmp_path / "data" / "marker"
+    marker = data / "marker"
     before = json.loads(marker.read_text())
     marker.write_text(json.dumps({**before, "state": "founding"}))
-    aside = tmp_path / "data" / "ss-1" / "set-aside-000001"
+    aside = data / "ss-1" / "set-aside-000001"
     aside.mkdir()
     (aside / "log-000001").write_text("old")
-    done = run_up(tmp_path, "--data-directory", str(tmp_path / "data"), "-c", "submit write b 2")
+    done = run_up(tmp_path, "--data-directory", str(data), "-c", "submit write b 2")
     assert done.returncode == 0 and "creating it again" in done.stderr
     assert (aside / "log-000001").read_text() == "old"
     assert str(aside) in done.stderr
@@ -144,15 +156,14 @@ def test_a_founding_that_was_broken_off_begins_anew(tmp_path: Path) -> None:
     assert after["state"] == "founded" and after["cluster_id"] != before["cluster_id"]
 
 
-def test_what_can_not_serve_still_has_a_shell(tmp_path: Path) -> None:
+def test_what_can_not_serve_still_has_a_shell(tmp_path: Path, data: Path) -> None:
     """All disks were wiped. The next run says so, and the command that it suggests works."""
-    run(tmp_path, "submit write a 1")
     for name in ("ss-0", "ss-1", "ss-2"):
-        (tmp_path / "data" / name).rename(tmp_path / name)
-    aside = tmp_path / "data" / "ss-1" / "set-aside-000001"
+        (data / name).rename(tmp_path / name)
+    aside = data / "ss-1" / "set-aside-000001"
     aside.mkdir(parents=True)
     commands = "status\ninit\ninit --yes\nsubmit write b 2\nsubmit read a\n"
-    done = run_up(tmp_path, "--data-directory", str(tmp_path / "data"), commands=commands)
+    done = run_up(tmp_path, "--data-directory", str(data), commands=commands)
     assert str(aside) in done.stderr and str(aside) in done.stdout
     assert "Total loss: " in done.stderr and "total-loss" in done.stdout
     assert "\ninit\n" in done.stderr and "\ninit\n" in done.stdout
@@ -161,22 +172,20 @@ def test_what_can_not_serve_still_has_a_shell(tmp_path: Path) -> None:
     assert "a is absent" in done.stdout
 
 
-def test_a_lost_marker_file_loses_no_data(tmp_path: Path) -> None:
+def test_a_lost_marker_file_loses_no_data(tmp_path: Path, data: Path) -> None:
     """No cluster is created. All members agree, so the file is written again."""
-    run(tmp_path, "submit write a 1")
-    (tmp_path / "data" / "marker").unlink()
-    done = run_up(tmp_path, "--data-directory", str(tmp_path / "data"), "-c", "submit read a")
+    (data / "marker").unlink()
+    done = run_up(tmp_path, "--data-directory", str(data), "-c", "submit read a")
     assert done.returncode == 0 and done.stdout.startswith("a = 1 "), done.stderr
     assert "exists already" in done.stderr
-    assert (tmp_path / "data" / "marker").exists()
+    assert (data / "marker").exists()
 
 
-def test_what_does_not_serve_is_not_back(tmp_path: Path) -> None:
+def test_what_does_not_serve_is_not_back(tmp_path: Path, data: Path) -> None:
     """A majority of the disks is missing."""
-    run(tmp_path, "submit write a 1")
     for name in ("ss-0", "ss-1"):
-        (tmp_path / "data" / name).rename(tmp_path / name)
-    done = run_up(tmp_path, "--data-directory", str(tmp_path / "data"), commands="status\n")
+        (data / name).rename(tmp_path / name)
+    done = run_up(tmp_path, "--data-directory", str(data), commands="status\n")
     assert "is running" not in done.stderr and "does not serve clients yet" in done.stderr
 
 
@@ -202,15 +211,14 @@ def test_a_remembered_state_machine_that_is_missing_is_named(tmp_path: Path) -> 
     assert f"--machine, as in the last run with {data}: there is no module absent" in line
 
 
-def test_a_run_that_is_refused_changes_nothing(tmp_path: Path) -> None:
+def test_a_run_that_is_refused_changes_nothing(tmp_path: Path, data: Path) -> None:
     """There are more replicas than ports, or than free ports.
 
     The next run needs neither of these options.
     """
-    run(tmp_path, "submit write a 1")
-    kept = tmp_path / "data" / "cluster"
+    kept = data / "cluster"
     layout = json.loads(kept.read_text())
-    options = ("--data-directory", str(tmp_path / "data"), "--replicas", "7")
+    options = ("--data-directory", str(data), "--replicas", "7")
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as other:
         other.bind(("127.0.0.1", 0))
         busy = other.getsockname()[1]
