@@ -1,15 +1,35 @@
-"""Runs the commands on a cluster of `replicas`, as users do."""
+"""Runs the commands of `raftudp`, most of them on a cluster of `replicas`."""
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 
 import pexpect
 
+from raftudp.cli.dispatch import is_for_shell
+from raftudp.cli.main import main
+from raftudp_shell.program_arguments import separate
+from tests.command_runner import CommandRunner
 from tests.suites.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
 
 COMMAND_TIMEOUT_S = 2 * TIMEOUT_S
+
+
+def call(*words: object) -> subprocess.CompletedProcess[str]:
+    """Run `raftudp WORDS` in this process, without a terminal. A new Python takes half a second.
+
+    Only the main thread may call this. Tests of signals, pipes and terminals need a process.
+    """
+    arguments = [*map(str, words)]
+    if is_for_shell(arguments[0]):
+        arguments = ["shell", *separate(arguments).in_order()]
+    environment = dict.fromkeys(os.environ) | _environment()  # None removes a variable
+    result = CommandRunner().invoke(
+        main, arguments, env=environment, catch_exceptions=False, prog_name="raftudp"
+    )
+    return subprocess.CompletedProcess(arguments, result.exit_code, result.stdout, result.stderr)
 
 
 def places(cluster: RealCluster) -> list[str]:
@@ -20,16 +40,16 @@ def places(cluster: RealCluster) -> list[str]:
 
 def raftudp(cluster: RealCluster, command: str, *words: str) -> subprocess.CompletedProcess[str]:
     """Run `raftudp COMMAND` without a terminal."""
-    return _run("raftudp", command, *places(cluster), *words)
+    cluster.wait_until_started()
+    return call(command, *places(cluster), *words)
 
 
 def shell(cluster: RealCluster, *commands: str) -> subprocess.CompletedProcess[str]:
-    """Run `raftudp-shell -c COMMAND`."""
+    """Run `raftudp shell -c COMMAND`."""
     options = [word for command in commands for word in ("-c", command)]
     servers = ",".join(cluster.addresses.values())
-    return _run(
-        "raftudp_shell", "--servers", servers, "--key-file", str(cluster.key_file), *options
-    )
+    cluster.wait_until_started()
+    return call("shell", "--servers", servers, "--key-file", cluster.key_file, *options)
 
 
 def at_a_terminal(cluster: RealCluster, command: str, *words: str) -> pexpect.spawn[str]:
@@ -42,19 +62,6 @@ def at_a_terminal(cluster: RealCluster, command: str, *words: str) -> pexpect.sp
         dimensions=(24, 200),
         encoding="utf-8",
         timeout=COMMAND_TIMEOUT_S,
-    )
-
-
-def _run(module: str, *words: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        [sys.executable, "-m", module, *words],
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        cwd=ROOT,
-        env=_environment(),
-        timeout=COMMAND_TIMEOUT_S,
-        check=False,
     )
 
 

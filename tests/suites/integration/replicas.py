@@ -230,6 +230,15 @@ class RealCluster:
                 start_new_session=True,
             )
 
+    def wait_until_started(self) -> None:
+        """Wait until each running process has its address and its instance ID."""
+        for name, process in self._processes.items():
+            for _ in until_timeout():
+                if process.poll() is not None or self.life(name, "incarnation"):
+                    break
+            else:
+                raise AssertionError(f"{name} does not start")
+
     def kill(self, name: str) -> None:
         """Kill the process with `kill -9`. Its memory is lost."""
         process = self._processes.pop(name)

@@ -19,7 +19,14 @@ from raftudp.limits import TOKEN_MINIMUM_MAXIMUM
 from raftudp.operations.administration import backup_file
 from raftudp.operations.administration.restore_lock import LATEST_COMMAND
 from raftudp.system.marker.file_marker import FileMarker
-from tests.suites.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
+from tests.suites.integration.commands import call
+from tests.suites.integration.replicas import (
+    ROOT,
+    TIMEOUT_S,
+    RealCluster,
+    clean_environment,
+    free_ports,
+)
 
 pytestmark = pytest.mark.timeout(180)
 INTERRUPTED = """
@@ -40,18 +47,6 @@ runpy.run_module("raftudp", run_name="__main__")
 """`raftudp`, which sends a signal after two blocks. Arguments: process (0: itself) and signal."""
 
 
-def raftudp(*words: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        [sys.executable, "-m", "raftudp", *words],
-        check=False,
-        capture_output=True,
-        text=True,
-        cwd=ROOT,
-        env=clean_environment(),
-        timeout=4 * TIMEOUT_S,
-    )
-
-
 def answer(done: subprocess.CompletedProcess[str]) -> dict[str, Any]:
     assert "Traceback" not in done.stderr
     (line,) = done.stdout.splitlines()
@@ -60,9 +55,8 @@ def answer(done: subprocess.CompletedProcess[str]) -> dict[str, Any]:
 
 def on(cluster: RealCluster, *words: str) -> subprocess.CompletedProcess[str]:
     """Run a command on this cluster."""
-    return raftudp(
-        *words, "--json", "--servers", cluster.servers, "--key-file", str(cluster.key_file)
-    )
+    cluster.wait_until_started()
+    return call(*words, "--json", "--servers", cluster.servers, "--key-file", cluster.key_file)
 
 
 def test_a_backup_is_of_one_moment_and_comes_back_elsewhere(tmp_path: Path) -> None:
@@ -205,7 +199,7 @@ def test_an_older_state_comes_back_into_the_same_cluster(tmp_path: Path) -> None
 
 def test_what_can_not_be_is_one_line(tmp_path: Path) -> None:
     """Each error is one line: no server, no place for the file, no such file, wrong settings."""
-    servers = ("--servers", "ss-0=127.0.0.1:9")
+    servers = ("--servers", f"ss-0=127.0.0.1:{free_ports(1)[0]}")
     marker = ("--marker", str(tmp_path / "marker"))
     quick = ("--timeout", "0.5")
     for words, status, why in (
@@ -214,7 +208,7 @@ def test_what_can_not_be_is_one_line(tmp_path: Path) -> None:
         (("restore", str(tmp_path / "backup"), *servers, *marker), 1, "can't be read"),
         (("backup", str(tmp_path / "backup"), "--servers", "nowhere"), 2, "nowhere"),
     ):
-        done = raftudp(*words)
+        done = call(*words)
         assert done.returncode == status, done
         assert why in done.stderr and "Traceback" not in done.stderr
         assert done.stdout == ""
@@ -231,7 +225,7 @@ def test_fencing_tokens_grow_after_a_restore(tmp_path: Path) -> None:
         with client.lock("job", ttl=600) as held:
             token = held.token
         assert on(old, "backup", file).returncode == 0
-    assert f" latest token {token}\n" in raftudp("inspect", file).stdout
+    assert f" latest token {token}\n" in call("inspect", file).stdout
     new = RealCluster(tmp_path / "new", 1)
     new.marker_file.unlink(missing_ok=True)
     try:

@@ -19,9 +19,9 @@ from raftudp.limits import MIB
 from raftudp.operations.administration import member_backup
 from raftudp.operations.administration.backup_file import OwnBackup, items, verify
 from tests.command_runner import CommandRunner
+from tests.suites.integration.commands import call
 from tests.suites.integration.released_version import cluster_of
 from tests.suites.integration.replicas import TIMEOUT_S
-from tests.suites.integration.test_backups import raftudp
 
 pytestmark = pytest.mark.timeout(180)
 BEGIN = BeginRestore(1, "monday", Source.SAME_CLUSTER, 1, 100, expects_empty=False)
@@ -67,15 +67,15 @@ def test_a_member_that_restarted_alone(tmp_path: Path, monkeypatch: pytest.Monke
             assert f"revision {revision}. Later writes may be missing" in done.stderr
             assert list(items(file)) == written
         assert "add --from MEMBER" in backup(file, "--timeout=0.1", *where(cluster)).stderr
-        assert "--from ss-0 backup-of-ss-0" in raftudp("why", *where(cluster)).stdout
+        assert "--from ss-0 backup-of-ss-0" in call("why", *where(cluster)).stdout
         options = ("--from=ss-0", "--gone=ss-1", f"--marker={cluster.marker_file}")
-        asked = raftudp("recover", "--accept-data-loss", *options, *where(cluster))
+        asked = call("recover", "--accept-data-loss", *options, *where(cluster))
         assert "--from ss-0 backup-of-ss-0" in asked.stderr
         silent = backup(file, "--from=ss-1", "--timeout=4", *where(cluster))
         assert "ss-1 does not answer" in silent.stderr
     assert "data of ss-0 alone" in CommandRunner().invoke(inspect_command, [str(file)]).stdout
     with LocalCluster(1) as new:
-        restored = raftudp("restore", str(file), *where(new), f"--marker={new.marker_file}")
+        restored = call("restore", str(file), *where(new), f"--marker={new.marker_file}")
         assert restored.returncode == 0 and "may be missing" in restored.stderr
         client = new.client(timeout=TIMEOUT_S)
         assert [item[:2] for item in client.list()] == [item[:2] for item in written]

@@ -18,6 +18,7 @@ from raftudp.core.store.commands import Put
 from raftudp.core.store.keys.commands import Compare, PutKey, Relation, Target, Txn
 from raftudp.limits import SECTOR_BYTES, SNAPSHOT_LOG_WORK
 from raftudp.system.disk.sectors import to_sectors
+from tests.suites.integration.commands import call
 from tests.suites.integration.failing_disk import (
     FailingCalls,
     remount,
@@ -88,14 +89,14 @@ def wait_until_stored(directory: Path, number: int) -> None:
     wait_until(lambda: any(value in file.read_bytes() for file in directory.glob("log-*[0-9]")))
 
 
-def serve(directory: Path, *options: str) -> subprocess.CompletedProcess[str]:
+def serve(directory: Path, *options: str, name: str = "ss-0") -> subprocess.CompletedProcess[str]:
     """Start one replica that should refuse to run."""
     (port,) = free_ports(1)
     address = f"127.0.0.1:{port}"
     return subprocess.run(
         [
-            *(sys.executable, "-m", "raftudp", "serve", "--name", "ss-0", "--listen", address),
-            *("--servers", f"ss-0={address}", "--data-directory", str(directory), *options),
+            *(sys.executable, "-m", "raftudp", "serve", "--name", name, "--listen", address),
+            *("--servers", f"{name}={address}", "--data-directory", str(directory), *options),
         ],
         check=False,
         capture_output=True,
@@ -187,7 +188,7 @@ def test_damage_becomes_an_empty_return(tmp_path: Path) -> None:
         data = bytearray(segment.read_bytes())
         data[data.index(b"value-5")] ^= 1
         segment.write_bytes(data)
-        assert inspect(directory).returncode == 1
+        assert call("inspect", directory).returncode == 1
         run.start(victim)
         told = wait_for_line(run, victim, "data_damaged")
         aside = directory / str(told["set_aside"])
@@ -198,7 +199,7 @@ def test_damage_becomes_an_empty_return(tmp_path: Path) -> None:
         run.kill(victim)
         run.start(victim)
         wait_until_ready(client)
-        assert inspect(directory).returncode == 0
+        assert call("inspect", directory).returncode == 0
 
 
 def test_an_incomplete_write_is_logged(tmp_path: Path) -> None:
@@ -324,7 +325,7 @@ def test_snapshots_are_saved_and_installed_and_survive(tmp_path: Path) -> None:
         for name in NAMES:
             run.kill(name)
         for name in NAMES:
-            assert inspect(directories[name]).returncode == 0
+            assert call("inspect", directories[name]).returncode == 0
             run.start(name)
         assert has(client, 5)
         for number in range(171, 180):
@@ -337,10 +338,11 @@ def test_snapshots_are_saved_and_installed_and_survive(tmp_path: Path) -> None:
 
 @pytest.mark.skipif(why_no_library() is not None, reason=str(why_no_library()))
 @pytest.mark.parametrize(
-    ("call", "why"), [("fdatasync", "Input/output error"), ("pwrite", "No space left on device")]
+    ("function", "why"),
+    [("fdatasync", "Input/output error"), ("pwrite", "No space left on device")],
 )
 def test_a_replica_whose_disk_fails_ends_and_loses_nothing(
-    call: str, why: str, tmp_path: Path
+    function: str, why: str, tmp_path: Path
 ) -> None:
     """The replica ends at the first failing call, and the others continue.
 
@@ -360,7 +362,7 @@ def test_a_replica_whose_disk_fails_ends_and_loses_nothing(
         for name in NAMES:
             if name != leader:
                 run.start(name)
-        failing.fail(call)
+        failing.fail(function)
         write(client, 10, 10)
         assert run.wait_until_ended(leader) == 1
         (line,) = [one["why"] for one in run.lines(leader, "storage_failed")]
@@ -424,20 +426,13 @@ def test_a_directory_that_vanishes_ends_its_replica(tmp_path: Path) -> None:
 # ---- refused directories
 
 
-def test_one_directory_is_for_one_process(tmp_path: Path) -> None:
-    """The error names the process that uses the directory."""
-    with cluster(tmp_path) as run:
+def test_a_directory_is_for_one_process_and_one_server(tmp_path: Path) -> None:
+    """The error names the process that uses it. Another server is refused also after that ends."""
+    directory = tmp_path / "data"
+    with RealCluster(tmp_path, 1, disks={"ss-0": directory}) as run:
         holder = run.process("ss-0").pid
-        line = refusal(serve(disks(tmp_path)["ss-0"]), 2)
-        assert f"in use by another replica (process {holder})" in line
-
-
-def test_a_directory_is_for_one_server(tmp_path: Path) -> None:
-    """The directory of another server is refused, even if it is not in use."""
-    with cluster(tmp_path) as run:
-        run.kill("ss-1")
-        line = refusal(serve(disks(tmp_path)["ss-1"]), 2)
-        assert "belongs to the server ss-1, not to ss-0" in line
+        assert f"in use by another replica (process {holder})" in refusal(serve(directory), 2)
+    assert "belongs to the server ss-0, not to ss-1" in refusal(serve(directory, name="ss-1"), 2)
 
 
 def test_what_is_no_directory_is_refused(tmp_path: Path) -> None:
@@ -482,19 +477,8 @@ def test_a_later_format_is_refused_and_left_alone(tmp_path: Path) -> None:
     assert "it has format 99, and this version of raftudp reads formats up to" in refusal(
         serve(directory), 2
     )
-    assert inspect(directory).returncode == 2
+    assert call("inspect", directory).returncode == 2
     assert json.loads((directory / "manifest").read_text())["format"] == 99
-
-
-def inspect(directory: Path) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        [sys.executable, "-m", "raftudp", "inspect", str(directory)],
-        check=False,
-        capture_output=True,
-        text=True,
-        cwd=ROOT,
-        timeout=TIMEOUT_S,
-    )
 
 
 def test_a_stop_leaves_nothing_unwritten(tmp_path: Path) -> None:
@@ -504,7 +488,7 @@ def test_a_stop_leaves_nothing_unwritten(tmp_path: Path) -> None:
         leader = run.leader(client)
         run.terminate(leader)
         assert run.wait_until_ended(leader) == 0
-        done = inspect(disks(tmp_path)[leader])
+        done = call("inspect", disks(tmp_path)[leader])
         assert done.returncode == 0 and "continues with this data" in done.stdout
 
 

@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from raftudp import LocalCluster
-from tests.suites.integration.test_backups import answer, raftudp
+from tests.suites.integration.commands import call
+from tests.suites.integration.test_backups import answer
 from tests.suites.integration.test_own_machines import BANK
 
 pytestmark = pytest.mark.timeout(180)
@@ -31,7 +32,7 @@ def test_it_shows_the_keys_that_the_cluster_has(
 
     def inspected() -> list[str]:
         (manifest,) = (tmp_path / "data").rglob("manifest")
-        lines = raftudp("inspect", str(manifest.parent), "--keys", "--json").stdout.splitlines()
+        lines = call("inspect", str(manifest.parent), "--keys", "--json").stdout.splitlines()
         return [one["key"] for one in map(json.loads, lines) if one["kind"] == "key"]
 
     with (
@@ -44,10 +45,10 @@ def test_it_shows_the_keys_that_the_cluster_has(
         for name in ("good", "unloadable"):
             client.call(f"cash {name} 1")
             client.put(name, "")
-            saved = answer(raftudp("backup", str(tmp_path / name), *where, "--json"))
+            saved = answer(call("backup", str(tmp_path / name), *where, "--json"))
         options = (*where, f"--marker={cluster.marker_file}", f"--yes={saved['cluster_id']}")
-        assert raftudp("restore", str(tmp_path / "good"), *options).returncode == 0
+        assert call("restore", str(tmp_path / "good"), *options).returncode == 0
         assert inspected() == ["good"]
-        assert "can't load" in raftudp("restore", str(tmp_path / "unloadable"), *options).stderr
+        assert "can't load" in call("restore", str(tmp_path / "unloadable"), *options).stderr
         client.put("later", "")
         assert inspected() == ["good", "later"]

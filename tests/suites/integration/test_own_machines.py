@@ -13,6 +13,7 @@ import pytest
 from raftudp import LocalCluster, NotDone, RaftudpError
 from raftudp.client.session.request_transport import RequestTransport
 from raftudp.formats.wire.client_messages import ChallengeRequest, Write
+from tests.suites.integration.commands import call
 from tests.suites.integration.replicas import wait_until
 from tests.suites.integration.up_process import run_up
 from tests.suites.manual import blocks
@@ -62,7 +63,7 @@ def requests_of_a_first_call(cluster: LocalCluster) -> set[type]:
     spy = patch.object(RequestTransport, "send", autospec=True, side_effect=RequestTransport.send)
     with spy as send, cluster.client(timeout=30) as client:
         client.call("cash alice 1")
-    return {type(call.args[2]) for call in send.call_args_list} & {ChallengeRequest, Write}
+    return {type(sent.args[2]) for sent in send.call_args_list} & {ChallengeRequest, Write}
 
 
 def test_a_client_asks_for_the_machine_only_if_the_log_does_not_use_it(tmp_path: Path) -> None:
@@ -172,23 +173,19 @@ def test_an_exception_of_a_machine_is_logged(tmp_path: Path) -> None:
 def test_a_backup_has_the_state_of_the_machine(tmp_path: Path) -> None:
     """It is restored into a new cluster, and into one with other data after a confirmation."""
 
+    def run(cluster: LocalCluster, *words: str) -> subprocess.CompletedProcess[str]:
+        servers = ",".join(map("=".join, cluster.addresses.items()))
+        return call(*words, "--servers", servers, "--key-file", cluster.key_file)
+
     def restore(cluster: LocalCluster, *more: str) -> subprocess.CompletedProcess[str]:
-        servers = ",".join(f"{name}={address}" for name, address in cluster.addresses.items())
-        marker = ["--marker", str(cluster.marker_file)]
-        return raftudp_command("restore", "--servers", servers, *marker, "saved", *more)
+        return run(cluster, "restore", "saved", f"--marker={cluster.marker_file}", *more)
 
-    def raftudp_command(*words: str) -> subprocess.CompletedProcess[str]:
-        command = [sys.executable, "-m", "raftudp", *words, "--key-file", "key"]
-        return subprocess.run(command, capture_output=True, text=True, check=False)
-
-    with LocalCluster(machine="bank:Bank") as old, old.client(timeout=30) as client:
+    with LocalCluster(1, machine="bank:Bank") as old, old.client(timeout=30) as client:
         client.put("a", "1")
         client.call("cash alice 100")
-        (tmp_path / "key").write_bytes(old.key_file.read_bytes())
-        made = raftudp_command("backup", "saved", "--servers", ",".join(old.addresses.values()))
+        made = run(old, "backup", "saved")
         assert made.returncode == 0, made.stderr
     with LocalCluster(machine="bank:Bank") as new, new.client(timeout=30) as client:
-        (tmp_path / "key").write_bytes(new.key_file.read_bytes())
         assert restore(new).returncode == 0
         assert client.ask("alice") == b"100"
         client.call("alice bob 30")

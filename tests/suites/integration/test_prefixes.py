@@ -10,8 +10,8 @@ import pytest
 
 from raftudp import LocalCluster
 from raftudp.limits import KEY_MEMORY_BYTES
+from tests.suites.integration.commands import call
 from tests.suites.integration.replicas import TIMEOUT_S
-from tests.suites.integration.test_backups import raftudp
 from tests.suites.integration.test_backups_without_quorum import backup, where
 
 pytestmark = pytest.mark.timeout(180)
@@ -37,7 +37,7 @@ def test_du(cluster: LocalCluster) -> None:
     """The largest come first, a prefix can span pages, and the total has all keys."""
     lines = ("du --count 4", "du app/", "du id --length 2", "du --separators _ --count 1", "du no")
     lines += ("du --count 0", "d absent")
-    done = raftudp("shell", *where(cluster), "--json", *(f"-c{line}" for line in lines))
+    done = call("shell", *where(cluster), "--json", *(f"-c{line}" for line in lines))
     *results, wrong, deleted = map(json.loads, done.stdout.splitlines())
     assert [[(one["prefix"], one["keys"]) for one in each["prefixes"]] for each in results] == [
         [("/registry/", 1), ("app/", 2), ("raftudp/", 1), ("user:", 2)],
@@ -49,7 +49,7 @@ def test_du(cluster: LocalCluster) -> None:
     sizes = [len(key + value) + KEY_MEMORY_BYTES for key, value in (FLAT | OTHERS).items()]
     assert (results[0]["data_memory_bytes"], results[0]["others"]["keys"]) == (sum(sizes), 1_500)
     assert wrong.keys() == {*results[0], "error"} and deleted["operation"] == "delete"
-    text = raftudp("du", *where(cluster))
+    text = call("du", *where(cluster))
     assert text.stdout.split()[-2:] == ["1,506", "(total)"] and "--separators" in text.stderr
 
 
@@ -61,5 +61,5 @@ def test_one_prefix_comes_back(cluster: LocalCluster, tmp_path: Path) -> None:
     client.delete_prefix("app/")
     client.delete("later")
     lines = (f"export app/ --from {saved} --file {keys}", f"import {keys} --yes")
-    assert raftudp("shell", *where(cluster), *(f"-c{line}" for line in lines)).returncode == 0
+    assert call("shell", *where(cluster), *(f"-c{line}" for line in lines)).returncode == 0
     assert {item.key: item.value for item in client.list()} == FLAT | OTHERS

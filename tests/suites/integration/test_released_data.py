@@ -13,6 +13,7 @@ from raftudp.core.store.restores.commands import SwitchRestore
 from raftudp.feature_level import FLOOR
 from raftudp.operations.administration.member_backup import MachineChoice, back_up_directory
 from tests.suites.integration.cluster_status import wait_for_voters
+from tests.suites.integration.commands import call
 from tests.suites.integration.released_program import HOUR_S, LARGE, items, use_typed_data
 from tests.suites.integration.released_version import NEW, cluster_of, python_of, run_program, start
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
@@ -28,13 +29,16 @@ def other(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
         yield cluster
 
 
-def loaded(cluster: RealCluster, *command: object) -> list[tuple[str, str]]:
+def loaded(cluster: RealCluster, subcommand: str, *words: object) -> list[tuple[str, str]]:
     """The keys and values that a command brings into an empty store."""
     with cluster.client(timeout=TIMEOUT_S) as client:
         client.delete_prefix("")
         for lease in client.leases():
             client.revoke_lease(lease)
-        python_of(NEW, cluster, *RAFTUDP, *command)
+        done = call(
+            subcommand, "--servers", cluster.servers, "--key-file", cluster.key_file, *words
+        )
+        assert done.returncode == 0, done.stderr
         return [item[:2] for item in items(client)]
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import shutil
 import subprocess
-import sys
 import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -17,6 +16,7 @@ from raftudp.errors import BackupError
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.offsite_backup import UploadSettings, back_up_offsite
 from tests.operations.administration.test_backup import CLUSTER, Source
+from tests.suites.integration.commands import call
 from tests.suites.integration.rest_store import RestStore
 from tests.suites.integration.s3_store import guide
 
@@ -65,10 +65,7 @@ def fetch() -> bytes:
 
 def run(cluster: LocalCluster, line: str, status: int = 0) -> str:
     options = f"--servers={','.join(map('='.join, cluster.addresses.items()))}"
-    words = [sys.executable, "-m", "raftudp", *line.split(), options, "--timeout=60"]
-    done = subprocess.run(
-        [*words, f"--key-file={cluster.key_file}"], capture_output=True, text=True, check=False
-    )
+    done = call(*line.split(), options, "--timeout=60", f"--key-file={cluster.key_file}")
     assert done.returncode == status, done.stdout + done.stderr
     return done.stdout + done.stderr
 

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple, Protocol
 
 from raftudp import Change, Client, Item, LocalCluster
 from raftudp.gateways.etcd.protocol.messages import Proto
+from tests.suites.integration import commands
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.http_gateway.callers import TIMEOUT_S, Http, cluster_options
 
@@ -102,12 +103,11 @@ def _key_of_json(fields: Mapping[str, Any]) -> Key:
 
 class Shell:
     def __init__(self, cluster: LocalCluster) -> None:
-        self._start = [sys.executable, "-m", "raftudp", *cluster_options(cluster)]
+        self._options = [*cluster_options(cluster), "--json"]
 
     def _run(self, *words: object, revision: int | None = None) -> list[Any]:
         at = ("--revision", revision) if revision else ()
-        command = [*self._start, *map(str, (*words, *at)), "--json"]
-        done = subprocess.run(command, capture_output=True, timeout=TIMEOUT_S, check=False)
+        done = commands.call("shell", *self._options, "--timeout", TIMEOUT_S, *words, *at)
         assert done.stdout or not done.returncode, done.stderr
         return [json.loads(line) for line in done.stdout.splitlines()]
 
@@ -145,7 +145,7 @@ class Shell:
 
     @contextmanager
     def watch(self) -> Iterator[Iterator[Key]]:
-        command = [*self._start, "watch", PREFIX, "--json"]
+        command = [sys.executable, "-m", "raftudp", *self._options, "watch", PREFIX]
         with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
             try:
                 yield (_key_of_json(json.loads(line)) for line in process.stdout)

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 from pathlib import Path
 
-from tests.suites.integration.commands import raftudp
+from tests.suites.integration.commands import call, raftudp
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.etcd.servers import OPEN, server
 from tests.suites.integration.http_gateway.callers import cluster_options, until
@@ -34,8 +32,7 @@ def test_revisions_rise_and_watches_end_after_recover_and_restore(tmp_path: Path
         with cluster.client() as own:
             until(lambda: own.store("ss-0", "leased").items)
             cluster_id = own.cluster_id.hex()
-        command = [sys.executable, "-m", "raftudp", "backup", backup, *cluster_options(cluster)]
-        subprocess.run(command, check=True)
+        assert call("backup", backup, *cluster_options(cluster)).returncode == 0
 
         def recover() -> None:
             lose_data(cluster, "ss-1", "ss-2")

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import os
-import subprocess
-import sys
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from itertools import islice, product
@@ -13,6 +11,7 @@ from random import Random
 
 import pytest
 
+from tests.suites.integration import commands
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.etcd.interfaces import (
     PREFIX,
@@ -179,8 +178,7 @@ def test_all_interfaces_agree_also_after_a_recovery_and_a_restore(
             change_and_compare(model, [python, *others])
 
             model.put_with_lease(python)
-            command = [sys.executable, "-m", "raftudp", "backup", backup, *cluster_options(cluster)]
-            subprocess.run(command, check=True)
+            assert commands.call("backup", backup, *cluster_options(cluster)).returncode == 0
             model.revision = python.put(KEYS[0], "lost", 0)
 
         lose_data(cluster, *cluster.names)

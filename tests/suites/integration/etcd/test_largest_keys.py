@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import base64
-import subprocess
-import sys
 from collections.abc import Iterator
 from itertools import islice
 from pathlib import Path
@@ -15,6 +13,7 @@ import pytest
 from raftudp import Client, InvalidRequest, LocalCluster
 from raftudp.client.inspection.json_fields import lease_text
 from raftudp.limits import KEY_BYTES_MAXIMUM, LOCK_PREFIX, VALUE_BYTES_MAXIMUM
+from tests.suites.integration.commands import call
 from tests.suites.integration.etcd.clients import Grpc, Json
 from tests.suites.integration.http_gateway.callers import TIMEOUT_S, Http, gateway_process
 from tests.suites.integration.test_many_keys import shell
@@ -79,13 +78,12 @@ def test_python(own: Client) -> None:
 
 def test_backup_and_restore(own: Client, cluster: LocalCluster, tmp_path: Path) -> None:
     """The restore adds one key, and replaces one large value by another."""
-    command = [sys.executable, "-m", "raftudp"]
     options = [str(tmp_path / "backup"), "--key-file", str(cluster.key_file), "--servers"]
     options.append(",".join(f"{name}={address}" for name, address in cluster.addresses.items()))
-    subprocess.run([*command, "backup", *options], check=True)
+    assert call("backup", *options).returncode == 0
     own.transact(put={KEYS[0]: NEW}, delete=KEYS[1:2])
     options += ["--marker", str(cluster.marker_file), "--yes", own.cluster_id.hex()]
-    subprocess.run([*command, "restore", *options], check=True)
+    assert call("restore", *options).returncode == 0
     assert has(own, OLD, OLD, OLD)
 
 
