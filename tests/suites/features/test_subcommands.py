@@ -198,6 +198,7 @@ def test_the_http_gateway_and_its_tokens(run: Program) -> None:
         assert Http(administrator.port)("GET /v1/keys/app/a").status == 401
         assert administrator("GET /v1/status")["servers"][0]["role"] == "leader"
         assert b"<html" in administrator("GET /").body, "the live page"
+        assert b'"leader"' in administrator("GET /page/cluster").body
         url = f"http://127.0.0.1:{administrator.port}"
         assert f"{url}/#code=" in run(f"access sign-in --url {url} --token-file token")
     assert "app/" in run("access list")
