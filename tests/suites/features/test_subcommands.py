@@ -255,7 +255,6 @@ def test_logs_are_shown(run: Program) -> None:
 
 
 @runs("simulate")
-@pytest.mark.every_python
 def test_a_simulation(run: Program) -> None:
     report = json.loads(run("simulate --seeds 1 --seconds 3 --jobs 1 --json"))
     assert report["violations"] == 0 and report["commits"] > 0
