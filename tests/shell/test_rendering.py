@@ -9,6 +9,8 @@ from rich.cells import cell_len
 
 from raftudp.common.durations import duration_text
 from raftudp.core.store.keys.items import Item
+from raftudp_shell import command_table
+from raftudp_shell.arguments import ShellCommand
 from raftudp_shell.command_results import TableLayout
 from raftudp_shell.long_results import item_texts
 from raftudp_shell.output import Output
@@ -155,6 +157,15 @@ def test_help_lists_every_command(capsys: Captured) -> None:
         assert f"\n{usage}" in f"\n{text}"
     for related in ("servers", "'leader'", "member add NAME"):
         assert related in text
+
+
+def test_help_has_room_for_new_commands(capsys: Captured, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The line "More:" wraps, also in a pipe."""
+    added = [ShellCommand((f"new-command-{n}",), (), "is new", "leader") for n in range(3)]
+    monkeypatch.setattr(command_table, "_MORE", (*command_table._MORE, *added))
+    text = printed(capsys, FakeCluster(), "help", processes=FakeProcessManager())
+    assert "new-command-2." in text
+    assert max(map(len, text.splitlines())) <= 80 and len(text.splitlines()) < 24
 
 
 @pytest.mark.parametrize(
