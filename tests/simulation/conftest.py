@@ -1,7 +1,4 @@
-"""One interpreter runs the tests of the simulator.
-
-`test_determinism.py` runs with all of them. It shows that each one makes the same simulated run.
-"""
+"""Marks the tests of the simulator as `thorough` or `slow`, by their file."""
 
 from __future__ import annotations
 
@@ -14,7 +11,7 @@ import pytest
 from raftudp.simulation import clients, process
 from raftudp.simulation.transport import ENVELOPE_BYTES
 
-WITH_EVERY_INTERPRETER = {"test_determinism.py", "test_command.py"}
+QUICK = {"test_determinism.py", "test_command.py"}
 SLOW = {
     "test_links_between_replicas.py",
     "test_links_to_clients.py",
@@ -31,7 +28,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if item.path.parent != Path(__file__).parent:
             continue
-        if item.path.name not in WITH_EVERY_INTERPRETER:
+        if item.path.name not in QUICK:
             item.add_marker(pytest.mark.thorough)
         if item.path.name in SLOW:
             item.add_marker(pytest.mark.slow)
