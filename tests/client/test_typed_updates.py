@@ -15,6 +15,8 @@ from raftudp import InvalidValue
 from raftudp.client.typed.typed_keys import TypedKeys
 from tests.client.record_classes import KINDS, record_class
 
+pytestmark = pytest.mark.every_python
+
 
 def updated(kind: Any, stored: object, function: Callable[[Any], Any]) -> Any:
     data = TypedKeys("", kind).updated(b"k", json.dumps(stored).encode(), function)

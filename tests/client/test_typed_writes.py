@@ -25,6 +25,8 @@ from raftudp import InvalidValue
 from raftudp.client.typed.typed_keys import TypedKeys
 from tests.client.record_classes import KINDS, record_class, unchecked
 
+pytestmark = pytest.mark.every_python
+
 T = TypeVar("T")
 Level = Enum("Level", {"INFO": "info", "ERROR": "error"})
 Rank = IntEnum("Rank", ["LOW", "HIGH"])

@@ -23,6 +23,15 @@ def test_each_test_outside_of_the_default_folders_is_named() -> None:
     assert [path for path in files if not any(map(path.is_relative_to, named))] == []
 
 
+def test_each_python_gets_all_tests_with_its_mark() -> None:
+    """`core` leaves them out."""
+    named = [ROOT / path for path in TOX["common"]["every_python"].split()]
+    files = (ROOT / "tests").rglob("test_*.py")
+    marked = [path for path in files if re.search(r"mark\.every_python", path.read_text())]
+    assert marked
+    assert [path for path in marked if not any(map(path.is_relative_to, named))] == []
+
+
 def test_the_lowest_versions_are_those_of_the_package() -> None:
     project = PROJECT["project"]
     required = str([project["dependencies"], project["optional-dependencies"]])

@@ -14,6 +14,8 @@ from raftudp.client.connection import link
 from raftudp.common.clock import monotonic_us
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
+pytestmark = pytest.mark.every_python
+
 NewLoop = Callable[[], asyncio.AbstractEventLoop]
 
 

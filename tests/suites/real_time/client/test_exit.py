@@ -5,6 +5,10 @@ from __future__ import annotations
 import subprocess
 import sys
 
+import pytest
+
+pytestmark = pytest.mark.every_python
+
 PROGRAM = """
 import atexit, os, socket, threading
 
