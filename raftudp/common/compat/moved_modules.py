@@ -1,4 +1,4 @@
-"""Lets Python find exported classes and their results in the modules that had them up to 0.8.0.
+"""Lets Python find exported classes and their results in the modules that had them up to 0.9.0.
 
 A pickle names the module of each class, and editors write such imports into programs. Python asks
 this finder last, so other imports don't get slower.
@@ -19,6 +19,9 @@ MOVED: Final = {
     "raftudp.store.keys.records": "raftudp.core.store.keys.records",
     "raftudp.wire.client_messages": "raftudp.formats.wire.client_messages",
 }
+MOVED_CLASSES: Final = {
+    "raftudp.client.locks.held_lock.AsyncLock": "raftudp.client.locks.async_lock",
+}
 _PACKAGES: Final = {name.rpartition(".")[0] for name in MOVED}
 
 
@@ -37,3 +40,10 @@ class MovedModules:
         if module.__name__ in MOVED:
             for name, value in vars(import_module(MOVED[module.__name__])).items():
                 vars(module).setdefault(name, value)
+
+
+def moved_class(module: str, name: str) -> object:
+    """For the `__getattr__` of a module that still exists, but has lost an exported class."""
+    if (home := MOVED_CLASSES.get(f"{module}.{name}")) is None:
+        raise AttributeError(f"module {module!r} has no attribute {name!r}")
+    return getattr(import_module(home), name)

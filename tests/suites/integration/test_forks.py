@@ -25,8 +25,17 @@ from raftudp import *
 # After a fork in C, Python itself hangs if another thread had just asked for its global lock.
 sys.setswitchinterval(60)
 
+def are_others_running():
+    others = set(os.listdir("/proc/self/task")) - {str(threading.get_native_id())}
+    try:
+        return any("State:\\tR" in open(f"/proc/self/task/{one}/status").read() for one in others)
+    except OSError:  # one has just ended
+        return True
+
 def in_child(function):
     time.sleep(0.1)
+    while are_others_running():  # on a busy machine, one may not have got the lock yet
+        time.sleep(0.1)
     if not (child := FORK()):
         signal.alarm(60)
         try:

@@ -1,4 +1,4 @@
-"""Each benchmark that a page names has a short run in `tox -e integration`."""
+"""Each benchmark that a page names has a short run in `tox -e scheduled`."""
 
 from __future__ import annotations
 
