@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from raftudp.core.consensus import election, quorum, replication, transitions
+from raftudp.core.consensus.log import Log
 from raftudp.core.consensus.messages import AppendEntriesResponse, Message, acceptance
 from raftudp.core.consensus.recovered import RecoveredState
 from raftudp.core.consensus.role_state import Leadership
 from raftudp.core.consensus.state import State
-from raftudp.core.consensus.vocabulary import HardState
+from raftudp.core.consensus.vocabulary import HardState, Index, Term
 from raftudp.simulation.planted_bugs.planting import bug, replaces, rewriting
 
 _resume = transitions.resume
@@ -30,6 +31,22 @@ def _resume_without_term(state: State, recovered: RecoveredState, now_us: int) -
     if term != recovered.hard_state.current_term:
         recovered = recovered._replace(hard_state=HardState(term, None))
     _resume(state, recovered, now_us)
+
+
+@bug("longer-log-beats-later-term", ["leader completeness"])
+@replaces(Log, "is_up_to_date")
+def _length_before_term(log: Log, last_index: Index, last_term: Term) -> bool:
+    """The longer log wins. The last terms only decide between logs of equal length."""
+    return (last_index, last_term) >= (log.last_index, log.last_term)
+
+
+@bug("acknowledgement-of-older-term-counted", ["commitment"])
+@rewriting
+def _older_acknowledgement(state: State, message: Message) -> Message:
+    """A leader counts an acknowledgement that it was sent when it led an earlier term."""
+    if isinstance(message, AppendEntriesResponse) and message.term < state.current_term:
+        return message._replace(term=state.current_term)
+    return message
 
 
 @bug("hint-taken-for-match", ["commitment"])
@@ -55,3 +72,10 @@ def _won_in_committed_membership(state: State) -> bool:
     """A candidate counts its votes in the membership that it knows to be committed."""
     _, _, membership = state.log.committed_membership(max(state.commit_index, 1))
     return quorum.is_quorum(membership, state.as_candidate.votes_granted)
+
+
+@bug("survivor-obeys-earlier-vacate", ["recovery"])
+@replaces(Log, "names_after")
+def _never_named_again(*_: object) -> bool:
+    """The surviving server of a recovery commits its own earlier VACATE, and discards its data."""
+    return False

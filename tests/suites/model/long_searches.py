@@ -30,5 +30,5 @@ if __name__ == "__main__":
     if not set(sys.argv[1:]) <= set(LONG_SEARCHES):
         sys.exit(f"Unknown search. Choose from: {', '.join(LONG_SEARCHES)}")
     for name in sys.argv[1:] or LONG_SEARCHES:
-        states, reached = search(LONG_SEARCHES[name], hash_bits=26)
+        states, reached = search(LONG_SEARCHES[name], hash_bits=26, optimises=True)
         print(f"{name}: complete, {states:,} states; reached {', '.join(sorted(reached))}")

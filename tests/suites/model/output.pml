@@ -1,14 +1,15 @@
 /* What the tests need from the model. None of it is part of the protocol. */
 
 /* PRINTS: each step and the servers after it, for replay.py. */
-#define show_step(name) when (PRINTS) printf("step "); printf(name); printf(" %d %d %d %d\n", me, other, index, commit) done
+#define show_step(name) when (PRINTS) printf("step "); printf(name); \
+  printf(" %d %d %d %d %d %d\n", me, chosen_server, chosen_slot, chosen_name, chosen_index, chosen_commit) done
 
 inline show_servers() {
   when (PRINTS)
     for (i : 0 .. INSTANCES - 1) {
       printf("server %d %e %d %d %d %d", i, server[i].role, server[i].epoch,
              server[i].current_term, server[i].has_voted, server[i].commit_index);
-      for (j : 0 .. server[i].log.last_index) { printf(" %d", server[i].log.at[j]) }
+      for (n : 0 .. server[i].log.last_index) { printf(" %d", server[i].log.at[n]) }
       printf("\n")
     }
 #if RANDOM
@@ -27,7 +28,8 @@ int steps = RANDOM;
 
 /* NOTES: what a search has reached, each event once. A hidden variable is not part of the state. */
 #if NOTES
-mtype = { VACATE, FILL, ADD, REMOVE, NEW_EPOCH, ADD_IN_NEW_EPOCH, CHANGE_UNDONE, ELECTION_AFTER_CHANGE }
+mtype = { VACATE, FILL, ADD, REMOVE, NEW_EPOCH, ADD_IN_NEW_EPOCH, CHANGE_UNDONE, ELECTION_AFTER_CHANGE,
+          EARLY_CHANGE, LEARNER, READ, LOSS_IN_RESTART }
 hidden byte is_noted[64];
 
 #define note(event, has_happened) \

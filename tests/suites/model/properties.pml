@@ -12,52 +12,48 @@ mtype = {
   ALL
 }
 
-inline check(property, holds) {
-  when ((PROPERTY == ALL || PROPERTY == property) && !(holds))
-    printf("violated %e\n", property);
-    assert(false)
-  done
-}
+#define check(property, holds) \
+  when ((PROPERTY == ALL || PROPERTY == property) && !(holds)) printf("violated "); printf(#property); printf("\n"); assert(false) done
 
 Log committed[EPOCHS];   /* what any server has applied; no decision of a server reads it */
 
 inline apply_committed() {
-  for (i : 1 .. my.commit_index) {
-    when (i > committed[my.epoch].last_index)
-      committed[my.epoch].at[i] = my.log.at[i];
-      committed[my.epoch].last_index = i;
-      note_committed(my.log.at[i - 1], my.log.at[i])
+  for (n : 1 .. my.commit_index) {
+    when (n > committed[my.epoch].last_index)
+      committed[my.epoch].at[n] = my.log.at[n];
+      committed[my.epoch].last_index = n;
+      note_committed(my.log.at[n - 1], my.log.at[n])
     done;
-    check(STATE_MACHINE_SAFETY, committed[my.epoch].at[i] == my.log.at[i])
+    check(STATE_MACHINE_SAFETY, committed[my.epoch].at[n] == my.log.at[n])
   }
 }
 
-#define same_entry(n) (server[i].log.at[n] == server[j].log.at[n])
+hidden byte other, later_slot, each_epoch, lacking;
 
 inline check_state() {
   for (i : 0 .. INSTANCES - 1) {
-    for (j : i + 1 .. INSTANCES - 1) {
-      for (index : 1 .. server[i].log.last_index) {
-        when (server[i].epoch == server[j].epoch && term_of(server[i].log.at[index]) == term_of(server[j].log.at[index]))
-          check(LOG_MATCHING, same_entry(index) && same_entry(index - 1))
+    for (other : i + 1 .. INSTANCES - 1) {
+      for (n : 1 .. server[i].log.last_index) {
+        when (server[i].epoch == server[other].epoch && term_at(server[i].log, n) == term_at(server[other].log, n))
+          check(LOG_MATCHING, server[i].log.at[n] == server[other].log.at[n] && server[i].log.at[n - 1] == server[other].log.at[n - 1])
         done
       }
     }
   }
-  for (i : 0 .. EPOCHS * TERMS - 1) {
-    for (j : i + 1 .. EPOCHS * TERMS - 1) {
-      when (i / TERMS == j / TERMS && leadership[j].sent.at[0])
-        for (index : 1 .. leadership[i].leader_commit) {
-          check(LEADER_COMPLETENESS, leadership[j].sent.at[index] == leadership[i].sent.at[index])
+  for (s : 0 .. EPOCHS * TERMS - 1) {
+    for (later_slot : s + 1 .. EPOCHS * TERMS - 1) {
+      when (s / TERMS == later_slot / TERMS && leadership[later_slot].sent.at[0])
+        for (n : 1 .. leadership[s].leader_commit) {
+          check(LEADER_COMPLETENESS, leadership[later_slot].sent.at[n] == leadership[s].sent.at[n])
         }
       done
     }
   }
   /* The members that keep their data, but lack a committed entry, are no majority. */
-  for (j : 0 .. EPOCHS - 1) {
-    for (index : 1 .. committed[j].last_index) {
-      collect(has(last(committed[j]), i) && !has(lost, i) && server[i].log.at[index] != committed[j].at[index]);
-      check(NOTHING_LOST, 2 * size(set) <= size(names(last(committed[j]))))
+  for (each_epoch : 0 .. EPOCHS - 1) {
+    for (n : 1 .. committed[each_epoch].last_index) {
+      collect(lacking, has(last(committed[each_epoch]), i) && !has(lost, i) && server[i].log.at[n] != committed[each_epoch].at[n]);
+      check(NOTHING_LOST, 2 * size(lacking) <= size(names(last(committed[each_epoch]))))
     }
   }
 }

@@ -22,6 +22,7 @@ from raftudp.core.consensus.messages import (
 )
 from raftudp.core.consensus.state import State
 from raftudp.core.consensus.vocabulary import ANY_INSTANCE, Index, Role, ServerId, Term
+from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.schedules.script import Script
 from raftudp.simulation.schedules.scripted_cluster import MessageType
 from raftudp.simulation.schedules.transcript import render_identity, render_membership
@@ -61,7 +62,7 @@ def script_of(run: str, bounds: Bounds) -> str:
 
 
 def _commands(bounds: Bounds, verb: str, *numbers: int) -> Iterator[str]:
-    me, other, index, commit = numbers
+    me, other, slot, member, index, commit = numbers
     name = bounds.instances[me]
     match verb:
         case "create":
@@ -69,13 +70,15 @@ def _commands(bounds: Bounds, verb: str, *numbers: int) -> Iterator[str]:
             yield from (f"start {new}" for new in bounds.names[bounds.members :])
             yield from (f"start-second {spare}" for spare in bounds.spares)
         case "append":
-            recoveries, later = divmod(other, bounds.terms)
+            recoveries, later = divmod(slot, bounds.terms)
             term = FIRST_TERM + later + 2 * recoveries
             yield f"append {name} epoch={recoveries + 1} term={term} index={index} commit={commit}"
         case "commit":
             yield f"commit {name} {index}"
-        case "request-vote" | "update-term" | "newcomer" | "remove-member":
+        case "request-vote" | "update-term" | "newcomer":
             yield f"{verb} {name} {bounds.instances[other]}"
+        case "remove-member":
+            yield f"{verb} {name} {bounds.names[member]}"
         case "command" if bounds.slow_disk:
             yield from (f"write-slowly {name}", f"command {name}")
         case _:
@@ -130,6 +133,8 @@ class ModelScript(Script):
         if verb in ("state", "compare"):
             return super().command(verb, *words)
         output = super().command(verb, *words)
+        if verb == "recover" and not self._runs(words[0]):
+            raise Violation("recovery", f"the surviving server {words[0]} discards its data")
         for name, machine in self.cluster.machines.items():
             if machine.state.role is Role.LEADER:
                 self._hold_entries(machine.state)

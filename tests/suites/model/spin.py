@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import re
-import shutil
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
+FOLDER = Path(__file__).parent
 MODEL = "raft.pml"
 LETTERS = "ABCDE"
 MEMORY_MB_MAXIMUM = 12_000
@@ -40,6 +40,8 @@ class Bounds(NamedTuple):
     """A leader sends a command before it is durable."""
     followers_commit: bool = False
     """Followers learn the commit index."""
+    tries_all: bool = False
+    """Also the steps that should change nothing, such as a message of an old term."""
 
     @property
     def names(self) -> str:
@@ -52,66 +54,79 @@ class Bounds(NamedTuple):
         return [*self.names, *spares]
 
 
+Edits: TypeAlias = Sequence[tuple[str, str]]
+"""Changes of the model: each text is replaced by another one. It must occur exactly once."""
+
+
 class SearchResult(NamedTuple):
     states: int
     reached: set[str]
 
 
 class SearchError(Exception):
-    """A search was not complete, or had another result than expected."""
+    """A search was not complete, or had another result than expected. The first line says which."""
 
 
 def search(
     bounds: Bounds,
-    without: str = "NOTHING",
+    edits: Edits = (),
     *,
-    hash_bits: int = 22,
-    optimises: bool = True,
-    tries_all: bool = False,
+    hash_bits: int = 20,
+    optimises: bool = False,
 ) -> SearchResult:
     """Visit every state. Raises SearchError if a property is violated, or a state was left out.
 
     `optimises`: the compiler needs three seconds more, and the search is faster.
-    `tries_all`: also take the steps that `matters` in the model skips.
     """
-    settings = {"WITHOUT": without, "NOTES": 1, "TRIES_ALL": int(tries_all)}
-    options = _options(bounds, **settings)
-    with _verifier(options, "-O1" if optimises else "-O0", "-DPRINTF") as folder:
-        output = _run(folder, "./pan", "-n", f"-w{hash_bits}")
+    with copy_of_model(edits) as folder:
+        generate(folder, bounds, NOTES=1)
+        build(folder, "-O1" if optimises else "-O0", "-DPRINTF", "-DNOBOUNDCHECK")
+        output = run(folder, "./pan", "-n", f"-w{hash_bits}")
         if "assertion violated" in output:
-            output += _trail(folder, _options(bounds, **settings, PRINTS=1))
+            output += _trail(folder, _options(bounds, NOTES=1, PRINTS=1))
+    return result_of(output)
+
+
+def result_of(output: str) -> SearchResult:
+    """Read the output of `pan`. Raises SearchError unless the search was complete and correct."""
+    if violated := re.search(r"^violated (\w+)", output, re.MULTILINE):
+        raise SearchError(f"The model violates {violated[1]}.\n{output}")
+    if "invalid array index" in output:
+        raise SearchError(f"The model uses an invalid array index.\n{output}")
     states = re.search(r"(\S+) states, stored", output)
     is_incomplete = re.search("not completed|too small|MEMLIM|out of memory", output)
     if states is None or is_incomplete or "errors: 0" not in output:
-        raise SearchError(output)
+        raise SearchError(f"The search is not complete.\n{output}")
     return SearchResult(int(float(states[1])), set(re.findall(r"reached (\w+)\n", output)))
 
 
-def counterexample(bounds: Bounds, without: str, violated: str) -> str:
-    """A shortest run that violates this property if this rule is left out."""
-    settings = {"WITHOUT": without, "PROPERTY": violated, "WAITS": 1, "TRIES_ALL": 1}
-    with _verifier(_options(bounds, **settings), "-O0", "-DBFS") as folder:
-        output = _run(folder, "./pan", "-n", "-w20")
+def counterexample(bounds: Bounds, edits: Edits, violated: str) -> str:
+    """A shortest run of the changed model that violates this property."""
+    settings = {"PROPERTY": violated, "WAITS": 1, "TRIES_ALL": 1, "SHORTEST": 1}
+    with copy_of_model(edits) as folder:
+        generate(folder, bounds, **settings)
+        build(folder, "-O0", "-DBFS", "-DNOBOUNDCHECK")
+        output = run(folder, "./pan", "-n", "-w20")
         if "assertion violated" in output:
             output = _trail(folder, _options(bounds, **settings, PRINTS=1))
     if f"violated {violated}" not in output:
-        raise SearchError(output)
+        raise SearchError(f"No run violates {violated}.\n{output}")
     return output
 
 
-def random_run(bounds: Bounds, seed: int, statements: int = 50_000) -> str:
-    """A run with all rules. The seed must be positive."""
+def random_run(bounds: Bounds, seed: int, edits: Edits = (), statements: int = 50_000) -> str:
+    """A run in which the leader waits as the code does. The seed must be positive."""
     options = _options(bounds, WAITS=1, TRIES_ALL=1, PRINTS=1, RANDOM=seed)
-    with _copy_of_model() as folder:
-        output = _run(folder, "spin", *options, "-T", "-B", f"-n{seed}", f"-u{statements}", MODEL)
-    if "violated" in output or "Error" in output:
-        raise SearchError(output)
+    with copy_of_model(edits) as folder:
+        output = run(folder, "spin", *options, "-T", "-B", f"-n{seed}", f"-u{statements}", MODEL)
+    if failure := re.search("violated .*|Error.*", output):
+        raise SearchError(f"A random run failed: {failure[0]}.\n{output}")
     return output
 
 
 def _options(bounds: Bounds, **settings: object) -> list[str]:
     instances = bounds.instances
-    # The sizes of `Entry` and `choose` in vocabulary.pml.
+    # The limits of `entry_of` in vocabulary.pml and `any` in steps.pml.
     assert (
         bounds.members + bounds.new_names <= 5 and len(instances) <= 6 and len(bounds.spares) <= 2
     )
@@ -124,45 +139,42 @@ def _options(bounds: Bounds, **settings: object) -> list[str]:
         "SPARE_NAME_2": LETTERS.index(bounds.spares[1:]),
         "REMOVABLE": sum(1 << LETTERS.index(name) for name in bounds.removable),
         "CANDIDATES": sum(1 << n for n, one in enumerate(instances) if one[0] in bounds.candidates),
-        "WITHOUT": "NOTHING",
         "PROPERTY": "ALL",
-        **dict.fromkeys(("WAITS", "TRIES_ALL", "PRINTS", "RANDOM", "NOTES"), 0),
+        **dict.fromkeys(("WAITS", "SHORTEST", "PRINTS", "RANDOM", "NOTES"), 0),
         **settings,
     }
     return [f"-D{name}={value}" for name, value in values.items()]
 
 
 @contextmanager
-def _copy_of_model() -> Iterator[str]:
+def copy_of_model(edits: Edits = ()) -> Iterator[Path]:
+    """A temporary folder with the changed model."""
+    texts = {source.name: source.read_text() for source in FOLDER.glob("*.pml")}
+    for old, new in edits:
+        if (count := sum(text.count(old) for text in texts.values())) != 1:
+            raise ValueError(f"The model has {old!r} {count} times. Adapt the edit to the model.")
+        texts = {name: text.replace(old, new) for name, text in texts.items()}
     with TemporaryDirectory() as folder:
-        for source in Path(__file__).parent.glob("*.pml"):
-            shutil.copy(source, folder)
-        yield folder
+        for name, text in texts.items():
+            Path(folder, name).write_text(text)
+        yield Path(folder)
 
 
-@contextmanager
-def _verifier(options: list[str], *flags: str) -> Iterator[str]:
-    """A folder with `pan`, the program that Spin generates for the search."""
-    with _copy_of_model() as folder:
-        _run(folder, "spin", *options, "-a", MODEL)
-        always = (
-            "-w",
-            "-DSAFETY",
-            "-DNOREDUCE",
-            "-DNOFAIR",
-            "-DNOCOMP",
-            "-DNOBOUNDCHECK",
-            f"-DMEMLIM={MEMORY_MB_MAXIMUM}",
-        )
-        _run(folder, "gcc", *always, *flags, "-o", "pan", "pan.c")
-        yield folder
+def generate(folder: Path, bounds: Bounds, **settings: object) -> None:
+    """Write `pan.c`, the source of the program that searches."""
+    run(folder, "spin", *_options(bounds, **settings), "-a", MODEL)
 
 
-def _trail(folder: str, options: list[str]) -> str:
-    return _run(folder, "spin", *options, "-T", "-B", "-t", MODEL)
+def build(folder: Path, *flags: str) -> None:
+    always = ("-w", "-DSAFETY", "-DNOREDUCE", "-DNOFAIR", "-DNOCOMP")
+    run(folder, "gcc", *always, f"-DMEMLIM={MEMORY_MB_MAXIMUM}", *flags, "-o", "pan", "pan.c")
 
 
-def _run(folder: str, *command: str) -> str:
+def _trail(folder: Path, options: list[str]) -> str:
+    return run(folder, "spin", *options, "-T", "-B", "-t", MODEL)
+
+
+def run(folder: Path, *command: str) -> str:
     result = subprocess.run(command, cwd=folder, capture_output=True, text=True, check=False)
     if result.returncode and "assertion violated" not in result.stdout:
         raise SearchError(f"{command[0]} failed: {result.stdout}{result.stderr}")

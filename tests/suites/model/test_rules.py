@@ -11,6 +11,7 @@ from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs
 from raftudp.simulation.planted_bugs.planting import PlantedBug, planted
 from tests.suites.model import bugs
 from tests.suites.model.replay import ModelScript, script_of
+from tests.suites.model.rules import WITHOUT
 from tests.suites.model.spin import Bounds, counterexample
 
 BUGS = {
@@ -46,6 +47,13 @@ NEEDED = [
     ),
     NeededRule("COUNT_ONCE", ELECTION, "vote-counted-twice", "election", FOUR),
     NeededRule("COMPARE_LOGS", APPLIED, "outdated-log-gets-votes", "state machine safety", THREE),
+    NeededRule(
+        "LATER_TERM_WINS",
+        COMPLETENESS,
+        "longer-log-beats-later-term",
+        "leader completeness",
+        THREE._replace(terms=3, entries=3, candidates="AB"),
+    ),
     NeededRule("CHECK_PREVIOUS", "LOG_MATCHING", "consistency-unchecked", "log matching", THREE),
     NeededRule("TRUNCATE_ONLY_CONFLICTS", LOST, "truncation-on-any-overlap", "commitment", THREE),
     NeededRule("MATCH_VERIFIED", LOST, "match-index-from-whole-log", "commitment", THREE),
@@ -63,6 +71,13 @@ NEEDED = [
         "prior-term-commit",
         "commitment",
         THREE._replace(terms=4, candidates="AB"),
+    ),
+    NeededRule(
+        "ACK_OF_THIS_TERM",
+        LOST,
+        "acknowledgement-of-older-term-counted",
+        "commitment",
+        Bounds(slow_disk=True),
     ),
     NeededRule(
         "COUNT_DURABLE", LOST, "whole-log-taken-for-durable", "commitment", Bounds(slow_disk=True)
@@ -106,13 +121,21 @@ NEEDED = [
         "state machine safety",
         Bounds(terms=3, entries=1, recovers=True, followers_commit=True),
     ),
+    NeededRule(
+        "SURVIVOR_KEEPS_DATA",
+        "MEMBERS_KEEP_DATA",
+        "survivor-obeys-earlier-vacate",
+        "recovery",
+        Bounds(spares="C", twins=True, terms=1, entries=1, recovers=True),
+    ),
 ]
 
 
 @pytest.mark.parametrize("rule", NEEDED, ids=lambda rule: rule.name)
 def test_a_counterexample_fails_only_with_the_bug(rule: NeededRule) -> None:
     """With the bug, the servers follow the model until a check stops them."""
-    script = script_of(counterexample(rule.bounds, rule.name, rule.violated), rule.bounds)
+    run = counterexample(rule.bounds, WITHOUT[rule.name], rule.violated)
+    script = script_of(run, rule.bounds)
     print(script)
     with planted(BUGS[rule.bug]), pytest.raises(Violation) as caught:
         ModelScript(rules=False).run(script)

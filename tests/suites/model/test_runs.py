@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections import Counter
 
 import pytest
@@ -10,23 +9,9 @@ import pytest
 from raftudp.core.consensus.trace import Action
 from raftudp.simulation.planted_bugs.planting import planted
 from tests.suites.model.replay import Difference, ModelScript, script_of
-from tests.suites.model.spin import Bounds, random_run
+from tests.suites.model.searches import RUNS, SEEDS
+from tests.suites.model.spin import random_run
 from tests.suites.model.test_rules import BUGS
-
-SEEDS = int(os.environ.get("MODEL_SEEDS", "10"))
-WIDE = Bounds(terms=6, entries=7, losses=1, followers_commit=True)
-RUNS = {
-    "raft": (WIDE._replace(members=5, slow_disk=True), {Action.TRUNCATE, Action.RESUME}),
-    "returns": (WIDE._replace(spares="CA", twins=True), {Action.VACATE, Action.FILL}),
-    "resizing": (
-        WIDE._replace(new_names=2, spares="B", removable="ABCDE", slow_disk=True),
-        {Action.ADD, Action.REMOVE},
-    ),
-    "recovery": (
-        WIDE._replace(spares="BC", twins=True, terms=4, entries=5, losses=2, recovers=True),
-        {Action.ADOPT_EPOCH, Action.ADD},
-    ),
-}
 
 
 @pytest.mark.parametrize("name", RUNS)
