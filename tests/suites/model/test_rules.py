@@ -32,7 +32,7 @@ class NeededRule(NamedTuple):
 
 
 THREE = Bounds(restarts=False)
-THREE_TERMS = Bounds(terms=3, restarts=False, commands=False)
+THREE_TERMS = Bounds(terms=3, candidates="AB", restarts=False, commands=False)
 RETURN = Bounds(spares="C", losses=1, restarts=False)
 FOUR = Bounds(members=4, restarts=False, commands=False)
 ELECTION, COMPLETENESS = "ELECTION_SAFETY", "LEADER_COMPLETENESS"
