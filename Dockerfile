@@ -22,9 +22,8 @@ RUN pip install --no-cache-dir --quiet --root-user-action ignore -r /build.txt \
         $(command -v cc >/dev/null || echo ziglang) \
     && pip wheel --no-cache-dir --quiet --wheel-dir /wheels -r /run.txt
 
-# An environment without pip, which both images copy as one layer. Images of Python have no compiled
-# files of the standard library, and containers can't write any. With them, a start takes less than
-# half the time.
+# An environment without pip. Images of Python have no compiled files of the standard library, and
+# containers can't write any. With them, a start takes less than half the time.
 FROM wheels AS installed
 ENV PYTHONPYCACHEPREFIX=/opt/raftudp/compiled
 RUN python3 -m venv --without-pip /opt/raftudp \
@@ -42,10 +41,13 @@ RUN pip wheel --no-cache-dir --no-deps --no-build-isolation --wheel-dir /wheels 
         --find-links /wheels raftudp \
     && python3 -m compileall -q /opt/raftudp/lib
 
-FROM ${BASE} AS servidor
+# Both images share this layer, so it is copied, pushed and pulled only once.
+FROM ${BASE} AS common
+COPY --from=installed /opt/raftudp /opt/raftudp
+
+FROM common AS servidor
 LABEL org.opencontainers.image.title="raftudp servidor" \
       org.opencontainers.image.description="A replica of a key/value store: Raft over plain UDP"
-COPY --from=installed /opt/raftudp /opt/raftudp
 ENV PATH=/opt/raftudp/bin:/usr/local/bin:/usr/bin:/bin \
     PYTHONDONTWRITEBYTECODE=1 \
     PYTHONPYCACHEPREFIX=/opt/raftudp/compiled \
@@ -58,10 +60,9 @@ HEALTHCHECK NONE
 ENTRYPOINT ["raftudp"]
 CMD ["serve"]
 
-FROM ${BASE} AS cliente
+FROM common AS cliente
 LABEL org.opencontainers.image.title="raftudp cliente" \
       org.opencontainers.image.description="The shell of a key/value store: Raft over plain UDP"
-COPY --from=installed /opt/raftudp /opt/raftudp
 RUN ln -s /opt/raftudp/bin/raftudp /opt/raftudp/bin/raftudp-shell /usr/local/bin/ \
     && ln -s /opt/raftudp/bin/raftudp-shell /usr/local/bin/cliente
 ENV PATH=/opt/raftudp/bin:/usr/local/bin:/usr/bin:/bin \
