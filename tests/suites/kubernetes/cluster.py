@@ -18,11 +18,12 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 from tempfile import mkdtemp
 from typing import Any, TypeVar
 
+from tests.suites.kubernetes.observers import Observers
 from tests.suites.kubernetes.user import changed, paste
 from tests.suites.manual import CodeBlock, block
 
@@ -30,13 +31,15 @@ ROOT = Path(__file__).resolve().parents[3]
 TIMEOUT_S = 300.0
 """For whatever a healthy cluster does, on a busy machine."""
 LONG_TIMEOUT = f"RAFTUDP_TIMEOUT={TIMEOUT_S:.0f}"
-POLL_S = 1.0
+POLL_S_MINIMUM, POLL_S_MAXIMUM = 0.25, 1.0
 REGISTRY = os.environ.get("RAFTUDP_TEST_REGISTRY", "localhost:5001")
 TAG = f"test-{secrets.token_hex(3)}"
 """Of the images. A new one in every run: a node that has a tag does not pull it again."""
 THREE = ("ss-0", "ss-1", "ss-2")
 SILENCE = re.compile(r"(?i)(not|no|no\s+server)\s+answer|can't\s+(be\s+)?resolve")
 """In the error of a command that refuses to act while a server is silent."""
+observers_of = cache(Observers)
+"""By namespace. The fixture that removes a namespace closes them."""
 
 
 Seen = TypeVar("Seen")
@@ -178,7 +181,7 @@ class Cluster:
 
     def pods(self) -> dict[str, PodSeen]:
         """The replicas' pods by name, also those that are ending."""
-        items = json.loads(self.kubectl("get", "pods", "-l", self.label, "-o", "json"))["items"]
+        items = observers_of(self.namespace).pods(self.label, TIMEOUT_S)
         pods = {item["metadata"]["name"]: _pod(item) for item in items}
         for name, pod in pods.items():
             self.addresses[name] |= {pod.address} - {""}
@@ -201,7 +204,8 @@ class Cluster:
 
     def status(self) -> dict[str, dict[str, Any]]:
         """One status, by name. A replica may be missing, or have only an error."""
-        return {line["name"]: line for line in self.attempt("status") if "name" in line}
+        lines = _objects(observers_of(self.namespace).status(self.client))
+        return {line["name"]: line for line in lines if "name" in line}
 
     def states(self) -> dict[str, str]:
         """The state of each replica, by name."""
@@ -357,11 +361,14 @@ def run(*words: str) -> str:
 
 
 def until_timeout() -> Iterator[None]:
-    """Repeat until the caller stops the loop or the time limit is reached."""
+    """Repeat until the caller stops the loop or the time limit is reached.
+
+    The pause is longer after a slow round, which has usually started a process.
+    """
     deadline = time.monotonic() + TIMEOUT_S
-    while time.monotonic() < deadline:
+    while (began := time.monotonic()) < deadline:
         yield
-        time.sleep(POLL_S)
+        time.sleep(min(POLL_S_MINIMUM + 5 * (time.monotonic() - began), POLL_S_MAXIMUM))
 
 
 def _objects(text: str) -> list[dict[str, Any]]:

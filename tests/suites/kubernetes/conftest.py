@@ -19,6 +19,7 @@ from tests.suites.kubernetes.cluster import (
     TAG,
     TIMEOUT_S,
     Cluster,
+    observers_of,
     run,
     with_own_images,
 )
@@ -27,8 +28,8 @@ from tests.suites.manual import block
 
 BURIAL_INTERVAL_S = 1.0
 LONGEST_FIRST = (
-    *("mistakes", "helm_changes", "volumes", "helm", "offsite_backups", "operations"),
-    *("upgrades", "changes", "losses", "clients", "tutorial", "stops", "move_from_etcd"),
+    *("mistakes", "helm_changes", "volumes", "helm", "changes", "losses", "offsite_backups"),
+    *("operations", "upgrades", "tutorial", "faults", "move_from_etcd", "basics"),
 )
 """These files run first, so that all workers end at about the same time."""
 
@@ -81,6 +82,7 @@ def namespace(*, made: bool) -> Iterator[Cluster]:
         with burying(cluster) if is_old_version() else nullcontext():
             yield cluster
     finally:
+        observers_of(cluster.namespace).close()
         if "RAFTUDP_TEST_KEEP" not in os.environ:
             cluster.kubectl("delete", "statefulset,deployment", "--all", "--wait=false")
             run("kubectl", "delete", "namespace", cluster.namespace, "--wait=false")
