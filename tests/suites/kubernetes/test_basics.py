@@ -1,4 +1,4 @@
-"""A new cluster, used as the manual says."""
+"""A new cluster, used as the manual says, and what its pods may do. No test disturbs it."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ import pexpect
 import pytest
 
 from tests.suites.kubernetes.cluster import REGISTRY, TAG, THREE, TIMEOUT_S, Cluster, run
+from tests.suites.kubernetes.conftest import namespace
 from tests.suites.kubernetes.gateway import forwarded
+from tests.suites.kubernetes.user import changed
+from tests.suites.manual import block
 
 pytestmark = pytest.mark.timeout(1200)
 PROMPT = "raftudp> "
@@ -116,6 +119,94 @@ def test_evictions_take_one_replica_at_a_time(cluster: Cluster) -> None:
         lambda: cluster.kubectl("get", "poddisruptionbudget", "raftudp", "-o", path),
         lambda told: told == "3 1",
     )
+
+
+def test_pods_have_the_rights_that_they_need_and_no_others(cluster: Cluster) -> None:
+    """A replica can read its StatefulSet.
+
+    Commands in its pod and in the client's can change the marker. Only the Job that creates the key
+    can read the Secret.
+    """
+
+    def may(account: str, verb: str, what: str) -> bool:
+        user = f"--as=system:serviceaccount:{cluster.namespace}:{account}"
+        return cluster.kubectl("auth", "can-i", verb, what, user, check=False).startswith("yes")
+
+    assert may("raftudp-replica", "get", "statefulsets/ss")
+    for account in ("raftudp-replica", "raftudp-operator"):
+        assert may(account, "update", "configmaps/raftudp-marker")
+    assert may("raftudp-key", "update", "secrets/raftudp-key")
+    for account in ("raftudp-replica", "raftudp-operator", "raftudp-key"):
+        assert not may(account, "list", "secrets")
+        assert not may(account, "create", "pods")
+        assert not may(account, "update", "statefulsets/ss")
+        assert not may(account, "get", "configmaps/another")
+    assert not may("raftudp-operator", "get", "secrets/raftudp-key")
+
+
+def test_all_pods_meet_the_restricted_standard(cluster: Cluster) -> None:
+    """The API server refuses other pods in this namespace."""
+    words = ("run", "other", "--image=other", "--dry-run=server")
+    told = cluster.kubectl(*words, check=False)
+    if "created" in told:
+        pytest.skip("the cluster does not enforce Pod Security: Kubernetes does so since 1.23")
+    assert 'violates PodSecurity "restricted' in told
+    cluster.wait_for_voters(*THREE)
+    (written,) = cluster.shell("submit write restricted yes")
+    assert written["outcome"] == "done"
+
+
+def test_a_replica_has_no_rights_in_its_container(cluster: Cluster) -> None:
+    """It does not run as root, and the root file system is read-only."""
+    script = "import os; print(os.getuid()); open('/opt/x', 'w')"
+    told = cluster.kubectl(
+        "exec", "ss-0", "--", "/opt/raftudp/bin/python", "-c", script, check=False
+    )
+    assert told.startswith("10001\n")
+    assert "Read-only file system" in told
+
+
+def test_the_replica_is_not_process_1(cluster: Cluster) -> None:
+    """The kernel ignores signals for process 1 that it does not handle yet."""
+    assert "raftudp" not in cluster.kubectl("exec", "ss-0", "--", "cat", "/proc/1/cmdline")
+
+
+def test_a_client_in_another_namespace_writes(cluster: Cluster) -> None:
+    """It knows only one server, which does not lead.
+
+    It finds the leader by the name that this server reports.
+    """
+    with namespace(made=True) as other:
+        copy = block("guides/kubernetes/kubectl.md", "raftudp-application-key")
+        cluster.follow(changed(copy, {"my-app": other.namespace}))
+        container = {
+            "name": "app",
+            "image": f"{REGISTRY}/cliente:{TAG}",
+            "env": [{"name": "RAFTUDP_TIMEOUT", "value": f"{TIMEOUT_S:.0f}"}],
+            "resources": {"requests": {"cpu": "50m"}},
+            "volumeMounts": [{"name": "key", "mountPath": "/etc/raftudp/key"}],
+        }
+        pod = {
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": {"name": "app", "labels": {"raftudp-client": "true"}},
+            "spec": {
+                "containers": [container],
+                "terminationGracePeriodSeconds": 1,
+                "volumes": [{"name": "key", "secret": {"secretName": "raftudp-application-key"}}],
+            },
+        }
+        # A new namespace refuses pods until Kubernetes has created this account.
+        other.wait_for_output("serviceaccount/default", "get", "serviceaccounts", "-o", "name")
+        other.kubectl("apply", "-f", "-", text=json.dumps(pod))
+        other.kubectl("wait", "--for=condition=Ready", "pod/app", f"--timeout={TIMEOUT_S:.0f}s")
+        server = f"{cluster.follower()}.ss-service.{cluster.namespace}.svc:6000"
+        options = ("--servers", server, "--key-file", "/etc/raftudp/key/key", "--json")
+        words = ("raftudp-shell", *options, "-c", "submit write from-elsewhere yes")
+        told = other.kubectl("exec", "app", "--", *words)
+    assert json.loads(told)["outcome"] == "done"
+    (read,) = cluster.shell("submit read from-elsewhere")
+    assert read["value"] == "yes"
 
 
 _START = """

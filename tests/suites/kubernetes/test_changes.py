@@ -11,8 +11,9 @@ import pytest
 
 from raftudp.diagnosis.own_state import LEADER_MISSED_US
 from tests.suites.integration.replicas import time_s
-from tests.suites.kubernetes.cluster import THREE, Cluster
+from tests.suites.kubernetes.cluster import THREE, TIMEOUT_S, Cluster
 from tests.suites.kubernetes.load import Load
+from tests.suites.manual import block
 
 pytestmark = pytest.mark.timeout(1200)
 FIVE = (*THREE, "ss-3", "ss-4")
@@ -31,6 +32,16 @@ def early_log(cluster: Cluster, name: str) -> str:
     lines = cluster.kubectl("logs", name).splitlines()
     end_s = time_s(json.loads(lines[0])) + 0.8 * LEADER_MISSED_US / 1e6
     return "\n".join(line for line in lines if time_s(json.loads(line)) < end_s)
+
+
+def wait_for_addresses(cluster: Cluster, addresses: set[str]) -> None:
+    """Wait until all replicas vote, and have these addresses in their membership."""
+
+    def listed() -> set[str]:
+        lines = cluster.wait_for_voters(*THREE).values()
+        return {member["address"] for line in lines for member in line["membership"]}
+
+    cluster.wait_for(f"the addresses {addresses}", listed, lambda seen: seen == addresses)
 
 
 def test_a_deleted_pod_returns(cluster: Cluster, tmp_path: Path, tell: Tell) -> None:
@@ -69,10 +80,23 @@ def test_all_three_deleted_at_once_stop_one_after_the_other(
 
 
 def test_a_rolling_update_loses_nothing(cluster: Cluster, tmp_path: Path, tell: Tell) -> None:
-    """Every write is done, every pod is replaced, and no container had to restart."""
+    """Every write is done, every pod is replaced, and no container had to restart.
+
+    The update also replaces the addresses of older manifests, which resolve only in their own
+    namespace.
+    """
+    full = {f"{name}.ss-service.{cluster.namespace}.svc:6000" for name in THREE}
+    wait_for_addresses(cluster, full)
+    short = "RAFTUDP_ADDRESS=$(RAFTUDP_NAME).ss-service:6000"
+    finished = ("rollout", "status", "statefulset/ss", f"--timeout={TIMEOUT_S:.0f}s")
+    cluster.kubectl("set", "env", "statefulset/ss", short)
+    cluster.kubectl(*finished)
+    wait_for_addresses(cluster, {f"{name}.ss-service:6000" for name in THREE})
     before, client_before = cluster.ready_pods(), client_restarts(cluster)
     with Load(cluster, tmp_path / "rollout") as load:
-        cluster.roll()
+        cluster.kubectl("rollout", "undo", "statefulset/ss")
+        cluster.kubectl(*finished)
+        wait_for_addresses(cluster, full)
     after = cluster.ready_pods()
     assert all(after[name].uid != before[name].uid for name in THREE)
     assert not any(pod.restarts for pod in after.values())
@@ -106,3 +130,21 @@ def test_voters_follow_the_scale(cluster: Cluster, tmp_path: Path, tell: Tell) -
         lambda told: sorted(re.findall(r"(?m)^ss-\d +(leader|follower) ", told)) == ROLES,
     )
     assert "spelling" not in told
+
+
+def test_the_clients_pod_is_not_needed(cluster: Cluster) -> None:
+    """Draining a node removes it permanently.
+
+    Status and commands work from a replica's pod, and the script creates `c1` again without
+    changing the replicas.
+    """
+    before = cluster.ready_pods()
+    cluster.kubectl("delete", "pod", "c1")
+    from_replica = Cluster(cluster.namespace)
+    from_replica.client = "ss-0"
+    from_replica.wait_for_state("ready")
+    assert "exists already" in cluster.kubectl("exec", "ss-0", "--", "raftudp", "init")
+    cluster.follow(block("guides/kubernetes/kubectl.md", "--client"))
+    (written,) = cluster.shell("submit write c1 back")
+    assert written["outcome"] == "done"
+    assert cluster.pods() == before

@@ -1,4 +1,4 @@
-"""Frozen pods, and pods without a connection."""
+"""Replicas that are frozen, disconnected or stopped. Their pods stay."""
 
 from __future__ import annotations
 
@@ -17,6 +17,9 @@ from tests.suites.kubernetes.nodes import need_processes
 
 WRITES = 50
 """So many are committed while a fault lasts."""
+STOP = ("raftudp-shell", "-c", "stop ss-1")
+OUTCOME_UNKNOWN = 3
+"""The exit status if the replica stops and its answer is lost."""
 pytestmark = pytest.mark.timeout(1200)
 
 
@@ -123,3 +126,18 @@ def test_a_disconnected_leader_is_replaced(
     restarts = {name: pod.restarts for name, pod in cluster.pods().items()}
     assert restarts == {name: pod.restarts for name, pod in pods.items()}
     tell(load.check())
+
+
+def test_a_stop_in_the_shell_restarts_nothing_but_the_program(cluster: Cluster) -> None:
+    """Also several times: Kubernetes would wait longer before each restart of the container."""
+    seen = {cluster.instance_ids()["ss-1"]}
+    for _ in range(3):
+        done = cluster.run_when_answered(*cluster.exec_words("c1", *STOP))
+        assert done.returncode in (0, OUTCOME_UNKNOWN), done.stderr
+        cluster.wait_for(
+            "another incarnation",
+            lambda: cluster.status().get("ss-1", {}).get("incarnation"),
+            lambda found: found not in (None, *seen),
+        )
+        seen.add(cluster.instance_ids()["ss-1"])
+    assert cluster.pods()["ss-1"].restarts == 0

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import re
 import shlex
+import subprocess
 from pathlib import Path
 
 import pexpect
@@ -109,6 +110,38 @@ def test_a_lost_quorum_is_reported_and_recovered(cluster: Cluster) -> None:
     (read,) = cluster.shell("submit read before-the-recovery")
     assert read["value"] == "yes"
     cluster.kubectl("rollout", "status", "statefulset/ss", f"--timeout={TIMEOUT_S:.0f}s")
+
+
+def test_a_pod_with_the_only_copy_says_why_it_stays(cluster: Cluster) -> None:
+    """`kubectl describe` shows the reason, the command that helps, and the one that ends the
+    pod. A backup from that pod brings the data back after the total loss.
+    """
+    lost = cluster.wait_for_voters(*THREE)["ss-0"]["cluster_id"]
+    cluster.shell("put rescued yes")
+    cluster.wait_until_kept_by("ss-0")
+    before = cluster.ready_pods()
+    cluster.kill("ss-1", "ss-2")
+    cluster.wait_for_state("quorum-lost")
+    cluster.kubectl("delete", "pod", "ss-0", "--wait=false")
+    cluster.follow_until("raftudp recover", block("guides/kubernetes/repair.md", "shell -c status"))
+    cluster.follow(block("guides/kubernetes/repair.md", "> rescued"))
+    told = cluster.follow_until("MayHoldOnlyCopy", block("guides/kubernetes/repair.md", "describe"))
+    assert "raftudp recover --from ss-0" in told
+    assert f"kubectl exec -n {cluster.namespace} ss-0 -- sh -c 'kill -9 -1'" in told
+    # It kills its own container, so it may end with an error, or wait for an answer.
+    kill = cluster.adapted(block("guides/kubernetes/repair.md", "kill -9"))
+    killing = subprocess.Popen(shlex.split(kill))
+    try:
+        cluster.wait_until_recreated(before, "ss-0")
+    finally:
+        killing.kill()
+        killing.wait()
+    cluster.wait_for_state("total-loss")
+    restore = block("guides/kubernetes/repair.md", "raftudp restore")
+    script = changed(restore, {"$id": lost, "monday": str(cluster.home / "rescued")})
+    done = cluster.run_when_answered("sh", "-c", cluster.adapted(script))
+    assert done.returncode == 0, done.stderr
+    assert cluster.shell("get rescued")[0]["value"] == "yes"
 
 
 def test_a_total_loss_is_reported_and_a_new_cluster_created(

@@ -40,6 +40,16 @@ def data_of(cluster: Cluster, kind: str, name: str) -> dict[str, str]:
     return dict(found.get("data") or {})
 
 
+def kept_by_a_deployment(cluster: Cluster) -> list[object]:
+    """The pods, the instances, the key and the marker."""
+    return [
+        cluster.ready_pods(),
+        cluster.instance_ids(),
+        data_of(cluster, "secret", "raftudp-key"),
+        data_of(cluster, "configmap", "raftudp-marker"),
+    ]
+
+
 def wait_until_gone(cluster: Cluster, kinds: str) -> None:
     """Wait until the deleted objects have ended."""
     cluster.wait_for(
@@ -70,27 +80,12 @@ def test_every_replica_has_a_volume(durable: Cluster) -> None:
 
 
 def test_deployed_again_nothing_changes(durable: Cluster) -> None:
-    """Key, marker, pods and data are the same, with and without a build.
-
-    The script prints the same next command.
-    """
+    """Key, marker, pods and data are the same. The script prints the same next command."""
     durable.shell("submit write deployed once")
-    before = (
-        durable.ready_pods(),
-        durable.instance_ids(),
-        data_of(durable, "secret", "raftudp-key"),
-        data_of(durable, "configmap", "raftudp-marker"),
-    )
-    for options in ((), ("--no-build",)):
-        durable.wait_for_ready_count(3)
-        assert deploy(durable, *options).startswith("next: kubectl exec")
-    after = (
-        durable.pods(),
-        durable.instance_ids(),
-        data_of(durable, "secret", "raftudp-key"),
-        data_of(durable, "configmap", "raftudp-marker"),
-    )
-    assert after == before
+    before = kept_by_a_deployment(durable)
+    durable.wait_for_ready_count(3)
+    assert deploy(durable).startswith("next: kubectl exec")
+    assert kept_by_a_deployment(durable) == before
     (read,) = durable.shell("submit read deployed")
     assert read["value"] == "once"
 
@@ -98,7 +93,7 @@ def test_deployed_again_nothing_changes(durable: Cluster) -> None:
 def test_the_script_waits_for_the_new_container_of_the_client(durable: Cluster) -> None:
     """The pod stays Ready while its container is replaced. A hook makes that slow.
 
-    The user's files in /tmp are kept.
+    The user's files in /tmp are kept. Without a build, too, nothing else changes.
     """
     rendered = yaml.safe_load_all(deploy(durable, "--render", "-"))
     (pod,) = (each for each in rendered if each["kind"] == "Pod")
@@ -108,11 +103,14 @@ def test_the_script_waits_for_the_new_container_of_the_client(durable: Cluster) 
     durable.kubectl("create", "-f", "-", text=json.dumps(pod))
     durable.kubectl("wait", "--for=condition=Ready", "pod/c1", f"--timeout={TIMEOUT_S:.0f}s")
     durable.kubectl("exec", "c1", "--", "touch", "/tmp/kept")
+    before = kept_by_a_deployment(durable)
     durable.wait_for_ready_count(3)
-    deploy(durable, "--no-build")  # this names the image by its digest
+    told = deploy(durable, "--no-build")  # this names the image by its digest
     restarts = "jsonpath={.status.containerStatuses[0].restartCount}"
     assert durable.kubectl("get", "pod", "c1", "-o", restarts) == "1"
     durable.kubectl("exec", "c1", "--", "rm", "/tmp/kept")
+    assert told.startswith("next: kubectl exec")
+    assert kept_by_a_deployment(durable) == before
 
 
 def test_the_api_server_accepts_the_single_file(durable: Cluster, tmp_path: Path) -> None:
@@ -131,15 +129,6 @@ def test_the_api_server_accepts_the_single_file(durable: Cluster, tmp_path: Path
         assert told.count("(server dry run)") == len(known) > 10
         assert not other.pods()
     assert len(durable.pods()) == len(THREE)
-
-
-def test_a_pod_keeps_its_identity(durable: Cluster, tmp_path: Path, tell: Tell) -> None:
-    """The leader's pod is deleted under load."""
-    before = durable.instance_ids()
-    with Load(durable, tmp_path / "one") as load:
-        durable.delete(durable.leader())
-    assert durable.instance_ids() == before
-    tell(load.check())
 
 
 def test_two_deleted_at_once_keep_their_identities(
