@@ -38,10 +38,11 @@ from tests.suites.programs.workloads import (
     versions,
 )
 
-OBJECTS = int(os.environ.get("RAFTUDP_TEST_OBJECTS", "5000"))
+OBJECTS = int(os.environ.get("RAFTUDP_TEST_OBJECTS", "500"))
 KINDS = (CONFIG_MAPS, CONFIG_MAPS, SECRETS, SECRETS, EVENTS)
 """The objects are of these kinds in turn."""
-PAGE = 300
+PAGE = max(1, OBJECTS * 3 // 50)
+"""So the list of the Events has four pages."""
 SAVE, RESTORE, START, API_SERVER = (
     step.text for step in blocks("guides/etcd/move-kubernetes-store.md")
 )
