@@ -17,10 +17,10 @@ jobs:
           - tox -e scheduled
           - old-kubernetes
           - tox -e integration -- tests/suites/programs/test_soak.py
-          - tox -e kubernetes -- -m scheduled tests/suites/programs/test_soak_of_kubernetes.py
+          - tox -e kubernetes -- tests/suites/programs/test_soak_of_kubernetes.py tests/suites/programs/test_move_of_kubernetes.py
           - tox -e fuzz
           - tox -e benchmarks
     uses: ./.github/workflows/stage.yaml
     with:
       arguments: ${{ matrix.arguments }}
-      soak-seconds: "3600"
+      is-large: true

@@ -4,7 +4,7 @@ on:
   workflow_call:
     inputs:
       arguments: { type: string, required: true }
-      soak-seconds: { type: string, default: "0" }
+      is-large: { type: boolean, default: false }
 permissions:
   contents: read
 defaults:
@@ -18,7 +18,8 @@ jobs:
     timeout-minutes: 180
     env:
       ARGUMENTS: ${{ inputs.arguments }}
-      RAFTUDP_TEST_SECONDS: ${{ inputs.soak-seconds }}
+      RAFTUDP_TEST_SECONDS: ${{ inputs.is-large && 3600 || 0 }}
+      RAFTUDP_TEST_OBJECTS: ${{ inputs.is-large && 5000 || 500 }}
       ON_HOST: ${{ endsWith(inputs.arguments, 'kubernetes') && !startsWith(inputs.arguments, 'tox') }}
     steps:
       - uses: actions/checkout@v4
@@ -33,6 +34,6 @@ jobs:
       # Other tests need Debian's etcd, and create network namespaces.
       - if: env.ON_HOST != 'true'
         run: |
-          docker run --privileged --init --shm-size 1g --env CI --env ARGUMENTS --env RAFTUDP_TEST_SECONDS --workdir /checkout \
-            --volume "$PWD:/checkout" --volume "$(type -P micromamba):/usr/local/bin/micromamba" python:3.13-bookworm \
+          docker run --privileged --init --shm-size 1g --env CI --env ARGUMENTS --env RAFTUDP_TEST_SECONDS --env RAFTUDP_TEST_OBJECTS \
+            --workdir /checkout --volume "$PWD:/checkout" --volume "$(type -P micromamba):/usr/local/bin/micromamba" python:3.13-bookworm \
             bash -c 'git config --global --add safe.directory /checkout && eval ".ci/run $ARGUMENTS"'

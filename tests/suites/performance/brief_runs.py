@@ -7,6 +7,7 @@ RATES = r"rate_per_s +\| +[0.]*[1-9][^|]+\| +[0.]*[1-9]"
 BRIEF_RUNS = {
     "calls etcd put 64": r"\d  client\.session",
     "model.long_searches survivor": "complete, 389,422 states",
+    "model.mutants update_term": r"\d+ of \d+ mutants survive",
     f"performance.ceilings {ONCE}": "reads, etcd's API",
     f"performance.compare api-update api-watch-event http-read {ONCE}": f"(?s)({RATES}.*){{3}}",
     f"performance.compare threads-write-one asyncio-read-64B {ONCE}": RATES,
