@@ -151,3 +151,13 @@ def test_a_change_of_a_private_attribute_does_not_delete() -> None:
 def test_a_new_item_does_not_get_the_fields_of_a_removed_one(new: Line) -> None:
     with pytest.raises(InvalidValue, match="may be a new item"):
         updated(list[Line], [A, B], lambda lines: [lines[0], new])
+
+
+def test_the_default_of_a_factory_relates_no_items() -> None:
+    @dataclass
+    class Tagged:
+        name: str
+        tags: list[str] = field(default_factory=list)
+
+    with pytest.raises(InvalidValue, match="may be a new item"):
+        updated(list[Tagged], [{"name": "a", "new": 1}], lambda _: [Tagged("c")])

@@ -209,7 +209,9 @@ def _old_items(
 def _is_related(item: object, old: _OldPart) -> bool:
     """Whether they have an equal part. A default does not count, because new items have it too."""
     defaults = [(name, field.default) for name, field in (fields_of(item) or {}).items()]
-    own = {*_marks(parts_of(item) or ())}.difference(_marks(defaults))
+    # An empty collection stands for the default of a factory.
+    parts = [(name, part) for name, part in parts_of(item) or () if parts_of(part) != []]
+    own = {*_marks(parts)}.difference(_marks(defaults))
     return not own.isdisjoint(_marks(old.parts.items()))
 
 
