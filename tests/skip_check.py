@@ -1,6 +1,7 @@
 """With RAFTUDP_TEST_REQUIRE_INSTALLED=1, a missing program or module fails its tests.
 
-Such a skip is recognised by its reason: "NAME is not installed", or that of `importorskip`.
+Such a skip is recognised by its reason: "NAME is not installed", or that of `importorskip`. The
+same holds for what whole suites need: network namespaces, the git history, and three nodes.
 """
 
 from __future__ import annotations
@@ -13,7 +14,9 @@ import pytest
 
 VARIABLE = "RAFTUDP_TEST_REQUIRE_INSTALLED"
 IS_REQUIRED = os.environ.get(VARIABLE) == "1"
-MISSING = re.compile("is not installed|could not import")
+MISSING = re.compile(
+    "is not installed|could not import|no live lab|the whole history|fewer than three nodes"
+)
 Report = pytest.TestReport | pytest.CollectReport
 
 

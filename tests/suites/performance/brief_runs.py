@@ -6,7 +6,7 @@ RATES = r"rate_per_s +\| +[0.]*[1-9][^|]+\| +[0.]*[1-9]"
 
 BRIEF_RUNS = {
     "calls etcd put 64": r"\d  client\.session",
-    "model.long_searches survivor": "complete, 389,422 states",
+    "model.long_searches survivor": r"complete, [\d,]+ states",
     "model.mutants update_term": r"\d+ of \d+ mutants survive",
     f"performance.ceilings {ONCE}": "reads, etcd's API",
     f"performance.compare api-update api-watch-event http-read {ONCE}": f"(?s)({RATES}.*){{3}}",

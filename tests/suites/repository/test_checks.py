@@ -6,11 +6,15 @@ import re
 import tomllib
 from configparser import ConfigParser
 
+import pytest
+
 from tests.suites.repository.test_references import ROOT
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
 TOX = ConfigParser(interpolation=None)
 TOX.read(ROOT / "tox.ini")
+KUBERNETES_SOAK = "tests/suites/programs/test_soak_of_kubernetes.py"
+"""scheduled.yaml runs it."""
 
 
 def test_each_test_outside_of_the_default_folders_is_named() -> None:
@@ -23,11 +27,19 @@ def test_each_test_outside_of_the_default_folders_is_named() -> None:
     assert [path for path in files if not any(map(path.is_relative_to, named))] == []
 
 
-def test_each_python_gets_all_tests_with_its_mark() -> None:
-    """`core` leaves them out."""
-    named = [ROOT / path for path in TOX["common"]["every_python"].split()]
+@pytest.mark.parametrize(
+    ("mark", "paths"),
+    [
+        ("every_python", TOX["common"]["every_python"]),
+        ("scheduled", f"{TOX['common']['integration']} tests/suites/model {KUBERNETES_SOAK}"),
+    ],
+    ids=["every_python", "scheduled"],
+)
+def test_a_mark_is_only_where_its_environment_looks(mark: str, paths: str) -> None:
+    """The other environments leave these tests out."""
+    named = [ROOT / path for path in paths.split()]
     files = (ROOT / "tests").rglob("test_*.py")
-    marked = [path for path in files if re.search(r"mark\.every_python", path.read_text())]
+    marked = [path for path in files if f"mark.{mark}" in path.read_text()]
     assert marked
     assert [path for path in marked if not any(map(path.is_relative_to, named))] == []
 
