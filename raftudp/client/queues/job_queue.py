@@ -102,6 +102,11 @@ class _Worker(QueueWorker[Lease, T]):
         """Called after SIGTERM."""
         self._stops = True
 
+    @property
+    def _is_stopping(self) -> bool:
+        # Another thread calls `ask_to_stop`, perhaps only after the next job was claimed.
+        return self._stops or self._termination.is_requested
+
     def _is_stop(self, _error: BaseException, /) -> bool:
         return self._termination.is_requested
 

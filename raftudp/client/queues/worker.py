@@ -93,6 +93,10 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
         self._stops = False
         self._fork_count = fork_count()
 
+    @property
+    def _is_stopping(self) -> bool:
+        return self._stops
+
     @abstractmethod
     async def _work_with_new_lease(self) -> None:
         """Run `_work` in the block of a lease."""
@@ -116,7 +120,7 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
         has. So it takes a new lease, which ends that claim.
         """
         client = self._queue.client
-        while not self._stops:
+        while not self._is_stopping:
             try:
                 await self._work_with_new_lease()
             except ClientError as error:
@@ -132,7 +136,7 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
 
     async def _work(self, lease: LeaseT) -> None:
         search = JobSearch(self._queue, lease)
-        while not self._stops:
+        while not self._is_stopping:
             lease.check()
             if claim := await search.claim():
                 await self._attempt(claim, lease)
@@ -197,7 +201,7 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
                 if not await end(claim):
                     raise _lost(self._queue, claim)
             except _PASSING as error:
-                if self._stops or not lease.left_s:
+                if self._is_stopping or not lease.left_s:
                     raise
                 _LOG.warning("can't end %s yet: %s", self._queue.describe(claim), error)
                 await self._queue.client._raftudp_sleep(RETRY_S)

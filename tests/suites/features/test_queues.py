@@ -112,6 +112,9 @@ def test_an_idle_worker_only_watches(cluster: RealCluster, other: Client) -> Non
 WORKER = """
 import os, sys
 from raftudp import Client
+from raftudp.client.locks.termination import Termination
+
+Termination._stop_function = lambda *_: None  # its thread may be late on a busy machine
 
 def run(job):
     os.kill(os.getpid(), job.value)
