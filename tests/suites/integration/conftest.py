@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-LONGEST = {"test_released_tests.py", "test_patroni.py", "test_rolling_updates.py"}
+LONGEST = {
+    *("test_released_tests.py", "test_soak.py", "test_histories.py"),
+    *("test_patroni.py", "test_rolling_updates.py"),
+}
 
 
 def pytest_configure(config: pytest.Config) -> None:
