@@ -103,7 +103,7 @@ class SessionThread:
         self._threads = PassingThreads(_thread.start_new_thread)
         self.start_thread: Final = self._threads.start
         self._paused: list[None] = []
-        """Has an item while no thread runs the session. Whoever takes it must run the session."""
+        """Has an item while no thread runs the session. Its taker must run the session."""
         self._may_pause = uwsgi_will_fork()
         with ExitStack() as opened:
             self._waker, self._wakened = socket.socketpair()
