@@ -37,6 +37,8 @@ class RaftudpError(Exception):
     """If the error is about one setting: its name, such as `data_directory`, and the problem."""
     is_overload = False
     """Whether too many requests are the reason."""
+    _is_final = False
+    """Whether each repetition by this client fails in the same way. Read it with `is_passing`."""
 
     def __reduce__(self) -> tuple[object, ...]:
         # By default, pickle calls the class with `args`. That fails for errors whose constructor
@@ -54,7 +56,7 @@ class RaftudpError(Exception):
         """This error, with the reason appended to its text. It takes over the finding."""
         if isinstance(why, RaftudpError):
             self.finding, self.outcome = why.finding, f"{self}{why.outcome}"
-            self.is_overload = why.is_overload
+            self.is_overload, self._is_final = why.is_overload, why._is_final
         self.args = (f"{self}{why}",)
         return self
 

@@ -335,5 +335,9 @@ class Roster:
         try:
             from raftudp.diagnosis.judgement import judge
         except (ImportError, OSError):  # the program is ending, or has too many open files
-            return failed.error(None)
-        return failed.error(judge(failed))
+            error = failed.error(None)
+        else:
+            error = failed.error(judge(failed))
+        # After a reported loss, the session follows the new cluster as soon as that is open.
+        error._is_final = failed.condition is Condition.OTHER_CLUSTER and not self._is_lost
+        return error

@@ -1,0 +1,14 @@
+"""Whether a loop that runs without end tries again after an error, or gives up."""
+
+from __future__ import annotations
+
+from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
+
+
+def is_passing(error: ClientError) -> bool:
+    """Whether the same call of the same client can succeed later.
+
+    This includes errors that last until an administrator acts, such as a lost quorum or a full
+    store: the client continues afterwards. Any other error needs a new client or another program.
+    """
+    return isinstance(error, NoAnswer | NotDone | OutcomeUnknown) and not error._is_final
