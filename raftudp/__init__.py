@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from raftudp.client.locks.held_lock import AsyncHeld, Held, Lock
     from raftudp.client.locks.lock_progress import Holder
     from raftudp.client.queues.async_queue import AsyncJob, AsyncJobQueue
+    from raftudp.client.queues.failed_jobs import JobFailure
     from raftudp.client.queues.job_queue import Job, JobQueue
     from raftudp.client.queues.queue_keys import JobCounts
     from raftudp.client.requests import ConditionalChange
@@ -128,6 +129,7 @@ __all__ = [
     "Items",
     "Job",
     "JobCounts",
+    "JobFailure",
     "JobLost",
     "JobQueue",
     "KeyNotFound",

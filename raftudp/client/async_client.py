@@ -170,8 +170,15 @@ class AsyncClient(ClientBase):
 
     async def close(self) -> None:
         """Close the client. Pending calls raise ClientError. Blocks that hold a lock are told, as
-        by `Client.close`.
+        by `Client.close`. The running jobs of a queue are cancelled first.
         """
+        try:
+            if self._raftudp_work:
+                await asyncio.gather(*(work.end_before_close() for work in self._raftudp_work))
+        finally:
+            await self._raftudp_close()
+
+    async def _raftudp_close(self) -> None:
         if self._is_closed:
             return
         if self._link.is_forked or not self._raftudp_has_loop or self._loop.is_closed():

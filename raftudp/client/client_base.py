@@ -89,6 +89,8 @@ class ClientBase(NotCopied):
         self._places = places_of(marker, key_file)._replace(is_found_up=bool(self._raftudp_up))
         self._open_link = partial(Link, servers, key, self._places, on_recovery=on_recovery)
         self._own_locks = OwnLocks()
+        self._raftudp_work: set[Any] = set()
+        """The running calls of a queue's `work`, which `close` must end first."""
         self._directory = Directory(self._start().servers)
 
     def _raftudp_find(

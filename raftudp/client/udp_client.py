@@ -91,7 +91,15 @@ class Client(LowLevelMethods):
 
         Blocks that hold a lock in other threads are told by `Held.lost`. Their locks are not
         renewed any more, and released when the blocks end. The leases of `lease` are revoked.
+
+        If jobs of a queue run, the client stays open for them, and closes when they have ended.
         """
+        self._raftudp_close()
+
+    def _raftudp_close(self) -> None:
+        delays = [work.delays_close(self._raftudp_close) for work in self._raftudp_work.copy()]
+        if any(delays):
+            return
         self._finalizer.detach()
         self._raftudp_thread.end()
         self._raftudp_thread.join()

@@ -65,6 +65,8 @@ class _Kept(NotCopied):
         """The time to live, in seconds."""
         self._until_us = 0
         self._why_lost = ""
+        self._is_relied_on = False
+        """While a job runs. If the program ends meanwhile, the lease is left to expire."""
         self._fork_count = fork_count()
 
     def __repr__(self) -> str:
@@ -213,7 +215,7 @@ class _LeaseJob(KeeperJob):
     def end(self) -> JobSteps:
         """Revoke it. Without an answer, that goes on in the background."""
         self._lease._lose(_ENDED)
-        if self._must_revoke:
+        if self._must_revoke and not self._lease._is_relied_on:
             yield from self._revoke()
 
     def _revoke(self) -> JobSteps:

@@ -57,26 +57,32 @@ async def run_until_lost(work: asyncio.Future[Any], is_lost: asyncio.Event) -> N
         await asyncio.wait([work, lost], return_when=asyncio.FIRST_COMPLETED)
     finally:
         lost.cancel()
-        if not (isinstance(work, asyncio.Task) and work.cancelling()):
-            work.cancel()
-        cancellation = None
-        while not work.done():
-            try:
-                await asyncio.wait([work])
-            except asyncio.CancelledError as error:
-                cancellation = error
-        if cancellation is not None:
-            raise cancellation
+        await cancel_and_wait(work)
+
+
+async def cancel_and_wait(work: asyncio.Future[Any]) -> None:
+    """Cancel the work, and wait for its end. A cancellation of this task is raised after that."""
+    if not (isinstance(work, asyncio.Task) and work.cancelling()):
+        work.cancel()
+    cancellation = None
+    while not work.done():
+        try:
+            await asyncio.wait([work])
+        except asyncio.CancelledError as error:
+            cancellation = error
+    if cancellation is not None:
+        raise cancellation
 
 
 class _AsyncTermination(SigtermHandler):
-    """Handles SIGTERM for all calls in the main thread: they are cancelled, and when all have
-    released their locks, the signal is passed on.
+    """Handles SIGTERM for all calls in the main thread: they are stopped, and when all have
+    released their locks and jobs, the signal is passed on.
     """
 
     def __init__(self) -> None:
         super().__init__()
-        self.tasks: set[asyncio.Task[Any]] = set()
+        self.tasks: dict[asyncio.Task[Any], Callable[[], object]] = {}
+        """Each with the function that stops it."""
         self.passed_on = asyncio.Event()
         self._loop = asyncio.get_running_loop()
 
@@ -94,8 +100,8 @@ class _AsyncTermination(SigtermHandler):
 
     def _cancel(self) -> None:
         self.is_requested = True
-        for task in self.tasks:
-            task.cancel()
+        for stop in self.tasks.values():
+            stop()
         asyncio.gather(*self.tasks, return_exceptions=True).add_done_callback(self._end)
         if callable(self._earlier):
             self._loop.call_later(EARLIER_HANDLER_S, self.pass_on)
@@ -108,8 +114,12 @@ class _AsyncTermination(SigtermHandler):
                 self.passed_on.set()
 
 
-async def until_terminated(start: Callable[[], Coroutine[Any, Any, T]]) -> T | None:
-    """Run a coroutine that SIGTERM cancels. None if the program goes on after the signal."""
+async def until_terminated(
+    start: Callable[[], Coroutine[Any, Any, T]], stop: Callable[[], None] | None = None
+) -> T | None:
+    """Run a coroutine. SIGTERM calls `stop`, or else cancels it. None if the program goes on after
+    the signal.
+    """
     termination = signal.getsignal(signal.SIGTERM)
     is_main = threading.current_thread() is threading.main_thread()
     if not (is_main and isinstance(termination, _AsyncTermination)):
@@ -117,16 +127,19 @@ async def until_terminated(start: Callable[[], Coroutine[Any, Any, T]]) -> T | N
         if not termination.install():
             return await start()
     task = asyncio.create_task(start())
-    termination.tasks.add(task)
+    termination.tasks[task] = stop or task.cancel
     try:
-        return await task
-    except asyncio.CancelledError:
-        caller = asyncio.current_task()
-        if not termination.is_requested or (caller is not None and caller.cancelling()):
-            raise
+        try:
+            result = await task
+            if stop is None or not termination.is_requested:
+                return result
+        except asyncio.CancelledError:
+            caller = asyncio.current_task()
+            if not termination.is_requested or (caller is not None and caller.cancelling()):
+                raise
         await termination.passed_on.wait()
         return None
     finally:
-        termination.tasks.discard(task)
+        del termination.tasks[task]
         if not termination.tasks:
             termination.remove()

@@ -1,4 +1,4 @@
-"""SIGTERM during `run_as_leader`: stop the function, release the lock, then end the program.
+"""SIGTERM in `run_as_leader` and `work`: let the function end, release its lock or job, then exit.
 
 A program may have a handler already: its own, or one of a tool such as coverage or `ddtrace-run`.
 Such a handler often kills the process, which would keep the lock for its whole time to live. So it
@@ -23,6 +23,11 @@ EARLIER_HANDLER_S: Final = 5.0
 """An earlier handler is called after this time at the latest. The function may be waiting for it,
 for example for a flag that it sets.
 """
+
+
+def drop_traceback(interrupt: BaseException) -> None:
+    """Ctrl-C is the normal end of a program that waits. Where it waited is of no use to anybody."""
+    interrupt.__traceback__ = interrupt.__context__ = None
 
 
 class _Stoppable(Protocol):

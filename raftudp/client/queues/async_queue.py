@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-import inspect
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, Final, Generic, TypeVar
 
 from raftudp.client import calls
 from raftudp.client.calls import Expected
 from raftudp.client.keys.leases import AsyncLease
-from raftudp.client.locks.async_leader import run_until_lost, until_terminated
-from raftudp.client.locks.leader_loop import WrongFunction, check_function
-from raftudp.client.queues.queue_keys import JobClaim, JobCounts, QueueKeys
-from raftudp.client.queues.worker import JobState, QueueWorker
+from raftudp.client.locks.leader_loop import check_function
+from raftudp.client.locks.termination import drop_traceback
+from raftudp.client.queues.failed_jobs import FailedViewCalls, JobFailure
+from raftudp.client.queues.job_state import JobState
+from raftudp.client.queues.queue_keys import JobCounts, QueueKeys
+from raftudp.client.queues.task_workers import AsyncWork
+from raftudp.client.queues.worker_group import QueueStop
 from raftudp.client.results import Transacted
 from raftudp.client.typed.async_view import AsyncTypedView
 
@@ -35,79 +37,55 @@ class AsyncJob(JobState[AsyncLease, T]):
         return await self._finish(calls.transact(expect, put, delete), timeout)
 
 
+class _FailedView(FailedViewCalls[T], AsyncTypedView[T]):
+    pass
+
+
 class AsyncJobQueue(Generic[T]):
     """As `JobQueue`, for asyncio."""
 
     def __init__(self, keys: QueueKeys[T], kind: object) -> None:
         self._keys = keys
-        self.failed: Final[AsyncTypedView[T]] = AsyncTypedView(keys.client, keys.failed, kind)
-        """The jobs that were put aside, by their IDs."""
+        self._stop = QueueStop()
+        self.failed: Final[AsyncTypedView[T]] = _FailedView(keys.client, keys.failed, kind)
+        """As `JobQueue.failed`."""
 
     async def put(self, value: T, *, timeout: float | None = None) -> str:
         """Add a job, and return its ID."""
         return await self._keys.put(value, timeout)
 
     async def work(
-        self, function: Callable[[AsyncJob[T]], Awaitable[object]], *, until_empty: bool = False
+        self,
+        function: Callable[[AsyncJob[T]], Awaitable[object]],
+        *,
+        concurrency: int = 1,
+        until_empty: bool = False,
     ) -> None:
-        """As `JobQueue.work`, but the function is cancelled if the job is lost. SIGTERM and a
-        cancellation of this call cancel it too, and return the job to the queue.
+        """As `JobQueue.work`, with tasks. A function is cancelled if its job is lost. A
+        cancellation of this call cancels the functions too, and returns their jobs to the queue.
         """
         check_function(function, "work", "the job")
-        await until_terminated(_Worker(self._keys, function, until_empty=until_empty).run)
+        work = AsyncWork(self._keys, AsyncJob, function, concurrency, until_empty=until_empty)
+        try:
+            await work.run(self._stop)
+        except asyncio.CancelledError as cancellation:  # `asyncio.run` prints it after Ctrl-C
+            drop_traceback(cancellation)
+            raise
+
+    def stop(self) -> None:
+        """As `JobQueue.stop`. It needs no `await`."""
+        self._stop.stop()
 
     async def counts(self, *, timeout: float | None = None) -> JobCounts:
         """How many jobs wait, run, and were put aside."""
         return await self._keys.counts(timeout)
 
+    async def failures(
+        self, *, limit: int | None = None, timeout: float | None = None
+    ) -> list[JobFailure]:
+        """The jobs that were put aside, each with its reason, in the order of their IDs."""
+        return await self._keys.failures(limit, timeout)
+
     async def retry(self, job_id: str, *, timeout: float | None = None) -> bool:
         """Move a job from `failed` back into the queue. False if it is not there."""
         return await self._keys.retry(job_id, timeout)
-
-
-class _Worker(QueueWorker[AsyncLease, T]):
-    def __init__(
-        self,
-        queue: QueueKeys[T],
-        function: Callable[[AsyncJob[T]], Awaitable[object]],
-        *,
-        until_empty: bool,
-    ) -> None:
-        super().__init__(queue, until_empty=until_empty)
-        self._function = function
-        self._task: asyncio.Future[object] | None = None
-        """The latest call of the function."""
-
-    def _is_stop(self, error: BaseException, /) -> bool:
-        # `sys.exit` in the function ends the event loop, and `asyncio.run` then cancels the worker.
-        task = self._task
-        if task is not None and task.done() and not task.cancelled():
-            if isinstance(task.exception(), SystemExit):
-                return False
-        return isinstance(error, asyncio.CancelledError)
-
-    async def _work_with_new_lease(self) -> None:
-        async with self._queue.client.lease(self._queue.ttl_s) as lease:
-            await self._work(lease)
-
-    def _new_job(
-        self, claim: JobClaim, lease: AsyncLease
-    ) -> tuple[AsyncJob[T], Callable[[], Awaitable[None]]]:
-        job = AsyncJob(self._queue, claim, lease)
-
-        async def call() -> None:
-            started = self._function(job)
-            if not inspect.isawaitable(started):
-                raise WrongFunction(
-                    "`work` needs an `async def` function without `yield`. For a plain function,"
-                    " use `Client`"
-                )
-            task = self._task = asyncio.ensure_future(started)
-            await run_until_lost(task, lease.lost)
-            try:
-                task.result()
-            except asyncio.CancelledError as error:  # only the job was cancelled, not the worker
-                job.check()
-                raise RuntimeError("the function was cancelled") from error
-
-        return job, call

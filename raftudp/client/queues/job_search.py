@@ -1,120 +1,228 @@
-"""How a worker finds its next job, with few conflicts between many workers.
+"""How a worker finds its next job, with few requests and few conflicts between many workers.
 
 This only decides which job is tried. The transaction of the claim decides who gets it.
 """
 
 from __future__ import annotations
 
+from collections import deque
+from collections.abc import Sequence
 from contextlib import suppress
-from math import ceil
-from random import SystemRandom
+from math import ceil, inf
 from typing import Any, Final
 
 from raftudp.client.client_base import keyspace_of
 from raftudp.client.keys.leases import AsyncLease, Lease
-from raftudp.client.queues.queue_keys import JobClaim, QueueKeys, QueueSurvey
-from raftudp.common.clock import monotonic_s
-from raftudp.errors import ChangesLost
+from raftudp.client.queues.oldest_jobs import OldestJobs
+from raftudp.client.queues.queue_keys import JobOffer, QueueKeys, QueueSurvey
+from raftudp.client.queues.worker_group import WorkerGroup
+from raftudp.core.store.keys.changes import KeyChange
+from raftudp.core.store.keys.records import KeyValue
+from raftudp.errors import ChangesLost, InvalidValue, JobLost
 
 SURVEY_INTERVAL_S: Final = 1.0
 SURVEY_S_PER_CLAIM: Final = 0.1
 SURVEY_S_MAXIMUM: Final = 10.0
 """How often a busy worker looks for jobs whose claim has ended. Many workers share that task."""
+PAGE_KEYS: Final = 1_000
+"""With each survey, a worker learns the age of so many waiting jobs."""
 WINDOW_MAXIMUM: Final = 512
 """A worker chooses among so many of the oldest jobs at most."""
-LISTED_PER_CHOICE: Final = 64
-"""A long list is used for several attempts, because it costs more than a read of one job."""
-SPREAD_S_PER_WORKER: Final = 0.01
-SPREAD_S_MAXIMUM: Final = 2.0
-"""Idle workers react to a change at random times. So the first one has the job before most others
-look, and the rate of their reads does not grow with their number.
+BATCH_MAXIMUM: Final = 32
+BATCH_BYTES: Final = 64 * 1_024
+"""A worker reads so many jobs with one request, if they are small and quickly done."""
+PAUSE_S_PER_WORKER: Final = 0.01
+PAUSE_S_MAXIMUM: Final = 2.0
+"""After a change, an idle worker pauses for each idle worker before it. So the first one has the
+job before the others look, and the rate of their reads does not grow with their number.
 """
-_RANDOM: Final = SystemRandom()
-"""It has no state that forked workers would share."""
 
 
 class JobSearch:
     """The search of one worker, while it has one lease."""
 
-    def __init__(self, queue: QueueKeys[Any], lease: Lease | AsyncLease) -> None:
+    def __init__(
+        self, queue: QueueKeys[Any], lease: Lease | AsyncLease, group: WorkerGroup
+    ) -> None:
         self._queue = queue
         self._lease = lease
-        self._window = 1
-        """It grows with conflicts, so a single worker keeps the order of the jobs."""
+        self._group = group
+        self._now_s, self._random = queue.surroundings.monotonic_s, queue.surroundings.random
         self._survey: QueueSurvey | None = None
         self._survey_due_s = 0.0
+        self._is_announced = False
+        self._lease_check_s = inf
+        """When to check that the lease has no claim."""
         self._unclaimed: list[bytes] = []
-        self._choices: list[bytes] = []
+        self._oldest = OldestJobs()
+        self._offers: deque[JobOffer] = deque()
+        self._batch = 1
+        self._spread = 1.0
+        """The worker takes one of so many jobs. It grows with conflicts, so a single worker keeps
+        the order of the jobs.
+        """
+        self._has_missed = False
+        """Whether the latest offer could not be claimed."""
         self._missed: set[bytes] = set()
         """Waiting jobs that could not be claimed since the survey. One may stay for long, if a
         running job has the same ID.
         """
-        self._is_announced = False
 
     @property
     def is_empty(self) -> bool:
         """Whether the latest survey found no waiting and no running job."""
         return self._survey is not None and not (self._survey.waiting or self._survey.running)
 
-    async def claim(self) -> JobClaim | None:
-        """Get a job. None if there is none now."""
-        if self._survey is None or monotonic_s() >= self._survey_due_s:
-            self._survey = await self._begin_survey()
-        claim = await self._claim_again()
-        if claim is None and self._survey.waiting:
-            claim = await self._claim_waiting()
-        if claim is not None:
-            self._is_announced = False
-        return claim
+    @property
+    def knows_more(self) -> bool:
+        """Whether there probably is a job for another worker."""
+        return bool(self._unclaimed) or (self._survey is not None and self._survey.waiting > 1)
 
-    async def _begin_survey(self) -> QueueSurvey:
-        survey = await self._queue.survey()
-        self._unclaimed = await self._queue.unclaimed() if survey.running > survey.claims else []
-        _RANDOM.shuffle(self._unclaimed)
-        self._missed.clear()
-        self._choices.clear()
-        longest_s = min(SURVEY_INTERVAL_S + survey.claims * SURVEY_S_PER_CLAIM, SURVEY_S_MAXIMUM)
-        self._survey_due_s = monotonic_s() + _RANDOM.uniform(SURVEY_INTERVAL_S, longest_s)
-        return survey
+    # ---- for a worker that wants a job
 
-    async def _claim_again(self) -> JobClaim | None:
-        if not self._unclaimed:
-            return None
-        claim = await self._queue.claim_again(self._unclaimed.pop(), self._lease.id)
-        if claim is None:
-            self._unclaimed.clear()  # another worker has the same list
-        return claim
-
-    async def _claim_waiting(self) -> JobClaim | None:
-        while self._choices or await self._choose():
-            job_id = self._choices.pop()
-            if claim := await self._queue.claim_waiting(job_id, self._lease.id):
-                self._window = max(self._window * 3 // 4, 1)
-                return claim
-            self._missed.add(job_id)
-            self._window = min(4 * self._window, WINDOW_MAXIMUM)
+    def take_offer(self) -> JobOffer | None:
+        """The next job, if it is known without a request."""
+        if self._offers and self._now_s() < self._survey_due_s:
+            return self._offers.popleft()
         return None
 
-    async def _choose(self) -> bool:
-        """Choose some of the oldest jobs. Returns whether there are any."""
-        listed = await self._queue.ids(self._queue.waiting, self._window + len(self._missed))
-        self._missed.intersection_update(listed)
-        oldest = [job_id for job_id in listed if job_id not in self._missed][: self._window]
-        self._choices = _RANDOM.sample(oldest, ceil(len(oldest) / LISTED_PER_CHOICE))
-        return bool(oldest)
+    async def find_offer(self) -> JobOffer | None:
+        """The next job. None if there is none now. The worker must have no claim."""
+        if offer := self.take_offer():
+            return offer
+        if self._survey is None or self._now_s() >= self._survey_due_s:
+            self._survey = await self._begin_survey()
+        await self._check_lease()
+        if offer := await self._offer_again():
+            return offer
+        while self._survey.waiting and not self._offers and await self._read_batch():
+            pass
+        return self._offers.popleft() if self._offers else None
+
+    def note(self, offer: JobOffer, *, is_claimed: bool) -> None:
+        """Learn from the result of a claim."""
+        if is_claimed:
+            self._is_announced = False
+            self._spread = max(self._spread * 0.9, 1)
+        elif offer.claim.attempt > 1:
+            self._unclaimed.clear()  # another worker has the same list
+        else:
+            self._missed.add(self._queue.waiting + offer.claim.id)
+            self._spread = min(2 * self._spread, WINDOW_MAXIMUM)
+            if self._has_missed:  # another worker has the same batch
+                self._offers.clear()
+        self._has_missed = not is_claimed
+
+    async def _begin_survey(self) -> QueueSurvey:
+        queue = self._queue
+        survey = await queue.survey(self._lease.id)
+        self._is_announced = bool(survey.own_idle)
+        if survey.records > survey.failed:
+            await queue.drop_old_records()
+        self._unclaimed = await queue.unclaimed() if survey.running > survey.claims else []
+        self._random.shuffle(self._unclaimed)
+        self._group.forget_unfit_except(self._unclaimed)
+        if survey.waiting > 1:
+            page = await queue.waiting_page(self._oldest.next_page, PAGE_KEYS)
+            self._oldest.add_next_page(page.items, is_last=not page.more)
+        if self._offers:  # the jobs are too slow for this batch
+            self._batch = ceil(self._batch / 4)
+            self._offers.clear()
+        self._missed.clear()
+        now_s = self._now_s()
+        longest_s = min(SURVEY_INTERVAL_S + survey.claims * SURVEY_S_PER_CLAIM, SURVEY_S_MAXIMUM)
+        self._survey_due_s = now_s + self._random.uniform(SURVEY_INTERVAL_S, longest_s)
+        self._lease_check_s = min(self._lease_check_s, self._survey_due_s) if survey.claims else inf
+        return survey
+
+    async def _check_lease(self) -> None:
+        """Raise JobLost if the lease has a claim, although its worker has no job.
+
+        A restore or a recovery can bring back the claim of a finished job, and a delayed request
+        can make one. Only this worker knows that it does not run that job.
+        """
+        if self._now_s() < self._lease_check_s:
+            return
+        if await self._queue.has_claim(self._lease.id):
+            raise JobLost(
+                "it has the claim of a job that it does not run, for example after a restore"
+            )
+        self._lease_check_s = inf
+
+    async def _offer_again(self) -> JobOffer | None:
+        """A running job whose claim has ended."""
+        queue, group = self._queue, self._group
+        while self._unclaimed:
+            job_id = self._unclaimed.pop()
+            # After a pause of the whole process, another worker of the group may still run it.
+            if job_id in group.job_ids or self._now_s() < group.unfit_until_s.get(job_id, 0):
+                continue
+            if not (found := await queue.read([queue.running + job_id])):
+                self._unclaimed.clear()  # another worker has the same list
+            elif job_id in group.unfit_until_s or not queue.retry_delay_s or self._fits(found[0]):
+                return queue.offer_again(found[0], self._lease.id)
+            else:  # an old version must not use up the attempts that a new one needs
+                group.unfit_until_s[job_id] = self._now_s() + queue.retry_delay_s
+        return None
+
+    def _fits(self, job: KeyValue) -> bool:
+        try:
+            self._queue.values.decode(job.key, job.value)
+        except InvalidValue:
+            return False
+        return True
+
+    async def _read_batch(self) -> bool:
+        """Choose some of the oldest jobs, and read them. Returns whether there were any."""
+        queue, oldest = self._queue, self._oldest
+        window = min(round(self._batch * self._spread), WINDOW_MAXIMUM)
+        page = await queue.waiting_page(b"", window + len(self._missed))
+        oldest.add_page(b"", page.items, is_last=not page.more)
+        known = oldest.in_order()
+        self._missed.intersection_update(known)
+        keys = [key for key in known if key not in self._missed][:window]
+        if not keys:
+            return False
+        count = min(ceil(len(keys) / self._spread), self._batch)
+        chosen = [keys[at] for at in sorted(self._random.sample(range(len(keys)), count))]
+        for key in chosen:
+            oldest.forget(key)
+        jobs = await queue.read(chosen)
+        self._offers.extend(
+            queue.offer_waiting(job.key, job.value, job.mod_revision, self._lease.id)
+            for job in jobs
+        )
+        largest = max((len(job.value) for job in jobs), default=0)
+        self._batch = min(2 * self._batch, BATCH_MAXIMUM, ceil(BATCH_BYTES / (largest + 1)))
+        return True
+
+    # ---- for a worker that has found none
 
     async def wait(self) -> None:
-        """Wait until the queue has changed since the survey, or the lease is lost."""
+        """Wait until there may be a job, the lease is lost, or the worker must stop."""
         queue, survey, self._survey = self._queue, self._survey, None
-        assert survey is not None, "`claim` has found nothing"
-        others = max(survey.idle - self._is_announced, 0)
-        if self._is_announced:
-            watch = keyspace_of(queue.client).watch_prefix(queue.prefix, survey.position)
-            with suppress(ChangesLost):
-                while self._lease.left_s and not (await watch.read()).changes:
-                    pass
-        else:  # this is a change itself
+        assert survey is not None, "`find_offer` has found nothing"
+        if not self._is_announced:
             await queue.announce_idle(self._lease.id)
-            self._is_announced = True
-        spread_s = min(others * SPREAD_S_PER_WORKER, SPREAD_S_MAXIMUM)
-        await queue.client._raftudp_sleep(_RANDOM.random() * spread_s)
+            return
+        changes: Sequence[KeyChange] = ()
+        watch = keyspace_of(queue.client).watch_prefix(queue.prefix, survey.position)
+        due_s = min(self._group.unfit_until_s.copy().values(), default=inf)
+        with suppress(ChangesLost):
+            while not changes:
+                if self._group.is_stopping or not self._lease.left_s or self._now_s() >= due_s:
+                    return
+                await self._check_lease()
+                changes = (await watch.read()).changes
+        # Each idle worker takes the new job that has its own number, and needs no read for that.
+        latest = {change.key: change for change in changes if change.key.startswith(queue.waiting)}
+        new = [(key, job.value, job.revision) for key, job in latest.items() if job.version]
+        if survey.idle_before < len(new):
+            key, data, revision = new[survey.idle_before]
+            self._offers.append(queue.offer_waiting(key, data or b"", revision, self._lease.id))
+            self._survey_due_s = self._now_s() + SURVEY_INTERVAL_S
+        elif survey.idle_before:
+            longest_s = self._random.uniform(PAUSE_S_MAXIMUM / 2, PAUSE_S_MAXIMUM)
+            await queue.client._raftudp_sleep(
+                min(survey.idle_before * PAUSE_S_PER_WORKER, longest_s)
+            )

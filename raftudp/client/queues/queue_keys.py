@@ -6,25 +6,36 @@ raftudp/docs/reference/queues.md#keys.
 
 from __future__ import annotations
 
-import os
-import secrets
-import socket
-import time
+from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final, Generic, NamedTuple, TypeVar
 
 from raftudp.client import calls, methods
 from raftudp.client.client_base import ClientBase, keyspace_of
 from raftudp.client.keys.transactions import exists, matches, require_user_key
+from raftudp.client.keys.types import Range, RangeResult
 from raftudp.client.keys.watches import Position
+from raftudp.client.queues.failed_jobs import JobFailure, failure_of, record_of
+from raftudp.client.queues.surroundings import THIS_PROCESS, Surroundings
 from raftudp.client.typed.typed_keys import TypedKeys, key_bytes, key_text
-from raftudp.core.store.keys.commands import DeleteRange, GetRange, PutKey, Txn
+from raftudp.core.store.keys.commands import (
+    Compare,
+    DeleteRange,
+    GetRange,
+    PutKey,
+    Receipt,
+    Relation,
+    Target,
+    Txn,
+)
 from raftudp.core.store.keys.intervals import prefix_end
-from raftudp.core.store.keys.items import Item
-from raftudp.errors import InvalidRequest
-from raftudp.limits import TTL_MS_MAXIMUM, TTL_MS_MINIMUM
+from raftudp.core.store.keys.records import KeyValue
+from raftudp.errors import InvalidRequest, StoreFull
+from raftudp.limits import KEY_BYTES_MAXIMUM, TTL_MS_MAXIMUM, TTL_MS_MINIMUM
 
 T = TypeVar("T")
-_OWN_NAMES: Final = (b"waiting", b"running", b"failed", b"claims", b"idle")
+DROPPED_AT_ONCE: Final = 64
+_OWN_NAMES: Final = (b"waiting", b"running", b"failed", b"claims", b"idle", b"why-failed")
 
 
 class JobCounts(NamedTuple):
@@ -44,6 +55,17 @@ class JobClaim(NamedTuple):
     attempt: int
     token: bytes
     """The value of the claim's key. No other claim has it."""
+    revision: int = 0
+    """The worker had the claim at this revision."""
+    has_expired: bool = False
+    """Whether its lease is lost. Then it is valid until another worker claims the job."""
+
+
+class JobOffer(NamedTuple):
+    """A job that nobody had when it was read, and the transaction that claims it."""
+
+    claim: JobClaim
+    txn: Txn
 
 
 class QueueSurvey(NamedTuple):
@@ -53,7 +75,13 @@ class QueueSurvey(NamedTuple):
     waiting: int
     running: int
     claims: int
-    idle: int
+    failed: int
+    records: int
+    """Of failures."""
+    idle_before: int
+    """The idle workers whose keys come before that of this worker."""
+    own_idle: int
+    """1 if this worker has its key."""
 
 
 class QueueKeys(Generic[T]):
@@ -68,6 +96,7 @@ class QueueKeys(Generic[T]):
         attempts: int,
         retry_delay: float,
         ttl: int,
+        surroundings: Surroundings = THIS_PROCESS,
     ) -> None:
         if type(attempts) is not int or attempts < 1:
             raise InvalidRequest(f"attempts is an integer of at least 1, not {attempts!r}")
@@ -91,129 +120,214 @@ class QueueKeys(Generic[T]):
         self.failed: Final = self.prefix + b"failed/"
         self._claims = self.prefix + b"claims/"
         self._idle = self.prefix + b"idle/"
+        self._records = self.prefix + b"why-failed/"
+        self.surroundings: Final = surroundings
 
     # ---- for producers and operators
 
     async def put(self, value: T, timeout: float | None) -> str:
-        job_id = f"{time.time_ns():019}-{secrets.token_hex(6)}"
+        job_id = f"{self.surroundings.time_ns():019}-{self._random_hex(6)}"
         key = self.waiting + job_id.encode()
         put = PutKey(key, self.values.encode(key, value))
         await keyspace_of(self.client).put(put, timeout=timeout)
         return job_id
 
     async def counts(self, timeout: float | None) -> JobCounts:
-        _, counts = await self._count((self.waiting, self.running, self.failed), timeout)
+        _, counts = await self._count((self.waiting, self.running, self.failed), (), timeout)
         return JobCounts(*counts)
 
+    async def failures(self, limit: int | None, timeout: float | None) -> list[JobFailure]:
+        jobs = await methods.list_keys(self.client, self.failed, limit=limit, timeout=timeout)
+        if not jobs:
+            return []
+        ids = [job.key.removeprefix(self.failed) for job in jobs]
+        wanted = Range(self._records, self._records + ids[-1] + b"\0")
+        found = await keyspace_of(self.client).range(wanted, timeout=timeout)
+        records = {item.key.removeprefix(self._records): item.value for item in found.items}
+        return [
+            failure_of(job_id, job.value, records.get(job_id))
+            for job_id, job in zip(ids, jobs, strict=True)
+        ]
+
     async def retry(self, job_id: str, timeout: float | None) -> bool:
-        failed, waiting = (prefix + key_bytes(job_id) for prefix in (self.failed, self.waiting))
+        name = key_bytes(job_id)
+        failed, waiting = self.failed + name, self.waiting + name
         if (item := await methods.get(self.client, failed, timeout=timeout)) is None:
             return False
         unchanged = (matches(failed, item.revision), matches(waiting, 0))
-        move = (DeleteRange(failed), PutKey(waiting, item.value))
-        return await self._execute(Txn(unchanged, move), timeout)
+        deletions = (DeleteRange(failed), *self._record_removal(name))
+        move = Txn(unchanged, (*deletions, PutKey(waiting, item.value)))
+        return await self._succeeds(move, timeout)
+
+    async def drop_old_records(self) -> None:
+        """Delete the records of failed jobs that somebody has deleted, or moved by other means."""
+        recorded, failed = await self._ids(self._records), {*await self._ids(self.failed)}
+        steps = [
+            Txn((matches(self.failed + job_id, 0),), self._record_removal(job_id))
+            for job_id in recorded
+            if job_id not in failed
+        ]
+        for at in range(0, len(steps), DROPPED_AT_ONCE):
+            await self._succeeds(Txn((), tuple(steps[at : at + DROPPED_AT_ONCE])))
+
+    def _record_removal(self, job_id: bytes) -> tuple[DeleteRange, ...]:
+        key = self._records + job_id
+        return (DeleteRange(key),) if len(key) <= KEY_BYTES_MAXIMUM else ()
 
     # ---- finding a job
 
-    async def survey(self) -> QueueSurvey:
-        prefixes = (self.waiting, self.running, self._claims, self._idle)
+    async def survey(self, lease: int) -> QueueSurvey:
+        prefixes = (self.waiting, self.running, self._claims, self.failed, self._records)
+        own = self.idle_key(lease)
+        idle = (GetRange(self._idle, own, 0), GetRange(own, b"", 0))
         cluster = self.client._cluster()  # before the read, so that a watch notices a recovery
-        revision, counts = await self._count(prefixes, None)
+        revision, counts = await self._count(prefixes, idle, None)
         cluster = cluster or self.client._cluster()
         assert cluster is not None, "it has answered"
         return QueueSurvey(Position(cluster, revision), *counts)
 
-    async def ids(self, prefix: bytes, limit: int | None = None) -> list[bytes]:
-        """The first jobs with a prefix."""
-        names = await methods.list_names(
-            self.client, prefix, after=None, limit=limit, revision=None, stale=False, timeout=None
-        )
-        return [name[len(prefix) :] for name in names]
+    async def waiting_page(self, first: bytes, limit: int) -> RangeResult:
+        """The keys of waiting jobs from `first` on, without their values."""
+        wanted = Range(first or self.waiting, prefix_end(self.waiting), limit, keys_only=True)
+        return await keyspace_of(self.client).range(wanted)
+
+    async def read(self, keys: Sequence[bytes]) -> list[KeyValue]:
+        """Those of these keys that exist."""
+        result = await keyspace_of(self.client).txn(Txn((), tuple(map(GetRange, keys))))
+        return [item for step in result.steps for item in step.items]
 
     async def unclaimed(self) -> list[bytes]:
         """The running jobs whose claim has ended."""
-        running, claimed = await self.ids(self.running), {*await self.ids(self._claims)}
+        running, claimed = await self._ids(self.running), {*await self._ids(self._claims)}
         return [job_id for job_id in running if job_id not in claimed]
 
     async def announce_idle(self, lease: int) -> None:
-        await self._execute(Txn((), (PutKey(self._idle_key(lease), _owner(), lease),)))
+        owner = key_bytes(self.surroundings.owner())
+        await self._succeeds(Txn((), (PutKey(self.idle_key(lease), owner, lease),)))
 
-    async def claim_waiting(self, job_id: bytes, lease: int) -> JobClaim | None:
-        """None if another worker was faster."""
-        if (item := await methods.get(self.client, self.waiting + job_id)) is None:
-            return None
+    async def has_claim(self, lease: int) -> bool:
+        """Whether the store has any claim with this lease."""
+        info = await keyspace_of(self.client).time_to_live(lease, with_keys=True)
+        return any(key.startswith(self._claims) for key in info.keys)
+
+    def offer_waiting(self, key: bytes, data: bytes, revision: int, lease: int) -> JobOffer:
+        job_id = key.removeprefix(self.waiting)
         running = self.running + job_id
-        move = Txn((matches(running, 0),), (DeleteRange(item.key), PutKey(running, item.value)))
-        return await self._claim(job_id, item, 1, lease, move)
+        unchanged = (matches(key, revision), matches(running, 0))
+        move = Txn(unchanged, (DeleteRange(key), PutKey(running, data)))
+        return self._offer(job_id, data, 1, lease, move)
 
-    async def claim_again(self, job_id: bytes, lease: int) -> JobClaim | None:
-        """Like `claim_waiting`, for a running job whose claim has ended."""
-        if (item := await methods.get(self.client, self.running + job_id)) is None:
-            return None
+    def offer_again(self, job: KeyValue, lease: int) -> JobOffer:
+        """Like `offer_waiting`, for a running job whose claim has ended."""
         # The version counts the attempts, also those that kill their worker.
-        count = Txn((), (PutKey(item.key, keeps_value=True),))
-        return await self._claim(job_id, item, item.version + 1, lease, count)
+        count = Txn((matches(job.key, job.mod_revision),), (PutKey(job.key, keeps_value=True),))
+        job_id = job.key.removeprefix(self.running)
+        return self._offer(job_id, job.value, job.version + 1, lease, count)
 
-    async def _claim(
-        self, job_id: bytes, item: Item, attempt: int, lease: int, also: Txn
-    ) -> JobClaim | None:
-        key, token = self._claims + job_id, _owner() + b" " + secrets.token_hex(8).encode()
+    def _offer(self, job_id: bytes, data: bytes, attempt: int, lease: int, also: Txn) -> JobOffer:
+        key = self._claims + job_id
+        token = key_bytes(f"{self.surroundings.owner()} {self._random_hex(8)}")
         # A full store has a reserve for a transaction with a deletion and a leased key.
-        txn = Txn(
-            (matches(item.key, item.revision), matches(key, 0), *also.compares),
-            (PutKey(key, token, lease), DeleteRange(self._idle_key(lease)), *also.success),
-        )
-        return JobClaim(job_id, item.value, attempt, token) if await self._execute(txn) else None
+        steps = (PutKey(key, token, lease), DeleteRange(self.idle_key(lease)), *also.success)
+        # If the answer is lost, the same transaction finds the claim that it has made before.
+        made_before = Txn((matches(key, token),))
+        txn = Txn((matches(key, 0), *also.compares), steps, (made_before,))
+        return JobOffer(JobClaim(job_id, data, attempt, token), txn)
+
+    async def claim(self, offer: JobOffer) -> JobClaim | None:
+        """None if another worker was faster. It can be repeated."""
+        return _claim_of(offer, await keyspace_of(self.client).execute(offer.txn, None))
 
     # ---- ending a claim. These change nothing if it is lost, so they can be repeated
 
     def removal(self, claim: JobClaim, changes: Txn) -> Txn:
-        """Remove a job with these changes. The first outcome says whether the claim was held."""
-        key, running = self._claims + claim.id, self.running + claim.id
-        # A restore keeps the claim, but may undo the start of the job.
-        is_held = (matches(key, claim.token), exists(running))
-        steps = (DeleteRange(key), DeleteRange(running), *changes.success)
-        return Txn(is_held, (Txn(changes.compares, steps),))
+        """Remove a job with these changes. The first outcome says whether the claim was valid."""
+        steps = (*self._deletions(claim), *changes.success)
+        return Txn(self._is_valid(claim), (Txn(changes.compares, steps),))
 
-    async def remove(self, claim: JobClaim) -> bool:
-        return await self._execute(self.removal(claim, Txn()))
+    async def remove(self, claim: JobClaim, offer: JobOffer | None) -> tuple[bool, JobClaim | None]:
+        """Remove a job, and try to claim the next one. Returns whether the job was removed, and the
+        new claim.
+        """
+        if offer is not None:
+            txn = Txn(
+                self._is_valid(claim), (*self._deletions(claim), offer.txn), offer.txn.failure
+            )
+            with suppress(StoreFull):  # the removal alone makes room
+                receipt = await keyspace_of(self.client).execute(txn, None)
+                following = _claim_of(offer, receipt)
+                return receipt.succeeded[0] or following is not None, following
+        return await self._succeeds(self.removal(claim, Txn())), None
 
-    async def put_aside(self, claim: JobClaim) -> bool:
+    async def put_aside(self, claim: JobClaim, reason: str) -> bool:
+        key, now = self._records + claim.id, self.surroundings.time_ns()
         put = PutKey(self.failed + claim.id, claim.data)
-        return await self._execute(self.removal(claim, Txn((), (put,))))
+        attempts = min(claim.attempt, self.attempts)
+        record = PutKey(key, record_of(reason, now, self.surroundings.owner(), attempts))
+        if len(key) <= KEY_BYTES_MAXIMUM:
+            with suppress(StoreFull):  # the job alone needs no more room than it has
+                return await self._succeeds(self.removal(claim, Txn((), (put, record))))
+        return await self._succeeds(self.removal(claim, Txn((), (put,))))
 
     async def give_back(self, claim: JobClaim, timeout_s: float) -> bool:
         key = self.waiting + claim.id
         create = Txn((matches(key, 0),), (PutKey(key, claim.data),))
-        return await self._execute(self.removal(claim, create), timeout_s)
+        return await self._succeeds(self.removal(claim, create), timeout_s)
 
     async def postpone(self, claim: JobClaim) -> bool:
         """Let the claim end after the delay. Workers then find the job as that of a dead worker."""
         key, ttl = self._claims + claim.id, self.retry_delay_s
         if not ttl:
-            return await self._execute(Txn((matches(key, claim.token),), (DeleteRange(key),)))
+            return await self._succeeds(Txn((matches(key, claim.token),), (DeleteRange(key),)))
         return bool(await methods.compare_and_set(self.client, key, claim.token, "delay", ttl=ttl))
+
+    async def is_untouched(self, claim: JobClaim, timeout_s: float) -> bool:
+        """Whether no other worker has claimed this job since."""
+        txn = Txn(self._is_valid(claim._replace(has_expired=True)))
+        return all((await keyspace_of(self.client).txn(txn, timeout=timeout_s)).outcomes)
+
+    def _is_valid(self, claim: JobClaim) -> tuple[Compare, ...]:
+        running = self.running + claim.id
+        if claim.has_expired:  # each new claim writes this key
+            is_held = Compare(running, b"", Target.MOD, Relation.LESS, claim.revision + 1)
+        else:
+            is_held = matches(self._claims + claim.id, claim.token)
+        # A restore keeps the claim, but may undo the start of the job.
+        return is_held, exists(running)
+
+    def _deletions(self, claim: JobClaim) -> tuple[DeleteRange, ...]:
+        return DeleteRange(self._claims + claim.id), DeleteRange(self.running + claim.id)
 
     def describe(self, claim: JobClaim) -> str:
         return f"the job {key_text(claim.id)!r} of the queue {key_text(self.prefix)!r}"
 
-    def _idle_key(self, lease: int) -> bytes:
+    def idle_key(self, lease: int) -> bytes:
         return self._idle + b"%016x" % lease
 
+    def _random_hex(self, size_bytes: int) -> str:
+        return self.surroundings.random.randbytes(size_bytes).hex()
+
+    async def _ids(self, prefix: bytes) -> list[bytes]:
+        names = await methods.list_names(
+            self.client, prefix, after=None, limit=None, revision=None, stale=False, timeout=None
+        )
+        return [name[len(prefix) :] for name in names]
+
     async def _count(
-        self, prefixes: tuple[bytes, ...], timeout: float | None
+        self, prefixes: tuple[bytes, ...], more: tuple[GetRange, ...], timeout: float | None
     ) -> tuple[int, list[int]]:
-        """The revision, and the number of keys with each prefix."""
-        reads = tuple(GetRange(prefix, prefix_end(prefix), 0) for prefix in prefixes)
+        """The revision, and the number of keys with each prefix and in each further range."""
+        reads = (*(GetRange(prefix, prefix_end(prefix), 0) for prefix in prefixes), *more)
         result = await keyspace_of(self.client).txn(Txn((), reads), timeout=timeout)
         return result.revision, [step.total for step in result.steps]
 
-    async def _execute(self, txn: Txn, timeout: float | None = None) -> bool:
+    async def _succeeds(self, txn: Txn, timeout: float | None = None) -> bool:
         return all((await keyspace_of(self.client).execute(txn, timeout)).succeeded)
 
 
-def _owner() -> bytes:
-    return f"{socket.gethostname()}:{os.getpid()}".encode()
+def _claim_of(offer: JobOffer, receipt: Receipt) -> JobClaim | None:
+    """The last outcome says whether the transaction has made the claim, or found it."""
+    return offer.claim._replace(revision=receipt.revision) if receipt.succeeded[-1] else None
 
 
 def _delay_s(delay: object) -> float:

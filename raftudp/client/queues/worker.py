@@ -1,101 +1,48 @@
-"""The loop of `work`, and the job that its function gets: the logic of both clients."""
+"""The loop of `work`: the logic of both clients."""
 
 from __future__ import annotations
 
 import logging
+import traceback
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from typing import Final, Generic, TypeVar
 
-from raftudp.client import calls
-from raftudp.client.keys.failures import error_of
 from raftudp.client.keys.leases import LeaseT
-from raftudp.client.keys.transactions import as_txn
 from raftudp.client.locks.leader_loop import RETRY_S, WrongFunction
-from raftudp.client.not_copied import NotCopied
+from raftudp.client.passing_errors import is_passing
 from raftudp.client.queues.job_search import JobSearch
+from raftudp.client.queues.job_state import JobState, end_claim
 from raftudp.client.queues.queue_keys import JobClaim, QueueKeys
-from raftudp.client.results import Executed, Transacted
+from raftudp.client.queues.worker_group import WorkerGroup
 from raftudp.client.typed.typed_keys import key_text
-from raftudp.core.store.commands import Transaction
-from raftudp.errors import (
-    ClientError,
-    InvalidRequest,
-    InvalidValue,
-    JobLost,
-    LeaseNotFound,
-    NoAnswer,
-    NotDone,
-    OutcomeUnknown,
-)
-from raftudp.formats.wire.forks import fork_count
+from raftudp.errors import ClientError, InvalidValue, JobLost, LeaseNotFound, StoreFull
 
 GIVE_BACK_S: Final = 2.0
 """How long a worker that stops tries to return its job. Otherwise the attempt counts."""
-_PASSING: Final = (NoAnswer, NotDone, OutcomeUnknown)
+_REFUSALS: Final = (LeaseNotFound, StoreFull)
+"""The same request would get these errors again."""
 _LOG: Final = logging.getLogger(__name__)
 
 T = TypeVar("T")
-
-
-class JobState(NotCopied, Generic[LeaseT, T]):
-    """One attempt to run a job."""
-
-    def __init__(self, queue: QueueKeys[T], claim: JobClaim, lease: LeaseT) -> None:
-        self.value: Final[T] = queue.values.decode(queue.running + claim.id, claim.data)
-        """What was given to `put`."""
-        self.id: Final[str] = key_text(claim.id)
-        """What `put` has returned. It is the same in each attempt."""
-        self.attempt: Final[int] = claim.attempt
-        """1 for the first attempt."""
-        self._queue = queue
-        self._claim = claim
-        self._lease: LeaseT = lease
-        self._was_finish_called = False
-        self._is_finished = False
-
-    def __repr__(self) -> str:
-        return f"<{type(self).__name__} {self.id} attempt={self.attempt}>"
-
-    def check(self) -> None:
-        """Raise `JobLost` if another worker may have this job. Nothing is sent."""
-        try:
-            self._lease.check()
-        except LeaseNotFound as error:
-            raise _lost(self._queue, self._claim, str(error)) from None
-
-    async def _finish(self, changes: Transaction, timeout: float | None) -> Transacted:
-        if self._is_finished:
-            raise InvalidRequest("this job is finished already")
-        self._was_finish_called = True
-        self.check()
-        txn = self._queue.removal(self._claim, as_txn(changes, 0, "`finish`"))
-        receipt, _, _, request_id = await calls.run(self._queue.client, txn, Executed, timeout)
-        if receipt.failure:
-            raise error_of(receipt.failure)
-        if not receipt.succeeded[0]:
-            raise _lost(self._queue, self._claim)
-        self._is_finished = all(receipt.succeeded)
-        return Transacted(self._is_finished, receipt.revision, request_id)
-
-
-def _lost(queue: QueueKeys[T], claim: JobClaim, why: str = "its claim has ended") -> JobLost:
-    return JobLost(f"this worker no longer has {queue.describe(claim)}: {why}")
+R = TypeVar("R")
 
 
 class QueueWorker(ABC, Generic[LeaseT, T]):
     """Runs one job after the other. The coroutines of the blocking driver never suspend."""
 
-    def __init__(self, queue: QueueKeys[T], *, until_empty: bool) -> None:
+    def __init__(
+        self, queue: QueueKeys[T], group: WorkerGroup | None = None, *, until_empty: bool
+    ) -> None:
         self._queue = queue
+        self._group = group or WorkerGroup()
         self._until_empty = until_empty
-        self._stops = False
-        self._fork_count = fork_count()
 
     @property
     def _is_stopping(self) -> bool:
-        return self._stops
+        return self._group.is_stopping
 
     @abstractmethod
     async def _work_with_new_lease(self) -> None:
@@ -111,99 +58,178 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
     def _is_stop(self, error: BaseException, /) -> bool:
         """Whether this error has interrupted the function because the worker was told to stop."""
 
+    @abstractmethod
+    async def _rest(self) -> None:
+        """Wait until the group wakes a worker."""
+
     async def _idle(self, wait: Callable[[], Awaitable[None]]) -> None:
         """Wait while this worker has no job."""
         await wait()
 
-    async def run(self) -> None:
-        """Work until the client is closed. After an error, the worker can't know which claim it
-        has. So it takes a new lease, which ends that claim.
+    async def run(self, *, rests_first: bool = False) -> None:
+        """Work until the group stops. After an error, the worker can't know which claim it has. So
+        it takes a new lease, which ends that claim.
         """
+        try:
+            if rests_first:
+                await self._rest()
+            while not self._is_stopping:
+                self._group.begin_search(self)
+                if await self._work_until_error() and not self._is_stopping:
+                    await self._rest()
+        finally:
+            self._group.stop()
+
+    async def _work_until_error(self) -> bool:
+        """False after an error that will pass."""
         client = self._queue.client
-        while not self._is_stopping:
-            try:
-                await self._work_with_new_lease()
-            except ClientError as error:
-                if client._own_locks.is_closed:
-                    return
-                is_forked = self._fork_count != fork_count()
-                if is_forked or not isinstance(error, (*_PASSING, JobLost)):
-                    raise
-                _LOG.warning(
-                    "a worker of %r will try again: %s", key_text(self._queue.prefix), error
-                )
+        try:
+            await self._work_with_new_lease()
+        except ClientError as error:
+            if client._own_locks.is_closed or self._group.is_closing:
+                self._group.stop()
+                return False
+            if self._group.is_forked or not (is_passing(error) or isinstance(error, JobLost)):
+                raise
+            _LOG.warning("a worker of %r will try again: %s", key_text(self._queue.prefix), error)
+            if not self._is_stopping:
                 await self._idle(lambda: client._raftudp_sleep(RETRY_S))
+            return False
+        return True
 
     async def _work(self, lease: LeaseT) -> None:
-        search = JobSearch(self._queue, lease)
+        """Returns when the worker stops, or may rest."""
+        search = JobSearch(self._queue, lease, self._group)
         while not self._is_stopping:
             lease.check()
-            if claim := await search.claim():
-                await self._attempt(claim, lease)
+            if offer := await search.find_offer():
+                if self._is_stopping:
+                    return
+                claim = await self._repeat(partial(self._queue.claim, offer), offer.claim)
+                search.note(offer, is_claimed=claim is not None)
+                while claim is not None:
+                    claim = await self._run_job(claim, lease, search)
+                self._group.begin_search(self)
             elif self._until_empty and search.is_empty:
-                self._stops = True
+                self._group.stop()
+            elif self._group.may_rest(self):
+                return
             else:
                 await self._idle(search.wait)
 
-    async def _attempt(self, claim: JobClaim, lease: LeaseT) -> None:
+    async def _run_job(self, claim: JobClaim, lease: LeaseT, search: JobSearch) -> JobClaim | None:
+        """Returns the claim of the next job, if the end of this one has made it."""
+        group = self._group
+        group.job_ids.add(claim.id)
+        try:
+            group.end_search(self, knows_more=search.knows_more)
+            if await self._attempt(claim, lease):
+                return await self._remove(claim, lease, search)
+            return None
+        finally:
+            group.job_ids.discard(claim.id)
+
+    async def _attempt(self, claim: JobClaim, lease: LeaseT) -> bool:
+        """Returns whether the job has succeeded, and is still in the queue."""
         queue = self._queue
         if claim.attempt > queue.attempts:
             await self._put_aside(claim, lease, "its last worker has died, or lost the job")
-            return
+            return False
         try:
             job, call = self._new_job(claim, lease)
         except InvalidValue as error:
-            await self._put_aside(claim, lease, str(error))
-            return
-        job.check()
-        has_failed = await self._fails(job, call)
-        if job._is_finished:
-            return
-        job.check()  # the function may have ended early because of the loss
-        if not has_failed:
-            await self._end(queue.remove, claim, lease)
-        elif claim.attempt < queue.attempts:
+            failure: str | None = str(error)
+            _LOG.error("%s failed: %s", self._describe_attempt(claim), failure)
+        else:
+            failure = await self._failure_of(job, call)
+            if job._is_finished:
+                return False
+            if job._was_told_of_loss or self._group.is_forked:
+                job.check()
+        if failure is None:
+            return True
+        if claim.attempt < queue.attempts:
             await self._end(queue.postpone, claim, lease)
         else:
-            await self._put_aside(claim, lease, "its last attempt has failed")
-
-    async def _fails(self, job: JobState[LeaseT, T], call: Callable[[], Awaitable[None]]) -> bool:
-        """Call the user's function. Returns whether the attempt has failed."""
-        queue, claim = self._queue, job._claim
-        attempt = f"attempt {claim.attempt} of {queue.attempts} of {queue.describe(claim)}"
-        try:
-            await call()
-        except BaseException as error:
-            if isinstance(error, Exception) and not isinstance(error, WrongFunction):
-                _LOG.exception("%s failed", attempt)
-                return True
-            # A stop is not the job's fault. But a job that calls `sys.exit` must not run for ever.
-            is_stop = isinstance(error, WrongFunction | KeyboardInterrupt) or self._is_stop(error)
-            if job._lease.left_s and is_stop:
-                with suppress(ClientError):
-                    await queue.give_back(claim, GIVE_BACK_S)
-            raise
-        if job._was_finish_called and not job._is_finished:
-            _LOG.error("%s failed: its call of `finish` did not succeed", attempt)
-            return True
+            await self._put_aside(claim, lease, failure)
         return False
 
+    async def _failure_of(
+        self, job: JobState[LeaseT, T], call: Callable[[], Awaitable[None]]
+    ) -> str | None:
+        """Call the user's function. Returns why the attempt has failed, or None."""
+        claim, lease = job._claim, job._lease
+        if self._group.is_closing:  # `close` may not have seen this job, and not wait for it
+            await self._give_back(claim, lease)
+        job.check()
+        lease._is_relied_on = True
+        try:
+            try:
+                await call()
+            finally:
+                lease._is_relied_on = False
+        except BaseException as error:
+            if isinstance(error, Exception) and not isinstance(error, WrongFunction):
+                _LOG.exception("%s failed", self._describe_attempt(claim))
+                return "".join(traceback.format_exception_only(error)).strip()
+            # A stop is not the job's fault. But a job that calls `sys.exit` must not run for ever.
+            if isinstance(error, WrongFunction | KeyboardInterrupt) or self._is_stop(error):
+                await self._give_back(claim, lease)
+            raise
+        if job._was_finish_called and not job._is_finished:
+            failure = "its call of `finish` did not succeed"
+            _LOG.error("%s failed: %s", self._describe_attempt(claim), failure)
+            return failure
+        return None
+
+    async def _remove(self, claim: JobClaim, lease: LeaseT, search: JobSearch) -> JobClaim | None:
+        """Remove a job that has succeeded, and claim the next one in the same transaction."""
+        offer = None if self._is_stopping else search.take_offer()
+        following: JobClaim | None = None
+
+        async def remove(valid: JobClaim) -> bool:
+            nonlocal following
+            wanted = None if valid.has_expired else offer
+            is_removed, following = await self._queue.remove(valid, wanted)
+            return is_removed
+
+        await self._end(remove, claim, lease)
+        if offer is not None:
+            search.note(offer, is_claimed=following is not None)
+        return following
+
+    async def _give_back(self, claim: JobClaim, lease: LeaseT) -> None:
+        if lease.left_s:
+            with suppress(ClientError):
+                await self._queue.give_back(claim, GIVE_BACK_S)
+
     async def _put_aside(self, claim: JobClaim, lease: LeaseT, why: str) -> None:
-        await self._end(self._queue.put_aside, claim, lease)
+        await self._end(lambda valid: self._queue.put_aside(valid, why), claim, lease)
         _LOG.error("the job %r was put aside: %s", key_text(self._queue.failed + claim.id), why)
 
     async def _end(
         self, end: Callable[[JobClaim], Awaitable[bool]], claim: JobClaim, lease: LeaseT
     ) -> None:
-        """End a claim. This is repeated while the lease lives, or the job would run again."""
+        """End a claim. Raises JobLost."""
+
+        async def ended(valid: JobClaim) -> bool | None:
+            return await end(valid) or None
+
+        await self._repeat(lambda: end_claim(ended, self._queue, claim, lease), claim)
+
+    async def _repeat(self, request: Callable[[], Awaitable[R]], claim: JobClaim) -> R:
+        """Repeat a request until its outcome is known. Otherwise the job would run again, or lose
+        an attempt.
+        """
         while True:
             try:
-                if not await end(claim):
-                    raise _lost(self._queue, claim)
-            except _PASSING as error:
-                if self._is_stopping or not lease.left_s:
+                return await request()
+            except ClientError as error:
+                if self._is_stopping or not is_passing(error) or isinstance(error, _REFUSALS):
                     raise
-                _LOG.warning("can't end %s yet: %s", self._queue.describe(claim), error)
+                _LOG.warning("%s must wait: %s", self._queue.describe(claim), error)
                 await self._queue.client._raftudp_sleep(RETRY_S)
-            else:
-                return
+
+    def _describe_attempt(self, claim: JobClaim) -> str:
+        queue = self._queue
+        return f"attempt {claim.attempt} of {queue.attempts} of {queue.describe(claim)}"

@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import os
+import signal
 import subprocess
 import sys
+import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -14,10 +18,21 @@ from unittest.mock import AsyncMock, patch
 
 import pytest
 
-from raftudp import AsyncClient, Client, InvalidRequest, JobLost, NotDone, StoreFull
+from raftudp import (
+    AsyncClient,
+    Client,
+    ClientError,
+    InvalidRequest,
+    JobFailure,
+    JobLost,
+    NotDone,
+    OutcomeUnknown,
+    StoreFull,
+)
 from raftudp.client.locks.leader_loop import RETRY_S
 from raftudp.client.queues.queue_keys import QueueKeys
 from raftudp.client.requests import ReadChanges
+from raftudp.core.store.keys.commands import Txn
 from tests.suites.features.both_clients import LONG_S
 from tests.suites.features.tried import tries
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
@@ -43,14 +58,33 @@ def test_one_worker_keeps_the_order(client: Any, other: Client, done: Any) -> No
     assert seen == added and other.list() == other.leases() == []
 
 
-@tries(JobQueue="retry")
+def test_the_order_is_by_age_and_not_by_name(other: Client) -> None:
+    queue, seen = other.queue("q/", int, ttl=LONG_S), []
+    other.put("q/waiting/first", "0")
+    for number in range(1, 60):
+        queue.put(number) if number % 2 else other.put(f"q/waiting/{999 - number}", str(number))
+    other.put("q/waiting/0", "60")
+    with patch.object(other, "_result_of", wraps=other._result_of) as calls:
+        drain(queue, lambda job: seen.append(job.value))
+    assert seen == [*range(61)]
+    assert sum(isinstance(call.args[0], Txn) for call in calls.call_args_list) < 1.5 * len(seen)
+
+
+@tries("JobFailure", JobQueue="retry failures")
 def test_failing_and_invalid_jobs_are_put_aside(client: Any, other: Client, done: Any) -> None:
     queue, seen = client.queue("q/", int, attempts=2, retry_delay=1, ttl=LONG_S), []
     job_id = done(queue.put(0))
     other.put("q/waiting/typed", "many")
     done(drain(queue, lambda job: seen.append(job.attempt) or 1 / job.value))
     assert seen == [1, 2] and done(queue.counts()) == (0, 0, 2)
-    assert done(queue.failed.delete("typed")) and done(queue.failed.items()) == [(job_id, 0)]
+    assert done(queue.failed.items()) == [(job_id, 0)]
+    failure, unfit = done(queue.failures())
+    assert failure[:3] == (job_id, b"0", "ZeroDivisionError: division by zero")
+    assert failure.time.tzinfo and failure.worker.endswith(f":{os.getpid()}")
+    assert (unfit.data, unfit.attempts) == (b"many", 2) and "does not fit" in unfit.reason
+    other.put("q/why-failed/typed", "[")
+    assert done(queue.failures())[1] == JobFailure("typed", b"many")
+    assert done(queue.failed.delete("typed"))
     assert done(queue.retry(job_id)) and not done(queue.retry(job_id))
     done(drain(queue, lambda job: seen.append(job.attempt)))
     assert seen == [1, 2, 1] and not other.list()
@@ -84,6 +118,88 @@ def test_a_job_whose_start_was_undone_runs_again(other: Client) -> None:
     other.put("q/waiting/a", "1")
     drain(other.queue("q/", int, retry_delay=0, ttl=LONG_S), run)
     assert [item[:2] for item in other.list()] == [(b"runs", b"2")]
+
+
+def test_a_claim_that_comes_back_does_not_stop_its_job(cluster: RealCluster, other: Client) -> None:
+    """A restore or a recovery does that to the lease of a worker that is idle by then."""
+    seen: list[int] = []
+    with ThreadPoolExecutor() as pool, cluster.client(timeout=TIMEOUT_S) as client:
+        pool.submit(client.queue("q/", int, ttl=LONG_S).work, lambda job: seen.append(job.attempt))
+        wait_until(lambda: other.count("q/idle/"))
+        other.put("q/claims/a", "host:1 0123", lease=other.leases()[0])
+        other.put("q/running/a", "1")
+        wait_until(lambda: seen == [2])
+
+
+@pytest.mark.parametrize("is_taken", [False, True])
+def test_a_job_can_be_finished_after_its_lease_unless_it_was_claimed(
+    other: Client, is_taken: bool
+) -> None:
+    def run(job: Any) -> None:
+        other.revoke_lease(job._lease.id)
+        job._lease._until_us = 0  # as if the process had stood still
+        if is_taken:
+            drain(queue, lambda again: again.finish(put={"second": ""}))
+        job.finish(put={"first": ""})
+
+    queue = other.queue("q/", int, ttl=LONG_S)
+    queue.put(1)
+    with patch.object(other, "_raftudp_sleep", AsyncMock()):
+        drain(queue, run)
+    assert other.list_names() == [b"second" if is_taken else b"first"]
+
+
+def test_an_old_version_leaves_the_next_attempt_to_a_new_one(
+    cluster: RealCluster, other: Client
+) -> None:
+    """The old worker is idle, and hears of the job long before the new one starts."""
+    seen: list[int] = []
+    with ThreadPoolExecutor() as pool, cluster.client(timeout=TIMEOUT_S) as client:
+        other.put("q/running/a", '"text"')
+        pool.submit(client.queue("q/", int, attempts=2, retry_delay=600).work, print)
+        wait_until(lambda: other.count("q/idle/"))
+        drain(other.queue("q/", str, attempts=2), lambda job: seen.append(job.attempt))
+    assert seen == [2]
+
+
+@pytest.mark.every_python
+@tries(JobQueue="stop")
+def test_jobs_run_at_the_same_time_and_a_stop_lets_them_finish(
+    client: Any, other: Client, done: Any
+) -> None:
+    queue, together = client.queue("q/", int, ttl=LONG_S), threading.Barrier(4, timeout=TIMEOUT_S)
+
+    def run(_: object) -> None:
+        together.wait()
+        queue.stop()
+        together.wait()
+
+    async def run_in_thread(job: object) -> None:
+        await asyncio.to_thread(run, job)
+
+    other.transact(put={f"q/waiting/{number}": "1" for number in range(6)})
+    done(queue.work(run if isinstance(client, Client) else run_in_thread, concurrency=4))
+    assert done(queue.counts()) == (2, 0, 0) and other.leases() == []
+    queue.stop()  # no call of `work` runs, and the next one is not stopped
+    done(drain(queue, lambda _: None))
+    assert not other.list()
+
+
+def test_a_closed_client_keeps_the_claim_of_a_running_job(
+    cluster: RealCluster, other: Client
+) -> None:
+    started, may_end = threading.Event(), threading.Event()
+    other.put("q/waiting/a", "1")
+    with ThreadPoolExecutor() as pool:
+        with cluster.client(timeout=TIMEOUT_S) as client:
+            queue = client.queue("q/", int, ttl=LONG_S)
+            worker = pool.submit(queue.work, lambda _: started.set() or may_end.wait(TIMEOUT_S))
+            assert started.wait(TIMEOUT_S)
+        claims = other.count("q/claims/")
+        may_end.set()
+    assert (claims, worker.result(), other.list()) == (1, None, [])
+    with pytest.raises(ClientError, match="closed"):
+        client.get("a")
 
 
 def test_many_workers_run_each_job_once(cluster: RealCluster, other: Client) -> None:
@@ -151,6 +267,55 @@ def test_a_cancelled_worker_returns_its_job(cluster: RealCluster, other: Client)
     wait_until(lambda: other.list_names() == [b"q/waiting/a"])
 
 
+@pytest.mark.every_python
+@pytest.mark.parametrize("end", ["cancel", "close"])
+def test_a_job_in_a_thread_keeps_its_claim(cluster: RealCluster, other: Client, end: str) -> None:
+    async def main() -> None:
+        async def run(_: object) -> None:
+            ends.append(asyncio.create_task(client.close()) if end == "close" else worker.cancel())
+            await asyncio.to_thread(lambda: time.sleep(0.3) or claims.append(other.count("q/cl")))
+
+        async with AsyncClient(cluster.servers, key_file=cluster.key_file) as client:
+            worker = asyncio.create_task(client.queue("q/", int, ttl=LONG_S).work(run))
+            await asyncio.wait([worker])
+
+    claims: list[int] = []
+    ends: list[object] = []
+    other.put("q/waiting/a", "1")
+    asyncio.run(main())
+    assert claims == [1] and not other.list()
+
+
+IDLE_WORKER = """
+import asyncio, sys
+from raftudp import AsyncClient, Client
+
+async def main():
+    async with AsyncClient(sys.argv[1], key_file=sys.argv[2], timeout=60) as client:
+        await client.queue("q/", int).work(asyncio.sleep)
+
+if sys.argv[3] == "asyncio":
+    asyncio.run(main())
+with Client(sys.argv[1], key_file=sys.argv[2], timeout=60) as client:
+    client.queue("q/", int).work(print, concurrency=int(sys.argv[3]))
+"""
+
+
+@pytest.mark.parametrize("kind", ["1", "3", "asyncio"])
+def test_ctrl_c_shows_no_code_of_an_idle_worker(
+    cluster: RealCluster, other: Client, kind: str
+) -> None:
+    program = "import signal; signal.signal(2, signal.default_int_handler)" + IDLE_WORKER
+    command = [sys.executable, "-c", program, cluster.servers, str(cluster.key_file), kind]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as worker:
+        try:
+            wait_until(lambda: other.count("q/idle/") == 1)
+        finally:
+            worker.send_signal(signal.SIGINT)
+        errors = worker.communicate()[1]
+    assert errors.endswith("KeyboardInterrupt\n") and "raftudp/client" not in errors
+
+
 @pytest.mark.parametrize(
     ("kind", "error"),
     [(Client, SystemExit), (Client, asyncio.CancelledError), (AsyncClient, SystemExit)],
@@ -212,10 +377,10 @@ def test_only_failures_are_logged(other: Client, caplog: pytest.LogCaptureFixtur
     """One job calls `finish`, one only returns, and one is not valid."""
     results = []
     other.transact(put={"q/waiting/a": "1", "q/waiting/b": "0", "q/waiting/c": "many"})
-    drain(
-        other.queue("q/", int, ttl=LONG_S), lambda job: job.value and results.append(job.finish())
-    )
-    (message,) = caplog.messages
+    queue = other.queue("q/", int, attempts=1, ttl=LONG_S)
+    drain(queue, lambda job: job.value and results.append(job.finish()))
+    attempt, message = caplog.messages
+    assert attempt.startswith("attempt 1 of 1 of the job 'c'")
     assert [*map(bool, results)] == [True] and "'q/failed/c' was put aside" in message
 
 
@@ -247,3 +412,24 @@ def test_a_job_does_not_run_again_if_its_removal_fails_once(other: Client) -> No
         drain(queue, lambda job: seen.append(job.attempt))
     assert seen == [1] and not other.list()
     sleep.assert_any_await(RETRY_S)
+
+
+def test_lost_answers_cost_no_attempt(other: Client) -> None:
+    """Each transaction is executed, but its first answer is lost."""
+    queue, seen = other.queue("q/", int, attempts=1, ttl=LONG_S), []
+    result_of, sent = other._result_of, set()
+
+    async def lose_first(operation: Any, timeout_s: float) -> Any:
+        result = await result_of(operation, timeout_s)
+        if isinstance(operation, Txn) and operation.failure and operation not in sent:
+            sent.add(operation)
+            return OutcomeUnknown("outcome unknown", "")
+        return result
+
+    other.transact(put={f"q/waiting/{number}": str(number) for number in range(7)})
+    with (
+        patch.object(other, "_result_of", lose_first),
+        patch.object(other, "_raftudp_sleep", AsyncMock()),
+    ):
+        drain(queue, lambda job: seen.append(job.value))
+    assert seen == [*range(7)] and len(sent) == 7 and not other.list()

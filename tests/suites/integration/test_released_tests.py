@@ -40,6 +40,9 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "suites/integration/test_blocks.py::test_a_decorator_refuses_what_it_cannot_cover": (
             "expects a fault: a plain function that returned a generator raised after its writes"
         ),
+        "suites/integration/test_queues.py::test_only_failures_are_logged": (
+            "expects a fault: a job that did not fit the type was put aside without its attempts"
+        ),
     },
 }
 """By release: the tests that are not run (`client/test_x.py::test_y`), each with its reason."""

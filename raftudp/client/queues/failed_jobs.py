@@ -1,0 +1,79 @@
+"""The jobs that were put aside, and the records that say why."""
+
+from __future__ import annotations
+
+import json
+import logging
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import Final, NamedTuple, TypeVar
+
+from raftudp.client.client_base import awaited
+from raftudp.client.typed.typed_keys import key_text
+from raftudp.client.typed.view import ViewCalls
+from raftudp.errors import InvalidValue
+
+REASON_CHARACTERS_MAXIMUM: Final = 1_000
+_LOG: Final = logging.getLogger(__name__)
+
+T = TypeVar("T")
+
+
+class JobFailure(NamedTuple):
+    """A job that was put aside. The last four fields are None if the store has no record of them:
+    the worker had version 0.9.0, or the store was full.
+    """
+
+    id: str
+    data: bytes
+    """The job as it is stored. It may not fit the type of the queue."""
+    reason: str | None = None
+    """The error of the last attempt."""
+    time: datetime | None = None
+    """When it was put aside, in UTC, by the worker's clock."""
+    worker: str | None = None
+    """`HOST:PROCESS` of the worker that put it aside."""
+    attempts: int | None = None
+
+
+def record_of(reason: str, time_ns: int, worker: str, attempts: int) -> bytes:
+    """The value of the key `why-failed/ID`."""
+    if len(reason) > REASON_CHARACTERS_MAXIMUM:
+        reason = reason[: REASON_CHARACTERS_MAXIMUM - 3] + "..."
+    time = datetime.fromtimestamp(time_ns // 10**9, UTC).isoformat()
+    record = {"reason": reason, "time": time, "worker": worker, "attempts": attempts}
+    return json.dumps(record, ensure_ascii=False).encode(errors="backslashreplace")
+
+
+def failure_of(job_id: bytes, data: bytes, record: bytes | None) -> JobFailure:
+    """The reverse of `record_of`. Anybody can write the key, so a wrong record counts as none."""
+    failure = JobFailure(key_text(job_id), data)
+    with suppress(ValueError, OverflowError, RecursionError):
+        match json.loads(record or b"{}"):
+            case {"reason": str(why), "time": str(at), "worker": str(who), "attempts": int(count)}:
+                time = datetime.fromisoformat(at).astimezone(UTC)
+                return failure._replace(reason=why, time=time, worker=who, attempts=count)
+            case _:
+                pass
+    return failure
+
+
+class FailedViewCalls(ViewCalls[T]):
+    """The view of failed jobs. A job often fails because it does not fit the type, and that must
+    not hide the others.
+    """
+
+    async def _items(self, timeout: float | None) -> list[tuple[str, T]]:
+        keys, fitting = self._keys, []
+        items = await awaited(self._client.list(keys.prefix, timeout=timeout))
+        for key, data, _ in items:
+            with suppress(InvalidValue):
+                fitting.append((keys.short(key), keys.decode(key, data)))
+        if len(fitting) < len(items):
+            _LOG.warning(
+                "%d of the jobs in %r do not fit the type, and are left out. `failures()` of the"
+                " queue lists all",
+                len(items) - len(fitting),
+                key_text(keys.prefix),
+            )
+        return fitting

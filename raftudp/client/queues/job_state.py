@@ -1,0 +1,99 @@
+"""The job that the function of `work` gets: the logic of both clients."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Final, Generic, TypeVar
+
+from raftudp.client import calls
+from raftudp.client.keys.failures import error_of
+from raftudp.client.keys.leases import AsyncLease, Lease, LeaseT
+from raftudp.client.keys.transactions import as_txn
+from raftudp.client.not_copied import NotCopied
+from raftudp.client.queues.queue_keys import JobClaim, QueueKeys
+from raftudp.client.queues.worker_group import WorkerGroup
+from raftudp.client.results import Executed, Transacted
+from raftudp.client.typed.typed_keys import key_text
+from raftudp.core.store.commands import Transaction
+from raftudp.errors import InvalidRequest, JobLost, LeaseNotFound
+
+T = TypeVar("T")
+R = TypeVar("R")
+
+
+class JobState(NotCopied, Generic[LeaseT, T]):
+    """One attempt to run a job."""
+
+    def __init__(
+        self, queue: QueueKeys[T], claim: JobClaim, lease: LeaseT, group: WorkerGroup
+    ) -> None:
+        self.value: Final[T] = queue.values.decode(queue.running + claim.id, claim.data)
+        """What was given to `put`."""
+        self.id: Final[str] = key_text(claim.id)
+        """What `put` has returned. It is the same in each attempt."""
+        self.attempt: Final[int] = claim.attempt
+        """1 for the first attempt."""
+        self._queue = queue
+        self._claim = claim
+        self._lease: LeaseT = lease
+        self._group = group
+        self._was_finish_called = False
+        self._is_finished = False
+        self._was_told_of_loss = False
+        """If so, the function may have returned without doing its work."""
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.id} attempt={self.attempt}>"
+
+    def check(self) -> None:
+        """Raise `JobLost` if another worker may have this job, or the client was closed. Nothing is
+        sent.
+        """
+        why = "the client was closed"
+        try:
+            self._lease.check()
+            if not self._group.is_closing:
+                return
+        except LeaseNotFound as error:
+            why = str(error)
+        self._was_told_of_loss = True
+        raise lost(self._queue, self._claim, why)
+
+    async def _finish(self, changes: Transaction, timeout: float | None) -> Transacted:
+        if self._is_finished:
+            raise InvalidRequest("this job is finished already")
+        self._was_finish_called = True
+        if self._group.is_forked or self._queue.client._own_locks.is_closed:
+            self.check()
+        queue, own = self._queue, as_txn(changes, 0, "`finish`")
+
+        async def finish(claim: JobClaim) -> Transacted | None:
+            txn = queue.removal(claim, own)
+            receipt, _, _, request_id = await calls.run(queue.client, txn, Executed, timeout)
+            if receipt.failure:
+                raise error_of(receipt.failure)
+            result = Transacted(all(receipt.succeeded), receipt.revision, request_id)
+            return result if receipt.succeeded[0] else None
+
+        result = await end_claim(finish, queue, self._claim, self._lease)
+        self._is_finished = bool(result)
+        return result
+
+
+async def end_claim(
+    end: Callable[[JobClaim], Awaitable[R | None]],
+    queue: QueueKeys[T],
+    claim: JobClaim,
+    lease: Lease | AsyncLease,
+) -> R:
+    """Call `end`, which returns None if the claim is not valid. Raises JobLost."""
+    result = await end(claim) if lease.left_s else None
+    if result is None and not lease.left_s:  # the lease may have ended during the first call
+        result = await end(claim._replace(has_expired=True))
+    if result is None:
+        raise lost(queue, claim)
+    return result
+
+
+def lost(queue: QueueKeys[T], claim: JobClaim, why: str = "its claim has ended") -> JobLost:
+    return JobLost(f"this worker no longer has {queue.describe(claim)}: {why}")

@@ -1,0 +1,47 @@
+"""Finds the oldest waiting jobs, although the store lists keys only by name. It has no I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from raftudp.core.store.keys.records import KeyValue
+
+KNOWN_MAXIMUM: Final = 2_000
+"""Younger jobs are forgotten. A later page has them again."""
+
+
+class OldestJobs:
+    """The waiting jobs that one worker has seen, by the revisions that created them.
+
+    The IDs of `put` grow with time, so the first page by name mostly has the oldest jobs. Other
+    producers may choose any names. So the worker also reads the later pages, one after the other.
+    """
+
+    def __init__(self) -> None:
+        self._created: dict[bytes, int] = {}
+        self.next_page = b""
+        """The first key of the page that was read longest ago. Empty for the first page."""
+
+    def add_page(self, first: bytes, items: Sequence[KeyValue], *, is_last: bool) -> None:
+        """Replace what is known about the keys from `first` to the end of this page."""
+        last = None if is_last else items[-1].key
+        self._created = {
+            key: created
+            for key, created in self._created.items()
+            if key < first or (last is not None and key > last)
+        }
+        self._created.update((item.key, item.create_revision) for item in items)
+
+    def add_next_page(self, items: Sequence[KeyValue], *, is_last: bool) -> None:
+        """Like `add_page`, for the page that begins at `next_page`."""
+        self.add_page(self.next_page, items, is_last=is_last)
+        self.next_page = b"" if is_last else items[-1].key + b"\0"
+        self._created = {key: self._created[key] for key in self.in_order()[:KNOWN_MAXIMUM]}
+
+    def forget(self, key: bytes) -> None:
+        self._created.pop(key, None)
+
+    def in_order(self) -> list[bytes]:
+        """The keys, oldest first. Those of one transaction are in the order of their names."""
+        return sorted(sorted(self._created), key=self._created.__getitem__)

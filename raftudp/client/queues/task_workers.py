@@ -1,0 +1,189 @@
+"""Drives the workers of `AsyncJobQueue.work`, each in a task."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Any, Final, Generic, TypeAlias, TypeVar
+
+from raftudp.client.keys.leases import AsyncLease
+from raftudp.client.locks.async_leader import cancel_and_wait, run_until_lost, until_terminated
+from raftudp.client.locks.leader_loop import WrongFunction
+from raftudp.client.queues.job_search import JobSearch
+from raftudp.client.queues.job_state import JobState
+from raftudp.client.queues.queue_keys import JobClaim, QueueKeys
+from raftudp.client.queues.worker import QueueWorker
+from raftudp.client.queues.worker_group import QueueStop, WorkerGroup
+from raftudp.errors import ClientError
+
+THREAD_POLL_S: Final = 0.02
+"""How often a cancellation that waits for a thread is tried again."""
+EXPIRED_POLL_S: Final = 0.2
+EXPIRED_TIMEOUT_S: Final = 1.0
+"""For the question whether another worker has claimed a job whose claim has expired."""
+
+T = TypeVar("T")
+NewJob: TypeAlias = Callable[
+    [QueueKeys[T], JobClaim, AsyncLease, WorkerGroup], JobState[AsyncLease, T]
+]
+
+
+class AsyncWork(Generic[T]):
+    """One call of `work`."""
+
+    def __init__(
+        self,
+        keys: QueueKeys[T],
+        new_job: NewJob[T],
+        function: Callable[[Any], Awaitable[object]],
+        concurrency: int,
+        *,
+        until_empty: bool,
+    ) -> None:
+        self.keys: Final = keys
+        self.new_job: Final = new_job
+        self.function: Final = function
+        self.until_empty: Final = until_empty
+        self.woken: Final[asyncio.Queue[None]] = asyncio.Queue()
+        self.group: Final = WorkerGroup(concurrency, self._wake)
+        self._loop = asyncio.get_running_loop()
+        self._workers: dict[asyncio.Task[None], _Worker[T]] = {}
+
+    def _wake(self) -> None:
+        with suppress(RuntimeError):  # the loop is closed
+            self._loop.call_soon_threadsafe(self.woken.put_nowait, None)  # for `stop`
+
+    async def run(self, stop: QueueStop) -> None:
+        """Return when all workers have ended."""
+        stop.add(self.group)
+        self.keys.client._raftudp_work.add(self)
+        try:
+            await until_terminated(self._run_workers, self.group.stop)
+        finally:
+            self.keys.client._raftudp_work.discard(self)
+            stop.remove(self.group)
+
+    async def end_before_close(self) -> None:
+        """Called by `AsyncClient.close`, which would end the claims of running functions."""
+        self.group.stop()
+        is_here = self._loop is asyncio.get_running_loop() and not self.group.is_forked
+        if is_here and self.group.job_ids:
+            await self._cancel_workers()
+
+    async def _run_workers(self) -> None:
+        for number in range(self.group.size):
+            worker = _Worker(self)
+            self._workers[asyncio.create_task(worker.run(rests_first=number > 0))] = worker
+        try:
+            await asyncio.wait(self._workers)
+        except asyncio.CancelledError:
+            self.group.stop()
+            try:
+                await self._cancel_workers()
+            finally:  # a second cancellation waits for no thread
+                await cancel_and_wait(asyncio.gather(*self._workers, return_exceptions=True))
+            raise
+        errors = [task.exception() for task in self._workers if not task.cancelled()]
+        if error := next(filter(None, errors), None):
+            raise error
+
+    async def _cancel_workers(self) -> None:
+        """Cancel each worker as soon as that ends its function, and wait for all."""
+        while running := [task for task in self._workers if not task.done()]:
+            for task in running:
+                if not task.cancelling() and self._workers[task].can_be_cancelled:
+                    task.cancel()
+            await asyncio.wait(running, timeout=THREAD_POLL_S)
+
+
+def _waits_for_thread(task: asyncio.Future[object]) -> bool:
+    """Whether a task is in `asyncio.to_thread`. A cancellation would not end that thread."""
+    awaited: object = task.get_coro() if isinstance(task, asyncio.Task) else None
+    while inspect.iscoroutine(awaited):
+        if awaited.cr_code is asyncio.threads.to_thread.__code__:
+            return True
+        awaited = awaited.cr_await
+    return False
+
+
+class _Worker(QueueWorker[AsyncLease, T]):
+    def __init__(self, work: AsyncWork[T]) -> None:
+        super().__init__(work.keys, work.group, until_empty=work.until_empty)
+        self._call = work
+        self._task: asyncio.Future[object] | None = None
+        """The call of the function, while this worker has its job."""
+
+    @property
+    def can_be_cancelled(self) -> bool:
+        """A job that has ended must be removed first, or it would run again."""
+        return self._task is None or not (self._task.done() or _waits_for_thread(self._task))
+
+    def _is_stop(self, error: BaseException, /) -> bool:
+        # `sys.exit` in the function ends the event loop, and `asyncio.run` then cancels the worker.
+        task = self._task
+        if task is not None and task.done() and not task.cancelled():
+            if isinstance(task.exception(), SystemExit):
+                return False
+        return isinstance(error, asyncio.CancelledError)
+
+    async def _rest(self) -> None:
+        await self._call.woken.get()
+
+    async def _work_with_new_lease(self) -> None:
+        async with self._queue.client.lease(self._queue.ttl_s) as lease:
+            await self._work(lease)
+
+    async def _run_job(
+        self, claim: JobClaim, lease: AsyncLease, search: JobSearch
+    ) -> JobClaim | None:
+        try:
+            return await super()._run_job(claim, lease, search)
+        finally:
+            self._task = None
+
+    def _new_job(
+        self, claim: JobClaim, lease: AsyncLease
+    ) -> tuple[JobState[AsyncLease, T], Callable[[], Awaitable[None]]]:
+        job = self._call.new_job(self._queue, claim, lease, self._group)
+
+        async def call() -> None:
+            started = self._call.function(job)
+            if not inspect.isawaitable(started):
+                raise WrongFunction(
+                    "`work` needs an `async def` function without `yield`. For a plain function,"
+                    " use `Client`"
+                )
+            task = self._task = asyncio.ensure_future(started)
+            is_lost = asyncio.Event()
+            guard = asyncio.create_task(self._guard(job, task, is_lost))
+            try:
+                await run_until_lost(task, is_lost)
+            finally:
+                guard.cancel()
+            try:
+                task.result()
+            except asyncio.CancelledError as error:  # only the job was cancelled, not the worker
+                job.check()
+                raise RuntimeError("the function was cancelled") from error
+
+        return job, call
+
+    async def _guard(
+        self, job: JobState[AsyncLease, T], task: asyncio.Future[object], is_lost: asyncio.Event
+    ) -> None:
+        """Set `is_lost` when the function must be cancelled.
+
+        A thread goes on in any case. It may have kept the interpreter's lock, and so have ended the
+        lease itself. So it may finish its job, unless another worker has claimed that.
+        """
+        await job._lease.lost.wait()
+        with suppress(ClientError):
+            while _waits_for_thread(task) and await self._queue.is_untouched(
+                job._claim, EXPIRED_TIMEOUT_S
+            ):
+                await asyncio.wait([task], timeout=EXPIRED_POLL_S)
+        if not task.done():
+            job._was_told_of_loss = True
+            is_lost.set()

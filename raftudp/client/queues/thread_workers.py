@@ -1,0 +1,196 @@
+"""Drives the workers of `JobQueue.work`: one in the caller's thread, or several in their own."""
+
+from __future__ import annotations
+
+import contextvars
+import inspect
+import logging
+import queue
+import threading
+from collections.abc import Awaitable, Callable
+from typing import Any, Final, Generic, TypeAlias, TypeVar
+
+from raftudp.client.coroutines import run_blocking
+from raftudp.client.keys.leases import Lease
+from raftudp.client.locks.leader_loop import WrongFunction
+from raftudp.client.locks.termination import Termination
+from raftudp.client.queues.job_state import JobState
+from raftudp.client.queues.queue_keys import JobClaim, QueueKeys
+from raftudp.client.queues.worker import QueueWorker
+from raftudp.client.queues.worker_group import QueueStop, WorkerGroup
+
+NOT_RUN: Final = (
+    "`work` needs a plain function without `yield`. For an `async def` function, use `AsyncClient`"
+)
+_LOG: Final = logging.getLogger(__name__)
+
+T = TypeVar("T")
+NewJob: TypeAlias = Callable[[QueueKeys[T], JobClaim, Lease, WorkerGroup], JobState[Lease, T]]
+
+
+class BlockingWork(Generic[T]):
+    """One call of `work`."""
+
+    def __init__(
+        self,
+        keys: QueueKeys[T],
+        new_job: NewJob[T],
+        function: Callable[[Any], object],
+        concurrency: int,
+        *,
+        until_empty: bool,
+    ) -> None:
+        self.keys: Final = keys
+        self.new_job: Final = new_job
+        self.function: Final = function
+        self.until_empty: Final = until_empty
+        self.woken: Final[queue.SimpleQueue[None]] = queue.SimpleQueue()
+        self.group: Final = WorkerGroup(concurrency, lambda: self.woken.put(None))
+        self.termination: Final = Termination()
+        self.was_function_interrupted = False
+        self._close_client: Callable[[], None] = lambda: None
+
+    def run(self, stop: QueueStop) -> None:
+        """Return when all workers have ended."""
+        stop.add(self.group)
+        self.keys.client._raftudp_work.add(self)
+        try:
+            with self.termination:
+                if self.group.size == 1:
+                    self._run_here()
+                else:
+                    self._run_in_threads()
+        finally:
+            stop.remove(self.group)
+
+    def ask_to_stop(self) -> None:
+        """Called after SIGTERM."""
+        self.group.stop()
+
+    def delays_close(self, close: Callable[[], None]) -> bool:
+        """Called by `Client.close`. If jobs run, their claims must stay. Then `close` is called
+        when they have ended. Waiting for that could block for ever: a job may be the caller.
+        """
+        group = self.group
+        if group.is_forked:
+            return False
+        self._close_client = close
+        group.is_closing = True
+        group.stop()
+        return bool(group.job_ids)
+
+    def _end(self) -> None:
+        self.keys.client._raftudp_work.discard(self)
+        self._close_client()
+
+    def _run_here(self) -> None:
+        try:
+            run_blocking(_OnlyWorker(self).run)
+        finally:
+            self._end()
+
+    def _run_in_threads(self) -> None:
+        self.termination.held = self
+        errors: list[BaseException] = []
+        ended: queue.SimpleQueue[None] = queue.SimpleQueue()
+
+        def run_worker(number: int) -> None:
+            try:
+                run_blocking(_Worker(self).run, rests_first=number > 0)
+            except BaseException as error:
+                errors.append(error)
+
+        # The caller may be interrupted, so another thread starts the workers and waits for them.
+        def run_all() -> None:
+            threads: list[threading.Thread] = []
+            try:
+                threads.extend(_start(run_worker, number) for number in range(self.group.size))
+            except RuntimeError as error:
+                errors.append(error)
+                self.group.stop()
+            for thread in threads:
+                thread.join()
+            self._end()
+            ended.put(None)
+
+        try:
+            _start(run_all)
+            ended.get()
+        except KeyboardInterrupt:  # Python can't interrupt another thread
+            self.group.stop()
+            if self.group.job_ids:
+                _LOG.warning("waiting for the running jobs. Press Ctrl-C again to leave them")
+                ended.get()
+            raise
+        finally:
+            self.group.stop()
+        if errors:
+            raise errors[0]
+
+
+def _start(function: Callable[..., None], *arguments: object) -> threading.Thread:
+    """Start a thread that has the caller's context variables, and ends with the program."""
+    run = contextvars.copy_context().run
+    thread = threading.Thread(target=run, args=(function, *arguments), daemon=True)
+    thread.start()
+    return thread
+
+
+class _Worker(QueueWorker[Lease, T]):
+    def __init__(self, work: BlockingWork[T]) -> None:
+        super().__init__(work.keys, work.group, until_empty=work.until_empty)
+        self._call = work
+        self._termination = work.termination
+
+    @property
+    def _is_stopping(self) -> bool:
+        # Another thread stops the group, perhaps only after the next job was claimed.
+        return self._group.is_stopping or self._termination.is_requested
+
+    def _is_stop(self, _error: BaseException, /) -> bool:
+        return self._termination.is_requested
+
+    async def _rest(self) -> None:
+        self._call.woken.get()
+
+    async def _work_with_new_lease(self) -> None:
+        with self._queue.client.lease(self._queue.ttl_s) as lease:
+            await self._work(lease)
+
+    def _new_job(
+        self, claim: JobClaim, lease: Lease
+    ) -> tuple[JobState[Lease, T], Callable[[], Awaitable[None]]]:
+        job = self._call.new_job(self._queue, claim, lease, self._group)
+
+        async def call() -> None:
+            try:
+                result = self._call.function(job)
+            except KeyboardInterrupt:
+                self._call.was_function_interrupted = True
+                raise
+            # Their code has not run, so the job must not count as finished.
+            if inspect.iscoroutine(result) or inspect.isgenerator(result):
+                result.close()
+                raise WrongFunction(NOT_RUN)
+            if inspect.isasyncgen(result):
+                raise WrongFunction(NOT_RUN)
+
+        return job, call
+
+
+class _OnlyWorker(_Worker[T]):
+    """It runs in the caller's thread, so SIGTERM can interrupt it while it waits."""
+
+    async def _work_with_new_lease(self) -> None:
+        self._termination.held = None
+        await super()._work_with_new_lease()
+
+    async def _work(self, lease: Lease) -> None:
+        self._termination.held = self._call
+        await super()._work(lease)
+
+    async def _idle(self, wait: Callable[[], Awaitable[None]]) -> None:
+        self._termination.held = None
+        if not self._termination.is_requested:
+            await wait()
+        self._termination.held = self._call
