@@ -20,8 +20,8 @@ T = TypeVar("T")
 
 
 class JobFailure(NamedTuple):
-    """A job that was put aside. The last four fields are None if the store has no record of them:
-    the worker had version 0.9.0, or the store was full.
+    """A job that was put aside. The last four fields are None if the store has no record of them,
+    for example because it was full.
     """
 
     id: str

@@ -6,7 +6,7 @@ import asyncio
 import inspect
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Any, Final, Generic, TypeAlias, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
 from raftudp.client.keys.leases import AsyncLease
 from raftudp.client.locks.async_leader import cancel_and_wait, run_until_lost, until_terminated
@@ -25,9 +25,6 @@ EXPIRED_TIMEOUT_S: Final = 1.0
 """For the question whether another worker has claimed a job whose claim has expired."""
 
 T = TypeVar("T")
-NewJob: TypeAlias = Callable[
-    [QueueKeys[T], JobClaim, AsyncLease, WorkerGroup], JobState[AsyncLease, T]
-]
 
 
 class AsyncWork(Generic[T]):
@@ -36,14 +33,14 @@ class AsyncWork(Generic[T]):
     def __init__(
         self,
         keys: QueueKeys[T],
-        new_job: NewJob[T],
+        job_class: type[JobState[AsyncLease, T]],
         function: Callable[[Any], Awaitable[object]],
         concurrency: int,
         *,
         until_empty: bool,
     ) -> None:
         self.keys: Final = keys
-        self.new_job: Final = new_job
+        self.job_class: Final = job_class
         self.function: Final = function
         self.until_empty: Final = until_empty
         self.woken: Final[asyncio.Queue[None]] = asyncio.Queue()
@@ -146,7 +143,7 @@ class _Worker(QueueWorker[AsyncLease, T]):
     def _new_job(
         self, claim: JobClaim, lease: AsyncLease
     ) -> tuple[JobState[AsyncLease, T], Callable[[], Awaitable[None]]]:
-        job = self._call.new_job(self._queue, claim, lease, self._group)
+        job = self._call.job_class(self._queue, claim, lease, self._group)
 
         async def call() -> None:
             started = self._call.function(job)

@@ -8,7 +8,7 @@ import logging
 import queue
 import threading
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, Generic, TypeAlias, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.keys.leases import Lease
@@ -25,7 +25,6 @@ NOT_RUN: Final = (
 _LOG: Final = logging.getLogger(__name__)
 
 T = TypeVar("T")
-NewJob: TypeAlias = Callable[[QueueKeys[T], JobClaim, Lease, WorkerGroup], JobState[Lease, T]]
 
 
 class BlockingWork(Generic[T]):
@@ -34,14 +33,14 @@ class BlockingWork(Generic[T]):
     def __init__(
         self,
         keys: QueueKeys[T],
-        new_job: NewJob[T],
+        job_class: type[JobState[Lease, T]],
         function: Callable[[Any], object],
         concurrency: int,
         *,
         until_empty: bool,
     ) -> None:
         self.keys: Final = keys
-        self.new_job: Final = new_job
+        self.job_class: Final = job_class
         self.function: Final = function
         self.until_empty: Final = until_empty
         self.woken: Final[queue.SimpleQueue[None]] = queue.SimpleQueue()
@@ -160,7 +159,7 @@ class _Worker(QueueWorker[Lease, T]):
     def _new_job(
         self, claim: JobClaim, lease: Lease
     ) -> tuple[JobState[Lease, T], Callable[[], Awaitable[None]]]:
-        job = self._call.new_job(self._queue, claim, lease, self._group)
+        job = self._call.job_class(self._queue, claim, lease, self._group)
 
         async def call() -> None:
             try:

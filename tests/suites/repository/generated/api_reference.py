@@ -33,7 +33,7 @@ SECTIONS = {
     "Clients": "Client",
     "Results": "Item Items Written Deleted Swapped Transacted PrefixDeleted Renewed Listing",
     "Typed values": "TypedView TypedMirror TypedWatch TypedChange",
-    "Queues": "JobQueue Job JobCounts",
+    "Queues": "JobQueue Job JobCounts JobFailure",
     "Locks": "Lock Held Holder",
     "Leases": "Lease LeaseInfo",
     "Watches and mirrors": "Watch Change Mirror",
