@@ -5,7 +5,8 @@ know. See raftudp/core/consensus/README.md#feature-levels.
 
 To add a level, add its constant, raise `LEVEL_SUPPORTED`, and name the level in the `Declaration`
 of each new command. The log gets it when a client asks for it. `client.session.feature_gate` does
-so before the first of these commands. A new cluster gets the highest level of all its members.
+so before the first of these commands, except an `Increment`. A new cluster gets the highest level
+of all its members.
 """
 
 from __future__ import annotations
@@ -24,5 +25,7 @@ RESTORES: Final = 7
 """The commands of `core.store.restores`."""
 KEPT_LEASES: Final = 8
 """A restore can keep the living leases with their keys, and the keys of some prefixes."""
-LEVEL_SUPPORTED: Final = KEPT_LEASES
+COUNTERS: Final = 9
+"""The command `Increment`. It never raises the level, because the client can do without it."""
+LEVEL_SUPPORTED: Final = COUNTERS
 """The highest level that this version can read."""

@@ -348,6 +348,8 @@ MACHINE_NAME_BYTES_MAXIMUM = 64
 MACHINE_VERSION_MAXIMUM = 2**31 - 1
 MACHINE_COMPARED_BYTES_MAXIMUM = 1 * MIB
 """Replicas compare the state of such a machine only up to this size, and the results always."""
+COUNTER_MAXIMUM = 10**18 - 1
+"""An `Increment` handles the numbers from minus this to this. A receipt has room for them all."""
 CALL_BYTES_MAXIMUM = 1 * MIB
 """A command or a query for a user's own state machine."""
 CALL_RESULT_BYTES_MAXIMUM = 64 * KIB

@@ -366,10 +366,15 @@ class AsyncClient(ClientBase):
         return await methods.update(self, key, function, keep_lease=keep_lease, timeout=timeout)
 
     async def increment(
-        self, key: str | bytes, by: int = 1, *, timeout: float | None = None
+        self,
+        key: str | bytes,
+        by: int = 1,
+        *,
+        ttl: float | None = None,
+        timeout: float | None = None,
     ) -> int:
         """Add `by` to a counter, and return its new value. See `Client.increment`."""
-        return await methods.increment(self, key, by, timeout=timeout)
+        return await methods.increment(self, key, by, ttl=ttl, timeout=timeout)
 
     async def count(self, prefix: str | bytes = "", *, timeout: float | None = None) -> int:
         """The number of keys that begin with `prefix`. This is much faster than a list."""
@@ -715,6 +720,14 @@ class AsyncClient(ClientBase):
 
     async def _raftudp_sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
+
+    def _raftudp_new_event(self) -> asyncio.Event:
+        return asyncio.Event()
+
+    async def _raftudp_wait(self, event: asyncio.Event, seconds: float) -> None:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await event.wait()
 
     async def _raftudp_run_slow(self, function: Callable[[], T]) -> T:
         return await asyncio.to_thread(function)

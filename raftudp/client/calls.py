@@ -12,7 +12,6 @@ from typing import Any, Final, Protocol, TypeAlias, TypeGuard, TypeVar
 
 from raftudp.client.requests import Administer, AskMachine, ClientOperation, Get, ListKeys, Question
 from raftudp.client.results import Replied, Reported, Value
-from raftudp.common.clock import monotonic_us
 from raftudp.core.store.commands import (
     Call,
     CallStatus,
@@ -28,7 +27,6 @@ from raftudp.errors import (
     ConfigurationError,
     InvalidRequest,
     KeyNotFound,
-    NotDone,
 )
 from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
 from raftudp.formats.wire.client_messages import (
@@ -135,6 +133,12 @@ def put(key: str | bytes, value: str | bytes, ttl: float | None = None) -> Put |
     if ttl is None:
         return Put(in_bytes(key), in_bytes(value))
     return PutWithTtl(in_bytes(key), in_bytes(value), in_ms(ttl), None, None)
+
+
+def check_one_lifetime(ttl: float | None, lease: LeaseOrId | None, keep_lease: bool) -> None:
+    """Raise InvalidRequest if a write has several of these options."""
+    if (lease is not None) + bool(keep_lease) + (ttl is not None) > 1:
+        raise InvalidRequest("use only one of `ttl`, `lease` and `keep_lease`")
 
 
 def renew(key: str | bytes, revision: int, ttl: float) -> RenewTtl:
@@ -277,20 +281,6 @@ def expectation(content: Expected) -> bytes | int:
 def absent(key: str | bytes) -> KeyNotFound:
     """The error of a write that must not create its key."""
     return KeyNotFound(f"not done: the key {key!r} is absent. It may have expired")
-
-
-class TimeLeft:
-    """The remaining time of a call that needs several requests."""
-
-    def __init__(self, timeout_s: float) -> None:
-        self._end_us = monotonic_us() + int(timeout_s * 1_000_000)
-
-    def seconds(self) -> float:
-        """The remaining seconds. Raises NotDone if the time is over."""
-        left_us = self._end_us - monotonic_us()
-        if left_us <= 0:
-            raise NotDone("not done: other clients changed the key each time; try again")
-        return left_us / 1_000_000
 
 
 def store(address: str, prefix: str | bytes) -> ListKeys:

@@ -10,13 +10,17 @@ import sys
 from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
+from math import inf
+from random import SystemRandom
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from raftudp.client import calls
+from raftudp.client.contention import Lines
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.not_copied import NotCopied
 from raftudp.client.requests import ClientOperation, TimedQuestions
 from raftudp.client.results import Deleted, Items, Swapped, Value, Written
+from raftudp.common.clock import monotonic_s
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.keys.items import Item
 from raftudp.errors import ClientError
@@ -56,6 +60,8 @@ class ClientBase(NotCopied):
     """Only if the client has found a `raftudp up` by itself."""
     _raftudp_pytest: FollowedRun | None = None
     """Only under pytest, and if the client was given no servers."""
+    _raftudp_ask_level_s = -inf
+    """Until this time, `increment` assumes that the cluster still lacks its command."""
 
     def __init__(
         self,
@@ -91,6 +97,7 @@ class ClientBase(NotCopied):
         self._own_locks = OwnLocks()
         self._raftudp_work: set[Any] = set()
         """The running calls of a queue's `work`, which `close` must end first."""
+        self._raftudp_lines = Lines()
         self._directory = Directory(self._start().servers)
 
     def _raftudp_find(
@@ -161,6 +168,22 @@ class ClientBase(NotCopied):
     @abstractmethod
     async def _raftudp_sleep(self, seconds: float) -> None:
         """Pause."""
+
+    @abstractmethod
+    def _raftudp_new_event(self) -> Any:
+        """An event of `threading` or of `asyncio`."""
+
+    @abstractmethod
+    async def _raftudp_wait(self, event: Any, seconds: float) -> None:
+        """Pause until the event is set, or the time is over."""
+
+    def _raftudp_now_s(self) -> float:
+        """The monotonic clock."""
+        return monotonic_s()
+
+    def _raftudp_random(self) -> float:
+        """A number from 0 to 1. Forked processes get different ones."""
+        return SystemRandom().random()
 
     @abstractmethod
     async def _raftudp_run_slow(self, function: Callable[[], T]) -> T:

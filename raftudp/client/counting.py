@@ -1,24 +1,38 @@
-"""`count` and `increment`."""
+"""`count` and `increment`.
+
+`increment` is one command if possible. In each other case it reads and compares, as `update` does:
+below the command's feature level, for a subclass that must see the values, and for a key or number
+that the command can't handle.
+"""
 
 from __future__ import annotations
 
 import re
-from random import SystemRandom
+from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from raftudp.client import calls
-from raftudp.client.client_base import ClientBase, awaited
+from raftudp.client.client_base import ClientBase, awaited, keyspace_of
+from raftudp.client.contention import CONFLICT, Call, Conflict
 from raftudp.client.keys.failures import error_of
-from raftudp.client.requests import ListKeys, ReadRange, check_limits
-from raftudp.client.results import Listing, RangeKeys
-from raftudp.common.clock import monotonic_s
-from raftudp.core.store.keys.commands import GetRange
+from raftudp.client.keys.keyspace import new_lease_id
+from raftudp.client.overrides import overrides_any
+from raftudp.client.requests import ListKeys, ReadRange, check_limits, check_ttl
+from raftudp.client.results import Executed, Listing, RangeKeys
+from raftudp.client.session.feature_gate import LEVEL_TOO_LOW
+from raftudp.core.store.keys.commands import Failure, GetRange, GrantLease, Increment, RevokeLease
+from raftudp.core.store.keys.counters import from_receipt
 from raftudp.core.store.keys.intervals import range_after
-from raftudp.errors import InvalidRequest, InvalidValue
-from raftudp.limits import RESERVED_PREFIX
+from raftudp.core.store.keys.items import Item
+from raftudp.errors import ClientError, InvalidRequest, InvalidValue, LeaseNotFound, NotDone
+from raftudp.formats.wire.client_messages import LifetimeAnswer
+from raftudp.limits import COUNTER_MAXIMUM, RESERVED_PREFIX, TTL_MS_MINIMUM
 
-PAUSE_S_MAXIMUM: Final = 2.0
-"""After a conflict. Without pauses, N callers would need N * N attempts."""
+ASK_LEVEL_AGAIN_S: Final = 5.0
+"""While the feature level is too low, one call in this time asks whether it was raised."""
+_USED_METHODS: Final = frozenset({"get", "compare_and_set"})
+_INTEGER: Final = re.compile(rb"\s*-?\d{1,4000}\s*")
 
 
 async def count(client: ClientBase, prefix: bytes, timeout: float | None) -> int:
@@ -35,23 +49,80 @@ async def count(client: ClientBase, prefix: bytes, timeout: float | None) -> int
     return found.total + len((await calls.run(client, own, Listing, timeout)).items)
 
 
-async def increment(client: ClientBase, key: str | bytes, by: int, timeout: float | None) -> int:
-    """Read and write until no other client has come between the two."""
+async def increment(
+    client: ClientBase, key: str | bytes, by: int, ttl: float | None, timeout: float | None
+) -> int:
+    """Add to a counter, and return its new value."""
     if type(by) is not int:
         raise InvalidRequest(f"`by` is an integer, not {by!r}")
-    left, began_s = calls.TimeLeft(calls.call_timeout(timeout, client._timeout_s)), monotonic_s()
-    while True:
-        item = await awaited(client.get(key, timeout=left.seconds()))
-        before = None if item is None else item.value
-        if before is not None and not re.fullmatch(rb"\s*-?\d{1,4000}\s*", before):
-            text = f"not done: the value of {key!r} is not an integer. Write one, or delete the key"
-            raise InvalidValue(text, calls.in_bytes(key))
-        number = int(before or 0) + by
-        if await awaited(
-            client.compare_and_set(
-                key, before, b"%d" % number, keep_lease=True, timeout=left.seconds()
-            )
-        ):
+    ttl_ms = 0
+    if ttl is not None:
+        check_ttl(ttl_ms := calls.in_ms(ttl))
+    began_s, timeout_s = client._raftudp_now_s(), calls.call_timeout(timeout, client._timeout_s)
+    if (
+        began_s >= client._raftudp_ask_level_s
+        and abs(by) <= COUNTER_MAXIMUM
+        and not overrides_any(client, _USED_METHODS)
+    ):
+        command = Increment(calls.in_bytes(key), by, new_lease_id() if ttl_ms else 0, ttl_ms)
+        if (number := await _by_command(client, command, timeout_s)) is not None:
             return number
-        pause_s = min(2 * (monotonic_s() - began_s), PAUSE_S_MAXIMUM, left.seconds())
-        await client._raftudp_sleep(SystemRandom().uniform(0, pause_s))
+        timeout_s -= client._raftudp_now_s() - began_s
+    return await Call(client, key, timeout_s).run(partial(_attempt, client, key, by, ttl_ms))
+
+
+async def _by_command(client: ClientBase, command: Increment, timeout_s: float) -> int | None:
+    """The new value. None if the command can't be used, and has changed nothing."""
+    outcome = await client._result_of(command, timeout_s)
+    if type(outcome) is NotDone and str(outcome) == LEVEL_TOO_LOW:
+        client._raftudp_ask_level_s = client._raftudp_now_s() + ASK_LEVEL_AGAIN_S
+        return None
+    receipt = calls.value_or_raise(outcome, Executed).receipt
+    if receipt.failure is Failure.FORGOTTEN:
+        raise error_of(receipt.failure)
+    return None if receipt.failure else from_receipt(receipt.numbers[0])
+
+
+async def _attempt(
+    client: ClientBase, key: str | bytes, by: int, ttl_ms: int, left: Call
+) -> int | Conflict:
+    """Read the counter, and write it unless it has changed."""
+    item = await awaited(client.get(key, timeout=left.seconds()))
+    before = None if item is None else item.value
+    if before is not None and not _INTEGER.fullmatch(before):
+        text = f"not done: the value of {key!r} is not an integer. Write one, or delete the key"
+        raise InvalidValue(text, calls.in_bytes(key))
+    number = int(before or 0) + by
+    write = partial(client.compare_and_set, key, before, b"%d" % number)
+    if not (ttl_ms and (lease_ms := await _new_lease_ms(client, item, ttl_ms, left))):
+        return number if await awaited(write(keep_lease=True, timeout=left.seconds())) else CONFLICT
+    lease = new_lease_id()
+    await keyspace_of(client).execute(GrantLease(lease, lease_ms), left.seconds())
+    try:
+        if await awaited(write(lease=lease, timeout=left.seconds())):
+            return number
+    except LeaseNotFound:  # it has expired already
+        return CONFLICT
+    except NotDone:  # in a full store, unused leases would take the reserve of workers
+        await _revoke(client, lease, left)
+        raise
+    await _revoke(client, lease, left)
+    return CONFLICT
+
+
+async def _new_lease_ms(client: ClientBase, item: Item | None, ttl_ms: int, left: Call) -> int:
+    """The time of the lease that a call with `ttl` must give to the key; 0 if it needs none.
+
+    Each write starts a key's own time to live again. So a lease takes over the rest of that time.
+    """
+    if item is None:
+        return ttl_ms
+    if item.lease:
+        return 0
+    found = await calls.run(client, calls.lifetime(item.key), LifetimeAnswer, left.seconds())
+    return 0 if found.left_us is None else max(found.left_us // 1_000, TTL_MS_MINIMUM)
+
+
+async def _revoke(client: ClientBase, lease: int, left: Call) -> None:
+    with suppress(ClientError):  # then it expires
+        await keyspace_of(client).execute(RevokeLease(lease), left.seconds())

@@ -22,6 +22,7 @@ from raftudp.client.calls import (
     run,
 )
 from raftudp.client.client_base import ClientBase, awaited, keyspace_of
+from raftudp.client.contention import CONFLICT, Call, Conflict
 from raftudp.client.coroutines import StoppedIteration, run_blocking
 from raftudp.client.requests import Get, ListKeys, Question, TimedQuestions, check_limits
 from raftudp.client.results import (
@@ -89,16 +90,35 @@ async def put(
     # A plain put needs no transaction.
     if lease is None and not keep_lease and not must_exist:
         return await run(client, calls.put(key, value, ttl), Written, timeout)
+    calls.check_one_lifetime(ttl, lease, keep_lease)
+    if ttl is not None:
+        return await _replace_for(client, key, value, ttl, timeout)
     call = keyspace_of(client).put_with_lease(
-        key,
-        value,
-        lease,
-        keep_lease=keep_lease,
-        must_exist=must_exist,
-        ttl=ttl,
-        timeout=timeout,
+        key, value, lease, keep_lease=keep_lease, must_exist=must_exist, timeout=timeout
     )
     return Written(*(await call)[1:])
+
+
+async def _replace_for(
+    client: ClientBase, key: str | bytes, value: str | bytes, ttl: float, timeout: float | None
+) -> Written:
+    """Write a key that exists, with a time to live. A transaction can't set one.
+
+    It compares the value, so that callers who all write the same one never have to repeat.
+    """
+    check_limits(calls.put(key, value, ttl))
+    call = keyspace_of(client).call
+
+    async def attempt(left: Call) -> Written | Conflict:
+        item = (await call(Get(in_bytes(key)), Found, left.seconds())).item
+        if item is None:
+            raise calls.absent(key)
+        write = calls.compare_and_set(key, item.value, value, ttl)
+        swapped = await call(write, Swapped, left.seconds())
+        return Written(*swapped[1:]) if swapped else CONFLICT
+
+    timeout_s = calls.call_timeout(timeout, client._timeout_s)
+    return await Call(client, key, timeout_s).run(attempt)
 
 
 async def get(
@@ -153,14 +173,9 @@ async def compare_and_set(
 ) -> Swapped:
     """Write with the cheapest command that has this condition."""
     if lease is not None or keep_lease:
+        calls.check_one_lifetime(ttl, lease, keep_lease)
         call = keyspace_of(client).put_with_lease(
-            key,
-            value,
-            lease,
-            keep_lease=keep_lease,
-            ttl=ttl,
-            expected=expected,
-            timeout=timeout,
+            key, value, lease, keep_lease=keep_lease, expected=expected, timeout=timeout
         )
         return await call
     operation = calls.compare_and_set(key, expected, value, ttl)
@@ -208,10 +223,17 @@ async def transact(
     return await keyspace_of(client).transact(transaction, calls.lease_id(lease), timeout)
 
 
-async def increment(client: ClientBase, key: str | bytes, by: int, *, timeout: float | None) -> int:
+async def increment(
+    client: ClientBase,
+    key: str | bytes,
+    by: int,
+    *,
+    ttl: float | None = None,
+    timeout: float | None,
+) -> int:
     from raftudp.client import counting
 
-    return await counting.increment(client, key, by, timeout)
+    return await counting.increment(client, key, by, ttl, timeout)
 
 
 async def count(client: ClientBase, prefix: str | bytes, *, timeout: float | None) -> int:
@@ -240,9 +262,9 @@ async def update(
     timeout: float | None,
 ) -> Item | None:
     """Read and write until no other client has come between the two."""
-    left = calls.TimeLeft(calls.call_timeout(timeout, client._timeout_s))
     options = {"keep_lease": True} if keep_lease else {}
-    while True:
+
+    async def attempt(left: Call) -> Item | Conflict | None:
         item = await awaited(client.get(key, timeout=left.seconds()))
         if keep_lease and item is None:
             raise calls.absent(key)
@@ -255,16 +277,21 @@ async def update(
         if value == before:
             return item
         if value is None:
-            if await awaited(client.delete(key, expected=before, timeout=left.seconds())):
-                return None
-        elif swapped := await awaited(
+            deleted = await awaited(client.delete(key, expected=before, timeout=left.seconds()))
+            return None if deleted else CONFLICT
+        swapped = await awaited(
             client.compare_and_set(key, before, value, timeout=left.seconds(), **options)
-        ):
-            written = Item(in_bytes(key), value, swapped.revision)
-            if item is None:
-                return written
-            lease = item.lease if keep_lease else 0
-            return written.with_numbers((item.create_revision, item.version + 1, lease))
+        )
+        if not swapped:
+            return CONFLICT
+        written = Item(in_bytes(key), value, swapped.revision)
+        if item is None:
+            return written
+        lease = item.lease if keep_lease else 0
+        return written.with_numbers((item.create_revision, item.version + 1, lease))
+
+    timeout_s = calls.call_timeout(timeout, client._timeout_s)
+    return await Call(client, key, timeout_s).run(attempt)
 
 
 async def list_keys(

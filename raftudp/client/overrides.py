@@ -1,7 +1,8 @@
-"""Calls a subclass's `status`, `ask_diagnosis` or `ask_history`, if it really is an override.
+"""Finds the methods that a subclass overrides, and calls them.
 
-Some subclasses filter or cache the answers of servers, and expect `explain` to use their methods.
-Others have a `status` with a meaning of its own. Earlier releases allowed each of the two.
+`status`, `ask_diagnosis` or `ask_history` is called only if it really is an override. Some
+subclasses filter or cache the answers of servers, and expect `explain` to use their methods. Others
+have a `status` with a meaning of its own. Earlier releases allowed each of the two.
 """
 
 from __future__ import annotations
@@ -14,6 +15,17 @@ from typing import Final, TypeVar, cast
 T = TypeVar("T")
 _RUNNING: Final[ContextVar[tuple[tuple[int, str], ...]]] = ContextVar("overrides", default=())
 """The overrides that run now. A subclass's own `status` may call `explain`."""
+
+
+def overrides_any(client: object, names: frozenset[str]) -> bool:
+    """Whether the client itself, a subclass or a mixin replaces one of these methods."""
+    for owner in (client, *type(client).__mro__):
+        attributes = vars(owner)
+        if "_raftudp_sleep" in attributes and owner is not client:
+            return False  # this class is the driver, which has the original methods
+        if not attributes.keys().isdisjoint(names):
+            return True
+    return False
 
 
 async def call_override(

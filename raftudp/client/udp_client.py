@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import builtins
+import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
@@ -285,20 +286,30 @@ class Client(LowLevelMethods):
         A changed key loses its lease or time to live, and never expires. `keep_lease` prevents
         that. With it, no key is created: an absent one raises KeyNotFound.
 
-        Raises NoAnswer if the key could not be read, and NotDone if the time was over before it was
-        written: nothing was changed. After OutcomeUnknown, it may have been changed.
+        Raises NoAnswer if the key could not be read, and NotDone if others changed it until the
+        time was nearly over: nothing was changed. After OutcomeUnknown, it may have been changed.
         """
         return run_blocking(
             methods.update, self, key, function, keep_lease=keep_lease, timeout=timeout
         )
 
-    def increment(self, key: str | bytes, by: int = 1, *, timeout: float | None = None) -> int:
-        """Add `by` to a counter, and return its new value.
+    def increment(
+        self,
+        key: str | bytes,
+        by: int = 1,
+        *,
+        ttl: float | None = None,
+        timeout: float | None = None,
+    ) -> int:
+        """Add `by` to a counter, and return its new value. An absent key counts as 0.
 
-        An absent key counts as 0. The key keeps its lease, or its time to live begins again. Raises
-        InvalidValue if its value is not an integer, and the errors of `update`.
+        With `ttl`, a key that this call creates expires after so many seconds. Later increments
+        don't extend that time. An existing key keeps its lease. If it has a time to live from
+        `put`, only a call without `ttl` starts that time again.
+
+        Raises InvalidValue if the value is not an integer, and the errors of `update`.
         """
-        return run_blocking(methods.increment, self, key, by, timeout=timeout)
+        return run_blocking(methods.increment, self, key, by, ttl=ttl, timeout=timeout)
 
     def count(self, prefix: str | bytes = "", *, timeout: float | None = None) -> int:
         """The number of keys that begin with `prefix`. This is much faster than a list."""
@@ -752,6 +763,12 @@ class Client(LowLevelMethods):
 
     async def _raftudp_sleep(self, seconds: float) -> None:
         time.sleep(seconds)
+
+    def _raftudp_new_event(self) -> threading.Event:
+        return threading.Event()
+
+    async def _raftudp_wait(self, event: threading.Event, seconds: float) -> None:
+        event.wait(seconds)
 
     async def _raftudp_run_slow(self, function: Callable[[], T]) -> T:
         return function()

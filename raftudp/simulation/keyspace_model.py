@@ -55,6 +55,8 @@ class KeyspaceModel:
         """Revision, key, and the key after and before each change."""
         self.executions: dict[int, Execution | None] = {}
         """By log index. None if the transaction failed."""
+        self.sums: dict[int, int] = {}
+        """By log index: the result of each increment that has not failed."""
         self.indexes: dict[str, int] = {}
         """The log index of each command, by the ID of its request."""
         self.expiries: dict[int, list[int]] = {}
@@ -121,6 +123,8 @@ class KeyspaceModel:
                 self.executions[index] = self.transact(operation, self.keys, index)
             case commands.DeletePrefix(prefix):
                 self._delete([key for key in self.keys if key.startswith(prefix)], index)
+            case commands.Increment():
+                self._increment(operation, index)
             case commands.GrantLease(lease):
                 self.leases.setdefault(lease, index)
             case commands.KeepLease(lease) if lease in self.leases:
@@ -141,10 +145,13 @@ class KeyspaceModel:
                 self._restore(operation, index)
             case commands.FinishRestore():
                 self.note_moment(index)
-            case commands.KeepLease() | commands.ExpireLease() | commands.AdvanceEpoch():
-                pass  # they come too late
-            case commands.Compact():
-                pass  # the model keeps all revisions
+            case (
+                commands.KeepLease()
+                | commands.ExpireLease()
+                | commands.AdvanceEpoch()
+                | commands.Compact()
+            ):
+                pass  # the first three come too late, and the model keeps all revisions
             case _:
                 raise AssertionError(f"keyspace_model.py has no case for {operation}")
 
@@ -188,6 +195,21 @@ class KeyspaceModel:
         within, leases = operation.within, {*_leases_of(operation)} - {0}
         keys = [key for key, item in self.keys.items() if item.lease in leases]
         return within is None or all(key.startswith(within) for key in keys)
+
+    def _increment(self, operation: commands.Increment, index: int) -> None:
+        key, by, lease, ttl_ms = operation
+        before = self.keys.get(key)
+        digits = before.value.removeprefix(b"-") if before else b"0"
+        if not (digits.isdigit() and len(digits) <= 18) or key.startswith(b"raftudp/"):
+            return
+        number, grants = by + (int(before.value) if before else 0), not before and lease and ttl_ms
+        if len(str(abs(number))) > 18 or (grants and lease in self.leases):
+            return
+        if grants:
+            self.leases[lease] = index
+        self._lease = before.lease if before else lease if grants else 0
+        self._change(key, index, str(number).encode())
+        self._lease, self.sums[index] = 0, number
 
     def _restore(self, operation: commands.RestoreKey, index: int) -> None:
         key, expected, value, created, version, lease, _, kept = operation

@@ -17,10 +17,13 @@ from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.keys.commands import (
     AdvanceRevision,
     DeletePrefix,
+    Failure,
     GetRange,
+    Increment,
     KeepLease,
     Step,
 )
+from raftudp.core.store.keys.counters import from_receipt
 from raftudp.errors import ClientError
 from raftudp.server.replica.expiry.ttl_expiry import LEASE_MARGIN_US
 from raftudp.simulation.checks.between_servers import Checks
@@ -33,6 +36,7 @@ from raftudp.simulation.keyspace_model import Execution, KeyspaceModel, ModelIte
 from raftudp.simulation.witness import Model
 
 KEYS: Final = tuple(b"e%d" % number for number in range(6))
+COUNTERS: Final = (b"e1-count", b"e7-count")
 RANGES: Final = ((b"e", b"f"), (b"e1", b"e4"), (b"e2", b""), (b"\0", b"\0"), (b"k", b"l"))
 OWN_RANGES: Final = RANGES[:3]
 PAUSE_US: Final = 150_000
@@ -133,6 +137,7 @@ class KeyspaceUser(CoroutineCaller):
             self._read_key: 4,
             self._use_lease: 4,
             self._delete_prefix: 1,
+            self._increment: 3,
         }
         await self._random.choices([*weights], [*weights.values()])[0]()
 
@@ -183,6 +188,25 @@ class KeyspaceUser(CoroutineCaller):
 
     async def _delete_prefix(self) -> None:
         await self._result_of(DeletePrefix(b"e"), self._timeout_s)
+
+    async def _increment(self) -> None:
+        random = self._random
+        key, by = random.choice((*KEYS[:2], *COUNTERS)), random.choice((1, 1, -7, 9 * 10**17))
+        lease = random.choice((0, random.getrandbits(32) + 1))
+        command = Increment(key, by, lease, 1_000 * LEASE_S if lease else 0)
+        result = await self._result_of(command, self._timeout_s)
+        cluster = self._answered_by[-1]
+        if cluster is None or not isinstance(result, Executed):
+            return
+        receipt, request_id = result.receipt, result.request_id
+
+        def check(model: KeyspaceModel) -> None:
+            told = None if receipt.failure else from_receipt(receipt.numbers[0])
+            wanted = model.sums.get(model.indexes[request_id])
+            _require(told == wanted, command, "gave", told, "and not", wanted)
+
+        if receipt.failure is not Failure.FORGOTTEN:
+            self._seen.checks.append((cluster, check))
 
     async def _read_key(self) -> None:
         # The client sends a get for it.

@@ -46,6 +46,7 @@ from raftudp.core.store.keys.changes import KeyChange
 from raftudp.core.store.keys.commands import (
     AdvanceEpoch,
     ExpireLease,
+    Increment,
     KeyspaceWrite,
     is_keyspace_operation,
 )
@@ -177,7 +178,11 @@ class Model:
             pass
         elif is_keyspace_operation(operation):
             self.keyspace.indexes[request_id] = index
-            self.keyspace.execute(index, operation)
+            if not (isinstance(operation, Increment) and operation.key in self._renewals):
+                self.keyspace.execute(index, operation)
+            elif not (operation.lease and operation.ttl_ms):
+                self.keyspace.execute(index, operation)
+                self._renewals.setdefault(operation.key, index)  # its own time begins again
         else:
             self.applied[index] = (operation, self._run(index, operation))
             self.indexes[request_id] = index

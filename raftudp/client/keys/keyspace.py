@@ -36,7 +36,6 @@ from raftudp.client.requests import (
     Question,
     ReadRange,
     WatchedRange,
-    check_limits,
     is_long,
 )
 from raftudp.client.results import (
@@ -228,7 +227,6 @@ class Keyspace:
         *,
         keep_lease: bool = False,
         must_exist: bool = False,
-        ttl: float | None = None,
         expected: Expected | NoCondition = NO_CONDITION,
         within: Prefixes = ANY_KEY,
         timeout: float | None = None,
@@ -236,10 +234,7 @@ class Keyspace:
         """`Client.put` and `Client.compare_and_set` with `lease`, `keep_lease` or `must_exist`.
         `within` is as for `txn`.
         """
-        if (lease is not None) + bool(keep_lease) + (ttl is not None) > 1:
-            raise InvalidRequest("use only one of `ttl`, `lease` and `keep_lease`")
-        if must_exist and ttl is not None:
-            return await self._replace_for(key, value, ttl, timeout)
+        calls.check_one_lifetime(None, lease, keep_lease)
         txn = transactions.put_with_lease(
             key, value, lease, keep_lease, expected, must_exist=must_exist
         )
@@ -257,24 +252,6 @@ class Keyspace:
         if receipt.failure:
             raise error_of(receipt.failure)
         return Transacted(receipt.succeeded[0], receipt.revision, request_id)
-
-    async def _replace_for(
-        self, key: str | bytes, value: str | bytes, ttl: float, timeout: float | None
-    ) -> Swapped:
-        """Write a key that exists, with a time to live. A transaction can't set one.
-
-        It compares the value, so that callers who all write the same one never have to repeat.
-        """
-        check_limits(calls.put(key, value, ttl))
-        left, get = (
-            calls.TimeLeft(call_timeout(timeout, self._timeout_s)),
-            calls.get(key, stale=False),
-        )
-        while item := (await self.call(get, Found, left.seconds())).item:
-            write = calls.compare_and_set(key, item.value, value, ttl)
-            if swapped := await self.call(write, Swapped, left.seconds()):
-                return swapped
-        raise calls.absent(key)
 
     async def delete(self, wanted: DeleteRange, *, timeout: float | None = None) -> StepResult:
         """Delete a range, with one command."""

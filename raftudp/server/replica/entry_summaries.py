@@ -11,7 +11,15 @@ from typing import Final
 
 from raftudp.core.consensus.vocabulary import Entry, EntryKind, Membership, Skip
 from raftudp.core.store.commands import Put, Transaction, changed_keys
-from raftudp.core.store.keys.commands import DeletePrefix, DeleteRange, PlainPut, PutKey, Step, Txn
+from raftudp.core.store.keys.commands import (
+    DeletePrefix,
+    DeleteRange,
+    Increment,
+    PlainPut,
+    PutKey,
+    Step,
+    Txn,
+)
 from raftudp.core.store.keys.visibility import APPLICATION_KEYS
 from raftudp.errors import DecodeError
 from raftudp.formats.encoding.records import decode_command, operation_key, operation_type
@@ -67,8 +75,8 @@ def _of_command(data: bytes) -> str:
     except DecodeError:
         return ""
     match operation:
-        case DeletePrefix(prefix):
-            return f"{verb} {_shown(prefix)}"
+        case DeletePrefix(key) | Increment(key):
+            return f"{verb} {_shown(key)}"
         case Transaction():
             changes = changed_keys(operation)
             steps = [f"{'delete' if deletes else 'put'} {_shown(one)}" for one, deletes in changes]

@@ -237,6 +237,7 @@ keyspace_writes = st.one_of(
     branches(steps | branches(steps)),
     st.builds(k.PlainPut, keys, values),
     st.builds(k.DeletePrefix, keys),
+    st.builds(k.Increment, keys, signed, signed, st.sampled_from((0, 1_000, 60_000))),
     st.builds(k.GrantLease, leases, times_to_live),
     st.builds(k.KeepLease, signed),
     st.builds(k.RevokeLease, signed, st.none() | tuples_of(keys, 2)),

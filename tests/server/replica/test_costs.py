@@ -661,6 +661,15 @@ def test_writes_after_many_deleted_ranges_during_a_backup(start: Start) -> None:
     assert outcomes(cluster.execute([c.Put(one, b"") for one in names(b"n", CROWD)])) == {0}
 
 
+@row(k.Increment)
+def test_increments(cluster: MeteredCluster) -> None:
+    """Each creates a key and a lease. A large value is not copied."""
+    new = [k.Increment(one, 1, n, 60_000) for n, one in enumerate(names(b"n", CROWD), 2**40)]
+    assert {one.failure for one in receipts(cluster.execute(new))} == {k.Failure.NONE}
+    results = cluster.execute([k.Increment(LARGE_KEYS[0], 1)] * CROWD)
+    assert {one.failure for one in receipts(results)} == {k.Failure.DIFFERENT}
+
+
 @row(k.DeletePrefix)
 def test_deletions_of_prefixes(cluster: MeteredCluster) -> None:
     """The most keys that are deleted one by one, and then all others. The clean-up follows."""

@@ -1,4 +1,4 @@
-"""Views, counters, watches of one key, and `acquire`, with both clients and a real replica."""
+"""Views, watches of one key, and `acquire`, with both clients and a real replica."""
 
 from __future__ import annotations
 
@@ -245,25 +245,6 @@ def test_count_agrees_with_list(client: Any, other: Client, done: Any) -> None:
     with other.lock("a"):
         for prefix in ("", "a/", "b", "r", "raftudp/lock/", "raftudp/lock/b", b"\xff"):
             assert done(client.count(prefix)) == len(other.list(prefix))
-
-
-def test_a_counter_keeps_its_time_to_live(client: Any, other: Client, done: Any) -> None:
-    assert [done(client.increment("n", by)) for by in (1, 5, -7)] == [1, 6, -1]
-    other.put("n", "1", ttl=600)
-    assert done(client.increment("n")) == 2 and other.lifetime("n")
-    other.put("n", "many")
-    with pytest.raises(InvalidValue, match="'n'"):
-        done(client.increment("n"))
-    with pytest.raises(InvalidRequest):
-        done(client.increment("m", 0.5))
-
-
-def test_a_counter_gives_each_number_once(cluster: RealCluster, other: Client) -> None:
-    async def count() -> list[int]:
-        async with AsyncClient(cluster.servers, key_file=cluster.key_file, timeout=100) as client:
-            return await asyncio.gather(*(client.increment("n") for _ in range(50)))
-
-    assert sorted(asyncio.run(count())) == [*range(1, 51)]
 
 
 def test_a_transaction_gives_its_keys_a_lease(client: Any, other: Client, done: Any) -> None:

@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from raftudp import Client, NotDone, OutcomeUnknown, Watch
-from raftudp.feature_level import FLOOR
+from raftudp.client import counting
+from raftudp.feature_level import COUNTERS, FLOOR
 from raftudp.operations.administration import backup_file
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.http_gateway.callers import Http
@@ -59,7 +60,7 @@ def make_leader(cluster: RealCluster, client: Client, name: str) -> None:
     wait_until(leads)
 
 
-def use(client: Client, watch: Watch, lease: int) -> None:
+def use(cluster: RealCluster, client: Client, watch: Watch, lease: int) -> None:
     """A request of each kind, from a client that has known the replica's other version."""
     revision = client.put("large", value := os.urandom(40_000), lease=lease).revision
     assert next(watch) == (b"large", value, revision, False)
@@ -67,6 +68,8 @@ def use(client: Client, watch: Watch, lease: int) -> None:
     assert client.renew_lease(lease).ttl == 600 and client.leases() == [lease]
     with client.lock("job", ttl=600) as held:
         assert client.holder("job").token == held.token
+    with cluster.client(timeout=LONG_TIMEOUT_S) as new:  # it does not know the level yet
+        assert new.increment("uses", ttl=600) + 1 == client.increment("uses")
 
 
 @pytest.mark.parametrize("durability", ["memory", "disk"])
@@ -95,12 +98,38 @@ def test_update_and_back(durability: str, tmp_path: Path) -> None:
                     else:
                         roll(cluster, client, release, name)
                     make_leader(cluster, client, name)
-                    use(client, watch, lease)
+                    use(cluster, client, watch, lease)
                     writers.wait_for_more(30, TIMEOUT_S)
                     assert client.compare().equal
                     check_all_understood(cluster)
         check_all_done(client, writers)
         check_all_done(client, released.writers)
+
+
+def test_counters_use_their_command_once_the_level_is_raised(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The client keeps running. The data is that of the previous release."""
+
+    def reads_for(number: int) -> int:
+        reads.clear()
+        assert client.increment("n", ttl=600) == number
+        return len(reads)
+
+    reads, get = [], Client.get
+    monkeypatch.setattr(Client, "get", lambda *a, **options: reads.append(a) or get(*a, **options))
+    monkeypatch.setattr(counting, "ASK_LEVEL_AGAIN_S", 0)
+    cluster = cluster_of(PREVIOUS, "disk", tmp_path, 1)
+    with cluster, cluster.client(timeout=LONG_TIMEOUT_S) as client:
+        assert reads_for(1)
+        roll(cluster, client, NEW)
+        assert reads_for(2) and client.feature_level().level == FLOOR
+        with cluster.client(timeout=LONG_TIMEOUT_S) as operator:
+            operator.raise_feature_level()
+        assert not reads_for(3)
+        roll(cluster, client, NEW)
+        assert not reads_for(4) and client.lifetime("n")
+        assert client.feature_level().level == COUNTERS
 
 
 @contextmanager

@@ -8,6 +8,8 @@ from collections.abc import Callable, Iterator
 from enum import IntEnum
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, TypeAlias, get_args
 
+from raftudp.feature_level import COUNTERS
+
 if TYPE_CHECKING:
     from typing_extensions import TypeIs
 
@@ -23,7 +25,7 @@ class Failure(IntEnum):
     KEY_NOT_FOUND = 5
     RESERVED_KEY = 6
     DIFFERENT = 7
-    """A RestoreKey found another value."""
+    """A RestoreKey found another value, or an Increment a key that it can't handle."""
     NOT_ENABLED = 8
     """Only for reads: the log does not have the feature level yet."""
     FORGOTTEN = 9
@@ -179,6 +181,21 @@ class DeletePrefix(NamedTuple):
     prefix: bytes
 
 
+class Increment(NamedTuple):
+    """Add to the number in a key (`counters`). An absent key counts as 0.
+
+    A key keeps its lease. Its own time to live begins again, as in a `PutKey` that keeps it.
+    """
+
+    key: bytes
+    by: int
+    lease: int = 0
+    ttl_ms: int = 0
+    """Unless this or `lease` is 0, an absent key is created with a new lease of this ID and time.
+    No time may then begin again, so the command fails for a key with its own time to live.
+    """
+
+
 class GrantLease(NamedTuple):
     """Create a lease that keys can share."""
 
@@ -271,6 +288,7 @@ class FinishRestore(NamedTuple):
 _OfClients: TypeAlias = (
     Txn
     | DeletePrefix
+    | Increment
     | GrantLease
     | KeepLease
     | RevokeLease
@@ -349,6 +367,9 @@ DECLARATIONS: Final[dict[type[Any], Declaration]] = {
     ),
     FinishRestore: Declaration(23, 0, ("positive", "unsigned")),
     # The commands of `core.store.restores` have the codes 24 to 27.
+    Increment: Declaration(
+        28, COUNTERS, ("written key", "signed", "signed", "ttl of key"), for_applications=True
+    ),
 }
 """One row for each command of `WithReceipt`."""
 
@@ -372,7 +393,9 @@ class Receipt(NamedTuple):
     changes: tuple[int, ...] = ()
     """For each step, how many entries the command had added to the history after it."""
     numbers: tuple[int, ...] = ()
-    """For each step, how many keys it deleted. For a KeepLease, the time to live."""
+    """For each step, how many keys it deleted. For a KeepLease, the time to live. For an
+    Increment, see `counters.to_receipt`.
+    """
 
     def ranges_of(self, txn: Txn) -> list[tuple[GetRange, int]]:
         """Each read that was executed, with the number of the transaction's changes before it.

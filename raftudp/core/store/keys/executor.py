@@ -25,6 +25,7 @@ from raftudp.core.store.keys.commands import (
     Failure,
     FinishRestore,
     GrantLease,
+    Increment,
     KeepLease,
     Prefixes,
     PutKey,
@@ -38,6 +39,7 @@ from raftudp.core.store.keys.commands import (
     WithReceipt,
     declared_fields,
 )
+from raftudp.core.store.keys.counters import sum_of, to_receipt
 from raftudp.core.store.keys.intervals import Interval
 from raftudp.core.store.keys.key_value_store import KeyValueStore
 from raftudp.core.store.keys.leases import FIND_WORK, lease_name
@@ -241,6 +243,8 @@ class KeyspaceExecutor:
                 return self._growth_of_txn(operation, may_compare, set())
             case GrantLease():
                 return KEY_MEMORY_BYTES
+            case Increment():
+                return self._growth_of_increment(operation)
             case _:  # as if each key was new, so a full store refuses it
                 keys = declared_fields(operation, "written key")
                 value_bytes = sum(map(len, declared_fields(operation, "value")))
@@ -441,6 +445,8 @@ class KeyspaceExecutor:
         """
         store = self.store
         match operation:
+            case Increment():
+                return self._increment(operation, index)
             case DeletePrefix(prefix):
                 return Failure.NONE, (
                     yield from self._delete_intervals(deletable_intervals(prefix), index)
@@ -466,6 +472,34 @@ class KeyspaceExecutor:
             case _:
                 assert_never(operation)
         return Failure.NONE, 0
+
+    def _increment(self, operation: Increment, index: int) -> tuple[Failure, int]:
+        store, (key, by, lease, ttl_ms) = self.store, operation
+        if not USER_KEYS.shows(key):
+            return Failure.RESERVED_KEY, 0
+        record, own_ttl, is_timed = store.records.get(key), store.ttls.get(key), lease and ttl_ms
+        if (number := sum_of(record, by)) is None or (is_timed and own_ttl is not None):
+            return Failure.DIFFERENT, 0
+        if record is not None:
+            lease = lease_of(record)
+        elif not is_timed:
+            lease = 0
+        elif store.leases.get(lease) is None:
+            store.leases.times.begin(lease_name(lease), index, ttl_ms)
+        else:
+            return Failure.LEASE_EXISTS, 0
+        store.put(key, b"%d" % number, index, lease)
+        if own_ttl is not None:
+            store.ttls.begin(key, index, own_ttl.ttl_ms)
+        return Failure.NONE, to_receipt(number)
+
+    def _growth_of_increment(self, operation: Increment) -> int:
+        key, by, _, ttl_ms = operation
+        record = self.store.records.get(key)
+        if (number := sum_of(record, by)) is None:
+            return 0
+        for_lease = KEY_MEMORY_BYTES if record is None and ttl_ms else 0
+        return for_lease + self.store.growth_of_put(key, b"%d" % number)
 
     def _change_lease(
         self, operation: KeepLease | RevokeLease | ExpireLease, index: int

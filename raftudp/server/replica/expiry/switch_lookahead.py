@@ -170,8 +170,8 @@ class SwitchLookahead:
                 self._ended_leases.add(operation.lease)
             case _ if short_commands.is_short(operation):
                 self._changed_keys.update(key for key, _ in commands.changed_keys(operation))
-            case keyspace.Txn():
-                pass  # it can't reach locks
+            case keyspace.Txn() | keyspace.Increment():
+                pass  # they can't reach locks
             case _:
                 self.is_stopped = type(operation) not in _UNRELATED
                 return None

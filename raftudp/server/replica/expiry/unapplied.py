@@ -18,6 +18,7 @@ from raftudp.core.store.keys.commands import (
     DeletePrefix,
     ExpireLease,
     GrantLease,
+    Increment,
     RevokeLease,
     Txn,
 )
@@ -33,7 +34,7 @@ from raftudp.server.replica.expiry.switch_lookahead import SwitchLookahead
 
 LatestEntries: TypeAlias = Callable[[Index, int], tuple[Index, list[Entry]]]
 """`Server.latest_entries`."""
-_ALWAYS_DECODED: Final = frozenset({GrantLease, RevokeLease, ExpireLease, DeletePrefix})
+_ALWAYS_DECODED: Final = frozenset({GrantLease, Increment, RevokeLease, ExpireLease, DeletePrefix})
 _GRANT, _END, _TOKEN = range(3)
 _ANY_TOKEN: Final = (_TOKEN, b"")
 
@@ -140,6 +141,8 @@ def _changes_of(operation: Operation) -> list[tuple[int, bytes]]:
     match operation:
         case GrantLease(lease):
             return [(_GRANT, lease_name(lease))]
+        case Increment(lease=lease):  # it can't reach the keys of the system
+            return [(_GRANT, lease_name(lease))] if lease else []
         case RevokeLease(lease) | ExpireLease(lease):
             return [(_END, lease_name(lease))]
         case DeletePrefix(prefix):  # a shorter prefix leaves the keys of the system out

@@ -1,0 +1,172 @@
+"""The loop that reads a key and writes it, until no other caller has come between the two.
+
+It is fair in two ways. The calls of one client for one key take turns, in the order of their
+arrival. Between clients, the pause after a conflict shrinks with each attempt, so a call that has
+waited for long is the most likely to win.
+
+The loop takes the time, random numbers and pauses only from its `Waiter`, so the simulator can
+run it.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable
+from enum import Enum
+from typing import Any, Final, Literal, Protocol, TypeAlias, TypeVar
+
+from raftudp.errors import NotDone
+from raftudp.formats.wire.forks import fork_count
+
+T = TypeVar("T")
+RESERVE_S: Final = 1.0
+"""After a conflict, an attempt needs so much time left, or half of a short timeout. With less, a
+write could end as unknown although the cluster works.
+"""
+RESERVED_ATTEMPTS: Final = 3
+"""If attempts are slow, the reserve has time for so many."""
+PAUSED_ATTEMPTS: Final = 8
+"""The longest pause after the first conflict, as a multiple of the duration of an attempt."""
+PAUSE_S_MAXIMUM: Final = 0.05
+
+
+class _Conflict(Enum):
+    CONFLICT = "conflict"
+
+
+CONFLICT: Final = _Conflict.CONFLICT
+"""The result of an attempt whose comparison has failed."""
+Conflict: TypeAlias = Literal[_Conflict.CONFLICT]
+
+
+class Waiter(Protocol):
+    """What the loop needs of a client. `ClientBase` describes the methods."""
+
+    _raftudp_lines: Lines
+
+    def _raftudp_now_s(self) -> float: ...
+
+    def _raftudp_random(self) -> float: ...
+
+    async def _raftudp_sleep(self, seconds: float) -> None: ...
+
+    def _raftudp_new_event(self) -> Any: ...
+
+    async def _raftudp_wait(self, event: Any, seconds: float) -> None: ...
+
+
+class Line:
+    """The calls of one client for one key. The first one has the turn."""
+
+    def __init__(self, now_s: float) -> None:
+        self.calls: OrderedDict[Call, None] = OrderedDict()
+        self.moved_s = now_s
+        """When the latest attempt ended."""
+
+
+class Lines:
+    """The lines of one client. A line exists while it has a call."""
+
+    def __init__(self) -> None:
+        self._by_process: dict[int, tuple[threading.RLock, dict[str, Line]]] = {}
+        """By `fork_count`. The calls and the lock of a parent process would never end."""
+
+    def _own(self) -> tuple[threading.RLock, dict[str, Line]]:
+        return self._by_process.setdefault(fork_count(), (threading.RLock(), {}))
+
+    def join(self, call: Call, waiter: Waiter) -> Line:
+        """Add a call at the end. Unless it is the first, it gets an event for its turn."""
+        lock, lines = self._own()
+        with lock:
+            line = lines.setdefault(call.key, Line(waiter._raftudp_now_s()))
+            if line.calls:
+                call.turn = waiter._raftudp_new_event()
+            line.calls[call] = None
+            return line
+
+    def leave(self, call: Call) -> None:
+        """Remove a call if it has joined, and give the turn to the first of the others."""
+        lock, lines = self._own()
+        with lock:
+            if (line := lines.get(call.key)) is None:
+                return
+            line.calls.pop(call, None)
+            if (first := next(iter(line.calls), None)) is None:
+                del lines[call.key]
+            elif first.turn is not None:
+                first.turn.set()
+
+
+class Call:
+    """One run of the loop. An attempt asks it for the timeout of each request."""
+
+    def __init__(self, waiter: Waiter, key: object, timeout_s: float) -> None:
+        self.key: Final = key.decode(errors="backslashreplace") if type(key) is bytes else str(key)
+        """The name of its line. The client's `get` checks the key, and a subclass may change it."""
+        self.turn: Any = None
+        """The event that is set when this call is first in its line. None if it was at once."""
+        self._waiter = waiter
+        self._timeout_s = timeout_s
+        self._end_s = waiter._raftudp_now_s() + timeout_s
+        self._reserve_s = min(RESERVE_S, timeout_s / 2)
+        self._has_competed = False
+
+    def seconds(self) -> float:
+        """The timeout for the next request. Raises NotDone if too little time is left."""
+        left_s = self._end_s - self._waiter._raftudp_now_s()
+        if self._has_competed and left_s < self._reserve_s / 2:
+            raise self._contention()
+        if left_s <= 0:
+            raise NotDone(f"not done: the timeout ended before {self.key!r} could be written")
+        return left_s
+
+    def _spare_s(self) -> float:
+        """How long this call may still wait before an attempt."""
+        return self._end_s - self._reserve_s - self._waiter._raftudp_now_s()
+
+    def _contention(self) -> NotDone:
+        return NotDone(
+            f"not done: too much contention for {self.key!r}: other clients changed the key each"
+            " time. Try again with a longer timeout, or spread the data over more keys"
+        )
+
+    async def run(self, attempt: Callable[[Call], Awaitable[T | Conflict]]) -> T:
+        """Repeat `attempt` until it has no conflict. Raises NotDone if the time is over first."""
+        waiter = self._waiter
+        try:
+            line = waiter._raftudp_lines.join(self, waiter)
+            await self._wait_for_turn(line)
+            conflicts = 0
+            while True:
+                began_s = waiter._raftudp_now_s()
+                result = await attempt(self)
+                line.moved_s = waiter._raftudp_now_s()
+                if result is not CONFLICT:
+                    return result
+                conflicts += 1
+                await self._pause(conflicts, line.moved_s - began_s)
+        finally:
+            waiter._raftudp_lines.leave(self)
+
+    async def _wait_for_turn(self, line: Line) -> None:
+        waiter = self._waiter
+        while self.turn is not None and not self.turn.is_set():
+            patience_s = line.moved_s + self._reserve_s / 2 - waiter._raftudp_now_s()
+            if patience_s <= 0:
+                # This is no contention: the cluster does not answer, or the function of the first
+                # call blocks. It may even wait for this call.
+                return
+            if (spare_s := self._spare_s()) <= 0:
+                raise self._contention()
+            await waiter._raftudp_wait(self.turn, min(patience_s, spare_s))
+
+    async def _pause(self, conflicts: int, attempt_s: float) -> None:
+        """Wait after a conflict."""
+        self._has_competed = True
+        needed_s = min(RESERVED_ATTEMPTS * attempt_s, self._timeout_s / 2)
+        self._reserve_s = max(self._reserve_s, needed_s)
+        if (spare_s := self._spare_s()) <= 0:
+            raise self._contention()
+        longest_s = min(PAUSED_ATTEMPTS * attempt_s, PAUSE_S_MAXIMUM) / conflicts
+        await self._waiter._raftudp_sleep(self._waiter._raftudp_random() * min(longest_s, spare_s))

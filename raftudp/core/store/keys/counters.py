@@ -1,0 +1,35 @@
+"""What an `Increment` makes of a stored value, and how its receipt holds the result.
+
+The command handles only plain decimal numbers of up to 18 digits. So its work is limited, its
+result fits into a receipt, and no setting of Python changes it. For any other value it fails, and
+the client reads and compares instead.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from raftudp.core.store.keys.records import head_bytes
+from raftudp.limits import COUNTER_MAXIMUM
+
+_PLAIN: Final = re.compile(rb"-?[0-9]{1,%d}" % len(str(COUNTER_MAXIMUM)))
+
+
+def sum_of(record: bytes | None, by: int) -> int | None:
+    """The new number of a key with this record. None if the command can't handle it."""
+    if record is not None:
+        if not (found := _PLAIN.fullmatch(record, head_bytes(record))):
+            return None
+        by += int(found[0])
+    return by if abs(by) <= COUNTER_MAXIMUM else None
+
+
+def to_receipt(number: int) -> int:
+    """A receipt has no negative numbers."""
+    return number + COUNTER_MAXIMUM
+
+
+def from_receipt(number: int) -> int:
+    """The reverse of `to_receipt`."""
+    return number - COUNTER_MAXIMUM

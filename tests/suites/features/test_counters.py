@@ -1,0 +1,135 @@
+"""`increment` as a command and as a loop, and `update` under contention, with a real replica."""
+
+from __future__ import annotations
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+from itertools import count
+from typing import Any
+
+import pytest
+
+from raftudp import AsyncClient, Client, InvalidRequest, InvalidValue, NotDone
+from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
+
+pytestmark = pytest.mark.every_python
+
+
+@pytest.fixture(params=["command", "loop"])
+def counter(request: Any, client: Any) -> Any:
+    """Either client. With its own `get`, it can't use the command."""
+    if request.param == "loop":
+        client.get = client.get
+    return client
+
+
+@pytest.fixture
+def new_client(cluster: RealCluster, other: Client) -> AsyncClient:
+    return AsyncClient(cluster.servers, key_file=cluster.key_file, timeout=10 * TIMEOUT_S)
+
+
+def test_a_counter_takes_any_integer(counter: Any, other: Client, done: Any) -> None:
+    assert [done(counter.increment("n", by)) for by in (1, 5, -7)] == [1, 6, -1]
+    most = 10**18 - 1
+    for value in (b"007", b"-0", b" 5\n", b"%d" % most, b"%d" % -most, b"8" * 4_000):
+        for by in (1, -1, most, -(2**64)):
+            other.put("n", value)
+            assert done(counter.increment("n", by)) == int(value) + by == int(other.get("n").value)
+    for value in (b"many", b"", b"+1", b"1_0", b"1.0", b"-", "٣".encode(), b"1" * 4_001):
+        revision = other.put("n", value).revision
+        with pytest.raises(InvalidValue, match="'n'"):
+            done(counter.increment("n"))
+        assert other.get("n").revision == revision
+    for key, options in (("m", {"by": 0.5}), ("m", {"ttl": 0}), ("", {}), ("raftudp/m", {})):
+        with pytest.raises(InvalidRequest):
+            done(counter.increment(key, **options))
+
+
+def test_ttl_applies_only_to_a_new_counter(counter: Any, other: Client, done: Any) -> None:
+    other.put("lasting", "1")
+    other.put("timed", "1", ttl=600)
+    lease = other.grant_lease(600).id
+    other.put("leased", "1", lease=lease)
+    for number, ttl in enumerate((None, 1), 2):
+        for key in ("lasting", "timed", "leased"):
+            assert done(counter.increment(key, ttl=ttl)) == number
+        assert other.lifetime("lasting") is None and other.lifetime("timed") > 300
+        assert other.get("leased").lease == lease
+    assert done(counter.increment("new", ttl=600)) == 1 and other.lifetime("new") > 300
+    assert len(other.leases()) == 3  # that of "timed" has taken over its time
+
+
+def test_a_busy_counter_expires(counter: Any, other: Client, done: Any) -> None:
+    other.put("timed", "1", ttl=1)
+    done(counter.increment("new", ttl=1))
+    busy = {"timed", "new"}
+
+    def have_expired() -> bool:
+        busy.difference_update([key for key in busy if done(counter.increment(key, ttl=60)) == 1])
+        return not busy
+
+    wait_until(have_expired)
+
+
+def test_a_subclass_sees_the_values_of_a_counter(cluster: RealCluster, other: Client) -> None:
+    class Prefixed(Client):
+        def get(self, key: Any, **options: Any) -> Any:
+            return super().get(f"own/{key}", **options)
+
+        def compare_and_set(self, key: Any, *values: Any, **options: Any) -> Any:
+            return super().compare_and_set(f"own/{key}", *values, **options)
+
+    with Prefixed(cluster.servers, key_file=cluster.key_file, timeout=TIMEOUT_S) as client:
+        assert [client.increment("n", ttl=600) for _ in range(2)] == [1, 2]
+    assert [item[:2] for item in other.list()] == [(b"own/n", b"2")]
+
+
+def test_many_increments_at_once_share_one_lease(new_client: AsyncClient, other: Client) -> None:
+    async def main() -> list[int]:
+        async with new_client as client:
+            return await asyncio.gather(*(client.increment("n", ttl=600) for _ in range(3_000)))
+
+    assert sorted(asyncio.run(main())) == [*range(1, 3_001)]
+    assert other.get("n").value == b"3000" and len(other.leases()) == 1
+
+
+def test_updates_of_one_client_take_turns(new_client: AsyncClient) -> None:
+    called = []
+
+    async def append(number: int) -> None:
+        await new_client.update("n", lambda _: called.append(number) or str(number))
+
+    async def main() -> None:
+        async with new_client:
+            await asyncio.gather(*map(append, range(100)))
+
+    asyncio.run(main())
+    # A machine that stalls for half a second lets the waiting calls try at once.
+    assert len(called) < 300 and called[0] == 0
+
+
+def test_an_update_may_wait_for_another_one_of_its_key(other: Client) -> None:
+    def outer(value: bytes | None) -> bytes:
+        if value is None:
+            threads.submit(other.update, "n", lambda _: b"a").result()
+        return (value or b"") + b"b"
+
+    with ThreadPoolExecutor(1) as threads:
+        assert other.update("n", outer).value == b"ab"
+
+
+def test_an_update_that_always_loses_says_so(client: Any, other: Client, done: Any) -> None:
+    """The clock is that of the test. No request begins with less than half a second left."""
+    now_s, timeouts, get = [0.0], [], client.get
+    client._raftudp_now_s = lambda: now_s[0]
+    client.get = lambda key, timeout: timeouts.append(timeout) or get(key)
+    numbers = count()
+
+    def lose(_: bytes | None) -> str:
+        other.put("n", str(next(numbers)))
+        now_s[0] += 1.999
+        return "mine"
+
+    with pytest.raises(NotDone, match="contention for 'n'"):
+        done(client.update("n", lose, timeout=20))
+    assert len(timeouts) > 1 and min(timeouts) > 0.5
