@@ -20,6 +20,7 @@ jobs:
       ARGUMENTS: ${{ inputs.arguments }}
       RAFTUDP_TEST_SECONDS: ${{ inputs.is-large && 3600 || 0 }}
       RAFTUDP_TEST_OBJECTS: ${{ inputs.is-large && 5000 || 500 }}
+      RAFTUDP_TEST_QUEUE_PEERS: ${{ contains(inputs.arguments, 'queue-benchmarks') && 1 || 0 }}
       ON_HOST: ${{ endsWith(inputs.arguments, 'kubernetes') && !startsWith(inputs.arguments, 'tox') }}
     steps:
       - uses: actions/checkout@v4
@@ -35,5 +36,6 @@ jobs:
       - if: env.ON_HOST != 'true'
         run: |
           docker run --privileged --init --shm-size 1g --env CI --env ARGUMENTS --env RAFTUDP_TEST_SECONDS --env RAFTUDP_TEST_OBJECTS \
+            --env RAFTUDP_TEST_QUEUE_PEERS \
             --workdir /checkout --volume "$PWD:/checkout" --volume "$(type -P micromamba):/usr/local/bin/micromamba" python:3.13-bookworm \
             bash -c 'git config --global --add safe.directory /checkout && eval ".ci/run $ARGUMENTS"'

@@ -18,7 +18,12 @@ BRIEF_RUNS = {
     f"performance.growth store --keys=100 {ONCE}": "100 keys, a second",
     "performance.growth log --log-seconds=1 --seconds=0.1": "MB a replica",
     f"performance.growth members --members=3 {ONCE}": "of 3 servers",
-    "performance.job_queue --workers=3 --waiting=100 --jobs=10 --rounds=1": "times the rate",
+    f"performance.job_queue increments jobs start --systems=raftudp,puts --jobs=10 {ONCE}": (
+        r"16 idle workers +\| \d"
+    ),
+    f"performance.job_queue crowd --systems=raftudp --waiting=5000 --jobs=20 {ONCE}": (
+        r"long queue +\| \d"
+    ),
     "performance.links value-150 --link=2,1000 --limit=200": r"\| (yes|no) +\|",
     "performance.lock_handover --workers=4 --seconds=0.3": "turns a second",
     "performance.replay --logs=range-comparison --rounds=1": r"range-comparison +\| \d",

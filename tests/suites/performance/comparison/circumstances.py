@@ -32,11 +32,15 @@ def machine() -> str:
     return f"{len(os.sched_getaffinity(0))} processors ({name}), Linux {kernel}"
 
 
-def versions() -> list[str]:
-    python = f"CPython {platform.python_version()}"
+def python() -> str:
+    name = f"CPython {platform.python_version()}"
     if "--enable-optimizations" not in str(sysconfig.get_config_var("CONFIG_ARGS")):
-        python += " (built without optimisations)"
-    found = [f"{python} {'with' if native.IS_ACTIVE else 'without'} the native module"]
+        name += " (built without optimisations)"
+    return f"{name} {'with' if native.IS_ACTIVE else 'without'} the native module"
+
+
+def versions() -> list[str]:
+    found = [python()]
     with suppress(AbsentError):
         found.append(f"etcd {output_of([etcd_program(), '--version']).split()[2]}")
     return found

@@ -56,14 +56,14 @@ def alternate(
     ours: Rounds = {}
     theirs: Rounds = {}
     for _, (side, figures) in in_turn(rounds, [(pair.ours, ours), (pair.theirs, theirs)]):
-        _wait_until_idle(pair.processes)
+        wait_until_idle(pair.processes)
         with _time_limit(limit_s):
             for name, value in measure(side, seconds).items():
                 figures.setdefault(name, []).append(float(f"{value:.4g}"))
     return ours, theirs
 
 
-def _wait_until_idle(processes: Sequence[int]) -> None:
+def wait_until_idle(processes: Sequence[int]) -> None:
     """What is left from one round, such as ending its watches, must not count in the next."""
     for _ in range(PAUSES_MAXIMUM if processes else 0):
         before_s = processor_s(processes)
