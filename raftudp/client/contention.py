@@ -28,7 +28,11 @@ RESERVED_ATTEMPTS: Final = 3
 """If attempts are slow, the reserve has time for so many."""
 PAUSED_ATTEMPTS: Final = 8
 """The longest pause after the first conflict, as a multiple of the duration of an attempt."""
-PAUSE_S_MAXIMUM: Final = 0.05
+PAUSE_S_MAXIMUM: Final = 0.5
+PATIENCE_S: Final = 2.0
+"""If no attempt of a line ends for so long, or for a quarter of a short timeout, the waiting calls
+try without their turn.
+"""
 
 
 class _Conflict(Enum):
@@ -136,9 +140,9 @@ class Call:
         waiter = self._waiter
         try:
             line = waiter._raftudp_lines.join(self, waiter)
-            await self._wait_for_turn(line)
             conflicts = 0
             while True:
+                await self._wait_for_turn(line)
                 began_s = waiter._raftudp_now_s()
                 result = await attempt(self)
                 line.moved_s = waiter._raftudp_now_s()
@@ -150,15 +154,16 @@ class Call:
             waiter._raftudp_lines.leave(self)
 
     async def _wait_for_turn(self, line: Line) -> None:
-        waiter = self._waiter
+        waiter, stalled_s = self._waiter, min(PATIENCE_S, self._timeout_s / 4)
         while self.turn is not None and not self.turn.is_set():
-            patience_s = line.moved_s + self._reserve_s / 2 - waiter._raftudp_now_s()
+            patience_s = line.moved_s + stalled_s - waiter._raftudp_now_s()
             if patience_s <= 0:
                 # This is no contention: the cluster does not answer, or the function of the first
                 # call blocks. It may even wait for this call.
                 return
             if (spare_s := self._spare_s()) <= 0:
                 raise self._contention()
+            self._has_competed = True
             await waiter._raftudp_wait(self.turn, min(patience_s, spare_s))
 
     async def _pause(self, conflicts: int, attempt_s: float) -> None:

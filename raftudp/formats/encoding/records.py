@@ -25,6 +25,7 @@ The rest depends on the operation:
   or revision of each, the keys to write, the value of each, and the keys to delete
 - put, renew and expire with a time to live: a CBOR array of the fields after the key
 - plain assign: the value
+- increment: the number to add, the lease and its milliseconds, in 8 bytes each
 - all others of `core.store.keys.commands`: see `formats.encoding.keyspace`; the key is empty
 - the commands of a restore: see `formats.encoding.restores`; the key is empty
 """
@@ -109,6 +110,7 @@ _PLAIN_ASSIGN = 12
 _KEYSPACE_KINDS: dict[int, type[Operation]] = {
     declaration.code: kind for kind, declaration in keyspace.DECLARATIONS.items()
 }
+_INCREMENT: Final = keyspace.DECLARATIONS[keyspace.Increment].code
 _RESTORE_KINDS: dict[int, type[Operation]] = dict(enumerate(RESTORE_OPERATIONS, 24))
 _OPERATION_CODES: dict[type[Operation], int] = {
     OpenSession: _OPEN_SESSION,
@@ -134,7 +136,7 @@ _COMMAND_HEAD: Final = struct.Struct(f">{IDENTIFIER_BYTES}sqqqBH")
 _COMMAND_HEAD_BYTES: Final = _COMMAND_HEAD.size
 _pack_command = _COMMAND_HEAD.pack
 _unpack_command = _COMMAND_HEAD.unpack_from
-_PLAIN_WRITES: Final = frozenset({Put, keyspace.PlainPut, CompareAndSet, Call})
+_PLAIN_WRITES: Final = frozenset({Put, keyspace.PlainPut, keyspace.Increment, CompareAndSet, Call})
 _UNLOCK_BYTES_MAXIMUM: Final = 1_024
 """A lock of etcd's API is released by a transaction that has only its key. Longer transactions are
 not searched for a deletion.
@@ -142,6 +144,7 @@ not searched for a deletion.
 _EXPECTED_BYTES: Final = 4
 _MACHINE_VERSION_BYTES: Final = 4
 _RESTORE: Final = struct.Struct(">IIB")
+_INCREMENT_NUMBERS: Final = struct.Struct(">qqq")
 _COMPARISON: Final = struct.Struct(">q?")
 DATA_BYTES_MAXIMUM: dict[int, int] = {
     EntryKind.COMMAND: COMMAND_BYTES_MAXIMUM,
@@ -159,6 +162,8 @@ def encode_command(command: Command) -> bytes:
     key, rest = b"", b""
     if isinstance(operation, Put | keyspace.PlainPut):
         key, rest = operation
+    elif type(operation) is keyspace.Increment:
+        key, rest = operation.key, _INCREMENT_NUMBERS.pack(*operation[1:])
     elif keyspace.is_keyspace_operation(operation):
         rest = encode_operation(operation)
     elif isinstance(operation, Delete):
@@ -243,6 +248,8 @@ def decode_command(data: bytes) -> Command:
     key, rest = data[_COMMAND_HEAD_BYTES:key_end], data[key_end:]
     if code == _PUT and len(rest) <= VALUE_BYTES_MAXIMUM:
         operation: Operation = Put(key, rest)
+    elif code == _INCREMENT:
+        operation = _increment_from(key, rest)
     else:
         operation = _decode_other_operation(code, key, rest)
     return Command(client_id, opened_at, sequence, first_incomplete, operation)
@@ -269,6 +276,13 @@ def _decode_other_operation(code: int, key: bytes, rest: bytes) -> Operation:
     if code in (_PUT_WITH_TTL, _RENEW_TTL, _EXPIRE_KEY):
         return _ttl_operation_from(code, key, rest)
     return _machine_or_restore_from(code, key, rest)
+
+
+def _increment_from(key: bytes, rest: bytes) -> keyspace.Increment:
+    if len(rest) != _INCREMENT_NUMBERS.size:
+        raise DecodeError("not an increment")
+    by, lease, ttl_ms = _INCREMENT_NUMBERS.unpack(rest)
+    return keyspace.Increment(key, by, lease, ttl_ms and _ttl_ms(ttl_ms))
 
 
 def _machine_or_restore_from(code: int, key: bytes, rest: bytes) -> Operation:

@@ -14,7 +14,6 @@ from raftudp.core.store.commands import Put, Transaction, changed_keys
 from raftudp.core.store.keys.commands import (
     DeletePrefix,
     DeleteRange,
-    Increment,
     PlainPut,
     PutKey,
     Step,
@@ -75,8 +74,8 @@ def _of_command(data: bytes) -> str:
     except DecodeError:
         return ""
     match operation:
-        case DeletePrefix(key) | Increment(key):
-            return f"{verb} {_shown(key)}"
+        case DeletePrefix(prefix):
+            return f"{verb} {_shown(prefix)}"
         case Transaction():
             changes = changed_keys(operation)
             steps = [f"{'delete' if deletes else 'put'} {_shown(one)}" for one, deletes in changes]

@@ -45,6 +45,7 @@ def application(cluster: InMemoryCluster, client: InMemoryClient) -> InMemoryCli
         c.Put(SECRET, b"x"),
         c.Delete(SECRET),
         k.PlainPut(SECRET, b"x"),
+        k.Increment(SECRET, 1),
         k.DeletePrefix(SECRET),
         k.DeletePrefix(LOCK_PREFIX),
         k.DeletePrefix(LOCK_PREFIX + LOCK.encode()),
@@ -234,6 +235,7 @@ def test_a_range_has_the_keys_that_its_client_may_see(
     "operation",
     [
         k.Txn((), (k.PutKey(b"k"),)),
+        k.Increment(b"k", 1, 7, 1_000),
         k.DeletePrefix(LOCK_PREFIX + b"raftudp-restord"),  # its range ends at the lock of restores
     ],
 )

@@ -90,6 +90,7 @@ def test_early_results_are_true(first: Operation) -> None:
 def test_a_new_leader_answers_only_while_it_knows_the_revision() -> None:
     """The earlier leader may have told a client a later one."""
     assert Switching().answered(DELETE, RENEW, inherited=0) == [RENEW]
+    assert Switching().answered(k.Increment(b"n", 1), RENEW, inherited=0) == [RENEW]
     assert Switching().answered(DELETE, RENEW, inherited=1) == []
     assert Switching().answered(DELETE, RENEW, PUT, KEEP) == [KEEP]
     assert Switching().answered(ENDED_EXPIRY, RENEW, KEEP) == [RENEW, KEEP]

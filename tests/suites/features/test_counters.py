@@ -104,7 +104,7 @@ def test_updates_of_one_client_take_turns(new_client: AsyncClient) -> None:
             await asyncio.gather(*map(append, range(100)))
 
     asyncio.run(main())
-    # A machine that stalls for half a second lets the waiting calls try at once.
+    # A machine that stalls for seconds lets the waiting calls try at once.
     assert len(called) < 300 and called[0] == 0
 
 

@@ -203,8 +203,13 @@ class KeyspaceExecutor:
 
     def execute(self, operation: WithReceipt, index: int) -> Stepwise[None]:
         """Execute the command at this log index. Nothing else may change the store meanwhile."""
-        restricted = _restricted_leases(operation)
-        if restricted and not (yield from self._is_permitted(restricted)):
+        if type(operation) is Increment:  # it is frequent, and needs no steps
+            before = self.store.revision
+            failure, number = self._increment(operation, index)
+            receipt = Receipt(failure, before, self.store.revision, (), (), (number,))
+        elif (restricted := _restricted_leases(operation)) and not (
+            yield from self._is_permitted(restricted)
+        ):
             receipt = Receipt(Failure.LEASE_FORBIDDEN, self.store.revision, self.store.revision)
         elif isinstance(operation, Txn):
             receipt = yield from self._transact(operation, index)
@@ -445,8 +450,6 @@ class KeyspaceExecutor:
         """
         store = self.store
         match operation:
-            case Increment():
-                return self._increment(operation, index)
             case DeletePrefix(prefix):
                 return Failure.NONE, (
                     yield from self._delete_intervals(deletable_intervals(prefix), index)
@@ -467,7 +470,7 @@ class KeyspaceExecutor:
                 return self._restore(operation, index), 0
             case FinishRestore():
                 yield from self._finish_restore(operation, index)
-            case Txn():
+            case Txn() | Increment():
                 raise AssertionError("`execute` handles it")
             case _:
                 assert_never(operation)

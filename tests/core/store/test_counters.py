@@ -1,0 +1,66 @@
+"""The command `Increment`. tests/suites/features/test_counters.py has what a caller sees."""
+
+from __future__ import annotations
+
+import sys
+
+import pytest
+
+from raftudp.core.store.commands import Outcome, Put, PutWithTtl
+from raftudp.core.store.keys.commands import Failure, GrantLease, Increment
+from raftudp.core.store.keys.counters import from_receipt
+from raftudp.feature_level import COUNTERS
+from raftudp.limits import COUNTER_MAXIMUM, KEY_MEMORY_BYTES, LOCK_PREFIX, VALUE_BYTES_MAXIMUM
+from tests.core.store.applying import apply, read_all, write
+from tests.core.store.test_keyspace import through_stream
+from tests.core.store.test_restores import run, state_with
+
+ADD = Increment(b"n", 1)
+TIMED = Increment(b"n", 1, 7, 5_000)
+
+
+def test_it_needs_its_level() -> None:
+    state = state_with(level=COUNTERS - 1)
+    assert run(state, ADD) == [Outcome.INVALID] and state.get(b"n") is None
+
+
+def test_a_repetition_adds_nothing_also_after_a_snapshot() -> None:
+    state = state_with(level=COUNTERS)
+    command = write(state.last_applied, TIMED._replace(by=-COUNTER_MAXIMUM))
+    first = apply(state, command)
+    assert from_receipt(state.keyspace.receipt_at(first.revision).numbers[0]) == -COUNTER_MAXIMUM
+    loaded = through_stream(read_all(state.freeze()), state.last_applied, COUNTERS)
+    for replica in (loaded, state):
+        assert apply(replica, command) == first
+        assert replica.get(b"n").value == b"%d" % -COUNTER_MAXIMUM and replica.store.leases.get(7)
+
+
+@pytest.mark.parametrize(
+    ("before", "command", "failure"),
+    [
+        (Put(b"n", b"%d" % COUNTER_MAXIMUM), ADD, Failure.DIFFERENT),
+        (Put(b"n", b"0"), ADD._replace(by=-(2**63)), Failure.DIFFERENT),
+        (Put(b"n", b"1" * (sys.int_info.default_max_str_digits + 1)), ADD, Failure.DIFFERENT),
+        (Put(b"n", bytes(VALUE_BYTES_MAXIMUM)), ADD, Failure.DIFFERENT),
+        (Put(b"n", b"1\n"), ADD, Failure.DIFFERENT),
+        (PutWithTtl(b"n", b"1", 5_000, None, None), TIMED, Failure.DIFFERENT),
+        (GrantLease(7, 1_000), TIMED, Failure.LEASE_EXISTS),
+        (Put(LOCK_PREFIX + b"a", b"1"), Increment(LOCK_PREFIX + b"a", 1), Failure.RESERVED_KEY),
+    ],
+    ids=lambda one: type(one).__name__,
+)
+def test_a_failure_changes_nothing(before: Put, command: Increment, failure: Failure) -> None:
+    state = state_with(before, level=COUNTERS)
+    revision = state.revision
+    run(state, command)
+    assert state.keyspace.receipt_at(state.last_applied).failure is failure
+    assert state.revision == revision
+
+
+def test_a_full_store_refuses_only_what_adds_data() -> None:
+    state = state_with(level=COUNTERS)
+    assert state.growth_of(TIMED) == state.growth_of(ADD) + KEY_MEMORY_BYTES
+    for command in (TIMED, TIMED, ADD._replace(by=8), ADD._replace(by=-1)):
+        expected = state.memory_bytes + state.growth_of(command)
+        run(state, command)
+        assert state.memory_bytes == expected
