@@ -131,6 +131,9 @@ def lock_command(
             sys.exit(HELD_BY_ANOTHER)
         _refuse(error, HELD_BY_ANOTHER)
     except RaftudpError as error:
+        if error.finding is not None and error.finding.cause == "other-cluster":
+            advice = "Check the addresses. If the cluster was replaced, start this command again"
+            _refuse(RaftudpError(f"{error.without_advice}. {advice}"), FAILED)
         _refuse(error, FAILED)
     sys.exit(status)
 
@@ -145,6 +148,7 @@ def _run_forever(
 ) -> int:
     """Run the command again after each loss of the lock. Returns its last exit status."""
     status, earlier = FAILED, None
+    cluster_id: bytes | None = None
     while True:
         supervisor = Supervisor(job)
         if earlier is not None and earlier.is_asked_to_end:  # it got all signals until now
@@ -154,6 +158,9 @@ def _run_forever(
         with connect() as client, ExitStack() as stack:
             held = wait_for(client.lock(name, ttl=job.ttl_s, hold=hold), stack, _say)
             assert held is not None, "the client is open"
+            if cluster_id not in (None, client.cluster_id):  # a new client accepts any cluster
+                _say("the servers belong to a new cluster. The command continues with its lock")
+            cluster_id = client.cluster_id
             if not quiet:
                 _say(f"got the lock {name!r}; starting the command")
             status = supervisor.run(held.token, partial(_until_us, held))

@@ -9,6 +9,7 @@ import pytest
 from raftudp.client import calls
 from raftudp.client.keys.transactions import put_with_lease
 from raftudp.client.locks.lock_progress import key_of
+from raftudp.client.passing_errors import is_passing
 from raftudp.client.requests import ClientOperation, Get, ListKeys, Question
 from raftudp.client.results import Found, Listing, Swapped, Transacted, Written
 from raftudp.core.consensus.vocabulary import Cluster
@@ -333,8 +334,33 @@ def test_a_client_does_not_follow_to_another_cluster_without_a_loss() -> None:
     """The addresses may be those of another cluster by mistake."""
     world = opened()
     replace_cluster(world)
-    expect(world.ask(Get(b"first")), NoAnswer, reason="other-cluster")
+    assert not is_passing(expect(world.ask(Get(b"first")), NoAnswer, reason="other-cluster"))
+    assert not is_passing(expect(world.ask(Put(b"k", b"v")), NotDone))
     assert world.session.cluster_id == CLUSTER.cluster_id
+
+
+@pytest.mark.parametrize("has_heard_of_loss", [False, True])
+def test_a_mismatch_passes_while_the_other_cluster_is_not_open(has_heard_of_loss: bool) -> None:
+    """It may be the successor that is being restored, or one replica with a wrong directory."""
+    world = opened()
+    if has_heard_of_loss:
+        lose_all_data(world)
+        assert is_passing(expect(world.ask(Get(b"first")), NoAnswer, reason="total-loss"))
+    replace_cluster(world)
+    world.change(is_open=False)
+    assert is_passing(expect(world.ask(Get(b"first")), NoAnswer, reason="other-cluster"))
+
+
+@pytest.mark.parametrize("operation", [Get(b"k"), Put(b"k", b"v")])
+@pytest.mark.parametrize(
+    ("reason", "passes"), [(RefusalReason.FORBIDDEN, False), (RefusalReason.UNKNOWN_REQUEST, True)]
+)
+def test_a_refusal_passes_if_an_administrator_can_end_it(
+    operation: ClientOperation, reason: RefusalReason, passes: bool
+) -> None:
+    world = opened()
+    world.change(script=refuses(reason, Read, Write))
+    assert is_passing(expect(world.ask(operation), NotDone)) is passes
 
 
 @pytest.mark.parametrize("times", [1, 2])

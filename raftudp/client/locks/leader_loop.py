@@ -16,15 +16,8 @@ from typing import Any, Final, Generic, TypeVar
 from raftudp.client.coroutines import StoppedIteration, run_blocking
 from raftudp.client.locks.held_lock import AsyncHeld, Held, HeldT, Lock, LockObject, why_lost
 from raftudp.client.locks.termination import Termination
-from raftudp.errors import (
-    ClientError,
-    InvalidRequest,
-    LockHeld,
-    LockLost,
-    NoAnswer,
-    NotDone,
-    OutcomeUnknown,
-)
+from raftudp.client.passing_errors import is_passing
+from raftudp.errors import ClientError, InvalidRequest, LockHeld, LockLost
 
 RETRY_S: Final = 1.0
 """From a failed attempt to the next one."""
@@ -68,7 +61,9 @@ class Candidate(ABC, Generic[LockT, HeldT]):
         """Pause."""
 
     async def wait(self) -> HeldT | None:
-        """Get the lock, however long that takes. None if the client was closed."""
+        """Get the lock, however long that takes. None if the client was closed. Raises an error
+        that does not pass.
+        """
         while not self._lock.is_client_closed:
             try:
                 return await self._enter()
@@ -77,7 +72,7 @@ class Candidate(ABC, Generic[LockT, HeldT]):
             except ClientError as error:
                 if self._lock.is_client_closed:
                     break
-                if not isinstance(error, NoAnswer | NotDone | OutcomeUnknown):
+                if not is_passing(error):
                     raise
                 self._warn(f"can't ask for the lock, and will try again: {error}")
                 await self._sleep(RETRY_S)

@@ -18,6 +18,7 @@ from typing import Final
 from raftudp.client import calls
 from raftudp.client.locks.jobs import RELEASE_TIMEOUT_S, AskCluster, JobSteps, KeeperJob, Pause
 from raftudp.client.locks.lock_progress import RENEWALS_PER_TTL
+from raftudp.client.passing_errors import is_passing
 from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Swapped, Value, Written
 from raftudp.common.clock import boot_us
@@ -26,6 +27,8 @@ from raftudp.errors import ClientError, OutcomeUnknown
 
 RETRY_S: Final = 1.0
 """The longest pause after a failed request."""
+_FAILS: Final = "the key %r can't be renewed: %s"
+_FAILS_FOR_GOOD: Final = "the key %r can't be renewed, and waiting does not help: %s"
 _LOG: Final = logging.getLogger(__name__)
 
 
@@ -37,7 +40,8 @@ class Presence:
         self._renew = RenewTtl(calls.in_bytes(key), self._value, calls.in_ms(ttl))
         self._create = calls.compare_and_set(key, None, value, ttl)
         self._interval_s = ttl / RENEWALS_PER_TTL
-        self._is_failing = False
+        self._warned: set[str] = set()
+        """The warnings since the last answer. Each is logged once."""
         self.warn: Callable[..., None] = _LOG.warning
         self.first: Final = calls.put(key, value, ttl)
         self._revision: int | None = None
@@ -70,14 +74,18 @@ class Presence:
         """Handle the answer to `request`. A key that has expired is created again."""
         self.note_revision(answer)
         if isinstance(answer, ClientError):
-            if not self._is_failing:
-                self.warn("the key %r can't be renewed: %s", self._renew.key, answer)
+            # The block can't get an error. So the renewals go on, in case the addresses were wrong.
+            warning = _FAILS if is_passing(answer) else _FAILS_FOR_GOOD
+            if warning not in self._warned:
+                self._warned.add(warning)
+                self.warn(warning, self._renew.key, answer)
             self.request, self.pause_s = self._renew, min(self._interval_s, RETRY_S)
-        elif self.request is self._renew and not answer:
+            return
+        self._warned.clear()
+        if self.request is self._renew and not answer:
             self.request, self.pause_s = self._create, 0.0
         else:
             self.request, self.pause_s = self._renew, self._interval_s
-        self._is_failing = isinstance(answer, ClientError)
 
 
 class PresenceJob(KeeperJob):

@@ -26,7 +26,13 @@ from typing import Final
 from raftudp.client.requests import START_AGAIN, ReadChanges
 from raftudp.client.results import Changes, Value
 from raftudp.client.session.pending import PendingRequest, PendingRequests, Submission
-from raftudp.client.session.refusals import PERMANENT, overloaded, refusal_text, restore_in_progress
+from raftudp.client.session.refusals import (
+    PERMANENT,
+    overloaded,
+    refusal_text,
+    refused_for_good,
+    restore_in_progress,
+)
 from raftudp.client.session.request_table import REQUESTS
 from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.client.session.timers import Deadlines
@@ -35,7 +41,7 @@ from raftudp.client.shared_changes import SharedChanges
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.keys.changes import KeyChange, Loss, Place, change_of
 from raftudp.core.store.keys.commands import Failure
-from raftudp.errors import ChangesLost, ClientError, NoAnswer, NotDone
+from raftudp.errors import ChangesLost, ClientError, NoAnswer
 from raftudp.formats.encoding.changes import decode_page
 from raftudp.formats.wire.client_messages import (
     Answer,
@@ -430,7 +436,7 @@ class PendingChanges(PendingRequest):
             return
         is_other_epoch = answer.reason is RefusalReason.OTHER_EPOCH
         if answer.reason in PERMANENT:
-            self.finish(NotDone(refusal_text(server, answer.reason)))
+            self.finish(refused_for_good(refusal_text(server, answer.reason), answer.reason))
         elif answer.reason is RefusalReason.RESTORING:
             self.finish(restore_in_progress())
         elif is_other_epoch and theirs is not None and not _is_later(self.wanted.cluster, theirs):

@@ -19,6 +19,7 @@ from raftudp.client.session.refusals import (
     RETRY_LATER,
     TEXTS,
     refusal_text,
+    refused_for_good,
     restore_in_progress,
 )
 from raftudp.client.session.request_table import REQUESTS, Scope
@@ -182,7 +183,7 @@ class PendingQuestion(PendingRequest):
             member = server.name or server.address
             self.finish(NotDone(f"not done: {refusal_text(server, reason, member)}"))
         elif reason in PERMANENT or self.directed_to is not None:
-            self.finish(NotDone(refusal_text(server, reason)))
+            self.finish(refused_for_good(refusal_text(server, reason), reason))
         else:
             roster.went_unanswered(server)  # so that another server is chosen
             self._pause(now_us)

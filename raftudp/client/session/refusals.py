@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from raftudp.client.session.roster import KnownServer
-from raftudp.errors import NoAnswer, RestoreInProgress
+from raftudp.errors import NoAnswer, NotDone, RestoreInProgress
 from raftudp.formats.wire.client_messages import RefusalReason
 
 RETRY_LATER: Final = frozenset(
@@ -26,6 +26,8 @@ PERMANENT: Final = frozenset(
         RefusalReason.NOT_ENCODED,
     }
 )
+_FINAL: Final = frozenset({RefusalReason.INVALID, RefusalReason.TOO_LARGE, RefusalReason.FORBIDDEN})
+"""These are about the request itself. The other permanent refusals can end with an upgrade."""
 DATA_LOST: Final = frozenset({RefusalReason.QUORUM_LOST, RefusalReason.TOTAL_LOSS})
 NOT_THE_LEADER: Final = frozenset(
     {
@@ -142,6 +144,13 @@ def not_sent(waiting_count: int) -> NoAnswer:
 def overloaded(server: KnownServer) -> NoAnswer:
     """The error of a call that was refused as overload until its time ended."""
     return _overload(f"{server.name or server.address} is overloaded, and refused the request")
+
+
+def refused_for_good(text: str, reason: RefusalReason) -> NotDone:
+    """The error of a call that has ended with a `PERMANENT` refusal."""
+    error = NotDone(text)
+    error._is_final = reason in _FINAL
+    return error
 
 
 def restore_in_progress() -> RestoreInProgress:

@@ -87,6 +87,8 @@ class Roster:
         """
         self._replacement: Cluster | None = None
         """The cluster that was created after that."""
+        self._foreign: Cluster | None = None
+        """The latest open cluster that the session refused, because no loss was reported."""
         self.has_key = True
         """Whether datagrams are encrypted. Set by the object that encrypts them."""
         self.members: tuple[str, ...] = ()
@@ -133,6 +135,8 @@ class Roster:
             self._is_lost = False
         elif self._is_lost:
             self._replacement = cluster
+        else:
+            self._foreign = cluster
 
     def _refusal_of(self, cluster: Cluster | None) -> Condition | None:
         ours = self.cluster
@@ -338,6 +342,9 @@ class Roster:
             error = failed.error(None)
         else:
             error = failed.error(judge(failed))
-        # After a reported loss, the session follows the new cluster as soon as that is open.
-        error._is_final = failed.condition is Condition.OTHER_CLUSTER and not self._is_lost
+        # A cluster that is not open may be the successor of a lost one, which the session will
+        # follow. Or it is one replica with a wrong data directory, while the others are down.
+        error._is_final = failed.condition is Condition.OTHER_CLUSTER and any(
+            server.told_cluster == self._foreign for server in failed.holding
+        )
         return error

@@ -35,6 +35,7 @@ from raftudp.client.session.refusals import (
     TEXTS,
     not_sent,
     overloaded,
+    refused_for_good,
     restore_in_progress,
 )
 from raftudp.client.session.request_transport import Delivery
@@ -843,7 +844,7 @@ class Writes:
         if write.refusal is RefusalReason.STORE_FULL:
             return StoreFull(f"not done: {TEXTS[write.refusal]}")
         if why is None and write.refusal in _PERMANENT:
-            return NotDone(f"not done{refusal}")
+            return refused_for_good(f"not done{refusal}", write.refusal)
         return NotDone(f"not done{refusal}: ").because(why or f"the write {what}")
 
     def epoch_changed(self) -> None:

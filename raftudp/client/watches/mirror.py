@@ -17,6 +17,7 @@ from raftudp.client.connection.uwsgi import call_in_workers, uwsgi_will_fork
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.keys.watches import Position
 from raftudp.client.not_copied import NotCopied
+from raftudp.client.passing_errors import is_passing
 from raftudp.client.requests import ListKeys, ReadChanges
 from raftudp.client.results import Changes, Listing
 from raftudp.client.watches.mirror_form import NO_VALUE, K, MirrorForm, NoValue, PlainForm, V
@@ -229,8 +230,9 @@ class MirrorState(NotCopied, Mapping[K, V], Generic[W, K, V]):
             except ChangesLost:
                 self._watch = self._start_watch()
             except (NoAnswer, NotDone) as error:
+                earlier = self._failure
                 self._end_attempt(error)
-                await self._pause(_pause_after(error))
+                await self._pause(_pause_after(error, earlier))
             except ClientError as error:  # the client is closed, or this is a forked process
                 if process == fork_count():
                     self._end_attempt(error)
@@ -311,11 +313,17 @@ async def _is_complete(probe: WatchState, shown: Position, wanted: Position) -> 
     return answer.revision >= wanted.revision or None
 
 
-def _pause_after(error: NoAnswer | NotDone) -> float:
-    """Log a failure. Returns the seconds until the replicas are asked again."""
+def _pause_after(error: NoAnswer | NotDone, earlier: ClientError | None) -> float:
+    """Log a failure. Returns the seconds until the replicas are asked again.
+
+    They are also asked after a final error: the client may begin anew, or get another key.
+    """
     if isinstance(error, NoAnswer) and error.reason == "closed":
         return 0.0  # by `begin_anew`. If the client was closed, the next call says so
-    _LOG.warning("a mirror can't be updated: %s", error)
+    if is_passing(error):
+        _LOG.warning("a mirror can't be updated: %s", error)
+    elif earlier is None or is_passing(earlier):
+        _LOG.warning("a mirror can't be updated, and waiting does not help: %s", error)
     return RETRY_S
 
 
