@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from raftudp import AsyncClient, NoAnswer, NotDone
+from raftudp import AsyncClient, ClientError, NoAnswer
 from tests.suites.integration.commands import call, raftudp
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment, wait_until
 
@@ -56,6 +56,7 @@ def test_loops_raise_or_say_once_that_waiting_does_not_help(
         mirror = stack.enter_context(client.mirror("k"))
         loops = [pool.submit(client.run_as_leader, "lock", print)]
         loops.append(pool.submit(asyncio.run, stand_by()))
+        loops.append(pool.submit(client.queue("jobs/", int).work, print))
         wait_until(lambda: client.get("async") is not None)
 
         restore_site(cluster, tmp_path / "backup")
@@ -63,7 +64,7 @@ def test_loops_raise_or_say_once_that_waiting_does_not_help(
         new.put("k", "new")
 
         for loop in loops:
-            with pytest.raises(NotDone, match=MISMATCH):
+            with pytest.raises(ClientError, match=MISMATCH):
                 loop.result(TIMEOUT_S)
         wait_until(lambda: warnings("a mirror") > 0 and warnings("b'present'") > 0)
         with pytest.raises(NoAnswer, match=MISMATCH):
