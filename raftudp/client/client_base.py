@@ -15,7 +15,7 @@ from random import SystemRandom
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from raftudp.client import calls
-from raftudp.client.contention import Lines
+from raftudp.client.contention import CallLines
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.not_copied import NotCopied
 from raftudp.client.requests import ClientOperation, TimedQuestions
@@ -97,7 +97,7 @@ class ClientBase(NotCopied):
         self._own_locks = OwnLocks()
         self._raftudp_work: set[Any] = set()
         """The running calls of a queue's `work`, which `close` must end first."""
-        self._raftudp_lines = Lines()
+        self._raftudp_lines = CallLines()
         self._directory = Directory(self._start().servers)
 
     def _raftudp_find(

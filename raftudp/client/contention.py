@@ -4,8 +4,8 @@ It is fair in two ways. The calls of one client for one key take turns, in the o
 arrival. Between clients, the pause after a conflict shrinks with each attempt, so a call that has
 waited for long is the most likely to win.
 
-The loop takes the time, random numbers and pauses only from its `Waiter`, so the simulator can
-run it.
+The loop takes the time, random numbers and pauses only from its `WaitingClient`, so the simulator
+can run it.
 """
 
 from __future__ import annotations
@@ -44,10 +44,10 @@ CONFLICT: Final = _Conflict.CONFLICT
 Conflict: TypeAlias = Literal[_Conflict.CONFLICT]
 
 
-class Waiter(Protocol):
+class WaitingClient(Protocol):
     """What the loop needs of a client. `ClientBase` describes the methods."""
 
-    _raftudp_lines: Lines
+    _raftudp_lines: CallLines
 
     def _raftudp_now_s(self) -> float: ...
 
@@ -60,36 +60,36 @@ class Waiter(Protocol):
     async def _raftudp_wait(self, event: Any, seconds: float) -> None: ...
 
 
-class Line:
+class CallLine:
     """The calls of one client for one key. The first one has the turn."""
 
     def __init__(self, now_s: float) -> None:
-        self.calls: OrderedDict[Call, None] = OrderedDict()
+        self.calls: OrderedDict[ContendedCall, None] = OrderedDict()
         self.moved_s = now_s
         """When the latest attempt ended."""
 
 
-class Lines:
+class CallLines:
     """The lines of one client. A line exists while it has a call."""
 
     def __init__(self) -> None:
-        self._by_process: dict[int, tuple[threading.RLock, dict[str, Line]]] = {}
+        self._by_process: dict[int, tuple[threading.RLock, dict[str, CallLine]]] = {}
         """By `fork_count`. The calls and the lock of a parent process would never end."""
 
-    def _own(self) -> tuple[threading.RLock, dict[str, Line]]:
+    def _own(self) -> tuple[threading.RLock, dict[str, CallLine]]:
         return self._by_process.setdefault(fork_count(), (threading.RLock(), {}))
 
-    def join(self, call: Call, waiter: Waiter) -> Line:
+    def join(self, call: ContendedCall, waiter: WaitingClient) -> CallLine:
         """Add a call at the end. Unless it is the first, it gets an event for its turn."""
         lock, lines = self._own()
         with lock:
-            line = lines.setdefault(call.key, Line(waiter._raftudp_now_s()))
+            line = lines.setdefault(call.key, CallLine(waiter._raftudp_now_s()))
             if line.calls:
                 call.turn = waiter._raftudp_new_event()
             line.calls[call] = None
             return line
 
-    def leave(self, call: Call) -> None:
+    def leave(self, call: ContendedCall) -> None:
         """Remove a call if it has joined, and give the turn to the first of the others."""
         lock, lines = self._own()
         with lock:
@@ -102,10 +102,10 @@ class Lines:
                 first.turn.set()
 
 
-class Call:
+class ContendedCall:
     """One run of the loop. An attempt asks it for the timeout of each request."""
 
-    def __init__(self, waiter: Waiter, key: object, timeout_s: float) -> None:
+    def __init__(self, waiter: WaitingClient, key: object, timeout_s: float) -> None:
         self.key: Final = key.decode(errors="backslashreplace") if type(key) is bytes else str(key)
         """The name of its line. The client's `get` checks the key, and a subclass may change it."""
         self.turn: Any = None
@@ -135,7 +135,7 @@ class Call:
             " time. Try again with a longer timeout, or spread the data over more keys"
         )
 
-    async def run(self, attempt: Callable[[Call], Awaitable[T | Conflict]]) -> T:
+    async def run(self, attempt: Callable[[ContendedCall], Awaitable[T | Conflict]]) -> T:
         """Repeat `attempt` until it has no conflict. Raises NotDone if the time is over first."""
         waiter = self._waiter
         try:
@@ -153,7 +153,7 @@ class Call:
         finally:
             waiter._raftudp_lines.leave(self)
 
-    async def _wait_for_turn(self, line: Line) -> None:
+    async def _wait_for_turn(self, line: CallLine) -> None:
         waiter, stalled_s = self._waiter, min(PATIENCE_S, self._timeout_s / 4)
         while self.turn is not None and not self.turn.is_set():
             patience_s = line.moved_s + stalled_s - waiter._raftudp_now_s()

@@ -14,7 +14,7 @@ from typing import Final
 
 from raftudp.client import calls
 from raftudp.client.client_base import ClientBase, awaited, keyspace_of
-from raftudp.client.contention import CONFLICT, Call, Conflict
+from raftudp.client.contention import CONFLICT, Conflict, ContendedCall
 from raftudp.client.keys.failures import error_of
 from raftudp.client.keys.keyspace import new_lease_id
 from raftudp.client.overrides import overrides_any
@@ -68,7 +68,9 @@ async def increment(
         if (number := await _by_command(client, command, timeout_s)) is not None:
             return number
         timeout_s -= client._raftudp_now_s() - began_s
-    return await Call(client, key, timeout_s).run(partial(_attempt, client, key, by, ttl_ms))
+    return await ContendedCall(client, key, timeout_s).run(
+        partial(_attempt, client, key, by, ttl_ms)
+    )
 
 
 async def _by_command(client: ClientBase, command: Increment, timeout_s: float) -> int | None:
@@ -84,7 +86,7 @@ async def _by_command(client: ClientBase, command: Increment, timeout_s: float) 
 
 
 async def _attempt(
-    client: ClientBase, key: str | bytes, by: int, ttl_ms: int, left: Call
+    client: ClientBase, key: str | bytes, by: int, ttl_ms: int, left: ContendedCall
 ) -> int | Conflict:
     """Read the counter, and write it unless it has changed."""
     item = await awaited(client.get(key, timeout=left.seconds()))
@@ -110,7 +112,9 @@ async def _attempt(
     return CONFLICT
 
 
-async def _new_lease_ms(client: ClientBase, item: Item | None, ttl_ms: int, left: Call) -> int:
+async def _new_lease_ms(
+    client: ClientBase, item: Item | None, ttl_ms: int, left: ContendedCall
+) -> int:
     """The time of the lease that a call with `ttl` must give to the key; 0 if it needs none.
 
     Each write starts a key's own time to live again. So a lease takes over the rest of that time.
@@ -123,6 +127,6 @@ async def _new_lease_ms(client: ClientBase, item: Item | None, ttl_ms: int, left
     return 0 if found.left_us is None else max(found.left_us // 1_000, TTL_MS_MINIMUM)
 
 
-async def _revoke(client: ClientBase, lease: int, left: Call) -> None:
+async def _revoke(client: ClientBase, lease: int, left: ContendedCall) -> None:
     with suppress(ClientError):  # then it expires
         await keyspace_of(client).execute(RevokeLease(lease), left.seconds())

@@ -22,7 +22,7 @@ from raftudp.client.calls import (
     run,
 )
 from raftudp.client.client_base import ClientBase, awaited, keyspace_of
-from raftudp.client.contention import CONFLICT, Call, Conflict
+from raftudp.client.contention import CONFLICT, Conflict, ContendedCall
 from raftudp.client.coroutines import StoppedIteration, run_blocking
 from raftudp.client.requests import Get, ListKeys, Question, TimedQuestions, check_limits
 from raftudp.client.results import (
@@ -109,7 +109,7 @@ async def _replace_for(
     check_limits(calls.put(key, value, ttl))
     call = keyspace_of(client).call
 
-    async def attempt(left: Call) -> Written | Conflict:
+    async def attempt(left: ContendedCall) -> Written | Conflict:
         item = (await call(Get(in_bytes(key)), Found, left.seconds())).item
         if item is None:
             raise calls.absent(key)
@@ -118,7 +118,7 @@ async def _replace_for(
         return Written(*swapped[1:]) if swapped else CONFLICT
 
     timeout_s = calls.call_timeout(timeout, client._timeout_s)
-    return await Call(client, key, timeout_s).run(attempt)
+    return await ContendedCall(client, key, timeout_s).run(attempt)
 
 
 async def get(
@@ -264,7 +264,7 @@ async def update(
     """Read and write until no other client has come between the two."""
     options = {"keep_lease": True} if keep_lease else {}
 
-    async def attempt(left: Call) -> Item | Conflict | None:
+    async def attempt(left: ContendedCall) -> Item | Conflict | None:
         item = await awaited(client.get(key, timeout=left.seconds()))
         if keep_lease and item is None:
             raise calls.absent(key)
@@ -291,7 +291,7 @@ async def update(
         return written.with_numbers((item.create_revision, item.version + 1, lease))
 
     timeout_s = calls.call_timeout(timeout, client._timeout_s)
-    return await Call(client, key, timeout_s).run(attempt)
+    return await ContendedCall(client, key, timeout_s).run(attempt)
 
 
 async def list_keys(

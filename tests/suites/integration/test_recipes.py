@@ -257,6 +257,12 @@ def test_the_counter_gives_each_number_once(start: Start) -> None:
     assert sorted(program.expect(r"visit (\d)") for program in programs) == ["1", "2", "3"]
 
 
+def test_the_rate_limit_refuses_the_request_after_the_last(start: Start, client: Client) -> None:
+    client.increment("requests/ada", 99, ttl=600)
+    start("python rate_limit.py").expect("allowed")
+    start("python rate_limit.py").expect("too many requests")
+
+
 # ---- failures
 
 
