@@ -48,6 +48,8 @@ class ArgumentKind(Enum):
     TOPIC = "topic"
     FILE = "file"
     LOCK = "lock"
+    QUEUE = "queue"
+    """A word after `queue`: the prefix, the action, or the ID of a job."""
     LEASE = "lease"
     NUMBER = "number"
 
@@ -418,8 +420,8 @@ def _with_escapes_read(call: CommandCall) -> CommandCall:
     def replaced(text: str, kind: ArgumentKind) -> str:
         if kind is ArgumentKind.PART:
             return " ".join(quoted(unescaped(word.text)) for word in split(text).words)
-        is_data = kind in (ArgumentKind.KEY, ArgumentKind.VALUE, ArgumentKind.LOCK)
-        return unescaped(text) if is_data else text
+        data = (ArgumentKind.KEY, ArgumentKind.VALUE, ArgumentKind.LOCK, ArgumentKind.QUEUE)
+        return unescaped(text) if kind in data else text
 
     kinds = [argument.kind for argument in call.command.arguments]
     kinds += kinds[-1:] * (len(call.values) - len(kinds))

@@ -7,6 +7,7 @@ To add a command:
    its name as value). It returns a `CommandResult`, or raises `RaftudpError` or `WrongUsage`. An
    optional function `failed_fields` returns the JSON fields after an error. `command_to_check`
    returns the command that shows the outcome of an interrupted change; the default is `status`.
+   It returns None if this call changes nothing.
 2. Add a row to `_MORE`. Its commands change no abbreviation, and `help` names them after "More:".
    Set `changes_state` if the command changes something: then its outcome is unknown after Ctrl-C.
    The file is loaded when the command is used.
@@ -239,6 +240,7 @@ _LEASES = (
     ShellCommand(("lease", "show"), (_LEASE,), "its time left, and its keys", "leases:show"),
     ShellCommand(("lease", "list"), (), "the IDs of all leases", "leases"),
 )
+_IN_QUEUE = Argument("ID", ArgumentKind.QUEUE, "", optional=True)
 _MORE = (
     ShellCommand(
         ("export",),
@@ -298,6 +300,21 @@ _MORE = (
         "free a lock that another client holds",
         "held_locks:unlock",
         options=(_YES,),
+        changes_state=True,
+    ),
+    ShellCommand(
+        ("queue",),
+        (
+            _IN_QUEUE._replace(name="PREFIX", help="of a job queue; without it, list all queues"),
+            _IN_QUEUE._replace(name="retry", help="let failed jobs run again"),
+            _IN_QUEUE._replace(help="a failed job to retry, or 'all'", repeated=True),
+        ),
+        "count jobs, show why they failed, or retry them",
+        "job_queues",
+        options=(
+            _detail("--count", "show N failed jobs; the default is 20", "N"),
+            _detail("--all", "show or retry all failed jobs"),
+        ),
         changes_state=True,
     ),
     ShellCommand(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from raftudp.client.locks.lock_progress import LOCK_PREFIX
+from raftudp_shell import queue_words
 from raftudp_shell.arguments import ArgumentKind, Node, WrongUsage, locate
 from raftudp_shell.commands import key_transaction
 from raftudp_shell.key_files.formats import FORMATS
@@ -71,6 +72,8 @@ def next_words(
         case ArgumentKind.LOCK:
             prefix = LOCK_PREFIX.decode()
             found = [key.removeprefix(prefix) for key in keys(prefix + letters)]
+        case ArgumentKind.QUEUE:
+            found = queue_words.complete(position.values, letters, keys)
         case ArgumentKind.LEASE:
             found = [lease for lease in leases() if lease.startswith(letters)]
         case ArgumentKind.FILE:

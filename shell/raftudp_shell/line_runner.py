@@ -232,12 +232,10 @@ class Runner:
 
     def _interrupted(self, call: CommandCall) -> FailedCommand:
         words = " ".join(call.command.words)
-        if not call.command.changes_state:
+        if (check := _command_to_check(call)) is None:
             return self._failed(
                 call, f"'{words}' was interrupted; it changes nothing", ExitStatus.FAILED
             )
-        module = _load_module(call.command)
-        check = module.command_to_check(call) if hasattr(module, "command_to_check") else "status"
         return self._failed(
             call,
             f"'{words}' was interrupted, and its outcome is unknown: it may have been done, or may"
@@ -256,6 +254,14 @@ class Runner:
             for value, kind in zip(call.values, kinds, strict=False)
         )
         return FailedCommand(message, status, call.command.full_words, values, request_id)
+
+
+def _command_to_check(call: CommandCall) -> str | None:
+    """The command that shows whether this call has made its change. None if it changes nothing."""
+    if not call.command.changes_state:
+        return None
+    module = _load_module(call.command)
+    return module.command_to_check(call) if hasattr(module, "command_to_check") else "status"
 
 
 def _load_module(command: ShellCommand) -> ModuleType:

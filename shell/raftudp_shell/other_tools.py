@@ -48,6 +48,8 @@ _OURS: Final = {
     "lease show {ID}": "lease timetolive --keys",
     "lease renew {ID}": "lease keep-alive --once",
     "unlock": "release",
+    "queue": "queues, jobs, llen",
+    "queue PREFIX retry ID": "retry, requeue",
     "compare": "endpoint hashkv",
     "why --check": "endpoint health, alarm",
     "members": "member list, operator list-peers, cluster nodes",

@@ -62,11 +62,16 @@ def read_command(key: bytes, typed: Sequence[str] = ("submit",)) -> str:
 
 def typed_key(key: bytes) -> str:
     """A key as it is typed after a command."""
-    text = text_of(key)
-    if visible(text) == text:
-        return quoted(text)
-    escaped = visible(text.replace("\\", "\\\\"))
-    return f"{quoted(escaped)} --escapes"
+    return typed_keys(key)
+
+
+def typed_keys(*keys: bytes) -> str:
+    """Several keys in one command. `--escapes` applies to all of them."""
+    texts = [*map(text_of, keys)]
+    if all(visible(text) == text for text in texts):
+        return " ".join(map(quoted, texts))
+    escaped = (quoted(visible(text.replace("\\", "\\\\"))) for text in texts)
+    return " ".join([*escaped, "--escapes"])
 
 
 def visible(text: str) -> str:

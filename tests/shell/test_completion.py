@@ -75,6 +75,22 @@ def test_a_key_that_cannot_be_typed_is_not_offered() -> None:
     assert offered("sub r a", cluster) == ["ab "]
 
 
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("queue ", ["emails/"]),
+        ("queue retry emails/", ["emails/"]),
+        ("queue emails ", ["retry "]),
+        ("queue emails/ retry ", ["all ", "17 ", "28 "]),
+        ("queue retry emails 17 2", ["28 "]),
+        ("queue emails retry all ", []),
+    ],
+)
+def test_queues_and_their_failed_jobs_are_offered(line: str, expected: list[str]) -> None:
+    keys = (b"each", b"emails/failed/17", b"emails/failed/28", b"emails/waiting/29")
+    assert offered(line, FakeCluster(values=dict.fromkeys(keys, (b"", 1)))) == expected
+
+
 def test_a_failing_cluster_offers_nothing() -> None:
     """The Tab key never shows an error."""
     assert offered("sub r a", FakeCluster(failure=RuntimeError("broken"))) == []

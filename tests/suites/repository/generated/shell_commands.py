@@ -18,7 +18,7 @@ SECTIONS = {
         *("leader", "stop", "store", "log", "compare"),
     ),
     "raftudp up": ("start", "kill", "pause", "resume", "cut", "heal", "forget", "recover", "init"),
-    "others": ("call", "ask", "help", "exit"),
+    "others": ("queue", "call", "ask", "help", "exit"),
 }
 """The first words of the commands in each table."""
 FOR_UPGRADES = ("level",)
