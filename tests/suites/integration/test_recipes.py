@@ -126,7 +126,7 @@ def test_the_pages_need_no_internal_terms() -> None:
     """And this file knows each of their recipes."""
     for recipe in RECIPES.values():
         assert not re.findall("(?i)marker|epoch|session", recipe.page.read_text()), recipe.page
-    assert len(RECIPES) == 16
+    assert len(RECIPES) == 18
 
 
 def test_the_nightly_job_is_repeated_until_it_is_done(
@@ -213,6 +213,16 @@ def test_the_job_of_a_dead_worker_is_taken_again(start: Start, client: Client) -
     assert re.findall(r"started (\S+)", second.output) == ["0.01", *["-1.0"] * 3]
     first.kill()
     second.expect("started 600")
+
+
+def test_the_new_mailer_works_on_both_queues(start: Start, client: Client) -> None:
+    """test_deploy.py tries these steps under load."""
+    client.queue("emails/", dict).put({"to": "ada"})
+    client.queue("emails-2/", dict).put({"to": ["bob"], "language": "fr"})
+    mailer = start("python mailer.py")
+    mailer.expect(r"to=\['ada'\], language='en'")
+    mailer.expect(r"to=\['bob'\], language='fr'")
+    assert mailer.stop() == 0 and client.list() == []
 
 
 def test_a_process_is_listed_while_it_runs(start: Start, client: Client) -> None:
