@@ -29,6 +29,7 @@ FAULTS: Final = (
     "full-stores",
     "holding",
     "interrupted-entries",
+    "jobs",
     "large-commands",
     "late-upgrade",
     "long-round-trips",
@@ -73,6 +74,7 @@ FAULTS: Final = (
 - holding: messages are held back and delivered much later, even after their sender has ended.
 - interrupted-entries: while a follower has only some pieces of an entry, it or the leader crashes
   or is cut off, or their path changes. The other pieces arrive much later. Commands are large too.
+- jobs: a service uses a job queue and a counter. Its workers are killed, stopped and paused.
 - large-commands: many values need several datagrams. Most of them have the same size.
 - late-upgrade: the log begins below the floor, with the entries and snapshots of such a level. A
   leader raises it while the other faults occur.
@@ -98,10 +100,11 @@ FAULTS: Final = (
 HARMLESS: Final = ("crowds", "long-round-trips", "slow-syncs")
 """Faults that must not cause an election. A run that drew one begins with only these."""
 OF_PIECES: Final = ("bursts", "datagram-sizes", "interrupted-entries", "large-commands")
-BASIC_FAULTS: Final = tuple(fault for fault in FAULTS if fault not in (*OF_PIECES, "restores"))
+_SLOW_TO_RUN: Final = (*OF_PIECES, "restores", "jobs")
+BASIC_FAULTS: Final = tuple(fault for fault in FAULTS if fault not in _SLOW_TO_RUN)
 RARE: Final = {"disaster": 0.3, "disks": 0.3, "distance": 0.2, "full-stores": 0.2}
 RARE["slow-processors"] = 0.3
-RARE["late-upgrade"] = RARE["restores"] = 0.25
+RARE["late-upgrade"] = RARE["restores"] = RARE["jobs"] = 0.25
 RARE.update(dict.fromkeys(("datagram-sizes", "interrupted-entries", "large-commands"), 0.3))
 RARE.update(dict.fromkeys(HARMLESS, 0.15))
 """The probability that a seed draws a fault, if all faults are allowed. The default is one half."""
@@ -192,7 +195,7 @@ def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
     # Some faults have a generator of their own, so that a seed has the same other faults with them.
     of_links = Random(f"links {seed}")
     own = {fault: Random(f"{fault} {seed}") for fault in (*HARMLESS, "slow-processors")}
-    own |= {fault: Random(f"{fault} {seed}") for fault in ("late-upgrade", "restores", *OF_PIECES)}
+    own |= {fault: Random(f"{fault} {seed}") for fault in ("late-upgrade", *_SLOW_TO_RUN)}
     own["distance"] = of_links
     faults = tuple(
         fault for fault in settings.faults if own.get(fault, random).random() < rare.get(fault, 0.5)
@@ -204,10 +207,11 @@ def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:
         # share a disk.
         faults = tuple(fault for fault in faults if fault != "twins")
     exhaustive = settings.is_exhaustive
-    # In a full store, the keys of crowds, of etcd's clients and from before an upgrade would leave
-    # no room for the last writes of the other clients.
+    # In a full store, the keys of crowds, jobs, etcd's clients and from before an upgrade would
+    # leave no room for the last writes of the other clients.
     if "full-stores" in faults:
-        faults = tuple(fault for fault in faults if fault not in ("crowds", "late-upgrade"))
+        with_keys = ("crowds", "late-upgrade", "jobs")
+        faults = tuple(fault for fault in faults if fault not in with_keys)
     is_slow = "slow-processors" in faults or "crowds" in faults
     is_large = "large-commands" in faults or "interrupted-entries" in faults
     is_keyspace_drawn = seed % 4 == 3 and "full-stores" not in faults

@@ -29,6 +29,8 @@ from raftudp.formats.wire.envelope import KeyRing
 from raftudp.limits import VOTERS_MAXIMUM
 from raftudp.simulation import previous_release
 from raftudp.simulation.administrators import Administrators
+from raftudp.simulation.applications.checks import check_service
+from raftudp.simulation.applications.service import Service
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.linearizability import SearchResult, check
 from raftudp.simulation.checks.rising_revisions import check_rising
@@ -234,6 +236,7 @@ class World:
             start_operator=self._start_operator,
         )
         self.restores = self._new_restores()
+        self.service = self._new_service()
         if "late-upgrade" in self.drawn_faults.faults:
             self.pods.outdated.update(self.pods.wanted)
         elif "updates" in self.drawn_faults.faults:
@@ -248,6 +251,25 @@ class World:
             callers=self._callers,
             new_environment=lambda: self._new_environment(self.pods.wanted),
             has_room="full-stores" not in self.drawn_faults.faults,
+        )
+
+    def _new_service(self) -> Service:
+        scales = "scaling" in self.drawn_faults.faults
+        return Service(
+            schedule=self.schedule,
+            random=Random(f"service {self.seed}"),
+            checks=self.checks,
+            pods=self.pods,
+            callers=self._callers,
+            new_environment=lambda: self._new_environment(NAMES if scales else self.pods.wanted),
+            are_claims_exclusive=self._are_claims_exclusive,
+        )
+
+    def _are_claims_exclusive(self) -> bool:
+        """Fast clocks, recoveries and restores can end a claim before its worker knows that."""
+        epochs = sum(one.is_open for one in self.checks.epoch_records)
+        return (
+            "clocks" not in self.drawn_faults.faults and epochs == 1 and not self.restores.commands
         )
 
     def _environment_of_processes(self, random: Random) -> Environment:
@@ -315,6 +337,7 @@ class World:
         """End the programs of all callers."""
         self.administrators.end_all()
         self.restores.end_all()
+        self.service.end_all()
         for user in self._keyspace_users:
             user.end()
 
@@ -330,6 +353,8 @@ class World:
             self.restores.start()
             if "full-stores" not in self.drawn_faults.faults:
                 self.start_holders()
+        if "jobs" in self.drawn_faults.faults:
+            self.service.start_with_faults()
         self.schedule.run_until(self.schedule.now_us + safety_us)
         upgrade.stop()
         nemesis.stop()
@@ -480,6 +505,7 @@ class World:
         self.extra_sync_us.clear()
         self.administrators.stop_patrols()
         self.restores.stop()
+        self.service.heal()
         self.pods.heal()
         self.pods.outdated.clear()
         for client in self._clients:
@@ -526,6 +552,7 @@ class World:
             f" {[o.name for o in self.administrators.running]}; watchers"
             f" {[one.position for one in self._watchers]}; lockers"
             f" {[one.has_finished for one in self._lockers]}; {where} {self.restores.unsettled}"
+            f" {self.service.unsettled}"
         )
 
     def _is_settled(self) -> bool:
@@ -553,7 +580,7 @@ class World:
         has_finished += [locker.has_finished for locker in self._lockers]
         has_finished += [user.has_finished for user in self._keyspace_users]
         has_finished += [crowd.has_finished for crowd in self.crowds]
-        has_finished.append(not self.restores.unsettled)
+        has_finished.append(not (self.restores.unsettled or self.service.unsettled))
         if not all(has_finished) or {one.replica.last_applied for one in running} != {committed}:
             return False
         revision = running[0].state_machine.revision
@@ -578,6 +605,7 @@ class World:
         self.administrators.member_calls.judge()
         models = {epoch.cluster: Model(epoch.committed) for epoch in self.checks.epoch_records}
         self.restores.check(models)
+        check_service(self.service.records, models, newest.cluster)
         check_history(models, done)
         self._check_machine(models, done)
         for watched in [one for watcher in self._watchers for one in watcher.watched]:

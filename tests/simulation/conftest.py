@@ -19,6 +19,7 @@ SLOW = {
     "test_own_machine.py",
     "test_planted_bugs.py",
     "test_restores.py",
+    "test_service.py",
 }
 
 

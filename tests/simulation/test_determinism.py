@@ -10,6 +10,7 @@ import sys
 import pytest
 
 from raftudp.simulation.runner import Report, run_seeds
+from raftudp.simulation.schedules.service_schedules import ServiceWorld
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.world import World
 
@@ -25,6 +26,22 @@ def test_a_seed_gives_the_same_run_twice() -> None:
     """
     first, other, again = (World(SHORT, seed).run().digest for seed in (0, 1, 0))
     assert first == again != other
+
+
+@pytest.mark.every_python
+def test_the_client_for_asyncio_gives_the_same_run_twice() -> None:
+    """It must take no time and no random number from the machine. The simulated event loop also
+    depends on the version of asyncio.
+    """
+
+    def committed() -> object:
+        with ServiceWorld(0, ttl_s=1) as world:
+            world.wait_for_job()
+            world.run_s(1)
+            assert world.service.records.finished
+            return world.checks.committed
+
+    assert committed() == committed()
 
 
 @pytest.mark.thorough

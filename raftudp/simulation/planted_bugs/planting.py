@@ -31,8 +31,8 @@ CRASH: Final = "crash"
 """Any other exception. No bug may be caught by it."""
 
 SHORT: Final = Settings(seconds=5, faults=BASIC_FAULTS, is_exhaustive=False)
-"""The default. Many short runs find more than a few long ones. Restores and the faults of pieces
-would only make them slower: the bugs that need these have scripts or settings of their own.
+"""The default. Many short runs find more than a few long ones. Restores, jobs and the faults of
+pieces would only make them slower: the bugs that need these have scripts or settings of their own.
 """
 
 

@@ -1,0 +1,1 @@
+"""Programs that use the real `AsyncClient` in a simulated cluster. See README.md."""

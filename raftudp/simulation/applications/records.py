@@ -1,0 +1,49 @@
+"""The keys of the simulated service, and what its programs have seen."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from enum import StrEnum, auto
+from typing import Final
+
+QUEUE: Final = b"app/jobs/"
+WAITING: Final = QUEUE + b"waiting/"
+RUNNING: Final = QUEUE + b"running/"
+FAILED: Final = QUEUE + b"failed/"
+RESULTS: Final = b"app/results/"
+"""`finish` writes a key with this prefix and the job's name."""
+COUNTER: Final = b"app/counter"
+
+
+class JobKind(StrEnum):
+    """What the function of a worker does with a job."""
+
+    FINISHES = auto()
+    RETURNS = auto()
+    """It does not call `finish`."""
+    FAILS_ONCE = auto()
+    FAILS = auto()
+
+
+@dataclass
+class Addition:
+    """One call of `increment` or `update`."""
+
+    method: str
+    result: int | None = None
+    is_refused: bool = False
+    """Whether it has raised `NotDone`."""
+
+
+@dataclass
+class Records:
+    """What all programs of a run have seen. A job's value is its name: its kind and a number."""
+
+    acknowledged: list[str] = field(default_factory=list)
+    """The jobs whose `put` has returned."""
+    finished: list[str] = field(default_factory=list)
+    """The jobs whose `finish` has returned true."""
+    returned: set[str] = field(default_factory=set)
+    """The jobs of the kind `RETURNS` whose function has run to its end."""
+    additions: dict[int, Addition] = field(default_factory=dict)
+    """By their amounts. These differ, so each change of the counter shows its call."""

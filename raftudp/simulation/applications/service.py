@@ -1,0 +1,278 @@
+"""A service with a job queue and a counter: its programs, and the faults of its processes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from dataclasses import replace
+from enum import Enum, auto
+from functools import partial
+from random import Random
+from typing import Any, Final, TypeAlias
+
+from raftudp.client.queues.async_queue import AsyncJob, AsyncJobQueue
+from raftudp.client.queues.queue_keys import QueueKeys
+from raftudp.errors import ClientError, JobLost, NotDone
+from raftudp.simulation.applications.client_process import ClientProcess
+from raftudp.simulation.applications.records import (
+    COUNTER,
+    QUEUE,
+    RESULTS,
+    RUNNING,
+    WAITING,
+    Addition,
+    JobKind,
+    Records,
+)
+from raftudp.simulation.checks.between_servers import Checks
+from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.clients import CallerEnvironment, SimulatedCaller
+from raftudp.simulation.event_queue import EventQueue
+from raftudp.simulation.pods import Pods
+from raftudp.simulation.simulated_clock import MILLION
+
+CONCURRENCIES: Final = (1, 1, 3)
+"""One for each worker process."""
+PRODUCERS: Final = 2
+ATTEMPTS: Final = 3
+TTLS_S: Final = (1, 3, 10)
+RETRY_DELAY_S: Final = 1
+BURST: Final = 6
+JOB_S_MAXIMUM: Final = 0.4
+INTERVAL_S_MAXIMUM: Final = 1.2
+"""The longest pause between the puts of a producer, and between its additions."""
+FAULT_INTERVAL_US_MAXIMUM: Final = 4_000_000
+_KINDS: Final = (*JobKind, *2 * (JobKind.FINISHES, JobKind.RETURNS))
+
+_Program: TypeAlias = Callable[[ClientProcess], Coroutine[Any, Any, None]]
+
+
+class Ending(Enum):
+    """How a worker ends."""
+
+    KILL = auto()
+    CANCEL = auto()
+    STOP = auto()
+    """Its running jobs may finish."""
+
+
+def _report(violation: Violation) -> None:
+    raise violation
+
+
+class Service:
+    """The workers and producers of one run. It does nothing until `start`."""
+
+    def __init__(
+        self,
+        *,
+        schedule: EventQueue,
+        random: Random,
+        checks: Checks,
+        pods: Pods,
+        callers: dict[str, SimulatedCaller],
+        new_environment: Callable[[], CallerEnvironment],
+        are_claims_exclusive: Callable[[], bool],
+    ) -> None:
+        """It adds its processes to `callers`."""
+        self._schedule, self._random, self._checks, self._pods = schedule, random, checks, pods
+        self._callers, self._new_environment = callers, new_environment
+        self._are_claims_exclusive = are_claims_exclusive
+        self._ttl_s = 0
+        self._processes: list[ClientProcess] = []
+        self._producers: list[ClientProcess] = []
+        self._is_producing = self._has_faults = False
+        self._queues: dict[ClientProcess, AsyncJobQueue[str]] = {}
+        self._jobs = 0
+        self.records = Records()
+        self.workers: dict[ClientProcess, int] = {}
+        """With their concurrency."""
+        self.holds_jobs = False
+        """While this is set, no function of a job ends by itself."""
+        self.running: dict[AsyncJob[str], ClientProcess] = {}
+        """The jobs whose function runs now, in the order of their starts, with their workers."""
+
+    # ---- processes
+
+    def start(self, ttl_s: int) -> None:
+        """Start the workers and the producers."""
+        self._ttl_s = ttl_s
+        for concurrency in CONCURRENCIES:
+            self._start_worker(concurrency)
+        self.start_producers()
+
+    def _start_worker(self, concurrency: int) -> None:
+        self.workers[self._start("worker", partial(self._work, concurrency))] = concurrency
+
+    def end_worker(self, worker: ClientProcess, ending: Ending) -> None:
+        """End a worker, and start another one."""
+        if ending is Ending.STOP and worker in self._queues:
+            worker.call_soon(self._queues[worker].stop)
+        elif ending is Ending.CANCEL:
+            worker.cancel()
+        else:
+            worker.kill()
+        self._replace(worker)
+
+    def _replace(self, worker: ClientProcess) -> None:
+        if worker in self.workers:
+            self._start_worker(self.workers.pop(worker))
+
+    def start_producers(self) -> None:
+        """Add jobs and change the counter, until `stop_producers`."""
+        self._is_producing = True
+        self._producers = [self._start("producer", self._produce) for _ in range(PRODUCERS)]
+
+    def stop_producers(self) -> None:
+        """They end after their present calls."""
+        self._is_producing = False
+
+    def _start(self, role: str, program: _Program) -> ClientProcess:
+        name = f"{role}-{len(self._processes)}"
+        environment = replace(self._new_environment(), runs_previous_release=False)
+        self._processes.append(ClientProcess(name, environment, self._callers, program))
+        return self._processes[-1]
+
+    def pause_workers(self, duration_us: int) -> None:
+        """Let all workers stand still. 0 ends the pause."""
+        for worker in self.workers:
+            worker.pause(duration_us)
+
+    def start_with_faults(self) -> None:
+        """Like `start`. Workers are killed, stopped and paused at random times, until `heal`."""
+        self.start(self._random.choice(TTLS_S))
+        self._has_faults = True
+        self._disturb_later()
+
+    def _disturb_later(self) -> None:
+        self._schedule.after(self._random.randrange(FAULT_INTERVAL_US_MAXIMUM), self._disturb)
+
+    def _disturb(self) -> None:
+        if not self._has_faults:
+            return
+        worker = self._random.choice([*self.workers])
+        if self._random.random() < 0.5:
+            worker.pause(self._random.randrange(2 * self._ttl_s * MILLION))
+        else:
+            self.end_worker(worker, self._random.choice(tuple(Ending)))
+        self._disturb_later()
+
+    def heal(self) -> None:
+        """End the faults and the producers. No worker is restarted, because a new lease would free
+        the claims that it has forgotten.
+        """
+        self._has_faults = False
+        self.stop_producers()
+
+    @property
+    def unsettled(self) -> str:
+        """What the end of the run must wait for. Empty if there is nothing."""
+        if any(one.is_alive for one in self._producers):
+            return "a producer has not ended"
+        if not (self.workers and self._pods.running()):
+            return ""
+        latest = max(self._pods.running(), key=lambda one: one.replica.last_applied)
+        keys = [key for key, _ in latest.state_machine.store.records.items()]
+        jobs = [key for key in keys if key.startswith((WAITING, RUNNING))]
+        return f"the jobs {jobs} are left to {[*self.workers]}" if jobs else ""
+
+    def end_all(self) -> None:
+        """End all programs, because the run is over."""
+        for process in self._processes:
+            process.kill()
+
+    # ---- the programs
+
+    def _queue(self, process: ClientProcess) -> AsyncJobQueue[str]:
+        keys: QueueKeys[str] = QueueKeys(
+            process.client,
+            QUEUE,
+            str,
+            attempts=ATTEMPTS,
+            retry_delay=RETRY_DELAY_S,
+            ttl=self._ttl_s,
+            surroundings=process.surroundings,
+        )
+        return AsyncJobQueue(keys, str)
+
+    def _is_of_lost_cluster(self, process: ClientProcess) -> bool:
+        marked = self._checks.epoch_records[-1].cluster.cluster_id
+        return process.client.cluster_id not in (None, marked)
+
+    async def _work(self, concurrency: int, process: ClientProcess) -> None:
+        queue = self._queues[process] = self._queue(process)
+        try:
+            await queue.work(partial(self._run_job, process), concurrency=concurrency)
+        except ClientError as error:
+            if process.is_alive and not self._is_of_lost_cluster(process):
+                raise Violation("worker", f"`work` of {process} has raised {error!r}") from error
+            if process.is_alive:
+                self._schedule.after(0, self._replace, process)
+
+    async def _run_job(self, process: ClientProcess, job: AsyncJob[str]) -> None:
+        name, kind = job.value, JobKind(job.value.partition("-")[0])
+        self._check_alone(job)
+        self.running[job] = process
+        try:
+            await asyncio.sleep(process.random.uniform(0, JOB_S_MAXIMUM))
+            while self.holds_jobs:
+                await asyncio.sleep(JOB_S_MAXIMUM)
+        finally:
+            del self.running[job]
+        if kind is JobKind.FAILS or (kind is JobKind.FAILS_ONCE and job.attempt == 1):
+            raise RuntimeError("this job fails")
+        if kind is JobKind.RETURNS:
+            self.records.returned.add(name)
+        elif await job.finish(put={RESULTS + name.encode(): process.name}):
+            self.records.finished.append(name)
+
+    def _check_alone(self, job: AsyncJob[str]) -> None:
+        """An earlier attempt may still run, but its `check` must raise."""
+        for other in self.running:
+            if other.id == job.id and self._are_claims_exclusive():
+                with suppress(JobLost):
+                    job.check()
+                    other.check()
+                    # The worker would take an exception for a failure of the job.
+                    self._schedule.after(0, _report, Violation("overlap", f"{job} and {other}"))
+
+    async def _produce(self, process: ClientProcess) -> None:
+        async def repeat(call: _Program) -> None:
+            while self._is_producing:
+                await call(process)
+                if self._is_of_lost_cluster(process):
+                    process.client.begin_anew()
+                await asyncio.sleep(process.random.uniform(0, INTERVAL_S_MAXIMUM))
+
+        await asyncio.gather(repeat(self._put_jobs), repeat(self._add_twice))
+
+    async def _put_jobs(self, process: ClientProcess) -> None:
+        """Some come in bursts, so that workers read several and claim one after the other."""
+        count = process.random.choice((1, 1, 1, 1, BURST))
+        await asyncio.gather(*(self._put_job(process) for _ in range(count)))
+
+    async def _put_job(self, process: ClientProcess) -> None:
+        self._jobs += 1
+        name = f"{process.random.choice(_KINDS)}-{self._jobs}"
+        with suppress(ClientError):
+            await self._queue(process).put(name)
+            self.records.acknowledged.append(name)
+
+    async def _add_twice(self, process: ClientProcess) -> None:
+        """The two calls begin at once, so they often conflict."""
+        await asyncio.gather(self._add(process), self._add(process))
+
+    async def _add(self, process: ClientProcess) -> None:
+        client, additions = process.client, self.records.additions
+        amount = len(additions) + 1
+        addition = additions[amount] = Addition(process.random.choice(("increment", "update")))
+        try:
+            if addition.method == "increment":
+                addition.result = await client.increment(COUNTER, amount)
+            else:
+                item = await client.update(COUNTER, lambda old: b"%d" % (int(old or 0) + amount))
+                assert item is not None, "the function has returned a value"
+                addition.result = int(item.value)
+        except ClientError as error:
+            addition.is_refused = isinstance(error, NotDone)
