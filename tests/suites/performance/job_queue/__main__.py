@@ -21,13 +21,14 @@ from typing import NamedTuple, TypeAlias
 
 from tests.suites.performance.comparison import circumstances
 from tests.suites.performance.comparison.group import Values, wait_until_idle
-from tests.suites.performance.ethernet import enter_ethernet
+from tests.suites.performance.ethernet import HOST, enter_ethernet, replica_host
 from tests.suites.performance.figures import ROOT, Spread, ratio, table
 from tests.suites.performance.job_queue.servers import Peer, Redis, ZooKeeper
 from tests.suites.performance.measuring import AbsentError, in_turn, parser_for, tell
 from tests.suites.performance.release import RELEASE, released_source
-from tests.suites.performance.report.data import Rounds, spread_text
+from tests.suites.performance.report.data import QUEUES_FILE, Rounds, spread_text
 from tests.suites.performance.sides import Raftudp, output_of
+from tests.suites.repository.generated import render
 
 SYSTEMS = {
     "raftudp": "raftudp",
@@ -109,7 +110,13 @@ def parse_options(words: Sequence[str]) -> Namespace:
     parser.add_argument("--seconds", type=float, default=1, help="of a round; default: 1")
     parser.add_argument("--jobs", type=int, default=200, help="added at once; default: 200")
     parser.add_argument("--waiting", type=int, default=100_000, help="jobs in the long queue")
+    parser.add_argument("--save", action="store_true", help="replace the published table")
     options = parser.parse_intermixed_args(words)
+    is_usual = all(getattr(options, one) == parser.get_default(one) for one in ("systems", "jobs"))
+    if options.save and (
+        options.loads or not is_usual or options.rounds < 3 or options.seconds < 1
+    ):
+        parser.error("--save needs at least 3 rounds of 1 s, and no loads, --systems or --jobs")
     for wanted in options.loads:
         if not any(name.startswith(wanted) for name in LOADS):
             parser.error(f"no load begins with {wanted!r}; they are {', '.join(LOADS)}")
@@ -205,16 +212,30 @@ def run(options: Namespace) -> list[str]:
                 tell(f"{name} done after {time.monotonic() - began_s:.0f} s")
             except AbsentError as error:
                 tell(f"{name}: {error}")
-    print(table_text(results, options.systems))
-    print(f"\nCommit {commit}; {machine}; {', '.join([circumstances.python(), *versions])}.")
-    print(f"Rounds for each system: {options.rounds} of at least {options.seconds:g} s.")
-    return [name for name in options.loads if name not in results]
+    text = (
+        f"{table_text(results, options.systems)}\n\n"
+        f"Commit {commit}; {machine}.\n{', '.join([circumstances.python(), *versions])}.\n"
+        f"Rounds for each system: {options.rounds} of at least {options.seconds:g} s."
+    )
+    print(text)
+    missing = [name for name in options.loads if name not in results]
+    if options.save and not missing:
+        save(text)
+    return missing
+
+
+def save(text: str) -> None:
+    QUEUES_FILE.write_text(f"{text}\n", "utf-8")
+    page, rendered = render("results_page")
+    page.write_text(rendered, "utf-8")
 
 
 def main() -> None:
     options = parse_options(sys.argv[1:])
     try:
         enter_ethernet()
+        if options.save and replica_host() != HOST:
+            sys.exit("--save needs Ethernet's packet size: unset BENCHMARK_HOST")
         for number in (signal.SIGTERM, signal.SIGHUP):  # so the servers are stopped
             signal.signal(number, signal.default_int_handler)
         if missing := run(options):

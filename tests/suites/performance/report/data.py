@@ -10,6 +10,8 @@ from typing import NamedTuple, TypeAlias
 from tests.suites.performance.figures import Spread
 
 FILE = Path(__file__).resolve().parents[1] / "results.json"
+QUEUES_FILE = FILE.with_name("queue_results.txt")
+"""The table that `job_queue` prints."""
 
 Rounds: TypeAlias = dict[str, list[float]]
 """For each figure of one side, its value in each round."""

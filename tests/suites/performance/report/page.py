@@ -7,14 +7,20 @@ import textwrap
 from collections import defaultdict
 from collections.abc import Callable
 
-from tests.suites.performance.report.data import Measured, Results, number_text, spread_text
+from tests.suites.performance.report.data import (
+    QUEUES_FILE,
+    Measured,
+    Results,
+    number_text,
+    spread_text,
+)
 from tests.suites.performance.report.rows import MARGIN, Verdict
 from tests.suites.performance.report.sections import ROWS, SECTIONS, Section, headlines
 from tests.suites.repository.generated import table
 
 NOTHING = "Nothing has been measured yet."
 PAGE = """\
-<!-- Generated from results.json. README.md in this folder says how to change it. -->
+<!-- Generated from results.json and queue_results.txt. See README.md in this folder. -->
 
 # How fast is raftudp?
 
@@ -30,6 +36,7 @@ You can also [measure your own cluster](../../../raftudp/docs/guides/operate/ben
 Here the median ratio is worse for raftudp by {margin:.0%} or more, even if it won some rounds.
 Bold means a factor of two or more.
 [Where the time goes](README.md#where-the-time-goes) gives reasons.
+[Counters and queues](#counters-and-queues) have a table of their own, and are not in this list.
 
 {slower}
 
@@ -40,6 +47,32 @@ divided by the other's, round by round. A side is better if it won every round, 
 {margin:.0%} or more in the median. p99 is the time within which 99% of the requests were answered.
 
 {sections}
+
+### Counters and queues
+
+Each caller or worker is a Python process with a blocking client of its own. The jobs do nothing, so
+workers conflict as often as possible. A ratio is raftudp's value divided by the other's.
+
+{queues}
+
+- All stores sync each write to disk before they answer. Redis has `appendfsync always`, and is a
+  single server without a replica. Only raftudp encrypts. The systems take turns.
+- All callers add to one counter: with `increment`, kazoo's `Counter`, or Redis' `INCR`. For
+  comparison, the same callers write that key with `put`. kazoo repeats a call after each conflict,
+  with pauses of up to a second.
+- kazoo's queue is `LockingQueue`, which also keeps a job until it is finished. Its clients go
+  straight to ZooKeeper's leader. An unmeasured load comes first, because Java starts slowly.
+- RQ runs `SimpleWorker` without its log of each job. RQ's default worker forks for each job, and is
+  slower. RQ also stores a result for each job, which the others don't.
+- Jobs have 64 bytes, and are added 200 at a time, because kazoo's queue gets slower with its
+  length. The time to add them does not count.
+- Requests are those of the workers. A pipeline of Redis counts as one. Processor time is that of
+  the workers and the servers.
+- The time until a job starts runs from the call that adds it to the start of its function. A round
+  takes the median of single jobs that are at least 0.1 s apart.
+- Each round checks that the counter is exact, and that each job ran once.
+
+You can [repeat this comparison](README.md#counters-and-queues).
 
 ## Method
 
@@ -70,6 +103,7 @@ def page_text(results: Results) -> str:
         slower="\n".join(filter(None, (_slower(one, results) for one in SECTIONS)))
         or "None was measured.",
         sections="\n\n".join(_section(section, results) for section in SECTIONS),
+        queues=QUEUES_FILE.read_text("utf-8").strip() if QUEUES_FILE.exists() else NOTHING,
         circumstances=_circumstances(results) if results else NOTHING,
     )
 
