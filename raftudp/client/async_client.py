@@ -172,11 +172,19 @@ class AsyncClient(ClientBase):
         """Close the client. Pending calls raise ClientError. Blocks that hold a lock are told, as
         by `Client.close`. The running jobs of a queue are cancelled first.
         """
+        await self._raftudp_close_after_jobs()
+
+    async def _raftudp_close_after_jobs(self) -> None:
+        is_delayed = False
         try:
             if self._raftudp_work:
-                await asyncio.gather(*(work.end_before_close() for work in self._raftudp_work))
+                delays = [
+                    work.delays_close(self._raftudp_close_after_jobs) for work in self._raftudp_work
+                ]
+                is_delayed = any(await asyncio.gather(*delays))
         finally:
-            await self._raftudp_close()
+            if not is_delayed:
+                await self._raftudp_close()
 
     async def _raftudp_close(self) -> None:
         if self._is_closed:

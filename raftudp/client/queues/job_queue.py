@@ -98,7 +98,8 @@ class JobQueue(Generic[T]):
     def stop(self) -> None:
         """Let the calls of `work` of this object return when their running jobs have ended.
 
-        It does not wait. Any thread, a job or a signal handler can call it.
+        Later calls of `work` of this object return at once. It does not wait, and any thread, a job
+        or a signal handler can call it.
         """
         self._stop.stop()
 

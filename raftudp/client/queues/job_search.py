@@ -15,10 +15,9 @@ from raftudp.client.client_base import keyspace_of
 from raftudp.client.keys.leases import AsyncLease, Lease
 from raftudp.client.queues.oldest_jobs import OldestJobs
 from raftudp.client.queues.queue_keys import JobOffer, QueueKeys, QueueSurvey
-from raftudp.client.queues.worker_group import WorkerGroup
+from raftudp.client.queues.worker_group import WorkerGroup, runs_job
 from raftudp.core.store.keys.changes import KeyChange
-from raftudp.core.store.keys.records import KeyValue
-from raftudp.errors import ChangesLost, InvalidValue, JobLost
+from raftudp.errors import ChangesLost, JobLost
 
 SURVEY_INTERVAL_S: Final = 1.0
 SURVEY_S_PER_CLAIM: Final = 0.1
@@ -49,7 +48,10 @@ class JobSearch:
         self._group = group
         self._now_s, self._random = queue.surroundings.monotonic_s, queue.surroundings.random
         self._survey: QueueSurvey | None = None
+        self._surveyed_s = 0.0
         self._survey_due_s = 0.0
+        self._look_again_s = inf
+        """When an idle worker needs a survey, even without a change."""
         self._is_announced = False
         self._lease_check_s = inf
         """When to check that the lease has no claim."""
@@ -78,6 +80,11 @@ class JobSearch:
         """Whether there probably is a job for another worker."""
         return bool(self._unclaimed) or (self._survey is not None and self._survey.waiting > 1)
 
+    @property
+    def expects_none(self) -> bool:
+        """Whether the worker was idle before its present job, and will probably be so again."""
+        return self._survey is None
+
     # ---- for a worker that wants a job
 
     def take_offer(self) -> JobOffer | None:
@@ -93,7 +100,7 @@ class JobSearch:
         if self._survey is None or self._now_s() >= self._survey_due_s:
             self._survey = await self._begin_survey()
         await self._check_lease()
-        if offer := await self._offer_again():
+        if offer := await self._offer_again(self._survey):
             return offer
         while self._survey.waiting and not self._offers and await self._read_batch():
             pass
@@ -119,9 +126,12 @@ class JobSearch:
         self._is_announced = bool(survey.own_idle)
         if survey.records > survey.failed:
             await queue.drop_old_records()
-        self._unclaimed = await queue.unclaimed() if survey.running > survey.claims else []
+        self._surveyed_s, self._look_again_s = self._now_s(), inf
+        self._unclaimed, claims = (
+            await queue.running_jobs() if survey.running > survey.claims else ([], [])
+        )
         self._random.shuffle(self._unclaimed)
-        self._group.forget_unfit_except(self._unclaimed)
+        await self._group.unfit.review(queue, self._unclaimed, claims)
         if survey.waiting > 1:
             page = await queue.waiting_page(self._oldest.next_page, PAGE_KEYS)
             self._oldest.add_next_page(page.items, is_last=not page.more)
@@ -149,28 +159,20 @@ class JobSearch:
             )
         self._lease_check_s = inf
 
-    async def _offer_again(self) -> JobOffer | None:
+    async def _offer_again(self, survey: QueueSurvey) -> JobOffer | None:
         """A running job whose claim has ended."""
-        queue, group = self._queue, self._group
+        queue, unfit = self._queue, self._group.unfit
         while self._unclaimed:
             job_id = self._unclaimed.pop()
-            # After a pause of the whole process, another worker of the group may still run it.
-            if job_id in group.job_ids or self._now_s() < group.unfit_until_s.get(job_id, 0):
+            if runs_job(queue.client, queue.prefix, job_id):  # the whole process has stood still
+                self._look_again_s = self._survey_due_s
+            elif unfit.is_left(job_id, self._surveyed_s):
                 continue
-            if not (found := await queue.read([queue.running + job_id])):
+            elif not (found := await queue.read([queue.running + job_id])):
                 self._unclaimed.clear()  # another worker has the same list
-            elif job_id in group.unfit_until_s or not queue.retry_delay_s or self._fits(found[0]):
+            elif not unfit.leaves(queue, job_id, found[0], survey.position.revision):
                 return queue.offer_again(found[0], self._lease.id)
-            else:  # an old version must not use up the attempts that a new one needs
-                group.unfit_until_s[job_id] = self._now_s() + queue.retry_delay_s
         return None
-
-    def _fits(self, job: KeyValue) -> bool:
-        try:
-            self._queue.values.decode(job.key, job.value)
-        except InvalidValue:
-            return False
-        return True
 
     async def _read_batch(self) -> bool:
         """Choose some of the oldest jobs, and read them. Returns whether there were any."""
@@ -207,7 +209,7 @@ class JobSearch:
             return
         changes: Sequence[KeyChange] = ()
         watch = keyspace_of(queue.client).watch_prefix(queue.prefix, survey.position)
-        due_s = min(self._group.unfit_until_s.copy().values(), default=inf)
+        due_s = min(self._group.unfit.due_s, self._look_again_s)
         with suppress(ChangesLost):
             while not changes:
                 if self._group.is_stopping or not self._lease.left_s or self._now_s() >= due_s:

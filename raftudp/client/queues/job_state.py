@@ -25,7 +25,7 @@ class JobState(NotCopied, Generic[LeaseT, T]):
     """One attempt to run a job."""
 
     def __init__(
-        self, queue: QueueKeys[T], claim: JobClaim, lease: LeaseT, group: WorkerGroup
+        self, queue: QueueKeys[T], claim: JobClaim, lease: LeaseT, group: WorkerGroup | None = None
     ) -> None:
         self.value: Final[T] = queue.values.decode(queue.running + claim.id, claim.data)
         """What was given to `put`."""
@@ -36,7 +36,7 @@ class JobState(NotCopied, Generic[LeaseT, T]):
         self._queue = queue
         self._claim = claim
         self._lease: LeaseT = lease
-        self._group = group
+        self._group = group or WorkerGroup()
         self._was_finish_called = False
         self._is_finished = False
         self._was_told_of_loss = False
@@ -46,13 +46,12 @@ class JobState(NotCopied, Generic[LeaseT, T]):
         return f"<{type(self).__name__} {self.id} attempt={self.attempt}>"
 
     def check(self) -> None:
-        """Raise `JobLost` if another worker may have this job, or the client was closed. Nothing is
-        sent.
+        """Raise `JobLost` if another worker may have this job, the client was closed, or `work` was
+        cancelled. Nothing is sent.
         """
-        why = "the client was closed"
         try:
             self._lease.check()
-            if not self._group.is_closing:
+            if not (why := self._group.interruption):
                 return
         except LeaseNotFound as error:
             why = str(error)

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from typing import Final
 
 from raftudp.core.store.keys.records import KeyValue
+from raftudp.limits import INTEGER_MAXIMUM
 
 KNOWN_MAXIMUM: Final = 2_000
 """Younger jobs are forgotten. A later page has them again."""
+_ID_OF_PUT: Final = re.compile(rb"\d{19}-[0-9a-f]{12}")
 
 
 class OldestJobs:
@@ -44,4 +47,9 @@ class OldestJobs:
 
     def in_order(self) -> list[bytes]:
         """The keys, oldest first. Those of one transaction are in the order of their names."""
-        return sorted(sorted(self._created), key=self._created.__getitem__)
+        keys, ages, least = sorted(self._created), self._created.copy(), INTEGER_MAXIMUM
+        # A job of `put` that was given back has a new revision, but its ID still tells its place.
+        for key in reversed(keys):
+            if _ID_OF_PUT.fullmatch(key[-32:]):
+                least = ages[key] = min(least, ages[key])
+        return sorted(keys, key=ages.__getitem__)

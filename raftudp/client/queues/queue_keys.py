@@ -30,11 +30,12 @@ from raftudp.core.store.keys.commands import (
 )
 from raftudp.core.store.keys.intervals import prefix_end
 from raftudp.core.store.keys.records import KeyValue
-from raftudp.errors import InvalidRequest, StoreFull
+from raftudp.errors import InvalidRequest, LeaseNotFound, StoreFull
 from raftudp.limits import KEY_BYTES_MAXIMUM, TTL_MS_MAXIMUM, TTL_MS_MINIMUM
 
 T = TypeVar("T")
 DROPPED_AT_ONCE: Final = 64
+_DELAY: Final = b"delay"
 _OWN_NAMES: Final = (b"waiting", b"running", b"failed", b"claims", b"idle", b"why-failed")
 
 
@@ -196,14 +197,23 @@ class QueueKeys(Generic[T]):
         result = await keyspace_of(self.client).txn(Txn((), tuple(map(GetRange, keys))))
         return [item for step in result.steps for item in step.items]
 
-    async def unclaimed(self) -> list[bytes]:
-        """The running jobs whose claim has ended."""
-        running, claimed = await self._ids(self.running), {*await self._ids(self._claims)}
-        return [job_id for job_id in running if job_id not in claimed]
+    async def running_jobs(self) -> tuple[list[bytes], list[KeyValue]]:
+        """The running jobs whose claim has ended, and the claims that workers have."""
+        running = await self._ids(self.running)
+        wanted = Range(self._claims, prefix_end(self._claims))
+        claims = (await keyspace_of(self.client).range(wanted)).items
+        claimed = {claim.key.removeprefix(self._claims) for claim in claims}
+        unclaimed = [job_id for job_id in running if job_id not in claimed]
+        return unclaimed, [claim for claim in claims if claim.value != _DELAY]
+
+    def running_key(self, claim: KeyValue) -> bytes:
+        return self.running + claim.key.removeprefix(self._claims)
 
     async def announce_idle(self, lease: int) -> None:
-        owner = key_bytes(self.surroundings.owner())
-        await self._succeeds(Txn((), (PutKey(self.idle_key(lease), owner, lease),)))
+        await self._succeeds(Txn((), (self._announcement(lease),)))
+
+    def _announcement(self, lease: int) -> PutKey:
+        return PutKey(self.idle_key(lease), key_bytes(self.surroundings.owner()), lease)
 
     async def has_claim(self, lease: int) -> bool:
         """Whether the store has any claim with this lease."""
@@ -245,19 +255,23 @@ class QueueKeys(Generic[T]):
         steps = (*self._deletions(claim), *changes.success)
         return Txn(self._is_valid(claim), (Txn(changes.compares, steps),))
 
-    async def remove(self, claim: JobClaim, offer: JobOffer | None) -> tuple[bool, JobClaim | None]:
-        """Remove a job, and try to claim the next one. Returns whether the job was removed, and the
-        new claim.
+    async def remove(
+        self, claim: JobClaim, offer: JobOffer | None, idle_lease: int | None
+    ) -> tuple[bool, JobClaim | None]:
+        """Remove a job. If possible, claim the next one, or announce an idle worker. Returns
+        whether the job was removed, and the new claim.
         """
-        if offer is not None:
-            txn = Txn(
-                self._is_valid(claim), (*self._deletions(claim), offer.txn), offer.txn.failure
-            )
-            with suppress(StoreFull):  # the removal alone makes room
+        is_valid, deletions = self._is_valid(claim), self._deletions(claim)
+        with suppress(StoreFull, LeaseNotFound):  # the removal alone needs no room and no lease
+            if offer is not None:
+                txn = Txn(is_valid, (*deletions, offer.txn), offer.txn.failure)
                 receipt = await keyspace_of(self.client).execute(txn, None)
                 following = _claim_of(offer, receipt)
                 return receipt.succeeded[0] or following is not None, following
-        return await self._succeeds(self.removal(claim, Txn())), None
+            if idle_lease is not None:
+                txn = Txn(is_valid, (*deletions, self._announcement(idle_lease)))
+                return await self._succeeds(txn), None
+        return await self._succeeds(Txn(is_valid, deletions)), None
 
     async def put_aside(self, claim: JobClaim, reason: str) -> bool:
         key, now = self._records + claim.id, self.surroundings.time_ns()
@@ -279,7 +293,7 @@ class QueueKeys(Generic[T]):
         key, ttl = self._claims + claim.id, self.retry_delay_s
         if not ttl:
             return await self._succeeds(Txn((matches(key, claim.token),), (DeleteRange(key),)))
-        return bool(await methods.compare_and_set(self.client, key, claim.token, "delay", ttl=ttl))
+        return bool(await methods.compare_and_set(self.client, key, claim.token, _DELAY, ttl=ttl))
 
     async def is_untouched(self, claim: JobClaim, timeout_s: float) -> bool:
         """Whether no other worker has claimed this job since."""

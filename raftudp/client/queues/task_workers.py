@@ -6,6 +6,7 @@ import asyncio
 import inspect
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from contextvars import ContextVar, copy_context
 from typing import Any, Final, Generic, TypeVar
 
 from raftudp.client.keys.leases import AsyncLease
@@ -23,6 +24,7 @@ THREAD_POLL_S: Final = 0.02
 EXPIRED_POLL_S: Final = 0.2
 EXPIRED_TIMEOUT_S: Final = 1.0
 """For the question whether another worker has claimed a job whose claim has expired."""
+_WORK_OF_TASK: Final[ContextVar[object]] = ContextVar("work", default=None)
 
 T = TypeVar("T")
 
@@ -47,6 +49,7 @@ class AsyncWork(Generic[T]):
         self.group: Final = WorkerGroup(concurrency, self._wake)
         self._loop = asyncio.get_running_loop()
         self._workers: dict[asyncio.Task[None], _Worker[T]] = {}
+        self._close_client: Callable[[], Awaitable[None]] | None = None
 
     def _wake(self) -> None:
         with suppress(RuntimeError):  # the loop is closed
@@ -61,22 +64,34 @@ class AsyncWork(Generic[T]):
         finally:
             self.keys.client._raftudp_work.discard(self)
             stop.remove(self.group)
+            if self._close_client is not None:
+                await self._close_client()
 
-    async def end_before_close(self) -> None:
-        """Called by `AsyncClient.close`, which would end the claims of running functions."""
-        self.group.stop()
-        is_here = self._loop is asyncio.get_running_loop() and not self.group.is_forked
-        if is_here and self.group.job_ids:
-            await self._cancel_workers()
+    async def delays_close(self, close: Callable[[], Awaitable[None]]) -> bool:
+        """Called by `AsyncClient.close`, which would end the claims of running functions. They are
+        cancelled first. If one of them is the caller, `close` is called when all have ended.
+        """
+        group = self.group
+        group.interrupt("the client was closed")
+        if group.is_forked or self._loop is not asyncio.get_running_loop() or not group.job_ids:
+            return False
+        if _WORK_OF_TASK.get() is self:
+            self._close_client = close
+            return True
+        await self._cancel_workers()
+        return False
 
     async def _run_workers(self) -> None:
+        context = copy_context()
+        context.run(_WORK_OF_TASK.set, self)
         for number in range(self.group.size):
             worker = _Worker(self)
-            self._workers[asyncio.create_task(worker.run(rests_first=number > 0))] = worker
+            task = asyncio.create_task(worker.run(rests_first=number > 0), context=context.copy())
+            self._workers[task] = worker
         try:
             await asyncio.wait(self._workers)
         except asyncio.CancelledError:
-            self.group.stop()
+            self.group.interrupt("`work` was cancelled")
             try:
                 await self._cancel_workers()
             finally:  # a second cancellation waits for no thread
@@ -114,8 +129,10 @@ class _Worker(QueueWorker[AsyncLease, T]):
 
     @property
     def can_be_cancelled(self) -> bool:
-        """A job that has ended must be removed first, or it would run again."""
-        return self._task is None or not (self._task.done() or _waits_for_thread(self._task))
+        """A claim must be made and ended first, or its job would lose an attempt or run again."""
+        if self._task is None:
+            return not self._may_have_claim
+        return not (self._task.done() or _waits_for_thread(self._task))
 
     def _is_stop(self, error: BaseException, /) -> bool:
         # `sys.exit` in the function ends the event loop, and `asyncio.run` then cancels the worker.
@@ -172,14 +189,12 @@ class _Worker(QueueWorker[AsyncLease, T]):
     ) -> None:
         """Set `is_lost` when the function must be cancelled.
 
-        A thread goes on in any case. It may have kept the interpreter's lock, and so have ended the
-        lease itself. So it may finish its job, unless another worker has claimed that.
+        The function may have ended the lease itself, by blocking the event loop or keeping the
+        interpreter's lock. So it may finish its job, unless another worker has claimed that.
         """
         await job._lease.lost.wait()
         with suppress(ClientError):
-            while _waits_for_thread(task) and await self._queue.is_untouched(
-                job._claim, EXPIRED_TIMEOUT_S
-            ):
+            while await self._queue.is_untouched(job._claim, EXPIRED_TIMEOUT_S):
                 await asyncio.wait([task], timeout=EXPIRED_POLL_S)
         if not task.done():
             job._was_told_of_loss = True

@@ -5,10 +5,13 @@ from __future__ import annotations
 import contextvars
 import inspect
 import logging
+import os
 import queue
+import sys
 import threading
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, Generic, TypeVar
+from contextlib import suppress
+from typing import Any, Final, Generic, NoReturn, TypeVar
 
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.keys.leases import Lease
@@ -74,8 +77,7 @@ class BlockingWork(Generic[T]):
         if group.is_forked:
             return False
         self._close_client = close
-        group.is_closing = True
-        group.stop()
+        group.interrupt("the client was closed")
         return bool(group.job_ids)
 
     def _end(self) -> None:
@@ -97,6 +99,8 @@ class BlockingWork(Generic[T]):
             try:
                 run_blocking(_Worker(self).run, rests_first=number > 0)
             except BaseException as error:
+                if self.group.is_forked:
+                    _exit_child(error)
                 errors.append(error)
 
         # The caller may be interrupted, so another thread starts the workers and waits for them.
@@ -115,16 +119,28 @@ class BlockingWork(Generic[T]):
         try:
             _start(run_all)
             ended.get()
-        except KeyboardInterrupt:  # Python can't interrupt another thread
+        except (KeyboardInterrupt, SystemExit):  # Python can't interrupt another thread
             self.group.stop()
             if self.group.job_ids:
-                _LOG.warning("waiting for the running jobs. Press Ctrl-C again to leave them")
+                _LOG.warning("waiting for the running jobs. Press Ctrl-C to leave them")
                 ended.get()
             raise
         finally:
             self.group.stop()
         if errors:
             raise errors[0]
+
+
+def _exit_child(error: BaseException) -> NoReturn:
+    """End a process that a job has forked. It has no main thread that could raise the error."""
+    status = error.code if isinstance(error, SystemExit) else error
+    if not isinstance(status, int | None):
+        _LOG.error("a forked job has ended: %s", status)
+        status = 1
+    for stream in filter(None, (sys.stdout, sys.stderr)):
+        with suppress(OSError, ValueError):
+            stream.flush()
+    os._exit(status or 0)
 
 
 def _start(function: Callable[..., None], *arguments: object) -> threading.Thread:

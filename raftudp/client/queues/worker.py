@@ -15,7 +15,7 @@ from raftudp.client.locks.leader_loop import RETRY_S, WrongFunction
 from raftudp.client.passing_errors import is_passing
 from raftudp.client.queues.job_search import JobSearch
 from raftudp.client.queues.job_state import JobState, end_claim
-from raftudp.client.queues.queue_keys import JobClaim, QueueKeys
+from raftudp.client.queues.queue_keys import JobClaim, JobOffer, QueueKeys
 from raftudp.client.queues.worker_group import WorkerGroup
 from raftudp.client.typed.typed_keys import key_text
 from raftudp.errors import ClientError, InvalidValue, JobLost, LeaseNotFound, StoreFull
@@ -39,6 +39,7 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
         self._queue = queue
         self._group = group or WorkerGroup()
         self._until_empty = until_empty
+        self._may_have_claim = False
 
     @property
     def _is_stopping(self) -> bool:
@@ -81,16 +82,19 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
             self._group.stop()
 
     async def _work_until_error(self) -> bool:
-        """False after an error that will pass."""
+        """Returns whether the worker may rest."""
         client = self._queue.client
         try:
             await self._work_with_new_lease()
         except ClientError as error:
-            if client._own_locks.is_closed or self._group.is_closing:
+            if client._own_locks.is_closed or self._group.interruption:
                 self._group.stop()
                 return False
             if self._group.is_forked or not (is_passing(error) or isinstance(error, JobLost)):
                 raise
+            self._group.begin_search(self)
+            if not isinstance(error, JobLost) and self._group.may_rest(self):
+                return True  # one worker is enough to log the error, and to try again
             _LOG.warning("a worker of %r will try again: %s", key_text(self._queue.prefix), error)
             if not self._is_stopping:
                 await self._idle(lambda: client._raftudp_sleep(RETRY_S))
@@ -105,17 +109,24 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
             if offer := await search.find_offer():
                 if self._is_stopping:
                     return
-                claim = await self._repeat(partial(self._queue.claim, offer), offer.claim)
-                search.note(offer, is_claimed=claim is not None)
-                while claim is not None:
-                    claim = await self._run_job(claim, lease, search)
-                self._group.begin_search(self)
+                await self._claim_and_run(offer, lease, search)
             elif self._until_empty and search.is_empty:
                 self._group.stop()
             elif self._group.may_rest(self):
                 return
             else:
                 await self._idle(search.wait)
+
+    async def _claim_and_run(self, offer: JobOffer, lease: LeaseT, search: JobSearch) -> None:
+        self._may_have_claim = True
+        try:
+            claim = await self._repeat(partial(self._queue.claim, offer), offer.claim)
+            search.note(offer, is_claimed=claim is not None)
+            while claim is not None:
+                claim = await self._run_job(claim, lease, search)
+        finally:
+            self._may_have_claim = False
+        self._group.begin_search(self)
 
     async def _run_job(self, claim: JobClaim, lease: LeaseT, search: JobSearch) -> JobClaim | None:
         """Returns the claim of the next job, if the end of this one has made it."""
@@ -145,6 +156,7 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
             if job._is_finished:
                 return False
             if job._was_told_of_loss or self._group.is_forked:
+                await self._give_back(claim, lease)
                 job.check()
         if failure is None:
             return True
@@ -159,16 +171,16 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
     ) -> str | None:
         """Call the user's function. Returns why the attempt has failed, or None."""
         claim, lease = job._claim, job._lease
-        if self._group.is_closing:  # `close` may not have seen this job, and not wait for it
-            await self._give_back(claim, lease)
-        job.check()
         lease._is_relied_on = True
         try:
             try:
+                job.check()
                 await call()
             finally:
                 lease._is_relied_on = False
         except BaseException as error:
+            if isinstance(error, JobLost) and job._was_told_of_loss:
+                return str(error)
             if isinstance(error, Exception) and not isinstance(error, WrongFunction):
                 _LOG.exception("%s failed", self._describe_attempt(claim))
                 return "".join(traceback.format_exception_only(error)).strip()
@@ -185,12 +197,13 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
     async def _remove(self, claim: JobClaim, lease: LeaseT, search: JobSearch) -> JobClaim | None:
         """Remove a job that has succeeded, and claim the next one in the same transaction."""
         offer = None if self._is_stopping else search.take_offer()
+        idle_lease = lease.id if search.expects_none and not self._is_stopping else None
         following: JobClaim | None = None
 
         async def remove(valid: JobClaim) -> bool:
             nonlocal following
-            wanted = None if valid.has_expired else offer
-            is_removed, following = await self._queue.remove(valid, wanted)
+            also = (None, None) if valid.has_expired else (offer, idle_lease)
+            is_removed, following = await self._queue.remove(valid, *also)
             return is_removed
 
         await self._end(remove, claim, lease)

@@ -1,11 +1,13 @@
-"""The workers of one call of `work`, and how they are stopped. It has no I/O."""
+"""The workers of one call of `work`, and how they are stopped."""
 
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from typing import Final
 
+from raftudp.client.client_base import ClientBase
+from raftudp.client.queues.unfit_jobs import UnfitJobs
 from raftudp.errors import InvalidRequest
 from raftudp.formats.wire.forks import fork_count
 
@@ -26,12 +28,11 @@ class WorkerGroup:
         self.size: Final = size
         self.is_stopping = False
         """Whether the workers end after their present jobs."""
-        self.is_closing = False
-        """Whether the reason for that is `close` of the client."""
+        self.interruption = ""
+        """Why the running functions should end now. `job.check` raises it."""
         self.job_ids: set[bytes] = set()
         """The jobs that the workers have."""
-        self.unfit_until_s: dict[bytes, float] = {}
-        """Jobs that do not fit the type. Until this time, they are left to other programs."""
+        self.unfit: Final = UnfitJobs()
         self._wake = wake
         self._lock = threading.Lock()
         self._searching: set[object] = set()
@@ -49,6 +50,10 @@ class WorkerGroup:
             self.is_stopping = True
             for _ in range(self.size - 1):
                 self._wake()
+
+    def interrupt(self, why: str) -> None:
+        self.interruption = why
+        self.stop()
 
     def begin_search(self, worker: object) -> None:
         self._searching.add(worker)
@@ -72,32 +77,31 @@ class WorkerGroup:
             self._resting += 1
             return True
 
-    def forget_unfit_except(self, unclaimed: Collection[bytes]) -> None:
-        """A job that is claimed, also by this group, begins its time again."""
-        for job_id in self.unfit_until_s.copy().keys() - unclaimed:
-            self.unfit_until_s.pop(job_id, None)
-
 
 class QueueStop:
     """The calls of `work` of one queue object, for its method `stop`."""
 
     def __init__(self) -> None:
         self._groups: set[WorkerGroup] = set()
-        self._has_worked = False
-        self._is_early = False
+        self._is_stopped = False
 
     def add(self, group: WorkerGroup) -> None:
         self._groups.add(group)
-        self._has_worked = True
-        if self._is_early:
-            self._is_early = False
+        if self._is_stopped:  # the signal may have come just before this call
             group.stop()
 
     def remove(self, group: WorkerGroup) -> None:
         self._groups.discard(group)
 
     def stop(self) -> None:
-        # The thread or task that calls `work` may not have begun yet.
-        self._is_early = not self._has_worked
+        self._is_stopped = True
         for group in self._groups.copy():
             group.stop()
+
+
+def runs_job(client: ClientBase, prefix: bytes, job_id: bytes) -> bool:
+    """Whether any call of `work` of this client has this job."""
+    return any(
+        work.keys.prefix == prefix and job_id in work.group.job_ids and not work.group.is_forked
+        for work in client._raftudp_work.copy()
+    )

@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock, patch
+from unittest.mock import AsyncMock, Mock, patch
 
 import pytest
 
@@ -133,13 +133,14 @@ def test_a_claim_that_comes_back_does_not_stop_its_job(cluster: RealCluster, oth
 
 @pytest.mark.parametrize("is_taken", [False, True])
 def test_a_job_can_be_finished_after_its_lease_unless_it_was_claimed(
-    other: Client, is_taken: bool
+    cluster: RealCluster, other: Client, is_taken: bool
 ) -> None:
     def run(job: Any) -> None:
         other.revoke_lease(job._lease.id)
         job._lease._until_us = 0  # as if the process had stood still
         if is_taken:
-            drain(queue, lambda again: again.finish(put={"second": ""}))
+            with cluster.client(timeout=TIMEOUT_S) as rival:
+                drain(rival.queue("q/", int), lambda again: again.finish(put={"second": ""}))
         job.finish(put={"first": ""})
 
     queue = other.queue("q/", int, ttl=LONG_S)
@@ -152,14 +153,19 @@ def test_a_job_can_be_finished_after_its_lease_unless_it_was_claimed(
 def test_an_old_version_leaves_the_next_attempt_to_a_new_one(
     cluster: RealCluster, other: Client
 ) -> None:
-    """The old worker is idle, and hears of the job long before the new one starts."""
+    """The old worker is idle, and the new one has a backlog that outlasts all delays."""
     seen: list[int] = []
     with ThreadPoolExecutor() as pool, cluster.client(timeout=TIMEOUT_S) as client:
-        other.put("q/running/a", '"text"')
-        pool.submit(client.queue("q/", int, attempts=2, retry_delay=600).work, print)
-        wait_until(lambda: other.count("q/idle/"))
-        drain(other.queue("q/", str, attempts=2), lambda job: seen.append(job.attempt))
-    assert seen == [2]
+
+        def run(job: Any) -> None:
+            seen.append(job.attempt)
+            if len(seen) == 1:
+                pool.submit(client.queue("q/", int, attempts=2, retry_delay=0).work, print)
+            time.sleep(1.3)
+
+        other.transact(put={f"q/running/{name}": '"text"' for name in "abc"})
+        drain(other.queue("q/", str, attempts=2), run)
+    assert seen == [2, 2, 2]
 
 
 @pytest.mark.every_python
@@ -180,9 +186,10 @@ def test_jobs_run_at_the_same_time_and_a_stop_lets_them_finish(
     other.transact(put={f"q/waiting/{number}": "1" for number in range(6)})
     done(queue.work(run if isinstance(client, Client) else run_in_thread, concurrency=4))
     assert done(queue.counts()) == (2, 0, 0) and other.leases() == []
-    queue.stop()  # no call of `work` runs, and the next one is not stopped
-    done(drain(queue, lambda _: None))
-    assert not other.list()
+    early = client.queue("q/", int)
+    early.stop()  # a signal can come just before the call
+    done(drain(early, print))
+    assert done(queue.counts()) == (2, 0, 0)
 
 
 def test_a_closed_client_keeps_the_claim_of_a_running_job(
@@ -252,6 +259,35 @@ def test_sigterm_waits_for_the_job_and_a_death_counts(cluster: RealCluster, othe
     assert queue.failed.items() == [(fatal, 9)]
 
 
+def test_an_interrupted_job_keeps_its_place(other: Client) -> None:
+    queue, seen = other.queue("q/", int, ttl=LONG_S), []
+    for number in range(3):
+        queue.put(number)
+    with pytest.raises(KeyboardInterrupt):
+        drain(queue, Mock(side_effect=KeyboardInterrupt))
+    drain(queue, lambda job: seen.append((job.value, job.attempt)))
+    assert seen == [(0, 1), (1, 1), (2, 1)]
+
+
+def test_a_job_that_blocks_the_loop_beyond_its_lease_is_finished(
+    cluster: RealCluster, other: Client
+) -> None:
+    async def run(job: Any) -> None:
+        seen.append(job.attempt)
+        job._lease._lose("the loop stood still")
+        await asyncio.sleep(0.3)
+
+    async def main() -> None:
+        async with AsyncClient(cluster.servers, key_file=cluster.key_file) as client:
+            await client.queue("q/", int, ttl=LONG_S).work(run, until_empty=True)
+
+    seen: list[int] = []
+    other.put("q/waiting/a", "1")
+    with patch("raftudp.client.queues.task_workers.EXPIRED_TIMEOUT_S", TIMEOUT_S):
+        asyncio.run(main())
+    assert seen == [1] and not other.list()
+
+
 def test_a_cancelled_worker_returns_its_job(cluster: RealCluster, other: Client) -> None:
     async def main() -> None:
         async def run(_: object) -> None:
@@ -269,21 +305,33 @@ def test_a_cancelled_worker_returns_its_job(cluster: RealCluster, other: Client)
 
 @pytest.mark.every_python
 @pytest.mark.parametrize("end", ["cancel", "close"])
-def test_a_job_in_a_thread_keeps_its_claim(cluster: RealCluster, other: Client, end: str) -> None:
-    async def main() -> None:
-        async def run(_: object) -> None:
-            ends.append(asyncio.create_task(client.close()) if end == "close" else worker.cancel())
-            await asyncio.to_thread(lambda: time.sleep(0.3) or claims.append(other.count("q/cl")))
+@pytest.mark.parametrize("checks", [False, True])
+def test_a_job_in_a_thread_keeps_its_claim(
+    cluster: RealCluster, other: Client, end: str, checks: bool
+) -> None:
+    def step(job: Any) -> None:
+        wait_until(lambda: job._group.interruption)
+        time.sleep(0.1)
+        claims.append(other.count("q/claims/"))
+        if checks:
+            job.check()
 
+    async def main() -> None:
+        async def run(job: Any) -> None:
+            started.set()
+            await asyncio.to_thread(step, job)
+
+        started = asyncio.Event()
         async with AsyncClient(cluster.servers, key_file=cluster.key_file) as client:
             worker = asyncio.create_task(client.queue("q/", int, ttl=LONG_S).work(run))
+            await started.wait()
+            await client.close() if end == "close" else worker.cancel()
             await asyncio.wait([worker])
 
     claims: list[int] = []
-    ends: list[object] = []
     other.put("q/waiting/a", "1")
     asyncio.run(main())
-    assert claims == [1] and not other.list()
+    assert claims == [1] and other.list_names() == ([b"q/waiting/a"] if checks else [])
 
 
 IDLE_WORKER = """

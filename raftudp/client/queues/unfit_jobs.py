@@ -1,0 +1,87 @@
+"""Leaves a job that does not fit the type to a newer version of the program, if one may take it.
+
+During a deploy, an old worker fails such jobs at once, and the new workers may have a long backlog.
+The old one would use up all attempts. So it makes a further attempt only when each other worker has
+had its chance, and none of them runs a job of another type.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from math import inf
+from typing import Any, Final, NamedTuple
+
+from raftudp.client.queues.queue_keys import QueueKeys
+from raftudp.core.store.keys.records import KeyValue
+from raftudp.errors import InvalidValue
+
+PATIENCE_S_MINIMUM: Final = 1.0
+SAMPLE_MAXIMUM: Final = 8
+"""So many running jobs are read, to see whether one of them has another type."""
+
+
+class _Left(NamedTuple):
+    until_s: float
+    """Infinite while it depends on a claim. The end of that claim causes a survey."""
+    revision: int
+    """At this revision, the job was found without a claim."""
+
+
+class UnfitJobs:
+    """The unclaimed jobs that one call of `work` leaves to others."""
+
+    def __init__(self) -> None:
+        self._left: dict[bytes, _Left] = {}
+        self._is_anybody_busy = False
+
+    @property
+    def due_s(self) -> float:
+        """When `review` must be called."""
+        return min((left.until_s for left in self._left.copy().values()), default=inf)
+
+    async def review(
+        self, queue: QueueKeys[Any], unclaimed: Collection[bytes], claims: Sequence[KeyValue]
+    ) -> None:
+        """Called with each survey. `claims` are those of running functions."""
+        for job_id in self._left.copy().keys() - unclaimed:
+            self._left.pop(job_id, None)
+        self._is_anybody_busy = bool(claims)
+        has_other_type = bool(self._left) and await _has_other_type(queue, claims)
+        busy_since = min((claim.mod_revision for claim in claims), default=inf)
+        # The time begins only now, because a busy worker has no claim between two of its jobs.
+        end_s = _end_of_patience_s(queue)
+        for job_id, left in self._left.copy().items():
+            is_blocked = has_other_type or busy_since <= left.revision
+            until_s = inf if is_blocked else min(left.until_s, end_s)
+            self._left[job_id] = left._replace(until_s=until_s)
+
+    def is_left(self, job_id: bytes, reviewed_s: float) -> bool:
+        """Whether the job was still left to others at the time of the latest review."""
+        left = self._left.get(job_id)
+        return left is not None and reviewed_s < left.until_s
+
+    def leaves(self, queue: QueueKeys[Any], job_id: bytes, job: KeyValue, revision: int) -> bool:
+        """Whether this job is left to others from now on."""
+        if job_id in self._left or _fits(queue, job):
+            return False
+        until_s = inf if self._is_anybody_busy else _end_of_patience_s(queue)
+        self._left[job_id] = _Left(until_s, revision)
+        return True
+
+
+def _end_of_patience_s(queue: QueueKeys[Any]) -> float:
+    return queue.surroundings.monotonic_s() + max(queue.retry_delay_s, PATIENCE_S_MINIMUM)
+
+
+async def _has_other_type(queue: QueueKeys[Any], claims: Sequence[KeyValue]) -> bool:
+    sample = queue.surroundings.random.sample(claims, min(len(claims), SAMPLE_MAXIMUM))
+    jobs = await queue.read([queue.running_key(claim) for claim in sample]) if sample else []
+    return not all(_fits(queue, job) for job in jobs)
+
+
+def _fits(queue: QueueKeys[Any], job: KeyValue) -> bool:
+    try:
+        queue.values.decode(job.key, job.value)
+    except InvalidValue:
+        return False
+    return True
