@@ -53,7 +53,7 @@ from raftudp.client.session.writes import RECOVERED, RENEWALS, PendingWrite, Wri
 from raftudp.common.compat.releases import RECENT_PROTOCOL, is_too_old
 from raftudp.core.congestion.runs import Run
 from raftudp.core.store.commands import Outcome, Put, Transaction
-from raftudp.core.store.keys.commands import PlainPut, Txn
+from raftudp.core.store.keys.commands import Increment, PlainPut, Txn
 from raftudp.diagnosis.commands import NOWHERE, Places
 from raftudp.errors import ClientError, NoAnswer, NotDone
 from raftudp.formats.wire.client_messages import (
@@ -80,7 +80,7 @@ from raftudp.limits import CLIENT_ID_BYTES_SHOWN, IDENTIFIER_BYTES
 
 Completion: TypeAlias = tuple[int, Value | ClientError]
 """The handle that `submit` returned for an operation that has ended, and its outcome."""
-_FREQUENT_WRITES: Final = (Put, PlainPut, Txn, Transaction)
+_FREQUENT_WRITES: Final = (Put, PlainPut, Increment, Txn, Transaction)
 
 
 class Session:

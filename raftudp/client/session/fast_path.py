@@ -10,7 +10,7 @@ the same tests with both.
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.client.requests import ClientOperation, Get
-from raftudp.client.results import Found, Written
+from raftudp.client.results import Executed, Found, Written
 from raftudp.client.session.client_session import Session
 from raftudp.client.session.pending import Submission
 from raftudp.client.session.questions import PendingGet, expect_answers, found
@@ -19,9 +19,12 @@ from raftudp.client.session.response_timer import SentRequest
 from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.client.session.writes import WriteSession
 from raftudp.core.consensus.vocabulary import Cluster, ServerId
-from raftudp.core.store.commands import Outcome, Put
-from raftudp.core.store.keys.commands import PlainPut
-from raftudp.formats.encoding.records import encode_put
+from raftudp.core.store.commands import CallStatus, Command, Outcome, Put
+from raftudp.core.store.keys.commands import Increment, PlainPut
+from raftudp.errors import DecodeError
+from raftudp.feature_level import COUNTERS
+from raftudp.formats.encoding.keyspace import decode_result
+from raftudp.formats.encoding.records import encode_command, encode_put
 from raftudp.formats.wire import client_messages as messages
 from raftudp.formats.wire.client_messages import Answer, GetRequest, Read, ReadAnswer
 from raftudp.limits import BODY_BYTES_MINIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
@@ -30,6 +33,7 @@ SMALL_BYTES: Final = 768
 """The greatest total size of a key and its value. Every datagram has room for it."""
 assert min(KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM) >= SMALL_BYTES, "what is small is within limits"
 assert SMALL_BYTES + 128 <= BODY_BYTES_MINIMUM, "a request has some 100 bytes besides"
+_OPERATIONS: Final = (Put, PlainPut, Increment, Get)
 
 
 SenderIdentity: TypeAlias = tuple[ServerId, bytes, Cluster | None]
@@ -60,7 +64,11 @@ class _Request:
     )
 
     def __init__(
-        self, handle: int, operation: Put | PlainPut | Get, submitted_us: int, deadline_us: int
+        self,
+        handle: int,
+        operation: Put | PlainPut | Increment | Get,
+        submitted_us: int,
+        deadline_us: int,
     ) -> None:
         self.handle = handle
         self.operation = operation
@@ -74,6 +82,23 @@ class _Request:
         """The number in the answer: the sequence number of a write, or the number of a read."""
         self.attempt = 0
         """The number of a write's attempt."""
+
+
+def _executed(answer: Answer, writes: WriteSession, sequence: int) -> Executed | None:
+    """The result of a command, if the answer has its valid receipt and nothing else."""
+    if type(answer) is messages.CalledBatch and len(answer.answers) == 1:
+        answer = answer.answers[0]
+    if (
+        type(answer) is not messages.Called
+        or answer[:2] != (writes.client_id, sequence)
+        or answer.status is not CallStatus.DONE
+    ):
+        return None
+    try:
+        receipt, pages = decode_result(answer.data)
+    except DecodeError:
+        return None
+    return Executed(receipt, pages, answer.revision, f"{writes.request_prefix}{sequence}")
 
 
 class FastPathSession(Session):
@@ -103,7 +128,7 @@ class FastPathSession(Session):
                 self.terms.is_followed and now_us >= self.terms.due_us.get(path.leader.address, 0)
             )
         ):
-            assert type(operation) is Put or type(operation) is PlainPut or type(operation) is Get
+            assert isinstance(operation, _OPERATIONS)
             handle = next(self._handles)
             self._request = _Request(handle, operation, now_us, deadline_us)
             return handle
@@ -118,6 +143,9 @@ class FastPathSession(Session):
         if type(operation) is Put or type(operation) is PlainPut:
             key, value = operation
             return 0 < len(key) <= SMALL_BYTES - len(value) and path.writes.opened_at > 0
+        if type(operation) is Increment:
+            is_enabled = path.writes.opened_at > 0 and self._writes.level >= COUNTERS
+            return is_enabled and 0 < len(operation.key) <= SMALL_BYTES
         return (
             isinstance(operation, Get)
             and not operation.stale
@@ -163,7 +191,11 @@ class FastPathSession(Session):
             writes = path.writes
             request.number = sequence = writes.next_idle_sequence()
             request.attempt = self._writes.next_attempt()
-            command = encode_put(writes.client_id, writes.opened_at, sequence, sequence, operation)
+            head = (writes.client_id, writes.opened_at, sequence, sequence)
+            if isinstance(operation, Increment):
+                command = encode_command(Command(*head, operation))
+            else:
+                command = encode_put(*head, operation)
             message: messages.Request = messages.Write(process, request.attempt, (command,))
         else:
             request.number = next(self._numbers)
@@ -192,8 +224,11 @@ class FastPathSession(Session):
             return False
         operation = request.operation
         is_write = type(operation) is not Get  # reads have numbers of their own
-        value: Written | Found | None = None
-        if is_write and type(answer) is messages.WriteAnswer:
+        value: Written | Executed | Found | None = None
+        if type(operation) is Increment:
+            if value := _executed(answer, path.writes, request.number):
+                revision = value.revision
+        elif is_write and type(answer) is messages.WriteAnswer:
             client_id, results = answer
             writes = path.writes
             if len(results) == 1 and client_id == writes.client_id:

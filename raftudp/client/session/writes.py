@@ -355,6 +355,11 @@ class Writes:
         waiting_count = self.renewals.waiting_count + self.others.waiting_count
         return self._current.room() - waiting_count < SESSION_OUTSTANDING_MAXIMUM // 2
 
+    @property
+    def level(self) -> int:
+        """The feature level that the log is known to have."""
+        return self._gate.level
+
     def has_session(self, client_id: bytes) -> bool:
         """Whether answers for this client ID are for these writes."""
         return client_id in self._sessions
@@ -373,7 +378,7 @@ class Writes:
     def take_over(
         self,
         handle: int,
-        operation: Put | PlainPut,
+        operation: Operation,
         submitted_us: int,
         asked: SentRequest,
         attempt: int,
