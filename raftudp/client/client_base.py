@@ -15,7 +15,6 @@ from random import SystemRandom
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from raftudp.client import calls
-from raftudp.client.contention import CallLines
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.not_copied import NotCopied
 from raftudp.client.requests import ClientOperation, TimedQuestions
@@ -31,6 +30,7 @@ if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from raftudp.client.connection.followed_up import FollowedUp
     from raftudp.client.connection.link import Link
     from raftudp.client.connection.pytest_run import FollowedRun
+    from raftudp.client.contention import CallLines
     from raftudp.client.keys import Keyspace
     from raftudp.common.connection import ConnectionSettings
 
@@ -97,8 +97,15 @@ class ClientBase(NotCopied):
         self._own_locks = OwnLocks()
         self._raftudp_work: set[Any] = set()
         """The running calls of a queue's `work`, which `close` must end first."""
-        self._raftudp_lines = CallLines()
         self._directory = Directory(self._start().servers)
+
+    @property
+    def _raftudp_lines(self) -> CallLines:
+        """The calls of `update` that wait for their turn. Most programs don't load their module."""
+        from raftudp.client.contention import CallLines
+
+        lines: CallLines = vars(self).setdefault("_raftudp_own_lines", CallLines())
+        return lines
 
     def _raftudp_find(
         self, key: str | bytes | None, key_file: str | Path | None, marker: str | None

@@ -47,7 +47,8 @@ Conflict: TypeAlias = Literal[_Conflict.CONFLICT]
 class WaitingClient(Protocol):
     """What the loop needs of a client. `ClientBase` describes the methods."""
 
-    _raftudp_lines: CallLines
+    @property
+    def _raftudp_lines(self) -> CallLines: ...
 
     def _raftudp_now_s(self) -> float: ...
 

@@ -22,7 +22,6 @@ from raftudp.client.calls import (
     run,
 )
 from raftudp.client.client_base import ClientBase, awaited, keyspace_of
-from raftudp.client.contention import CONFLICT, Conflict, ContendedCall
 from raftudp.client.coroutines import StoppedIteration, run_blocking
 from raftudp.client.requests import Get, ListKeys, Question, TimedQuestions, check_limits
 from raftudp.client.results import (
@@ -108,6 +107,7 @@ async def _replace_for(
     """
     check_limits(calls.put(key, value, ttl))
     call = keyspace_of(client).call
+    from raftudp.client.contention import CONFLICT, Conflict, ContendedCall
 
     async def attempt(left: ContendedCall) -> Written | Conflict:
         item = (await call(Get(in_bytes(key)), Found, left.seconds())).item
@@ -262,6 +262,8 @@ async def update(
     timeout: float | None,
 ) -> Item | None:
     """Read and write until no other client has come between the two."""
+    from raftudp.client.contention import CONFLICT, Conflict, ContendedCall
+
     options = {"keep_lease": True} if keep_lease else {}
 
     async def attempt(left: ContendedCall) -> Item | Conflict | None:
