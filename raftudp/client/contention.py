@@ -31,7 +31,7 @@ PAUSED_ATTEMPTS: Final = 8
 PAUSE_S_MAXIMUM: Final = 0.5
 PATIENCE_S: Final = 2.0
 """If no attempt of a line ends for so long, or for a quarter of a short timeout, the waiting calls
-try without their turn.
+try without their turn. If such an attempt ends first, the call that had the turn loses it.
 """
 
 
@@ -102,6 +102,13 @@ class CallLines:
             elif first.turn is not None:
                 first.turn.set()
 
+    def pass_first(self, line: CallLine, call: ContendedCall) -> None:
+        """Remove the first call of a line, unless it is `call`. It goes on without turns."""
+        lock, _ = self._own()
+        with lock:
+            if (first := next(iter(line.calls), call)) is not call:
+                self.leave(first)
+
 
 class ContendedCall:
     """One run of the loop. An attempt asks it for the timeout of each request."""
@@ -115,6 +122,7 @@ class ContendedCall:
         self._timeout_s = timeout_s
         self._end_s = waiter._raftudp_now_s() + timeout_s
         self._reserve_s = min(RESERVE_S, timeout_s / 2)
+        self._patience_s = min(PATIENCE_S, timeout_s / 4)
         self._has_competed = False
 
     def seconds(self) -> float:
@@ -143,29 +151,36 @@ class ContendedCall:
             line = waiter._raftudp_lines.join(self, waiter)
             conflicts = 0
             while True:
-                await self._wait_for_turn(line)
+                has_turn = await self._wait_for_turn(line)
                 began_s = waiter._raftudp_now_s()
                 result = await attempt(self)
-                line.moved_s = waiter._raftudp_now_s()
+                ended_s = waiter._raftudp_now_s()
+                if not has_turn and ended_s >= line.moved_s + self._patience_s:
+                    # The cluster answers, so the function of the first call blocks. If that call
+                    # stayed first, each later one would wait for it again.
+                    waiter._raftudp_lines.pass_first(line, self)
+                line.moved_s = ended_s
                 if result is not CONFLICT:
                     return result
                 conflicts += 1
-                await self._pause(conflicts, line.moved_s - began_s)
+                await self._pause(conflicts, ended_s - began_s)
         finally:
             waiter._raftudp_lines.leave(self)
 
-    async def _wait_for_turn(self, line: CallLine) -> None:
-        waiter, stalled_s = self._waiter, min(PATIENCE_S, self._timeout_s / 4)
+    async def _wait_for_turn(self, line: CallLine) -> bool:
+        """Returns False if the call must try without its turn."""
+        waiter = self._waiter
         while self.turn is not None and not self.turn.is_set():
-            patience_s = line.moved_s + stalled_s - waiter._raftudp_now_s()
+            patience_s = line.moved_s + self._patience_s - waiter._raftudp_now_s()
             if patience_s <= 0:
                 # This is no contention: the cluster does not answer, or the function of the first
                 # call blocks. It may even wait for this call.
-                return
+                return False
             if (spare_s := self._spare_s()) <= 0:
                 raise self._contention()
             self._has_competed = True
             await waiter._raftudp_wait(self.turn, min(patience_s, spare_s))
+        return True
 
     async def _pause(self, conflicts: int, attempt_s: float) -> None:
         """Wait after a conflict."""

@@ -108,14 +108,20 @@ def test_updates_of_one_client_take_turns(new_client: AsyncClient) -> None:
     assert len(called) < 300 and called[0] == 0
 
 
-def test_an_update_may_wait_for_another_one_of_its_key(other: Client) -> None:
+def test_an_update_may_wait_for_others_of_its_key(other: Client) -> None:
+    """Only the first of them waits for its turn."""
+    waits, wait = [], other._raftudp_wait
+    other._raftudp_wait = lambda *arguments: waits.append(arguments) or wait(*arguments)
+
     def outer(value: bytes | None) -> bytes:
         if value is None:
+            threads.submit(other.update, "n", lambda _: b"first").result()
+            waits.clear()
             threads.submit(other.update, "n", lambda _: b"a").result()
         return (value or b"") + b"b"
 
     with ThreadPoolExecutor(1) as threads:
-        assert other.update("n", outer).value == b"ab"
+        assert other.update("n", outer).value == b"ab" and not waits
 
 
 def test_an_update_that_always_loses_says_so(client: Any, other: Client, done: Any) -> None:
