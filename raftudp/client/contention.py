@@ -102,6 +102,23 @@ class CallLines:
             elif first.turn is not None:
                 first.turn.set()
 
+    def let_all_try(self, call: ContendedCall) -> None:
+        """If this call is first, give one early attempt to each other call that has had none."""
+        lock, lines = self._own()
+        with lock:
+            calls = lines[call.key].calls if call.key in lines else ()
+            for other in calls if next(iter(calls), None) is call else ():
+                if other.turn is not None and not other.had_early_attempt:
+                    other.had_early_attempt = True
+                    other.turn.set()
+
+    def wait_again(self, line: CallLine, call: ContendedCall) -> None:
+        """Called after a conflict, which ends an early attempt."""
+        lock, _ = self._own()
+        with lock:
+            if call in line.calls and next(iter(line.calls)) is not call:
+                call.turn.clear()
+
     def pass_first(self, line: CallLine, call: ContendedCall) -> None:
         """Remove the first call of a line, unless it is `call`. It goes on without turns."""
         lock, _ = self._own()
@@ -118,6 +135,7 @@ class ContendedCall:
         """The name of its line. The client's `get` checks the key, and a subclass may change it."""
         self.turn: Any = None
         """The event that is set when this call is first in its line. None if it was at once."""
+        self.had_early_attempt = False
         self._waiter = waiter
         self._timeout_s = timeout_s
         self._end_s = waiter._raftudp_now_s() + timeout_s
@@ -134,14 +152,18 @@ class ContendedCall:
             raise NotDone(f"not done: the timeout ended before {self.key!r} could be written")
         return left_s
 
+    def changes_nothing(self) -> None:
+        """Called by an attempt that does not write. Calls like it need no turns."""
+        self._waiter._raftudp_lines.let_all_try(self)
+
     def _spare_s(self) -> float:
         """How long this call may still wait before an attempt."""
         return self._end_s - self._reserve_s - self._waiter._raftudp_now_s()
 
     def _contention(self) -> NotDone:
         return NotDone(
-            f"not done: too much contention for {self.key!r}: other clients changed the key each"
-            " time. Try again with a longer timeout, or spread the data over more keys"
+            f"not done: too much contention for {self.key!r}: other calls have used the key all"
+            " the time. Try again with a longer timeout, or spread the data over more keys"
         )
 
     async def run(self, attempt: Callable[[ContendedCall], Awaitable[T | Conflict]]) -> T:
@@ -163,6 +185,7 @@ class ContendedCall:
                 if result is not CONFLICT:
                     return result
                 conflicts += 1
+                waiter._raftudp_lines.wait_again(line, self)
                 await self._pause(conflicts, ended_s - began_s)
         finally:
             waiter._raftudp_lines.leave(self)

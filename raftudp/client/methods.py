@@ -277,6 +277,7 @@ async def update(
             raise StoppedIteration(error) from error
         value = None if wanted is None else in_bytes(wanted)
         if value == before:
+            left.changes_nothing()
             return item
         if value is None:
             deleted = await awaited(client.delete(key, expected=before, timeout=left.seconds()))

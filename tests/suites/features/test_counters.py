@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 from typing import Any
@@ -122,6 +123,25 @@ def test_an_update_may_wait_for_others_of_its_key(other: Client) -> None:
 
     with ThreadPoolExecutor(1) as threads:
         assert other.update("n", outer).value == b"ab" and not waits
+
+
+def test_updates_that_change_nothing_need_no_turns(other: Client) -> None:
+    waiting, wait = threading.Semaphore(0), other._raftudp_wait
+    other._raftudp_wait = lambda *arguments: waiting.release() or wait(*arguments)
+    other._raftudp_now_s = lambda: 0.0  # so no call loses its patience
+    together = threading.Barrier(2, timeout=TIMEOUT_S)
+
+    def first(_: bytes | None) -> None:
+        later.extend(threads.submit(other.update, "n", meet) for _ in range(2))
+        assert waiting.acquire(timeout=TIMEOUT_S) and waiting.acquire(timeout=TIMEOUT_S)
+
+    def meet(_: bytes | None) -> None:
+        together.wait()
+
+    later: list[Any] = []
+    with ThreadPoolExecutor() as threads:
+        other.update("n", first)
+    assert [call.result() for call in later] == [None, None]
 
 
 def test_an_update_that_always_loses_says_so(client: Any, other: Client, done: Any) -> None:
