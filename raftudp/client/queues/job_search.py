@@ -166,9 +166,12 @@ class JobSearch:
             job_id = self._unclaimed.pop()
             if runs_job(queue.client, queue.prefix, job_id):  # the whole process has stood still
                 self._look_again_s = self._survey_due_s
-            elif unfit.is_left(job_id, self._surveyed_s):
                 continue
-            elif not (found := await queue.read([queue.running + job_id])):
+            # Another worker of the group can overwrite the job's due time, from an older survey.
+            self._look_again_s = min(self._look_again_s, self._surveyed_s + SURVEY_S_MAXIMUM)
+            if unfit.is_left(job_id, self._surveyed_s):
+                continue
+            if not (found := await queue.read([queue.running + job_id])):
                 self._unclaimed.clear()  # another worker has the same list
             elif not unfit.leaves(queue, job_id, found[0], survey.position.revision):
                 return queue.offer_again(found[0], self._lease.id)

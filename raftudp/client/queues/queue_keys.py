@@ -30,12 +30,13 @@ from raftudp.core.store.keys.commands import (
 )
 from raftudp.core.store.keys.intervals import prefix_end
 from raftudp.core.store.keys.records import KeyValue
-from raftudp.errors import InvalidRequest, LeaseNotFound, StoreFull
+from raftudp.errors import InvalidRequest, InvalidValue, LeaseNotFound, StoreFull
 from raftudp.limits import KEY_BYTES_MAXIMUM, TTL_MS_MAXIMUM, TTL_MS_MINIMUM
 
 T = TypeVar("T")
 DROPPED_AT_ONCE: Final = 64
 _DELAY: Final = b"delay"
+_UNFIT: Final = b" unfit"
 _OWN_NAMES: Final = (b"waiting", b"running", b"failed", b"claims", b"idle", b"why-failed")
 
 
@@ -198,13 +199,21 @@ class QueueKeys(Generic[T]):
         return [item for step in result.steps for item in step.items]
 
     async def running_jobs(self) -> tuple[list[bytes], list[KeyValue]]:
-        """The running jobs whose claim has ended, and the claims that workers have."""
+        """The running jobs whose claim has ended, and the claims of running functions."""
         running = await self._ids(self.running)
         wanted = Range(self._claims, prefix_end(self._claims))
         claims = (await keyspace_of(self.client).range(wanted)).items
         claimed = {claim.key.removeprefix(self._claims) for claim in claims}
         unclaimed = [job_id for job_id in running if job_id not in claimed]
-        return unclaimed, [claim for claim in claims if claim.value != _DELAY]
+        return unclaimed, [claim for claim in claims if not claim.value.endswith((_DELAY, _UNFIT))]
+
+    def fits(self, key: bytes, data: bytes) -> bool:
+        """Whether a job has the type of this queue object."""
+        try:
+            self.values.decode(key, data)
+        except InvalidValue:
+            return False
+        return True
 
     def running_key(self, claim: KeyValue) -> bytes:
         return self.running + claim.key.removeprefix(self._claims)
@@ -237,6 +246,8 @@ class QueueKeys(Generic[T]):
     def _offer(self, job_id: bytes, data: bytes, attempt: int, lease: int, also: Txn) -> JobOffer:
         key = self._claims + job_id
         token = key_bytes(f"{self.surroundings.owner()} {self._random_hex(8)}")
+        if not self.fits(key, data):  # otherwise others would take this worker for a newer version
+            token += _UNFIT
         # A full store has a reserve for a transaction with a deletion and a leased key.
         steps = (PutKey(key, token, lease), DeleteRange(self.idle_key(lease)), *also.success)
         # If the answer is lost, the same transaction finds the claim that it has made before.

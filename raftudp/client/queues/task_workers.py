@@ -120,6 +120,13 @@ def _waits_for_thread(task: asyncio.Future[object]) -> bool:
     return False
 
 
+def _has_returned(task: asyncio.Future[object]) -> bool:
+    """Whether a task has ended without an error, and was never asked to end."""
+    if not isinstance(task, asyncio.Task) or task.cancelling() or task.cancelled():
+        return False
+    return task.done() and task.exception() is None
+
+
 class _Worker(QueueWorker[AsyncLease, T]):
     def __init__(self, work: AsyncWork[T]) -> None:
         super().__init__(work.keys, work.group, until_empty=work.until_empty)
@@ -174,6 +181,10 @@ class _Worker(QueueWorker[AsyncLease, T]):
             guard = asyncio.create_task(self._guard(job, task, is_lost))
             try:
                 await run_until_lost(task, is_lost)
+            except asyncio.CancelledError:
+                # The function can return just before the cancellation arrives. Then it is done.
+                if not (self._is_stopping and _has_returned(task)):
+                    raise
             finally:
                 guard.cancel()
             try:

@@ -13,7 +13,6 @@ from typing import Any, Final, NamedTuple
 
 from raftudp.client.queues.queue_keys import QueueKeys
 from raftudp.core.store.keys.records import KeyValue
-from raftudp.errors import InvalidValue
 
 PATIENCE_S_MINIMUM: Final = 1.0
 SAMPLE_MAXIMUM: Final = 8
@@ -62,7 +61,9 @@ class UnfitJobs:
 
     def leaves(self, queue: QueueKeys[Any], job_id: bytes, job: KeyValue, revision: int) -> bool:
         """Whether this job is left to others from now on."""
-        if job_id in self._left or _fits(queue, job):
+        left = self._left.get(job_id)
+        was_left = left is not None and job.mod_revision <= left.revision  # since its last attempt
+        if was_left or queue.fits(job.key, job.value):
             return False
         until_s = inf if self._is_anybody_busy else _end_of_patience_s(queue)
         self._left[job_id] = _Left(until_s, revision)
@@ -76,12 +77,4 @@ def _end_of_patience_s(queue: QueueKeys[Any]) -> float:
 async def _has_other_type(queue: QueueKeys[Any], claims: Sequence[KeyValue]) -> bool:
     sample = queue.surroundings.random.sample(claims, min(len(claims), SAMPLE_MAXIMUM))
     jobs = await queue.read([queue.running_key(claim) for claim in sample]) if sample else []
-    return not all(_fits(queue, job) for job in jobs)
-
-
-def _fits(queue: QueueKeys[Any], job: KeyValue) -> bool:
-    try:
-        queue.values.decode(job.key, job.value)
-    except InvalidValue:
-        return False
-    return True
+    return not all(queue.fits(job.key, job.value) for job in jobs)

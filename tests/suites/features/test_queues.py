@@ -168,6 +168,22 @@ def test_an_old_version_leaves_the_next_attempt_to_a_new_one(
     assert seen == [2, 2, 2]
 
 
+def test_an_old_version_does_not_wait_for_another_old_one(other: Client) -> None:
+    """In a stream of jobs that do not fit, some worker always has the claim of one."""
+    postpone = QueueKeys.postpone
+
+    async def slowly(keys: QueueKeys[int], claim: Any) -> bool:
+        if claim.id == b"a":
+            wait_until(lambda: other.get("q/failed/b"))
+        return await postpone(keys, claim)
+
+    other.transact(put={f"q/waiting/{name}": '"text"' for name in "ab"})
+    queue = other.queue("q/", int, attempts=2, retry_delay=0, ttl=LONG_S)
+    with patch.object(QueueKeys, "postpone", slowly):
+        queue.work(print, concurrency=2, until_empty=True)
+    assert queue.counts() == (0, 0, 2)
+
+
 @pytest.mark.every_python
 @tries(JobQueue="stop")
 def test_jobs_run_at_the_same_time_and_a_stop_lets_them_finish(
@@ -286,6 +302,23 @@ def test_a_job_that_blocks_the_loop_beyond_its_lease_is_finished(
     with patch("raftudp.client.queues.task_workers.EXPIRED_TIMEOUT_S", TIMEOUT_S):
         asyncio.run(main())
     assert seen == [1] and not other.list()
+
+
+def test_a_job_that_returns_during_a_cancellation_is_finished(
+    cluster: RealCluster, other: Client
+) -> None:
+    async def main() -> None:
+        async def run(_: object) -> None:
+            worker.cancel()
+            await asyncio.sleep(0)
+
+        async with AsyncClient(cluster.servers, key_file=cluster.key_file) as client:
+            worker = asyncio.create_task(client.queue("q/", int, ttl=LONG_S).work(run))
+            await asyncio.wait([worker])
+
+    other.put("q/waiting/a", "1")
+    asyncio.run(main())
+    assert not other.list()
 
 
 def test_a_cancelled_worker_returns_its_job(cluster: RealCluster, other: Client) -> None:
