@@ -73,7 +73,7 @@ class AsyncWork(Generic[T]):
         """
         group = self.group
         group.interrupt("the client was closed")
-        if group.is_forked or self._loop is not asyncio.get_running_loop() or not group.job_ids:
+        if group.is_forked or self._loop is not asyncio.get_running_loop() or not group.claimants:
             return False
         if _WORK_OF_TASK.get() is self:
             self._close_client = close
@@ -138,7 +138,7 @@ class _Worker(QueueWorker[AsyncLease, T]):
     def can_be_cancelled(self) -> bool:
         """A claim must be made and ended first, or its job would lose an attempt or run again."""
         if self._task is None:
-            return not self._may_have_claim
+            return self not in self._group.claimants
         return not (self._task.done() or _waits_for_thread(self._task))
 
     def _is_stop(self, error: BaseException, /) -> bool:

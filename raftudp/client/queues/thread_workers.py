@@ -78,7 +78,7 @@ class BlockingWork(Generic[T]):
             return False
         self._close_client = close
         group.interrupt("the client was closed")
-        return bool(group.job_ids)
+        return bool(group.claimants)
 
     def _end(self) -> None:
         self.keys.client._raftudp_work.discard(self)
@@ -121,7 +121,7 @@ class BlockingWork(Generic[T]):
             ended.get()
         except (KeyboardInterrupt, SystemExit):  # Python can't interrupt another thread
             self.group.stop()
-            if self.group.job_ids:
+            if self.group.claimants:
                 _LOG.warning("waiting for the running jobs. Press Ctrl-C to leave them")
                 ended.get()
             raise

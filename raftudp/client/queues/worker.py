@@ -39,7 +39,6 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
         self._queue = queue
         self._group = group or WorkerGroup()
         self._until_empty = until_empty
-        self._may_have_claim = False
 
     @property
     def _is_stopping(self) -> bool:
@@ -118,14 +117,14 @@ class QueueWorker(ABC, Generic[LeaseT, T]):
                 await self._idle(search.wait)
 
     async def _claim_and_run(self, offer: JobOffer, lease: LeaseT, search: JobSearch) -> None:
-        self._may_have_claim = True
+        self._group.claimants.add(self)
         try:
             claim = await self._repeat(partial(self._queue.claim, offer), offer.claim)
             search.note(offer, is_claimed=claim is not None)
             while claim is not None:
                 claim = await self._run_job(claim, lease, search)
         finally:
-            self._may_have_claim = False
+            self._group.claimants.discard(self)
         self._group.begin_search(self)
 
     async def _run_job(self, claim: JobClaim, lease: LeaseT, search: JobSearch) -> JobClaim | None:

@@ -32,6 +32,8 @@ class WorkerGroup:
         """Why the running functions should end now. `job.check` raises it."""
         self.job_ids: set[bytes] = set()
         """The jobs that the workers have."""
+        self.claimants: set[object] = set()
+        """The workers that have a claim, or have asked for one."""
         self.unfit: Final = UnfitJobs()
         self._wake = wake
         self._lock = threading.Lock()

@@ -304,6 +304,21 @@ def test_a_job_that_blocks_the_loop_beyond_its_lease_is_finished(
     assert seen == [1] and not other.list()
 
 
+def test_a_close_during_a_claim_costs_no_attempt(client: Any, done: Any, other: Client) -> None:
+    claim = QueueKeys.claim
+
+    async def claim_and_close(keys: QueueKeys[int], offer: Any) -> Any:
+        made = await claim(keys, offer)
+        if closing := client.close():
+            await closing
+        return made
+
+    other.put("q/waiting/a", "1")
+    with patch.object(QueueKeys, "claim", claim_and_close):
+        done(drain(client.queue("q/", int, ttl=LONG_S), print))
+    assert other.list_names() == [b"q/waiting/a"]
+
+
 def test_a_job_that_returns_during_a_cancellation_is_finished(
     cluster: RealCluster, other: Client
 ) -> None:
