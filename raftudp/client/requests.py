@@ -240,6 +240,8 @@ class ReadChanges(NamedTuple):
     watch: WatchKey | None = None
     is_one_key: bool = False
     """Whether only the key `prefix` is wanted."""
+    prefers_leader: bool = False
+    """A follower learns of a commit a few milliseconds later."""
 
 
 class Question(NamedTuple):

@@ -34,6 +34,7 @@ from raftudp.client.requests import (
     Get,
     PageSink,
     Question,
+    ReadChanges,
     ReadRange,
     WatchedRange,
     is_long,
@@ -522,12 +523,14 @@ class PrefixWatch:
         self._keyspace = keyspace
         self._progress = progress
 
-    async def read(self, *, wait: bool = True) -> Changes:
+    async def read(self, *, wait: bool = True, prefers_leader: bool = False) -> Changes:
         """The next changes. There may be none, after about a second at most.
 
         Raises ChangesLost. After other errors it can be called again.
         """
         request = self._progress.next_request(self._keyspace._timeout_s if wait else 0)
+        if prefers_leader and isinstance(request, ReadChanges):
+            request = request._replace(prefers_leader=True)
         changes = await self._keyspace.call(request, Changes, None)
         self._progress.advance(changes)
         return changes

@@ -218,7 +218,7 @@ class JobSearch:
                 if self._group.is_stopping or not self._lease.left_s or self._now_s() >= due_s:
                     return
                 await self._check_lease()
-                changes = (await watch.read()).changes
+                changes = (await watch.read(prefers_leader=not survey.idle_before)).changes
         # Each idle worker takes the new job that has its own number, and needs no read for that.
         latest = {change.key: change for change in changes if change.key.startswith(queue.waiting)}
         new = [(key, job.value, job.revision) for key, job in latest.items() if job.version]

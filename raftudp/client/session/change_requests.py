@@ -6,8 +6,8 @@ the next one is asked. If its answer is late, it is also asked for its status. A
 it is busy, and the session stays with it: moving on would spread the overload.
 
 A client that waits for a lock asks the leader, which knows whose turn it is. Without a leader, it
-watches the key of the lock like any other. The watches of etcd's API prefer the leader too, because
-a follower learns of a commit a few milliseconds later.
+watches the key of the lock like any other. The watches of etcd's API and of a queue's first idle
+worker prefer the leader too, because a follower learns of a commit a few milliseconds later.
 
 A large revision comes in many answers of one replica. They are joined here, so callers see only
 whole revisions. If that replica fails meanwhile, the next one is asked for the whole revision.
@@ -307,13 +307,14 @@ class PendingChanges(PendingRequest):
 
     def _choose(self) -> KnownServer | None:
         """The server that answered last, or a random one that was not asked in this round. For a
-        lock or for etcd's API, the leader.
+        lock, and if the request prefers it, the leader.
         """
         roster, current = self.requests.roster, self._watched.current
         useless, leader = self.avoided | self.without_changes, self.requests.search.serving
+        prefers_leader = self.wanted.prefers_leader or self.wanted.range is not None
         if self.wanted.is_for_lock:
             current = leader or current
-        elif self.wanted.range is not None and leader is not None and not leader.unanswered_count:
+        elif prefers_leader and leader is not None and not leader.unanswered_count:
             current = leader
         if current is not None and current.address not in useless:
             return current
