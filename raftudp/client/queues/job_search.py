@@ -24,7 +24,7 @@ SURVEY_S_PER_CLAIM: Final = 0.1
 SURVEY_S_MAXIMUM: Final = 10.0
 """How often a busy worker looks for jobs whose claim has ended. Many workers share that task."""
 PAGE_KEYS: Final = 1_000
-"""With each survey, a worker learns the age of so many waiting jobs."""
+"""With a survey, a worker learns the age of so many waiting jobs."""
 WINDOW_MAXIMUM: Final = 512
 """A worker chooses among so many of the oldest jobs at most."""
 BATCH_MAXIMUM: Final = 32
@@ -132,7 +132,8 @@ class JobSearch:
         )
         self._random.shuffle(self._unclaimed)
         await self._group.unfit.review(queue, self._unclaimed, claims)
-        if survey.waiting > 1:
+        # An old job needs only one worker that finds it, so busy workers share these reads.
+        if survey.waiting > 1 and self._random.random() * (1 + survey.claims) < 1:
             page = await queue.waiting_page(self._oldest.next_page, PAGE_KEYS)
             self._oldest.add_next_page(page.items, is_last=not page.more)
         if self._offers:  # the jobs are too slow for this batch
