@@ -1,40 +1,86 @@
-"""Counts the keys that a restore or an import would change, and keeps examples."""
+"""Counts the keys that a restore or an import would change, by the first part of the key."""
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
+from itertools import repeat
 from typing import Final
 
 from raftudp.client.requests import ConditionalChange
+from raftudp.common.key_groups import GROUPS_SHOWN, group_of, group_pattern
 from raftudp.operations.administration.backup_file import shown_key
 
 EXAMPLES: Final = 5
-"""Keys that are shown for each kind of change."""
+"""Single keys that are shown for each kind of change."""
+_GROUPS_KEPT: Final = 1_000
+_PART: Final = group_pattern(b"")
 
 
 class ChangeCount:
-    """The changes of one kind."""
+    """The changes of one kind. For keys in order, the counts of the largest groups are exact."""
 
     def __init__(self, verb: str, detail: str = "") -> None:
-        self._verb, self._detail = verb, detail
+        self._verb, self.detail = verb, detail
         self.keys = 0
         self._first: list[bytes] = []
+        self._folder = b""
+        """The longest one that has all keys. They are grouped by the part that follows it."""
+        self._pattern = _PART
+        self._groups: Counter[bytes] = Counter()
 
     def add(self, key: bytes) -> None:
         """Count the next key."""
-        self.keys += 1
-        if self.keys <= EXAMPLES:
-            self._first.append(key)
+        self.add_all((key,))
 
     def add_all(self, keys: Sequence[bytes]) -> None:
         """Count the next keys."""
+        if not keys:
+            return
+        if not self.keys:
+            self._group_below(_common_folder(min(keys), max(keys)))
+        elif not all(map(bytes.startswith, keys, repeat(earlier := self._folder))):
+            self._group_below(_common_folder(min(earlier, *keys), max(earlier, *keys)))
+            self._groups = Counter({group_of(earlier, self._pattern): self.keys})
         self.keys += len(keys)
         self._first += keys[: EXAMPLES - len(self._first)]
+        self._groups.update(map(group_of, keys, repeat(self._pattern)))
+        if len(self._groups) > 2 * _GROUPS_KEPT:
+            last = group_of(keys[-1], self._pattern)  # the next keys may belong to it
+            largest = dict(self._groups.most_common(_GROUPS_KEPT))
+            self._groups = Counter({**largest, last: self._groups[last]})
+
+    def _group_below(self, folder: bytes) -> None:
+        self._folder, self._pattern = folder, group_pattern(folder)
+
+    @property
+    def names(self) -> str:
+        """The largest groups with their counts, or some keys."""
+        largest = self._groups.most_common(GROUPS_SHOWN)
+        if self.keys <= EXAMPLES or largest[0][1] == 1:
+            return ", ".join(map(shown_key, self._first)) + ", ..." * (self.keys > EXAMPLES)
+        shown = largest[: EXAMPLES + sum(count > 1 for _, count in largest)]
+        parts = [
+            f"{shown_key(name)} ({count})" if self._pattern.match(name) else shown_key(name)
+            for name, count in shown
+        ]
+        others = self.keys - sum(count for _, count in shown)
+        return ", ".join(parts) + f", and {others} more" * bool(others)
+
+    @property
+    def amount(self) -> str:
+        """Such as "2 keys with a lease"."""
+        return f"{self.keys} key{'' if self.keys == 1 else 's'} {self.detail}".rstrip()
 
     def __str__(self) -> str:
-        examples = ", ".join(map(shown_key, self._first)) + ", ..." * (self.keys > EXAMPLES)
-        what = f"{self._verb} {self.keys} key{'' if self.keys == 1 else 's'} {self._detail}"
-        return f"{what.rstrip()}: {examples}"
+        return f"{self._verb} {self.amount}: {self.names}"
+
+
+def _common_folder(lowest: bytes, highest: bytes) -> bytes:
+    end = 0
+    while (part := _PART.match(lowest, end)) and highest.startswith(part[0], end):
+        end = part.end()
+    return lowest[:end]
 
 
 def count_changes(all_changes: Iterable[ConditionalChange]) -> list[ChangeCount]:

@@ -15,6 +15,7 @@ from rich.table import Table
 from raftudp.client.inspection.json_fields import JsonObject, text_or_base64
 from raftudp.client.long_lists import ListCursor
 from raftudp.common.clock import monotonic_s
+from raftudp.common.key_groups import GROUPS_SHOWN, SEPARATORS, group_of, group_pattern
 from raftudp.common.sizes import size_text
 from raftudp.core.store.keys.items import Item
 from raftudp.limits import KEY_BYTES_MAXIMUM, KEY_MEMORY_BYTES
@@ -25,8 +26,6 @@ from raftudp_shell.key_hints import star_hint
 from raftudp_shell.rendering import new_table
 from raftudp_shell.texts import bytes_of, text_of, visible
 
-PREFIXES_SHOWN: Final = 20
-SEPARATORS: Final = "/:"
 PAUSE_S_MAXIMUM: Final = 1.0
 _FLAT_HINT: Final = (
     "Most of the data is in the other prefixes. To group the keys differently, add for example"
@@ -66,7 +65,7 @@ def run(
 ) -> CommandResult:
     """`du [PREFIX] [--count N] [--separators CHARACTERS|--length N]`."""
     start, total = bytes_of(prefix), Usage()
-    shown = typed_number("--count", count) or PREFIXES_SHOWN
+    shown = typed_number("--count", count) or GROUPS_SHOWN
     pattern = _group_pattern(start, separators, typed_number("--length", length))
     groups = _groups(_paced_items(context, start), pattern, total)
     largest = heapq.nlargest(shown, groups, key=lambda group: group[1].memory_bytes)
@@ -95,9 +94,7 @@ def _group_pattern(prefix: bytes, separators: str | None, length: int | None) ->
         return re.compile(b"(?s).{%d}" % min(len(prefix) + length, KEY_BYTES_MAXIMUM))
     if separators is not None and not (separators and separators.isascii()):
         raise WrongUsage("--separators needs ASCII characters, for example: --separators ._")
-    ends = re.escape(bytes_of(separators or SEPARATORS))
-    # Leading separators are skipped, because `/` would be the only prefix of most stores of etcd.
-    return re.compile(b"%b[%b]*[^%b]+[%b]" % (re.escape(prefix), ends, ends, ends))
+    return group_pattern(prefix, bytes_of(separators) if separators else SEPARATORS)
 
 
 def _paced_items(context: CommandContext, prefix: bytes) -> Iterator[Item]:
@@ -119,12 +116,8 @@ def _paced_items(context: CommandContext, prefix: bytes) -> Iterator[Item]:
 def _groups(
     items: Iterable[Item], pattern: re.Pattern[bytes], total: Usage
 ) -> Iterator[tuple[bytes, Usage]]:
-    """Sum up sorted keys by prefix, and add them to `total`. A key without one stands alone."""
-
-    def prefix_of(item: Item) -> bytes:
-        return found[0] if (found := pattern.match(item.key)) else item.key
-
-    for name, group in groupby(items, prefix_of):
+    """Sum up sorted keys by prefix, and add them to `total`."""
+    for name, group in groupby(items, lambda item: group_of(item.key, pattern)):
         usage = Usage()
         for item in group:
             usage.keys += 1

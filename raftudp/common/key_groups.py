@@ -1,0 +1,21 @@
+"""Groups keys by their first part, for `du` and for previews of changes."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+SEPARATORS: Final = b"/:"
+GROUPS_SHOWN: Final = 20
+
+
+def group_pattern(prefix: bytes, separators: bytes = SEPARATORS) -> re.Pattern[bytes]:
+    """Matches the prefix and the next part of a key, with the separator that ends this part."""
+    ends = re.escape(separators)
+    # Leading separators are skipped, because `/` would be the only prefix of most stores of etcd.
+    return re.compile(b"%b[%b]*[^%b]+[%b]" % (re.escape(prefix), ends, ends, ends))
+
+
+def group_of(key: bytes, pattern: re.Pattern[bytes]) -> bytes:
+    """The prefix under which a key is counted. A key without one stands alone."""
+    return found[0] if (found := pattern.match(key)) else key
