@@ -29,13 +29,13 @@ from raftudp.cli.administration import (
 from raftudp.cli.work_display import WorkDisplay
 from raftudp.common.program import examples, json_option, key_file_option, timeout_option
 from raftudp.common.sizes import size_text
-from raftudp.core.store.restores.commands import LeaseRule
 from raftudp.errors import BackupError
 from raftudp.limits import (
     KEY_BYTES_MAXIMUM,
     RESERVED_PREFIX,
     RESTORE_KEPT_BYTES_MAXIMUM,
     RESTORE_KEPT_PREFIXES_MAXIMUM,
+    TOKEN_RECORD_PREFIX,
 )
 from raftudp.operations.administration.administrative_command import (
     TIMEOUT_S,
@@ -48,15 +48,18 @@ from raftudp.operations.administration.backup_places import (
     source_at,
 )
 from raftudp.operations.administration.known_programs import PROGRAMS
+from raftudp.operations.administration.lease_modes import LeaseMode
 from raftudp.operations.administration.replacement import Replacement, new_name
 from raftudp.operations.administration.restore import AfterLoss, Restored, cancel_restore, restore
 from raftudp.operations.administration.restore_plan import RestoreOptions
+from raftudp.operations.administration.restored_tokens import KEEP_TOKENS
 from raftudp.system.marker.locations import marker_at
 from raftudp.system.network.addresses import parse_named_servers
 from raftudp_shell.entry import WrongSettings
 from raftudp_shell.output import Output
+from raftudp_shell.texts import counted
 
-_FIELDS: Final = ("file", "cluster_id", "epoch", "is_new", "keys", "restored_keys")
+_FIELDS: Final = ("file", "cluster_id", "epoch", "is_new", "keys", "restored_keys", "left_out")
 
 
 @click.command(
@@ -87,17 +90,18 @@ _FIELDS: Final = ("file", "cluster_id", "epoch", "is_new", "keys", "restored_key
 )
 @click.option(
     "--leases",
-    type=click.Choice(["live", "none", "backup"]),
-    help="live: living leases stay with their present keys, and the backup's other leases come"
-    " back. none: the same, but no lease comes back. backup: the backup's leases replace the living"
-    " ones, so a lock can get a second holder.  [default: living leases stay, and those that"
-    " have ended or run out since the backup don't come back]",
+    type=click.Choice([*map(str, LeaseMode)]),
+    help="unexpired: living leases stay with their present keys, and those that have ended or run"
+    " out since the backup don't come back. live: living leases stay, and all others come back."
+    " none: living leases stay, and no other comes back. backup: the backup's leases replace the"
+    " living ones, so a lock can get a second holder.  [default: unexpired]",
 )
 @click.option(
     "--keep",
     multiple=True,
     metavar="PREFIX",
-    help="Leave the keys with this prefix as they are now. It can be repeated.",
+    help="Leave the keys with this prefix as they are now. It can be repeated. The prefix"
+    f" {TOKEN_RECORD_PREFIX.decode()} keeps today's tokens and their passwords.",
 )
 @click.option(
     "--include",
@@ -161,8 +165,8 @@ def restore_command(
     if file is None:
         _cancel(servers, marker, key_file, timeout, as_json=as_json)
         return
-    rule = None if leases is None else LeaseRule[leases.upper()]
-    options = RestoreOptions(keys_only, rule, _kept_prefixes(keep), resume, include)
+    mode = None if leases is None else LeaseMode(leases)
+    options = RestoreOptions(keys_only, mode, _kept_prefixes(keep), resume, include)
     output = Output(as_json=as_json)
     save_current = save_current or new_name(Path("stdin") if str(file) == STANDARD_STREAM else file)
     save_to = destination(save_current, "nothing was changed")
@@ -190,7 +194,7 @@ def restore_command(
                 options=options,
                 loss=loss,
             )
-    for notice in done.created.notices:
+    for notice in (*done.created.notices, *(one.summary for one in done.left_out)):
         output.note(notice)
     click.echo(_as_json(done, file) if as_json else _last_line(done, str(backup)), err=is_stdout)
 
@@ -198,15 +202,18 @@ def restore_command(
 def _as_json(done: Restored, file: Path) -> str:
     cluster_id, epoch, _ = done.created.cluster
     told = (str(file), cluster_id.hex(), epoch, done.created.is_new, done.facts.keys, done.keys)
-    return json.dumps(dict(zip(_FIELDS, told, strict=True)))
+    left_out = [one.fields() for one in done.left_out]
+    return json.dumps(dict(zip(_FIELDS, (*told, left_out), strict=True)))
 
 
 def _last_line(done: Restored, name: str) -> str:
     cluster_id, keys = done.created.cluster.cluster_id.hex(), done.keys
+    missing = sum(one.keys for one in done.left_out)
+    rest = f"; left out {counted(missing)}" if missing else ""
     if not done.is_changed:
-        return f"Nothing was changed in the cluster {cluster_id}"
+        return f"Nothing was changed in the cluster {cluster_id}{rest}"
     size = done.facts.size_text if keys == done.facts.keys else f"{keys} key{'s' * (keys != 1)}"
-    return f"Restored {size} into the cluster {cluster_id} from {name}"
+    return f"Restored {size} into the cluster {cluster_id} from {name}{rest}"
 
 
 def _check_combination(
@@ -226,10 +233,13 @@ def _kept_prefixes(texts: Sequence[str]) -> tuple[bytes, ...]:
     sizes = [*map(len, prefixes)]
     if b"" in prefixes:
         raise WrongSettings("--keep is empty, so no key would be restored: give it a prefix")
-    if any(prefix.startswith(RESERVED_PREFIX) for prefix in prefixes):
+    if any(
+        one.startswith(RESERVED_PREFIX) and not one.startswith(TOKEN_RECORD_PREFIX)
+        for one in prefixes
+    ):
         raise WrongSettings(
             f"--keep is not for the keys below {RESERVED_PREFIX.decode()}: leave it out. Locks"
-            " always stay"
+            f" always stay. For tokens, use {KEEP_TOKENS}"
         )
     if (
         len(sizes) > RESTORE_KEPT_PREFIXES_MAXIMUM

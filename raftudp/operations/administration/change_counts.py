@@ -21,7 +21,7 @@ class ChangeCount:
     """The changes of one kind. For keys in order, the counts of the largest groups are exact."""
 
     def __init__(self, verb: str, detail: str = "") -> None:
-        self._verb, self.detail = verb, detail
+        self._verb, self._detail = verb, detail
         self.keys = 0
         self._first: list[bytes] = []
         self._folder = b""
@@ -70,7 +70,7 @@ class ChangeCount:
     @property
     def amount(self) -> str:
         """Such as "2 keys with a lease"."""
-        return f"{self.keys} key{'' if self.keys == 1 else 's'} {self.detail}".rstrip()
+        return f"{self.keys} key{'' if self.keys == 1 else 's'} {self._detail}".rstrip()
 
     def __str__(self) -> str:
         return f"{self._verb} {self.amount}: {self.names}"

@@ -22,6 +22,7 @@ from raftudp.core.store.keys.records import (
 )
 from raftudp.core.store.keys.revisions import ETCD_LEAD, STEP
 from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.keys.visibility import RESTORE_LOCK
 from raftudp.core.store.restores.commands import NOTHING_KEPT, Keeping, LeaseRule, Source
 from raftudp.core.store.restores.kept_keys import (
     has_kept_prefix,
@@ -31,9 +32,16 @@ from raftudp.core.store.restores.kept_keys import (
 )
 from raftudp.core.store.slices import LeasesSlice
 from raftudp.limits import ACCESS_PREFIX, KEY_MEMORY_BYTES, RESERVED_PREFIX
+from raftudp.operations.administration import omissions
 from raftudp.operations.administration.backup_file import BackupFacts, CheckedBackup
 from raftudp.operations.administration.change_counts import ChangeCount
 from raftudp.operations.administration.restore_blocks import without_ended_leases
+from raftudp.operations.administration.restored_tokens import (
+    TokenChanges,
+    names_in,
+    token_keys,
+    token_prefixes,
+)
 from raftudp.operations.administration.unused_prefixes import UnusedPrefixes
 
 _LIVE: Final = Keeping(LeaseRule.LIVE)
@@ -83,10 +91,11 @@ class BackupComparison:
         keys_only: bool = False,
         keeping: Keeping = NOTHING_KEPT,
         elapsed_ms: int = 0,
+        why_ended: str = "",
         programs: Mapping[bytes, str] = {},
     ) -> None:
-        """`elapsed_ms` has passed for the backup's leases. `programs` has the prefixes that are
-        kept for known programs, with their names.
+        """`elapsed_ms` and `why_ended` are those of the `LeaseDecision`. `programs` has the
+        prefixes that are kept for known programs, with their names.
         """
         self._present, self._backup, self._keeping = present, backup, keeping
         now, facts = present.facts, backup.facts
@@ -99,18 +108,19 @@ class BackupComparison:
         self.deleted: Final = ChangeCount("delete")
         self._held = ChangeCount("keep", "held by a living lease")
         self._by_prefix = ChangeCount("keep", "because of --keep")
-        self._left_out = ChangeCount("leave out", "of the backup")
         self._programs = programs
-        self._of_programs = {
-            (name, verb): ChangeCount(verb, f"of {name}")
-            for name in programs.values()
-            for verb in ("keep", "leave out")
-        }
-        self._expired = ChangeCount("leave out", "whose lease has ended")
+        self._of_programs = {name: ChangeCount("keep", f"of {name}") for name in programs.values()}
+        self._program_reasons = {name: omissions.known_program(name) for name in programs.values()}
+        self._ended_lease = omissions.ended_lease(why_ended)
+        self._omissions = omissions.Omissions()
+        self.tokens: Final = TokenChanges()
+        self.kept_tokens: Final[dict[bytes, bytes]] = {}
+        """The present records of the tokens that stay because of --keep."""
+        self._token_prefixes = token_prefixes(keeping.prefixes)
+        self._new_endings: list[bytes] = []
         self._with_lease = ChangeCount("bring back", "with a lease")
         self._with_ttl = ChangeCount("bring back", "with a time to live")
         self._taken = ChangeCount("take", "from a living lease")
-        self._hidden = ChangeCount("not restore", "with a lease now, and none in the backup")
         self._unused = UnusedPrefixes(one for one in keeping.prefixes if one not in programs)
         self.restored_keys = 0
         """How many keys the cluster gets from the backup, changed or not."""
@@ -118,10 +128,11 @@ class BackupComparison:
         self.memory_bytes = facts.memory_bytes + KEY_MEMORY_BYTES * (staying_leases - facts.leases)
         """What the data counts for the data limit after the restore."""
         self.keeps_difference = False
-        """Whether the keys will differ from those of the backup."""
-        self.replaces_machine: Final = (
-            bool(facts.machine) and not keys_only and now.machine_digest != facts.machine_digest
-        )
+        """Whether the data will differ from that of the backup. Locks are not data."""
+        has_other_machine = bool(facts.machine) and now.machine_digest != facts.machine_digest
+        self.replaces_machine: Final = has_other_machine and not keys_only
+        if has_other_machine and keys_only:
+            self._omissions.machine, self.keeps_difference = facts.machine, True
         self._is_outdated = (
             now.revision < self._revision_minimum or now.latest_token < facts.latest_token
         )
@@ -141,23 +152,30 @@ class BackupComparison:
                 self.memory_bytes += KEY_MEMORY_BYTES
 
     @property
+    def left_out(self) -> list[omissions.Omission]:
+        """What the backup has, and the cluster will not have."""
+        return self._omissions.found()
+
+    @property
     def lines(self) -> list[str]:
         """The preview: one line for each kind of change."""
         lines = [f"- {kind}" for kind in (self.added, self.changed, self.deleted) if kind.keys]
+        lines += self.tokens.lines(is_in_use=bool(self._present.facts.keys))
         if self.replaces_machine:
             lines.append(f"- replace the state of the state machine {self._backup.facts.machine}")
         return lines
 
-    def lines_on_holders(self, age: str, why_leases_end: str) -> list[str]:
+    def lines_on_holders(self, age: str) -> list[str]:
         """The rest of the preview: what stays, and what comes back for a limited time. `age` is
         that of the backup, or empty if it is not known.
         """
         returning = [kind for kind in (self._with_lease, self._with_ttl) if kind.keys]
-        kinds = self._held, self._by_prefix, *self._of_programs.values(), self._left_out
+        kinds = self._held, self._by_prefix, *self._of_programs.values()
         lines = [f"- {kind}" for kind in kinds if kind.keys]
-        if self._expired.keys:
-            lines.append(f"- {self._expired}")
-            lines.append(f"{why_leases_end} To bring them back, use --leases live.")
+        if self._new_endings and self._present.facts.keys:
+            names = names_in(self._new_endings, ACCESS_PREFIX)
+            lines.append(f"- add the backup's limits on rights and logins: {names}")
+        lines += [line for one in self.left_out for line in one.preview]
         lines += [f"- {kind}" for kind in returning]
         if returning:
             lines.append(
@@ -168,18 +186,14 @@ class BackupComparison:
         if self._taken.keys:
             lines.append(f"- {self._taken}")
             lines.append("A lock can get a second holder. To prevent that, use --leases live.")
-        if self._hidden.keys:
-            lines.append(f"- {self._hidden}")
-            lines.append(
-                "Such a key ends with its lease. To get its saved value, delete it, then restore."
-            )
         return lines + self._unused.warnings()
 
     @property
     def loses_data(self) -> bool:
         """Whether the cluster has data that is not in the backup."""
         loses_machine = self.replaces_machine and self._present.facts.machine
-        return bool(self.changed.keys or self.deleted.keys or loses_machine)
+        loses_tokens = self.tokens.changed or self.tokens.deleted
+        return bool(self.changed.keys or self.deleted.keys or loses_tokens or loses_machine)
 
     @property
     def needs_confirmation(self) -> bool:
@@ -197,9 +211,12 @@ class BackupComparison:
         for key, value in saved_endings.items():
             if key not in ended or merged_access(key, ended[key], value) != ended[key]:
                 self._is_outdated = True
+                self._new_endings.append(key)
+        self._count_process_records(old, new)
         held = dict(leased_keys(old.keys, old.records) if self._present.facts.leases else ())
         leased = dict(leased_keys(new.keys, new.records) if self._backup.facts.leases else ())
-        self._remove_kept(present, wanted, held, leased)
+        tokens = {*token_keys(old.keys), *token_keys(new.keys)}
+        self._remove_kept(present, wanted, held, leased, tokens)
         self._unused.see(old.keys)
         self._unused.see(new.keys)
         self.restored_keys += len(wanted)
@@ -215,9 +232,14 @@ class BackupComparison:
                     changed.append(key)
                 else:
                     self._compare_numbers(before, after)
-        self.added.add_all(added)
-        self.changed.add_all(changed)
-        self.deleted.add_all([*filterfalse(wanted.__contains__, present)])
+        deleted = [*filterfalse(wanted.__contains__, present)]
+        for keys, count, of_tokens in (
+            (added, self.added, self.tokens.added),
+            (changed, self.changed, self.tokens.changed),
+            (deleted, self.deleted, self.tokens.deleted),
+        ):
+            count.add_all([*filterfalse(tokens.__contains__, keys)] if tokens else keys)
+            of_tokens.extend(token_keys(keys))
         written = added + changed
         self._with_lease.add_all(sorted(leased.keys() & written))
         self._with_ttl.add_all(sorted(new.leased.intersection(written)))
@@ -225,12 +247,20 @@ class BackupComparison:
             [key for key in held if key in present and held[key] != leased.get(key)]
         )
 
+    def _count_process_records(self, old: _Section, new: _Section) -> None:
+        """Count the locks and the like that only the backup has."""
+        saved = {key for key in new.leased if key.startswith(RESERVED_PREFIX)}
+        if saved:
+            lost = saved.intersection(new.keys).difference(old.keys, [RESTORE_LOCK])
+            self._omissions.add_all(omissions.PROCESS_RECORD, sorted(lost))
+
     def _remove_kept(
         self,
         present: dict[bytes, bytes],
         wanted: dict[bytes, bytes],
         held: dict[bytes, int],
         leased: dict[bytes, int],
+        tokens: set[bytes],
     ) -> None:
         """Remove the records that stay from `present`, and those that don't come back from
         `wanted`. `held` and `leased` have the leases of the two.
@@ -239,6 +269,8 @@ class BackupComparison:
         kept = {*held} if keeping.has_living_leases else set()
         if keeping.prefixes:
             kept.update(key for key in chain(present, wanted) if has_kept_prefix(key, keeping))
+        kept_tokens = {key for key in tokens if key.startswith(self._token_prefixes)}
+        kept |= kept_tokens & (present.keys() | wanted.keys()) if kept_tokens else set()
         ended = {
             key
             for key, lease in leased.items()
@@ -249,15 +281,27 @@ class BackupComparison:
             stays, saved = present.pop(key, None) if key in kept else None, wanted.pop(key, None)
             self.memory_bytes += _memory_of(key, stays) - _memory_of(key, saved)
             self.keeps_difference = self.keeps_difference or _content(stays) != _content(saved)
-            if program := self._program_of(key):
-                self._of_programs[program, "leave out" if stays is None else "keep"].add(key)
-            elif stays is None:
-                is_expired = key not in kept and self._returns(key, leased[key], _LIVE)
-                (self._expired if is_expired else self._left_out).add(key)
+            if stays is not None and key in kept_tokens:
+                self.kept_tokens[key] = stays
+            program = self._program_of(key)
+            is_chosen = key in kept_tokens or has_kept_prefix(key, keeping)
+            gets_lease = key in held and key not in leased
+            if saved is None or (_value(stays) == _value(saved) and not gets_lease):
+                kind = self._held if key in held else self._by_prefix
+                (self._of_programs[program] if program else kind).add(key)
+            elif program or is_chosen:
+                reason = self._program_reasons.get(program, omissions.KEPT_PREFIX)
+                self._omissions.add_all(reason, [key])
             else:
-                (self._held if key in held else self._by_prefix).add(key)
-                if saved is not None and key not in leased and not has_kept_prefix(key, keeping):
-                    self._hidden.add(key)
+                self._omissions.add_all(self._why_leased(key, leased.get(key), key in held), [key])
+
+    def _why_leased(self, key: bytes, saved_lease: int | None, is_held: bool) -> omissions.Reason:
+        """Why the rule for leases leaves out a key of the backup."""
+        if saved_lease is None:
+            return omissions.NEW_LEASE
+        if is_held or lease_name(saved_lease) in self._living:
+            return omissions.LIVING_LEASE
+        return self._ended_lease if self._returns(key, saved_lease, _LIVE) else omissions.LOCK_QUEUE
 
     def _returns(self, key: bytes, lease: int, keeping: Keeping) -> bool:
         return returns_with_lease(key, lease, keeping, is_alive=lease_name(lease) in self._living)
@@ -278,6 +322,10 @@ class BackupComparison:
 
 def _memory_of(key: bytes, record: bytes | None) -> int:
     return 0 if record is None else KEY_MEMORY_BYTES + page_bytes([key], [record])
+
+
+def _value(record: bytes | None) -> bytes | None:
+    return None if record is None else key_value_of(b"", record).value
 
 
 def _content(record: bytes | None) -> tuple[bytes, int] | None:

@@ -55,6 +55,8 @@ from raftudp.operations.administration.cluster_creation import (
     replace_lost_cluster,
 )
 from raftudp.operations.administration.known_programs import PROGRAMS
+from raftudp.operations.administration.lease_modes import LeaseMode
+from raftudp.operations.administration.omissions import Omission
 from raftudp.operations.administration.replacement import PresentData, Replacement
 from raftudp.operations.administration.restore_lock import (
     LOCK,
@@ -122,6 +124,7 @@ class Restored(NamedTuple):
     """False if the cluster already had this data."""
     keys: int
     """How many were restored."""
+    left_out: Sequence[Omission] = ()
 
 
 class AfterLoss(NamedTuple):
@@ -251,7 +254,7 @@ def _with_pending_options(own: RestoreOptions, client: Client, timeout_s: float)
 
 def _new_id(options: RestoreOptions, settings: CommandSettings) -> int:
     bits = sum(bit for name, bit in _INCLUDED.items() if name in options.included)
-    bits += _DEFAULT_LEASES if options.leases is None else 0
+    bits += _DEFAULT_LEASES if options.lease_mode is LeaseMode.UNEXPIRED else 0
     bits += 0 if options.kept_prefixes else _WITHOUT_KEEP
     return bits + 1 + int.from_bytes(settings.random_bytes(_ID_BYTES))
 
@@ -262,7 +265,7 @@ def _options_of(pending: RestoreAnswer) -> RestoreOptions:
     """
     return RestoreOptions(
         pending.keys_only,
-        None if pending.restore_id & _DEFAULT_LEASES else LeaseRule(pending.leases),
+        None if pending.restore_id & _DEFAULT_LEASES else LeaseMode[LeaseRule(pending.leases).name],
         () if pending.restore_id & _WITHOUT_KEEP else pending.prefixes,
         included=tuple(name for name, bit in _INCLUDED.items() if pending.restore_id & bit),
     )
@@ -388,8 +391,9 @@ class _Run:
                 else:
                     self._look_for_interrupted()
                 if not self._do_steps():
-                    self._report_no_change()
-                    return Restored(self._created, self._backup.facts, is_changed=False, keys=0)
+                    for line in self._steps.plan.without_change:
+                        self._settings.progress(line)
+                    return self._result(is_changed=False)
         except KeyboardInterrupt:
             if self._steps.stage is not RestoreStage.RESTORED:
                 raise self._failure("Interrupted.") from None
@@ -399,21 +403,16 @@ class _Run:
             raise self._failure(str(error)) from None
         except ClientError as error:
             raise self._failure(f"The restore of {self._backup} failed: {error}") from None
-        keys = self._steps.plan.changes.restored_keys
-        return Restored(self._created, self._backup.facts, is_changed=True, keys=keys)
+        return self._result(is_changed=True)
+
+    def _result(self, *, is_changed: bool) -> Restored:
+        changes = self._steps.plan.changes
+        keys = changes.restored_keys if is_changed else 0
+        return Restored(self._created, self._backup.facts, is_changed, keys, changes.left_out)
 
     def _show_work(self, work: str, share: float | None) -> None:
         self._lock.note_progress()
         self._settings.show_work(work, share)
-
-    def _report_no_change(self) -> None:
-        plan, say = self._steps.plan, self._settings.progress
-        if plan.changes.keeps_difference:
-            say(f"The cluster already has the data of {self._backup}, because the restore must:")
-        else:
-            say(f"the cluster already has exactly the data of {self._backup}")
-        for line in plan.notes:
-            say(line)
 
     def _look_for_interrupted(self) -> None:
         self._is_resumed = _is_pending(self._client, self._settings.timeout_s)
@@ -434,7 +433,7 @@ class _Run:
             for one in earlier.kept_prefixes
             if not one.startswith(self._steps.plan.keeping.prefixes)
         ]
-        if earlier.leases == LeaseRule.NONE and own.leases is None:
+        if earlier.leases is LeaseMode.NONE and own.leases is None:
             left_out.append("--leases none")
         if left_out:
             self._settings.progress(

@@ -1,6 +1,6 @@
 """Decides what a restore keeps and what it leaves out, and writes its preview.
 
-All defaults are chosen here. Replicas get only a rule for leases, prefixes and blocks.
+Replicas get only a rule for leases, prefixes and blocks.
 """
 
 from __future__ import annotations
@@ -9,11 +9,13 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from raftudp.common.durations import duration_text
-from raftudp.core.store.restores.commands import Keeping, LeaseRule, Source
+from raftudp.core.store.restores.commands import Keeping, Source
 from raftudp.core.store.slices import Slice
 from raftudp.operations.administration.backup_file import BackupFacts, CheckedBackup
 from raftudp.operations.administration.comparison import BackupComparison, source_of
+from raftudp.operations.administration.lease_modes import LeaseDecision, LeaseMode, decide_leases
 from raftudp.operations.administration.program_keys import ProgramKeys, ProgramPlan
+from raftudp.operations.administration.restored_tokens import token_prefixes, with_kept_tokens
 
 
 class RestoreOptions(NamedTuple):
@@ -21,13 +23,18 @@ class RestoreOptions(NamedTuple):
 
     keys_only: bool = False
     """Leave the user's own state machine as it is."""
-    leases: LeaseRule | None = None
-    """None: living leases stay, and only those come back that can't have ended."""
+    leases: LeaseMode | None = None
+    """None if none was chosen."""
     kept_prefixes: tuple[bytes, ...] = ()
     resumes: bool = False
     """Only finish an interrupted restore, with its options unless others were chosen."""
     included: tuple[str, ...] = ()
     """The known programs whose keys are restored like all others."""
+
+    @property
+    def lease_mode(self) -> LeaseMode:
+        """The chosen one, or the default."""
+        return self.leases or LeaseMode.UNEXPIRED
 
 
 class RestorePlan(NamedTuple):
@@ -46,6 +53,25 @@ class RestorePlan(NamedTuple):
     def preview(self) -> list[str]:
         """All that the administrator should know."""
         return [self.heading, *self.changes.lines, *self.notes]
+
+    @property
+    def without_change(self) -> list[str]:
+        """In place of the preview, if the restore has nothing to change."""
+        name = self.programs.backup
+        if self.changes.keeps_difference:
+            heading = f"The cluster differs from {name}, but this restore changes nothing. It must:"
+            return [heading, *self.notes]
+        return [f"the cluster already has exactly the data of {name}", *self.notes]
+
+    @property
+    def keeps_tokens(self) -> bool:
+        """Whether `slices` has present tokens. The plan must then be made after `BeginRestore`."""
+        return bool(token_prefixes(self.keeping.prefixes))
+
+    def slices(self) -> Iterator[Slice]:
+        """The data for the replicas."""
+        prefixes = token_prefixes(self.keeping.prefixes)
+        return with_kept_tokens(self.programs.backup.slices(), prefixes, self.changes.kept_tokens)
 
 
 class RestorePlanner:
@@ -67,7 +93,7 @@ class RestorePlanner:
         """The plan for a cluster with this data; None stands for an empty one."""
         options, source = self.options, source_of(self.backup.facts, cluster_id)
         age_ms = self._age_ms()
-        rule, elapsed_ms = self._leases(source, age_ms, is_empty=present is None)
+        rule, elapsed_ms, why_ended = self._leases(source, age_ms, is_empty=present is None)
         present = present or _NoData(self.backup.facts, cluster_id)
         programs = self._programs.plan(source, present)
         keeping = Keeping(rule, programs.prefixes)
@@ -77,36 +103,19 @@ class RestorePlanner:
             keys_only=options.keys_only,
             keeping=keeping,
             elapsed_ms=elapsed_ms,
+            why_ended=why_ended,
             programs=programs.names,
         )
         age = "" if age_ms is None else duration_text(age_ms // 1_000)
         if age and self.backup.facts.from_member:
             age = f"at least {age}"
-        notes = changes.lines_on_holders(age, self._why_leases_end(source, age))
+        notes = changes.lines_on_holders(age)
         notes += programs.notes
         return RestorePlan(keeping, elapsed_ms, changes, self._heading(source), notes, programs)
 
-    def _leases(
-        self, source: Source, age_ms: int | None, *, is_empty: bool
-    ) -> tuple[LeaseRule, int]:
-        """The rule for the replicas, and the time that has passed for the backup's leases."""
-        if self.options.leases is not None:
-            return self.options.leases, 0
-        if source is Source.ETCD and is_empty:
-            return LeaseRule.BACKUP, 0
-        # A member may have been cut off for long, and a restart or a copy renews its files.
-        if source is not Source.OTHER_CLUSTER or age_ms is None or self.backup.facts.from_member:
-            return LeaseRule.NONE, 0
-        return LeaseRule.BACKUP if is_empty else LeaseRule.LIVE, max(1, age_ms)
-
-    def _why_leases_end(self, source: Source, age: str) -> str:
-        if self.options.leases is not None:
-            return "--leases none restores no lease."
-        if source is Source.SAME_CLUSTER:
-            return "These leases have ended in this cluster."
-        if age and not self.backup.facts.from_member:
-            return f"The backup is {age} old, so the time to live of these leases is over."
-        return "The file does not tell how old its data is, so its leases count as ended."
+    def _leases(self, source: Source, age_ms: int | None, *, is_empty: bool) -> LeaseDecision:
+        mode = self.options.lease_mode
+        return decide_leases(mode, self.backup.facts, source, age_ms, is_empty=is_empty)
 
     def _heading(self, source: Source) -> str:
         facts = self.backup.facts

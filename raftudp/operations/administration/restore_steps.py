@@ -171,6 +171,8 @@ class RestoreSteps:
             if self.plan.elapsed_ms and self._backup.facts.leases:
                 self._make_plan(present)  # the answer may have taken longer than a lease lives
             yield from self._begin(expects_empty=False)
+            if self.plan.keeps_tokens:  # they may have changed during the question
+                yield from self._cancel_if_failed(self._compare_again())
             yield from self._cancel_if_failed(self._save())
         yield from self._cancel_if_failed(self._load())
         return True
@@ -231,7 +233,7 @@ class RestoreSteps:
         self._require_done(outcome)
 
     def _blocks(self) -> Iterator[RestoreBlock]:
-        slices = without_ended_leases(self._backup.slices(), self.plan.elapsed_ms)
+        slices = without_ended_leases(self.plan.slices(), self.plan.elapsed_ms)
         for block in blocks_of(self._command, slices, self._block_bytes):
             self._blocks_count += 1
             yield block

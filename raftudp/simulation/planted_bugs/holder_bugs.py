@@ -15,6 +15,7 @@ from raftudp.core.store.restores.commands import Keeping, LeaseRule
 from raftudp.core.store.restores.switch import Switch
 from raftudp.core.store.work import Stepwise
 from raftudp.operations.administration import restore_steps
+from raftudp.operations.administration.lease_modes import LeaseDecision
 from raftudp.operations.administration.restore_plan import RestorePlanner
 from raftudp.server.replica.expiry.switch_lookahead import SwitchLookahead
 from raftudp.server.replica.expiry.unapplied import UnappliedCommands
@@ -38,9 +39,9 @@ _new_switch = Switch.__init__
 
 @bug("restore-replaces-leases-by-default", ["restore options"], script=schedules.leases_by_default)
 @replaces(RestorePlanner, "_leases")
-def _as_for_empty_cluster(*_: object, **__: object) -> tuple[LeaseRule, int]:
+def _as_for_empty_cluster(*_: object, **__: object) -> LeaseDecision:
     """A cluster in use gets `--leases backup`."""
-    return LeaseRule.BACKUP, 0
+    return LeaseDecision(LeaseRule.BACKUP)
 
 
 @bug("old-lease-comes-back", ["whole file"], script=schedules.lease_runs_out_in_the_file)

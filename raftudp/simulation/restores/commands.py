@@ -30,6 +30,7 @@ from raftudp.limits import TTL_MS_MINIMUM
 from raftudp.operations.administration import restore_steps
 from raftudp.operations.administration.backup_file import BackupWriter, OwnBackup
 from raftudp.operations.administration.backup_places import InMemory
+from raftudp.operations.administration.lease_modes import LeaseMode
 from raftudp.operations.administration.restore_plan import RestoreOptions, RestorePlanner
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.instance_state import Moment
@@ -263,7 +264,8 @@ class RestoreCommand(SimulatedCommand):
     async def _do_steps(self) -> None:
         assert self.cluster is not None, "it has given the lock"
         options, cluster_id = self.options, self.cluster.cluster_id
-        chosen = RestoreOptions(options.keys_only, options.leases, options.kept_prefixes)
+        mode = None if options.leases is None else LeaseMode[options.leases.name]
+        chosen = RestoreOptions(options.keys_only, mode, options.kept_prefixes)
         planner = RestorePlanner(self.file, chosen, lambda: options.age_ms)
         self._restore = restore_steps.RestoreSteps(
             planner, cluster_id, self.restore_id, block_bytes=BLOCK_BYTES

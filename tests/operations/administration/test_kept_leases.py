@@ -12,8 +12,10 @@ from raftudp.core.store.commands import Delete, Operation, Put, PutWithTtl
 from raftudp.core.store.restores.commands import BeginRestore, Keeping, LeaseRule
 from raftudp.errors import BackupError, StoreFull
 from raftudp.feature_level import RESTORES
+from raftudp.limits import TOKEN_RECORD_PREFIX
 from raftudp.operations.administration.backup_file import OwnBackup
 from raftudp.operations.administration.comparison import BackupComparison
+from raftudp.operations.administration.omissions import LOCK_QUEUE
 from raftudp.system.marker.file_marker import FileMarker
 from tests.core.store.test_kept_leases import lease
 from tests.operations.administration.test_backup import CLUSTER, Source, backed_up
@@ -57,15 +59,17 @@ def test_the_preview_says_what_stays_and_what_comes_back(place: Path) -> None:
         "- add 2 keys: event, timed",
         "- change 1 key: data",
         "- keep 1 key held by a living lease: lock/b",
-        "- keep 1 key because of --keep: sync",
-        "- leave out 1 key of the backup: lock/a",
+        "- leave out 1 key of a lock or an election: lock/a",
+        f"  {LOCK_QUEUE.explanation}",
+        "- leave out 1 key because of --keep: sync",
+        "  They stay as they are now. To restore them, leave out --keep.",
         "- bring back 1 key with a lease: event",
         "- bring back 1 key with a time to live: timed",
     ]
     assert re.match(r"What comes back is \d+s old.*--leases none", confirm.lines[-2])
     assert [*target.held] == [b"data", b"event", b"lock/b", b"sync", b"timed"]
     run_restore(place, target, keep=(b"sync",), tell=told.append)
-    assert "- keep 1 key because of --keep: sync" in told and "exactly" not in str(told)
+    assert "- leave out 1 key because of --keep: sync" in told and "already" not in str(told)
 
 
 def test_the_preview_warns_if_a_holder_loses_its_key(place: Path) -> None:
@@ -129,7 +133,7 @@ def test_the_preview_warns_if_a_lease_hides_permanent_data(place: Path) -> None:
     target = cluster_with([*PRESENT, Put(b"event", b"permanent")])
     run_restore(place, target, Asked(), place / "before")
     run_restore(place, target, confirm := Asked(), place / "second", file="before")
-    assert "- not restore 1 key with a lease now, and none in the backup: event" in confirm.lines
+    assert "- leave out 1 key with a lease now, and none in the backup: event" in confirm.lines
     target.apply(Delete(b"event"))
     run_restore(place, target, Asked(), place / "third", file="before")
     assert target.held[b"event"].value == b"permanent"
@@ -141,3 +145,43 @@ def test_the_preview_warns_of_a_prefix_without_keys(place: Path) -> None:
     assert [line for line in confirm.lines if line.startswith("Warning")] == [
         "Warning: --keep /sync matches no key of the cluster or the backup. Did you mean sync?"
     ]
+
+
+@pytest.mark.parametrize("is_own", [True, False])
+def test_the_named_option_restores_what_is_left_out(place: Path, is_own: bool) -> None:
+    """Keys of a living lease were deleted or overwritten, and another lease has ended."""
+    saved = cluster_with([*lease(1, b"deleted", b"changed"), *lease(2, b"ended")])
+    saved.cluster = saved.cluster if is_own else CLUSTER
+    save(saved, place / "backup")
+    for option in ("--leases live", "--leases backup"):
+        target = cluster_with(lease(1, b"changed", value=b"other"))
+        left_out = run_restore(place, target, Asked(), leases=LeaseRule.NONE).left_out
+        named = {one.reason.option: one.names.encode().split(b", ") for one in left_out}
+        assert named == {"--leases backup": [b"changed", b"deleted"], "--leases live": [b"ended"]}
+        rule = LeaseRule[option.split()[1].upper()]
+        run_restore(place, target, Asked(), place / rule.name, leases=rule)
+        assert all(target.held[key].value == saved.held[key].value for key in named[option])
+        (place / "saved").unlink(missing_ok=True)
+
+
+@pytest.mark.parametrize("others", [[], [Put(b"a", b""), Put(b"z", b"")]])
+def test_tokens_are_named_and_can_be_kept(place: Path, others: list[Put]) -> None:
+    """Also one that is changed during the question."""
+
+    def tokens(value: bytes, *names: bytes) -> list[Put]:
+        return [Put(TOKEN_RECORD_PREFIX + name, value) for name in names]
+
+    save(cluster_with(others + tokens(b"old", b"removed", b"pg")), place / "backup")
+    present = [Put(b"data", b""), *tokens(b"new", b"pg", b"recent")]
+    run_restore(place, cluster_with(present), confirm := Asked())
+    assert [line.split(". ")[0] for line in confirm.lines[1:-1] if "token" in line] == [
+        "- add 1 token or user: removed",
+        "- change 1 token or user: pg",
+        "- delete 1 token or user: recent",
+        "  To keep today's tokens and passwords, add --keep raftudp/system/tokens/",
+    ]
+    target, (rotated,) = cluster_with(present), tokens(b"newer", b"pg")
+    confirm = Asked(meanwhile=lambda: target.apply(rotated))
+    run_restore(place, target, confirm, place / "second", keep=(TOKEN_RECORD_PREFIX,))
+    after = {key: item.value for key, item in target.held.items()}
+    assert after == dict([*others, rotated, *tokens(b"new", b"recent")])

@@ -57,6 +57,7 @@ from raftudp.limits import (
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.backup_places import StandardOutput
 from raftudp.operations.administration.cluster_creation import CreatedCluster
+from raftudp.operations.administration.lease_modes import LeaseMode
 from raftudp.operations.administration.replacement import Replacement
 from raftudp.operations.administration.restore import Restored, restore
 from raftudp.operations.administration.restore_blocks import blocks_of
@@ -254,6 +255,7 @@ def run_restore(
     clock = Clock()
     settings = CommandSettings(0.1, tell, clock=clock, sleep=clock.sleep)
     cluster = [("ss-0", "host:1")], FileMarker(place / "marker"), target, settings
+    mode = None if leases is None else LeaseMode[leases.name]
     replacement = Replacement(confirm or Asked(agrees=False), save_to or place / "saved")
     with patch.multiple(
         "raftudp.operations.administration.restore",
@@ -264,7 +266,7 @@ def run_restore(
             place / file,
             *cluster,
             replacement=replacement,
-            options=RestoreOptions(keys_only, leases, keep, resumes, include),
+            options=RestoreOptions(keys_only, mode, keep, resumes, include),
             **others,
         )
 

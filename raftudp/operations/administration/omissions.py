@@ -1,0 +1,142 @@
+"""What a restore leaves out: each reason, with the option that brings the data back."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from raftudp.operations.administration.change_counts import ChangeCount
+from raftudp.operations.administration.known_programs import PROGRAMS
+
+
+class Reason(NamedTuple):
+    """Why a part of a backup is not restored."""
+
+    name: str
+    """For JSON."""
+    detail: str
+    """Follows "3 keys"."""
+    why: str
+    option: str | None
+    """Brings the data back. None if no added option does."""
+    advice: str = "To restore them, use {option}."
+
+    @property
+    def explanation(self) -> str:
+        """Why, and what to do."""
+        return f"{self.why} {self.advice.format(option=self.option)}"
+
+
+_SECOND_HOLDER: Final = "To restore them, use {option}. A lock can then get a second holder."
+LIVING_LEASE: Final = Reason(
+    "living_lease",
+    "because of a living lease",
+    "A living lease keeps exactly its present keys and values, because it may be a lock.",
+    "--leases backup",
+    _SECOND_HOLDER,
+)
+NEW_LEASE: Final = Reason(
+    "new_lease",
+    "with a lease now, and none in the backup",
+    "Such a key stays, and ends with its lease.",
+    "--leases backup",
+    "To get its saved value, delete it and restore again, or use {option}.",
+)
+LOCK_QUEUE: Final = Reason(
+    "lock_queue",
+    "of a lock or an election",
+    "They would overtake the present holder.",
+    "--leases backup",
+    _SECOND_HOLDER,
+)
+KEPT_PREFIX: Final = Reason(
+    "kept_prefix",
+    "because of --keep",
+    "They stay as they are now.",
+    None,
+    "To restore them, leave out --keep.",
+)
+PROCESS_RECORD: Final = Reason(
+    "running_process",
+    "of running processes, such as locks",
+    "They belong to their processes.",
+    None,
+    "No option restores them.",
+)
+STATE_MACHINE: Final = Reason(
+    "keys_only",
+    "because of --keys-only",
+    "It stays as it is now.",
+    None,
+    "To restore it, leave out --keys-only.",
+)
+
+
+def ended_lease(why: str) -> Reason:
+    """`why` is that of the `LeaseDecision`."""
+    return Reason("ended_lease", "whose lease has ended", why, "--leases live")
+
+
+def known_program(name: str) -> Reason:
+    """For the keys of the program with this name."""
+    program = next(one for one in PROGRAMS if one.name == name)
+    why = f"Old ones can {program.harm}."
+    return Reason("known_program", f"of {name}", why, f"--include {program.option}")
+
+
+class Omission(NamedTuple):
+    """All that is left out for one reason."""
+
+    reason: Reason
+    keys: int
+    what: str
+    """Such as "3 keys whose lease has ended"."""
+    names: str
+
+    @property
+    def preview(self) -> list[str]:
+        """Its lines in the preview. Known programs have explanations of their own there."""
+        line = f"- leave out {self.what}: {self.names}"
+        is_explained = self.reason.name == "known_program"
+        return [line] if is_explained else [line, f"  {self.reason.explanation}"]
+
+    @property
+    def summary(self) -> str:
+        """Its line after the restore."""
+        return f"Not restored: {self.what}. {self.reason.explanation}"
+
+    def fields(self) -> dict[str, object]:
+        """Its fields in JSON."""
+        reason = self.reason
+        return {
+            "reason": reason.name,
+            "keys": self.keys,
+            "option": reason.option,
+            "message": self.summary,
+        }
+
+
+class Omissions:
+    """Counts the keys that are left out."""
+
+    def __init__(self) -> None:
+        self._counts: dict[Reason, ChangeCount] = {}
+        self.machine = ""
+        """The user's own state machine, if it is left out."""
+
+    def add_all(self, reason: Reason, keys: Sequence[bytes]) -> None:
+        """Count the next keys."""
+        if keys:
+            if reason not in self._counts:
+                self._counts[reason] = ChangeCount("leave out", reason.detail)
+            self._counts[reason].add_all(keys)
+
+    def found(self) -> list[Omission]:
+        """One for each reason."""
+        found = [
+            Omission(why, one.keys, one.amount, one.names) for why, one in self._counts.items()
+        ]
+        if self.machine:
+            what = f"the state machine {STATE_MACHINE.detail}"
+            found.append(Omission(STATE_MACHINE, 0, what, self.machine))
+        return found

@@ -1,0 +1,91 @@
+"""Tokens in a restore: their lines in the preview, and --keep for them.
+
+Replicas keep no prefix below `raftudp/`. So the command sends the present tokens in place of those
+of the backup.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Final
+
+from raftudp.common.key_groups import GROUPS_SHOWN
+from raftudp.core.store.keys.intervals import prefix_end
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.slices import Slice
+from raftudp.limits import TOKEN_RECORD_PREFIX
+from raftudp.operations.administration.backup_file import shown_key
+
+KEEP_TOKENS: Final = f"--keep {TOKEN_RECORD_PREFIX.decode()}"
+_END: Final = prefix_end(TOKEN_RECORD_PREFIX)
+
+
+def token_keys(keys: Sequence[bytes]) -> Sequence[bytes]:
+    """Those of the sorted keys that are records of tokens."""
+    return keys[bisect_left(keys, TOKEN_RECORD_PREFIX) : bisect_left(keys, _END)]
+
+
+def token_prefixes(prefixes: Iterable[bytes]) -> tuple[bytes, ...]:
+    """The values of --keep that are for tokens."""
+    return tuple(one for one in prefixes if one.startswith(TOKEN_RECORD_PREFIX))
+
+
+class TokenChanges:
+    """The names of the tokens that a restore changes. A token is also a user of etcd's API."""
+
+    def __init__(self) -> None:
+        self.added: Final[list[bytes]] = []
+        self.changed: Final[list[bytes]] = []
+        self.deleted: Final[list[bytes]] = []
+
+    def lines(self, *, is_in_use: bool) -> list[str]:
+        """Their part of the preview. `is_in_use`: the cluster has keys."""
+        kinds = (
+            ("add", self.added, "It can sign in again." * is_in_use),
+            ("change", self.changed, "It gets its earlier password and rights."),
+            ("delete", self.deleted, "It can't sign in any more."),
+        )
+        lines = []
+        for verb, keys, result in kinds:
+            if keys:
+                what = "1 token or user" if len(keys) == 1 else f"{len(keys)} tokens or users"
+                lines.append(f"- {verb} {what}: {names_in(keys, TOKEN_RECORD_PREFIX)}")
+                if result:
+                    lines[-1] += f". {result if len(keys) == 1 else 'Each' + result[2:]}"
+        if lines and is_in_use:
+            lines.append(f"  To keep today's tokens and passwords, add {KEEP_TOKENS}")
+        return lines
+
+
+def names_in(keys: Sequence[bytes], prefix: bytes) -> str:
+    """What follows the prefix in the first keys."""
+    names = ", ".join(shown_key(key.removeprefix(prefix)) for key in keys[:GROUPS_SHOWN])
+    return names + f", and {len(keys) - GROUPS_SHOWN} more" * (len(keys) > GROUPS_SHOWN)
+
+
+def with_kept_tokens(
+    slices: Iterable[Slice], prefixes: tuple[bytes, ...], kept: Mapping[bytes, bytes]
+) -> Iterator[Slice]:
+    """Replace the records that have these prefixes of tokens with `kept`."""
+    tokens = dict(kept)
+    for taken in slices:
+        if not (prefixes and isinstance(taken, RecordsSlice)):
+            yield taken
+            continue
+        keys, records = taken
+        start, end = bisect_left(keys, TOKEN_RECORD_PREFIX), bisect_left(keys, _END)
+        if start:
+            yield RecordsSlice(keys[:start], records[:start])
+        saved = zip(keys[start:end], records[start:end], strict=True)
+        tokens.update((key, record) for key, record in saved if not key.startswith(prefixes))
+        if end < len(keys):
+            yield from _emptied(tokens)
+            yield RecordsSlice(keys[end:], records[end:])
+    yield from _emptied(tokens)
+
+
+def _emptied(tokens: dict[bytes, bytes]) -> Iterator[RecordsSlice]:
+    # One slice for each, so that no slice gets too large.
+    for key in sorted(tokens):
+        yield RecordsSlice([key], [tokens.pop(key)])
