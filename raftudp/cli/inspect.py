@@ -17,10 +17,21 @@ from raftudp.client.inspection.json_fields import item_fields
 from raftudp.common.program import FAILED, WRONG_SETTINGS, examples, json_option, option
 from raftudp.common.sizes import size_text
 from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.records import leased_keys
+from raftudp.core.store.keys.slices import RecordsSlice
 from raftudp.errors import BackupError, ConfigurationError, DamageError, MachineError
-from raftudp.operations.administration.backup_file import BackupFacts, EtcdFacts, items_of
+from raftudp.limits import TOKEN_RECORD_PREFIX
+from raftudp.operations.administration.backup_file import (
+    BackupFacts,
+    CheckedBackup,
+    EtcdFacts,
+    items_of,
+)
 from raftudp.operations.administration.backup_formats import etcd_file_in, open_backup
 from raftudp.operations.administration.backup_places import STANDARD_STREAM, source_at
+from raftudp.operations.administration.change_counts import ChangeCount
+from raftudp.operations.administration.restore import default_plan
+from raftudp.operations.administration.restored_tokens import names_in
 from raftudp.system.disk.disk_log import SET_ASIDE
 from raftudp.system.disk.files import ReadOnlyFiles
 from raftudp.system.disk.inspection import (
@@ -51,6 +62,7 @@ _FACTS: Final = (
     "leases",
     "dropped_keys",
     "from_member",
+    "left_out",
 )
 """Fields of a backup in JSON; null if it is damaged."""
 
@@ -128,7 +140,10 @@ def _inspect_backup(path: Path, *, with_keys: bool, as_json: bool) -> None:
                 )
             _refuse(str(error), FAILED)
         if (etcd := backup.facts.etcd) is None:
-            _show_facts(backup.facts, as_json=as_json)
+            try:
+                _show_facts(backup, as_json=as_json)
+            except BackupError as error:
+                _refuse(str(error), FAILED)
         elif as_json:
             click.echo(json.dumps(_etcd_object(backup.facts, etcd)))
         else:
@@ -187,19 +202,35 @@ def _etcd_lines(facts: BackupFacts, etcd: EtcdFacts) -> list[str]:
 
 
 def _warning_lines(warnings: Iterable[str]) -> list[str]:
-    lines = []
-    for warning in warnings:
-        lines += wrap(
-            warning,
-            80,
-            initial_indent="warning      ",
-            subsequent_indent=" " * 13,
-            break_on_hyphens=False,
+    return [line for warning in warnings for line in _wrapped("warning", warning)]
+
+
+def _wrapped(label: str, text: str) -> list[str]:
+    indent = f"{label:<13}"
+    return wrap(text, 80, initial_indent=indent, subsequent_indent=" " * 13, break_on_hyphens=False)
+
+
+def _lease_lines(backup: CheckedBackup) -> list[str]:
+    leased = ChangeCount("")
+    for taken in backup.slices():
+        if isinstance(taken, RecordsSlice):
+            leased.add_all([key for key, _ in leased_keys(*taken)])
+    text = f"{backup.facts.leases:,}"
+    if leased.keys:
+        text += (
+            f" with {leased.amount}: {leased.names}. In their own cluster, a restore leaves these"
+            " keys out, unless you use --leases backup."
         )
-    return lines
+    return _wrapped("leases", text)
 
 
-def _show_facts(facts: BackupFacts, *, as_json: bool) -> None:
+def _show_facts(backup: CheckedBackup, *, as_json: bool) -> None:
+    facts, warnings, changes = backup.facts, backup.facts.data_warnings, None
+    try:
+        changes = default_plan(backup).changes
+    except BackupError as error:  # the file is intact, and options can make it restorable
+        warnings.append(str(error))
+    left_out = changes.left_out if changes else []
     cluster_id = facts.cluster.cluster_id.hex()
     dropped = facts.dropped_keys
     values = (
@@ -217,6 +248,7 @@ def _show_facts(facts: BackupFacts, *, as_json: bool) -> None:
         facts.leases,
         dropped,
         facts.from_member or None,
+        [one.fields() for one in left_out] if changes else None,
     )
     if as_json:
         click.echo(json.dumps({"kind": "backup", **dict(zip(_FACTS, values, strict=True))}))
@@ -227,14 +259,18 @@ def _show_facts(facts: BackupFacts, *, as_json: bool) -> None:
     click.echo(f"data         up to index {facts.index}, term {facts.term}")
     click.echo(f"revision     {facts.revision}")
     if facts.leases:
-        click.echo(f"leases       {facts.leases:,}; a restore leaves out those that have ended")
+        click.echo("\n".join(_lease_lines(backup)))
     if expiring := facts.leased_keys - dropped:
         click.echo(f"time to live {counted(expiring)}; a restore starts their time again")
-    if dropped:
-        click.echo(f"not restored {counted(dropped)} of running processes, such as locks")
+    if changes and changes.tokens.added:
+        names = names_in(changes.tokens.added, TOKEN_RECORD_PREFIX)
+        click.echo("\n".join(_wrapped("tokens", f"{names}; a restore replaces today's")))
+    for one in left_out:
+        text = f"{one.what}: {one.names}. {one.reason.explanation}"
+        click.echo("\n".join(_wrapped("not restored", text)))
     if facts.latest_token:
         click.echo(f"locks        latest token {facts.latest_token}")
-    for line in _warning_lines(facts.data_warnings):
+    for line in _warning_lines(warnings):
         click.echo(line)
 
 

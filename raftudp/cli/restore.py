@@ -59,7 +59,16 @@ from raftudp_shell.entry import WrongSettings
 from raftudp_shell.output import Output
 from raftudp_shell.texts import counted
 
-_FIELDS: Final = ("file", "cluster_id", "epoch", "is_new", "keys", "restored_keys", "left_out")
+_FIELDS: Final = (
+    "file",
+    "cluster_id",
+    "epoch",
+    "is_new",
+    "keys",
+    "restored_keys",
+    "left_out",
+    "preview",
+)
 
 
 @click.command(
@@ -76,6 +85,11 @@ _FIELDS: Final = ("file", "cluster_id", "epoch", "is_new", "keys", "restored_key
 @key_file_option
 @timeout_option(TIMEOUT_S, PROGRESS_TIMEOUT_HELP)
 @yes_option
+@click.option(
+    "--dry-run",
+    is_flag=True,
+    help="Only check FILE, and show what would change. Nothing is changed or created.",
+)
 @click.option(
     "--save-current",
     type=click.Path(path_type=Path),
@@ -140,6 +154,7 @@ def restore_command(
     key_file: Path | None,
     timeout: float,
     yes: str | None,
+    dry_run: bool,
     save_current: Path | None,
     keys_only: bool,
     leases: str | None,
@@ -162,6 +177,8 @@ def restore_command(
     it again.
     """
     _check_combination(file, lost, gone, resume=resume, cancel=cancel)
+    if cancel and dry_run:
+        raise click.UsageError("Give either --dry-run or --cancel.")
     if file is None:
         _cancel(servers, marker, key_file, timeout, as_json=as_json)
         return
@@ -181,7 +198,7 @@ def restore_command(
         key = optional_text(key_file)
         loss = None
         if lost is not None:
-            confirm = display.hidden_for(confirming(yes, output))
+            confirm = _ask_nothing if dry_run else display.hidden_for(confirming(yes, output))
             loss = AfterLoss(parse_cluster_id("--after-total-loss", lost), gone, confirm)
         with client_of(expected, key_file, marker) as client:
             done = restore(
@@ -193,8 +210,14 @@ def restore_command(
                 replacement=Replacement(display.hidden_for(_asking(yes, output)), save_to),
                 options=options,
                 loss=loss,
+                is_dry=dry_run,
             )
-    for notice in (*done.created.notices, *(one.summary for one in done.left_out)):
+    if dry_run:
+        click.echo(_as_json(done, file) if as_json else _dry_text(done), err=is_stdout)
+        return
+    # Without a change, the same explanations were shown just before.
+    summaries = [one.summary for one in done.left_out if done.is_changed]
+    for notice in (*done.created.notices, *summaries):
         output.note(notice)
     click.echo(_as_json(done, file) if as_json else _last_line(done, str(backup)), err=is_stdout)
 
@@ -203,7 +226,22 @@ def _as_json(done: Restored, file: Path) -> str:
     cluster_id, epoch, _ = done.created.cluster
     told = (str(file), cluster_id.hex(), epoch, done.created.is_new, done.facts.keys, done.keys)
     left_out = [one.fields() for one in done.left_out]
-    return json.dumps(dict(zip(_FIELDS, (*told, left_out), strict=True)))
+    fields = dict(zip(_FIELDS, (*told, left_out, done.preview or None), strict=True))
+    if done.preview and done.created.is_new:
+        fields.update(cluster_id=None, epoch=None)  # the restore will choose another ID
+    return json.dumps(fields)
+
+
+def _dry_text(done: Restored) -> str:
+    created = done.created
+    last = f"Dry run: nothing was changed in the cluster {created.cluster.cluster_id.hex()}"
+    if created.is_new:
+        last = "Dry run: nothing was changed. The restore would create a new cluster"
+    return "\n".join([*done.preview, last])
+
+
+def _ask_nothing(_cluster_id: bytes, _lines: Sequence[str]) -> None:
+    """A dry run needs no confirmation."""
 
 
 def _last_line(done: Restored, name: str) -> str:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, suppress
 from datetime import UTC, datetime
 from functools import partial
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from raftudp.client.inspection.data_use import data_use
 from raftudp.client.restore_requests import RestoreRequests
@@ -54,6 +54,7 @@ from raftudp.operations.administration.cluster_creation import (
     create_cluster,
     replace_lost_cluster,
 )
+from raftudp.operations.administration.dry_run import Create, find_cluster, would_change
 from raftudp.operations.administration.known_programs import PROGRAMS
 from raftudp.operations.administration.lease_modes import LeaseMode
 from raftudp.operations.administration.omissions import Omission
@@ -64,7 +65,11 @@ from raftudp.operations.administration.restore_lock import (
     Superseded,
     dismiss_command,
 )
-from raftudp.operations.administration.restore_plan import RestoreOptions, RestorePlanner
+from raftudp.operations.administration.restore_plan import (
+    RestoreOptions,
+    RestorePlan,
+    RestorePlanner,
+)
 from raftudp.operations.administration.restore_steps import (
     KEYS_ONLY,
     AskToReplace,
@@ -112,8 +117,6 @@ _PENDING: Final = (
 )
 _GIVE_UP: Final = Case("", "{state}", "", "To give it up", commands.cancel_restore)
 
-Create: TypeAlias = Callable[[NamedAddresses, Marker, AdminSteps, CommandSettings], CreatedCluster]
-
 
 class Restored(NamedTuple):
     """The result: a cluster with the data of the backup."""
@@ -125,6 +128,8 @@ class Restored(NamedTuple):
     keys: int
     """How many were restored."""
     left_out: Sequence[Omission] = ()
+    preview: Sequence[str] = ()
+    """Only after a dry run. The other fields then say what a restore would do."""
 
 
 class AfterLoss(NamedTuple):
@@ -146,6 +151,7 @@ def restore(
     options: RestoreOptions = RestoreOptions(),  # noqa: B008  # immutable
     loss: AfterLoss | None = None,
     create: Create = create_cluster,
+    is_dry: bool = False,
 ) -> Restored:
     """Restore the file into the cluster of the `expected` servers, which `create` finds or creates.
 
@@ -168,7 +174,10 @@ def restore(
             planner = RestorePlanner(backup, options, partial(_age_ms, backup.facts))
             replace_lost = _replacing(loss, marker, planner) if loss else None
             closed = settings._replace(opener=RestoreRequests(client))
-            created = (replace_lost or create)(expected, marker, AdminSteps(client), closed)
+            create = replace_lost or create
+            if is_dry:
+                create = partial(find_cluster, create)
+            created = create(expected, marker, AdminSteps(client), closed)
             if loss and created.cluster.cluster_id == loss.cluster_id:
                 raise BackupError(
                     f"No key was restored: the cluster {loss.cluster_id.hex()} still has its data."
@@ -181,7 +190,7 @@ def restore(
         except KeyboardInterrupt:
             raise BackupError(f"Interrupted. No key was changed. {advice.RUN_AGAIN}") from None
         site = commands.Site(expected, places_of(str(marker), settings.key_file))
-        return _Run(
+        run = _Run(
             planner,
             created,
             site,
@@ -189,7 +198,13 @@ def restore(
             settings,
             replacement=replacement,
             is_previewed=replace_lost is not None,
-        ).run()
+        )
+        return run.run_dry() if is_dry else run.run()
+
+
+def default_plan(backup: CheckedBackup) -> RestorePlan:
+    """The plan of a restore without options, into a new cluster. Raises BackupError."""
+    return RestorePlanner(backup, RestoreOptions(), partial(_age_ms, backup.facts)).plan(b"", None)
 
 
 def _replacing(loss: AfterLoss, marker: Marker, planner: RestorePlanner) -> Create | None:
@@ -358,7 +373,7 @@ class _Run:
         is_previewed: bool,
     ) -> None:
         """`is_previewed`: the preview was shown before the cluster was created."""
-        backup = self._backup = planner.backup
+        self._backup = planner.backup
         self._is_previewed = is_previewed
         self._created = created
         self._site = site
@@ -370,14 +385,16 @@ class _Run:
         cluster_id = created.cluster.cluster_id
         self._steps = RestoreSteps(planner, cluster_id, _new_id(planner.options, settings))
         self._lock = RestoreLock(client, settings)
-        watched = settings._replace(show_work=self._show_work)
-        self._present = PresentData(
-            AdminSteps(client), cluster_id, replacement.save_to, watched, backup.facts.size_bytes
-        )
+        self._present = self._present_with(settings._replace(show_work=self._show_work))
         self._requests = RestoreRequests(client)
         self._is_resumed = False
         if created.is_new:
             self._steps.stage = RestoreStage.CLOSED
+
+    def _present_with(self, settings: CommandSettings) -> PresentData:
+        cluster_id, size_bytes = self._created.cluster.cluster_id, self._backup.facts.size_bytes
+        source = AdminSteps(self._client)
+        return PresentData(source, cluster_id, self._replacement.save_to, settings, size_bytes)
 
     def run(self) -> Restored:
         """Do all steps. Raises BackupError, or the error of a refused confirmation."""
@@ -404,6 +421,22 @@ class _Run:
         except ClientError as error:
             raise self._failure(f"The restore of {self._backup} failed: {error}") from None
         return self._result(is_changed=True)
+
+    def run_dry(self) -> Restored:
+        """Make the preview, without the lock. Raises BackupError."""
+        is_new, steps = self._created.is_new, self._steps
+        # `_present` would take the lock whenever it shows progress.
+        present = self._present_with(self._settings)
+        try:
+            pending = None if is_new else self._requests.pending(timeout=self._settings.timeout_s)
+            is_pending = pending is not None and pending.restore_id != 0
+            is_changed = would_change(steps, present, is_new=is_new, is_pending=is_pending)
+        except KeyboardInterrupt:
+            raise BackupError("Interrupted. Nothing was changed.") from None
+        except ClientError as error:
+            raise BackupError(f"Nothing was changed. {error}") from None
+        preview = steps.plan.preview if is_changed else steps.plan.without_change
+        return self._result(is_changed=is_changed)._replace(preview=preview)
 
     def _result(self, *, is_changed: bool) -> Restored:
         changes = self._steps.plan.changes

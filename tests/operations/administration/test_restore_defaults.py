@@ -6,7 +6,9 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
+from raftudp.cli.inspect import inspect_command
 from raftudp.core.store.commands import Operation, Put
 from raftudp.core.store.keys.commands import GrantLease, PutKey, Txn
 from raftudp.core.store.restores.commands import LeaseRule, SwitchRestore
@@ -89,6 +91,14 @@ def test_time_passes_for_leases(
     assert [*after] == returning
     assert ("whose lease has ended" in shown) == (len(returning) < 2)
     assert [*restored(place, present, leases=LeaseRule.LIVE)[0]] == [b"day", b"hour"]
+
+
+def test_inspect_shows_what_a_new_cluster_does_not_get(place: Path) -> None:
+    save(place, [*LEASES, *patroni(b"old")], hours=2)
+    shown = " ".join(CliRunner().invoke(inspect_command, [str(place / "backup")]).output.split())
+    assert "leases 2 with 2 keys: day, hour." in shown
+    assert "not restored 1 key whose lease has ended: hour." in shown
+    assert "--leases live" in shown and "--include patroni" in shown
 
 
 def test_time_passes_during_the_question(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -101,6 +101,8 @@ def test_a_backup_is_of_one_moment_and_comes_back_elsewhere(tmp_path: Path) -> N
         damaged.write_bytes(file.read_bytes()[:-9])
         refused = on(new, "restore", str(damaged), "--marker", str(new.marker_file))
         assert refused.returncode == 1 and "its end is missing" in answer(refused)["error"]
+        dry = answer(on(new, *restore, "--dry-run"))
+        assert dry["is_new"] and dry["preview"][1] == "- add 3 keys: done, first, second"
         assert FileMarker(new.marker_file).read() is None
         done = answer(on(new, *restore))
         assert done["is_new"] and done["cluster_id"] != told["cluster_id"]
@@ -165,6 +167,10 @@ def test_an_older_state_comes_back_into_the_same_cluster(tmp_path: Path) -> None
         assert refused.returncode == 1 and f"--yes {cluster_id}" in answer(refused)["error"]
         assert "- add 4999 keys: key-00001, " in refused.stderr
         assert "- delete 1 key: new" in refused.stderr
+        revision = client.put("new", "1").revision
+        dry = on(cluster, *restore, "--dry-run", "--yes", cluster_id)
+        assert dry.returncode == 0 and "\n".join(answer(dry)["preview"]) in refused.stderr
+        assert client.put("new", "1").revision == revision + 1
         assert {item.key: item.value for item in client.list()} == later
 
         where = ("--servers", cluster.servers, "--key-file", str(cluster.key_file))

@@ -1,0 +1,89 @@
+"""`restore --dry-run`: the checks and steps of a restore, up to its first change."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import Any, NoReturn, TypeAlias
+
+from raftudp.client.results import Reported
+from raftudp.diagnosis.commands import NamedAddresses
+from raftudp.errors import BackupError, ClientError
+from raftudp.operations.administration.administrative_command import CommandSettings, Replicas
+from raftudp.operations.administration.cluster_creation import CreatedCluster
+from raftudp.operations.administration.replacement import PresentData
+from raftudp.operations.administration.restore_steps import AskToReplace, FetchPresent, RestoreSteps
+from raftudp.system.marker.content import Marker, MarkerContent, MarkerState
+
+Create: TypeAlias = Callable[[NamedAddresses, Marker, Replicas, CommandSettings], CreatedCluster]
+
+
+def find_cluster(
+    create: Create,
+    expected: NamedAddresses,
+    marker: Marker,
+    replicas: Replicas,
+    settings: CommandSettings,
+) -> CreatedCluster:
+    """Run `create` up to its first change. Returns the cluster that it would find or create."""
+    reader = _ReadOnlyReplicas(replicas)
+    try:
+        return create(expected, _ReadOnlyMarker(marker), reader, settings._replace(opener=reader))
+    except _WouldChange as change:
+        content = change.content or marker.read()
+    if content is None:
+        raise BackupError(f"The marker file {marker} was removed. Run the same command again.")
+    return CreatedCluster(content.cluster, content.state is MarkerState.CREATING, ())
+
+
+def would_change(
+    steps: RestoreSteps, present: PresentData, *, is_new: bool, is_pending: bool
+) -> bool:
+    """Do the steps that only read, so that `steps` has its plan. Raises ClientError."""
+    procedure = steps.run(is_new=is_new, is_pending=is_pending)
+    with suppress(StopIteration):
+        step = next(procedure)
+        while isinstance(step, FetchPresent):
+            step = procedure.send(present.fetch())
+        if isinstance(step, AskToReplace):
+            present.check_place(step.present, is_resumed=is_pending)
+        return True
+    return False
+
+
+class _WouldChange(Exception):
+    def __init__(self, content: MarkerContent | None = None) -> None:
+        self.content = content
+        """Describes the cluster, if the present marker file does not."""
+
+
+class _ReadOnlyMarker:
+    def __init__(self, marker: Marker) -> None:
+        self._marker = marker
+
+    def __str__(self) -> str:
+        return str(self._marker)
+
+    def read(self) -> MarkerContent | None:
+        return self._marker.read()
+
+    def create(self, content: MarkerContent) -> NoReturn:
+        raise _WouldChange(content)
+
+    def replace(self, expected: MarkerContent, content: MarkerContent) -> NoReturn:
+        raise _WouldChange(expected if content.cluster == expected.cluster else content)
+
+
+class _ReadOnlyReplicas:
+    def __init__(self, replicas: Replicas) -> None:
+        self._replicas = replicas
+
+    def ask_status(
+        self, servers: Sequence[str], *, timeout: float
+    ) -> Mapping[str, Reported | ClientError]:
+        return self._replicas.ask_status(servers, timeout=timeout)
+
+    def _stop(self, *_: Any, **__: Any) -> NoReturn:
+        raise _WouldChange
+
+    create_cluster = open_cluster = recover_epoch = _stop
