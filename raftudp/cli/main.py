@@ -30,6 +30,7 @@ COMMANDS: Final = {
     "lock": "raftudp.cli.lock:lock_command",
     "logs": "raftudp.cli.logs:logs",
     "offsite-backup": "raftudp.cli.offsite_backup:offsite_backup",
+    "expect-backups": "raftudp.cli.expect_backups:expect_backups",
     "recover": "raftudp.cli.recover:recover",
     "restore": "raftudp.cli.restore:restore_command",
     "serve": "raftudp.cli.serve:serve",

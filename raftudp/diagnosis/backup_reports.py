@@ -1,6 +1,7 @@
 """What a regular backup job reports about itself.
 
-The job writes its report into a key, so that it outlasts restarts of the replicas.
+The job writes its report into a key, so that it outlasts restarts of the replicas. `why`, `status`
+and the replicas' metric all read it there.
 """
 
 from __future__ import annotations
@@ -75,3 +76,16 @@ def decode_backups(values: Iterable[bytes], now_s: int) -> list[BackupReport]:
                 case _:
                     pass
     return sorted(reports, reverse=True)
+
+
+def last_backup_s(values: Iterable[bytes], now_s: int, *, unrecorded_s: int | None) -> int | None:
+    """The time of the last backup that counts; None if there is none.
+
+    `unrecorded_s` is that of a plain backup. It counts only in a cluster without a report.
+    """
+    reports = decode_backups(values, now_s)
+    if not reports:
+        return unrecorded_s
+    # One successful upload by hand must not take the place of a regular job.
+    report = next((one for one in reports if one.overdue_s or one.has_failed), reports[0])
+    return now_s - report.age_s if report.has_succeeded else None

@@ -133,7 +133,7 @@ groups:
           summary: "{{ $labels.peer }} of {{ $labels.job }} lacks more than 1,000 log entries or 8 MiB."
           description: Check the disk, the processor and the network of {{ $labels.peer }}.
 
-      # A replica forgets its last backup in a restart, so the rule looks at the whole time.
+      # A replica forgets a plain backup in a restart, so the rule looks at the whole time.
       - alert: RaftudpBackupTooOld
         expr: |
           group by (namespace, job) (raftudp_term{job=~".+"})

@@ -64,8 +64,7 @@ spec:
               env:
                 - name: KEEP
                   value: {{ .Values.backup.keep | quote }}
-                - name: RAFTUDP_OVERDUE_AFTER
-                  value: {{ (.Values.prometheusRule).backupAgeHours | default 26 | int | min 8760 }}h
+                {{- include "raftudp.env.overdue" . | nindent 16 }}
                 {{- include "raftudp.env.client" $names | nindent 16 }}
               {{- if $restic.existingSecret }}
                 # restic's memory grows with the number of processors that it uses.
@@ -147,4 +146,39 @@ spec:
                     path: ca.crt
             {{- end }}
             {{- end }}
+---
+# Tells the cluster to expect backups, so that `raftudp why` reports a CronJob that never runs.
+{{ include "raftudp.job" (list . (print $names.prefix "-expect") "raftudp.expectPod") }}
+{{- end }}
+
+{{- define "raftudp.env.overdue" -}}
+- name: RAFTUDP_OVERDUE_AFTER
+  value: {{ (.Values.prometheusRule).backupAgeHours | default 26 | int | min 8760 }}h
+{{- end }}
+
+{{- define "raftudp.expectPod" -}}
+{{- $names := include "raftudp.names" . | fromYaml -}}
+{{ include "raftudp.podMetadata" (list . (print $names.prefix "-backup") "backup" .Values.backup) }}
+spec:
+  automountServiceAccountToken: false
+  restartPolicy: OnFailure
+  {{- include "raftudp.pod" . | nindent 2 }}
+  containers:
+    - name: expect
+      {{- include "raftudp.clientImage" . | nindent 6 }}
+      # An image of 0.9.0 lacks the command. It fails until the cluster is created.
+      command:
+        - sh
+        - -c
+        - |
+          raftudp expect-backups --help >/dev/null || exit 0
+          until raftudp expect-backups{{ if (.Values.backup.restic).existingSecret }} --offsite{{ end }}; do sleep 5; done
+      env:
+        {{- include "raftudp.env.overdue" . | nindent 8 }}
+        {{- include "raftudp.env.client" $names | nindent 8 }}
+      {{- include "raftudp.container" .Values.setup.resources | nindent 6 }}
+      volumeMounts:
+        {{- include "raftudp.keyMount" $names | nindent 8 }}
+  volumes:
+    {{- include "raftudp.keyVolume" $names | nindent 4 }}
 {{- end }}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -55,14 +56,9 @@ def back_up_offsite(
         raise BackupError(
             f"The backup {saved} was uploaded, but `restic dump latest` does not fetch it. {error}"
         ) from None
-    try:
+    with suppress(ClientError):  # replicas of 0.9.0 don't read the job's report for their metric
         token = settings.random_bytes(IDENTIFIER_BYTES)
         source.report_backup(token, None, timeout=settings.timeout_s)
-    except ClientError as error:
-        settings.progress(
-            "Warning: the leader did not record this backup, so RaftudpBackupTooOld may fire"
-            f" ({error.without_advice}). Check that all replicas run and are upgraded."
-        )
     if upload.keep:
         try:
             restic.delete_old(cluster_id, upload.keep)

@@ -1,10 +1,11 @@
-"""Records the runs of a regular backup job in the cluster, for `status` and `why`."""
+"""Records the runs of a regular backup job in the cluster, for `status`, `why` and the metric."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Any
 
 from raftudp.client.udp_client import Client
@@ -14,36 +15,42 @@ from raftudp.limits import TTL_MS_MAXIMUM
 from raftudp.operations.administration.administrative_command import CommandSettings
 
 
+def update_report(
+    client: Client, overdue_s: float | None, *, is_offsite: bool, **changes: Any
+) -> None:
+    """Change a job's report, or create it. Without `overdue_s`, the recorded limit stays.
+
+    Raises ClientError.
+    """
+    key = report_key(is_offsite=is_offsite)
+    item, now_s = client.get(key), int(time.time())
+    found = decode_backups([item.value] if item else [], now_s)
+    report = found[0] if found else BackupReport(is_offsite)
+    report = report._replace(overdue_s=int(overdue_s or report.overdue_s), **changes)
+    # With a time to live, the key is not restored into another cluster.
+    client.put(key, report.encode(now_s), ttl=TTL_MS_MAXIMUM / 1000)
+    if is_offsite and overdue_s:  # only a regular job takes the place of the local one
+        client.delete(report_key(is_offsite=False))
+
+
 @contextmanager
 def recorded_run(
     client: Client, settings: CommandSettings, overdue_s: float | None, *, is_offsite: bool
 ) -> Iterator[None]:
-    """Record whether the block succeeds. Without `overdue_s`, the recorded limit stays.
-
-    A report that can't be written never stops the backup.
-    """
-    key = report_key(is_offsite=is_offsite)
-
-    def record(**changes: Any) -> None:
-        try:
-            item, now_s = client.get(key), int(time.time())
-            found = decode_backups([item.value] if item else [], now_s)
-            report = found[0] if found else BackupReport(is_offsite)
-            report = report._replace(overdue_s=int(overdue_s or report.overdue_s), **changes)
-            # With a time to live, the key is not restored into another cluster.
-            client.put(key, report.encode(now_s), ttl=TTL_MS_MAXIMUM / 1000)
-            if is_offsite and overdue_s:  # only a regular job takes the place of the local one
-                client.delete(report_key(is_offsite=False))
-        except ClientError as error:
-            if changes.get("has_succeeded"):
-                settings.progress(
-                    f"Warning: `status` and `why` may miss this backup ({error.without_advice})."
-                )
-
-    record()  # a job that is always killed becomes overdue too
+    """Record whether the block succeeds. A report that can't be written never stops the backup."""
+    record = partial(update_report, client, overdue_s, is_offsite=is_offsite)
+    with suppress(ClientError):
+        record()  # a job that is always killed becomes overdue too
     try:
         yield
     except Exception:
-        record(has_failed=True)
+        with suppress(ClientError):
+            record(has_failed=True)
         raise
-    record(has_succeeded=True, age_s=0, has_failed=False)
+    try:
+        record(has_succeeded=True, age_s=0, has_failed=False)
+    except ClientError as error:
+        settings.progress(
+            "Warning: `status`, `why` and RaftudpBackupTooOld may miss this backup"
+            f" ({error.without_advice})."
+        )

@@ -117,6 +117,7 @@ def machine_files(root: Path, wanted: MachineSettings) -> dict[str, MachineFile]
     if has_part(root, "backup", is_wanted=wanted.has_backups):
         settings["backup"] = servers
         units += ["raftudp-backup.service", "raftudp-backup.timer", "raftudp-backup-retry.service"]
+        units += ["raftudp-backup-expect.service"]
     if wanted.restic is not None:
         files[RESTIC] = MachineFile(_restic_settings(wanted.restic), 0o600)  # systemd reads it
     for name, values in settings.items():

@@ -162,7 +162,7 @@ def test_releases_share_no_name_and_no_label() -> None:
 def test_all_pods_use_the_private_registry() -> None:
     """Also those of Jobs. One image is enough."""
     pods = pod_specs(templated(*EVERYTHING, "image.repository=private/store"))
-    assert len(pods) == 6
+    assert len(pods) == 7
     for pod in pods.values():
         assert pod["imagePullSecrets"] == [{"name": "registry"}]
         assert pod["containers"][0]["image"] == "private/store:20250101"
@@ -305,7 +305,7 @@ def test_jobs_refuse_sidecars_and_get_their_values() -> None:
     values = "setup.podAnnotations.mesh=false,backup.podAnnotations.mesh=false"
     pods = pod_templates(templated("backup.enabled=true", values))
     jobs = [pod["metadata"] for pod in pods if "restartPolicy" in pod["spec"]]
-    assert len(jobs) == 3
+    assert len(jobs) == 4
     for job in jobs:
         assert job["labels"]["sidecar.istio.io/inject"] == "false"
         assert job["annotations"] == {"linkerd.io/inject": "disabled", "mesh": "false"}

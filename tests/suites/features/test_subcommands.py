@@ -168,6 +168,20 @@ def test_a_backup_stays_if_it_cannot_be_uploaded(run: Program) -> None:
     assert "offsite" in run(f"inspect {file} --keys")
 
 
+@runs("expect-backups")
+def test_a_backup_job_that_never_runs_is_reported(run: Program) -> None:
+    report = "raftudp/system/certificates/backups/off-site"
+    run.client.delete(report)  # the tests share the cluster
+    assert "add --overdue-after" in run("expect-backups", status=2)
+    run("expect-backups --offsite --overdue-after 26h")
+    assert "No off-site backup has succeeded yet" in run("why --check")
+    run("expect-backups --offsite --overdue-after 1s")
+    wait_until(lambda: run.client.explain().cause == "backup-overdue")
+    run("expect-backups --offsite --overdue-after 1s")
+    run("why --check", status=1)
+    assert run.client.delete(report)
+
+
 @runs("keygen", "serve", "init")
 def test_a_cluster_is_made_by_hand(run: Program) -> None:
     (port,) = free_ports(1)

@@ -15,10 +15,12 @@ from pathlib import Path
 import pytest
 
 from raftudp.client.steps import AdminSteps
+from raftudp.diagnosis.backup_reports import report_key
 from raftudp.errors import BackupError
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.backup import back_up
 from raftudp.operations.administration.backup_places import InMemory
+from raftudp.operations.administration.regular_backups import update_report
 from tests.suites.integration.replicas import (
     ROOT,
     STABLE_LEADER,
@@ -70,6 +72,24 @@ def test_only_a_backup_that_was_saved_counts(cluster: RealCluster, tmp_path: Pat
         assert LAST_BACKUP not in metrics(cluster, leader)
         back_up(AdminSteps(client), tmp_path / "backup", CommandSettings())
     wait_until(lambda: metrics(cluster, leader).get(LAST_BACKUP, 0) > cluster.started_s[leader] - 1)
+
+
+def test_a_plain_backup_does_not_hide_an_old_upload(cluster: RealCluster, tmp_path: Path) -> None:
+    """Each replica has the time of the job's report, and none before the first success."""
+
+    def times() -> set[float | None]:
+        return {metrics(cluster, name).get(LAST_BACKUP) for name in cluster.names}
+
+    with cluster.client() as client:
+        update_report(client, 3600, is_offsite=True)
+        back_up(AdminSteps(client), tmp_path / "backup", CommandSettings())
+        wait_until(lambda: times() == {None})
+        update_report(client, 3600, is_offsite=True, has_succeeded=True, age_s=7200)
+        back_up(AdminSteps(client), tmp_path / "backup", CommandSettings())
+        key = report_key(is_offsite=True)
+        (report,) = client.list(key)
+        wait_until(lambda: times() == {json.loads(report.value)["since_s"]})
+        client.delete(key)
 
 
 def test_the_leader_reports_a_dead_member(cluster: RealCluster) -> None:

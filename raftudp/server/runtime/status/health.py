@@ -77,7 +77,7 @@ GAUGES: Final = {
     "members": "members of the cluster",
     "members_vacant": "members that lost their data and do not vote again yet",
     "failures_tolerated": "how many more members can fail; only the leader reports it",
-    "last_backup_timestamp_seconds": "when this process last learnt of a saved or uploaded backup",
+    "last_backup_timestamp_seconds": "when the last backup that counts was saved or uploaded",
     "lives": "1, plus the times that this process discarded its data and started empty",
 }
 PEER_GAUGES: Final = {

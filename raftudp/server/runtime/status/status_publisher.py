@@ -9,6 +9,7 @@ from typing import Final
 from raftudp.common.clock import time_of_day_us
 from raftudp.common.recent_maximum import RecentMaximum
 from raftudp.core.consensus.outputs import ServerStatus
+from raftudp.diagnosis.backup_reports import last_backup_s, report_key
 from raftudp.diagnosis.commands import NO_SITE, Site
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.level_figure import level_figure
@@ -75,7 +76,7 @@ class StatusPublisher:
         self._site = site
         self._restore_log = RestoreLog(telemetry, site)
         self._disk = disk
-        self._last_backup_s = 0
+        self._unrecorded_backup_s: int | None = None
         self._history_age = HistoryAge()
         self._dropped, self._dropped_us = 0, now_us - DROPS_TOLD_US
         """The requests that were dropped so far, and when that number last rose."""
@@ -240,11 +241,17 @@ class StatusPublisher:
 
     def _occasional_gauges(self) -> dict[str, int]:
         """The gauges that are left out while they have no value: a 0 would raise an alert."""
+        now_s, store = time_of_day_us() // 1_000_000, self._replica.state_machine
         if self._replica.service.reads.take_saved_backup():
-            self._last_backup_s = time_of_day_us() // 1_000_000
+            self._unrecorded_backup_s = now_s
+        reports = (store.get(report_key(is_offsite=kind)) for kind in (True, False))
         gauges = {
             "failures_tolerated": self._telemetry.silent_members.failures_tolerated,
-            "last_backup_timestamp_seconds": self._last_backup_s or None,
+            "last_backup_timestamp_seconds": last_backup_s(
+                (item.value for item in reports if item),
+                now_s,
+                unrecorded_s=self._unrecorded_backup_s,
+            ),
         }
         return {name: value for name, value in gauges.items() if value is not None}
 

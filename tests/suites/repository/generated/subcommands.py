@@ -23,7 +23,7 @@ SECTIONS = {
     "Use a cluster": ("up", "shell", "lock", "lease run", "completion"),
     "Run replicas and gateways": ("keygen", "serve", "setup", "http", "etcd", "access"),
     "Administer a cluster": (
-        *("init", "recover", "backup", "offsite-backup"),
+        *("init", "recover", "backup", "offsite-backup", "expect-backups"),
         *("restore", "inspect", "skip", "logs"),
     ),
     "Test and measure": ("benchmark", "simulate", "timeline"),
