@@ -479,7 +479,7 @@ TOTAL_LOSS = Case(
     "{check}" + _ALSO_LATER + " If no server has data, the data of {cluster} is lost."
     " If Patroni used it, follow"
     " raftudp/docs/guides/etcd/patroni.md#restore-after-a-total-loss:"
-    " its last primary must start first, or rows can be lost.",
+    " after the restore, it waits until you choose its primary.",
     "To create a new cluster from a backup",
     commands.restore_after_loss,
     is_urgent=True,

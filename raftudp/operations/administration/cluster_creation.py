@@ -10,7 +10,7 @@ administrator can replace the lost cluster by a new one.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Final, NamedTuple
 
 from raftudp.common.sentences import Names, listed
@@ -67,14 +67,16 @@ def create_cluster(
     marker: Marker,
     replicas: Replicas,
     settings: CommandSettings = DEFAULT_SETTINGS,
+    *,
+    before_creation: Callable[[], object] = tuple,
 ) -> CreatedCluster:
     """Create a cluster of the `expected` servers, (name, `host:port`) each, or finish its creation.
 
     It is safe to run this again, or twice at the same time. Raises FoundingError, whose text says
-    what to do.
+    what to do. `before_creation` is called when all servers answer, and can refuse with an error.
     """
     creation = _Creation(expected, marker, replicas, settings)
-    return creation.continue_from(marker.read() or creation.begin())
+    return creation.continue_from(marker.read() or creation.begin(before_creation))
 
 
 def replace_lost_cluster(
@@ -87,6 +89,7 @@ def replace_lost_cluster(
     gone: Collection[str] = (),
     confirm: Confirm,
     stays_empty: bool = True,
+    before_creation: Callable[[], object] = tuple,
 ) -> CreatedCluster:
     """Create a new, empty cluster in place of the one with the ID `lost`, whose data no server has:
     all expected servers must answer and be empty.
@@ -97,7 +100,7 @@ def replace_lost_cluster(
     """
     creation = _Creation(expected, marker, replicas, settings, gone=gone)
     creation.stays_empty = stays_empty
-    return creation.continue_from(creation.replace_lost(lost, confirm))
+    return creation.continue_from(creation.replace_lost(lost, confirm, before_creation))
 
 
 class _MemberProgress(NamedTuple):
@@ -158,7 +161,7 @@ class _Creation(AdministrativeCommand):
 
     # -- a new cluster ----------------------------------------------------------------------------
 
-    def begin(self) -> MarkerContent:
+    def begin(self, before_creation: Callable[[], object]) -> MarkerContent:
         """Wait for all expected servers, then create the marker file."""
         answers = self._wait_for_all()
         if any(answer.cluster is not None for answer in answers.values()):
@@ -167,6 +170,7 @@ class _Creation(AdministrativeCommand):
             if (earlier := self._marker.read()) is None:
                 raise FoundingError(str(objection))
             return earlier
+        before_creation()
         content = self._new_content(answers)
         if self._marker.create(content):
             self._say(f"creating the cluster {content.cluster.cluster_id.hex()}")
@@ -243,7 +247,9 @@ class _Creation(AdministrativeCommand):
 
     # -- after a total loss -----------------------------------------------------------------------
 
-    def replace_lost(self, lost: bytes, confirm: Confirm) -> MarkerContent:
+    def replace_lost(
+        self, lost: bytes, confirm: Confirm, before_creation: Callable[[], object]
+    ) -> MarkerContent:
         """Replace the marker file's cluster, whose data no server has any more."""
         content = self._marker.read()
         if content is None:
@@ -264,6 +270,7 @@ class _Creation(AdministrativeCommand):
                 " out one of them."
             )
         self._require_all_empty(content)
+        before_creation()
         confirm(lost, self._confirmation_lines(content))
         # In a later recovery epoch than the first, revisions begin above those of the lost cluster.
         epoch = content.cluster.epoch + (content.state is not MarkerState.CREATING)

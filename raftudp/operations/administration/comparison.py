@@ -93,9 +93,11 @@ class BackupComparison:
         elapsed_ms: int = 0,
         why_ended: str = "",
         programs: Mapping[bytes, str] = {},
+        edited_out: Mapping[str, Sequence[bytes]] = {},
     ) -> None:
         """`elapsed_ms` and `why_ended` are those of the `LeaseDecision`. `programs` has the
-        prefixes that are kept for known programs, with their names.
+        prefixes that are kept for known programs, with their names. `edited_out` has their keys
+        that only the file of `backup` has.
         """
         self._present, self._backup, self._keeping = present, backup, keeping
         now, facts = present.facts, backup.facts
@@ -112,7 +114,7 @@ class BackupComparison:
         self._of_programs = {name: ChangeCount("keep", f"of {name}") for name in programs.values()}
         self._program_reasons = {name: omissions.known_program(name) for name in programs.values()}
         self._ended_lease = omissions.ended_lease(why_ended)
-        self._omissions = omissions.Omissions()
+        self._omissions = omissions.Omissions(edited_out)
         self.tokens: Final = TokenChanges()
         self.kept_tokens: Final[dict[bytes, bytes]] = {}
         """The present records of the tokens that stay because of --keep."""
@@ -127,7 +129,7 @@ class BackupComparison:
         staying_leases = now.leases * keeping.has_living_leases
         self.memory_bytes = facts.memory_bytes + KEY_MEMORY_BYTES * (staying_leases - facts.leases)
         """What the data counts for the data limit after the restore."""
-        self.keeps_difference = False
+        self.keeps_difference = bool(edited_out)
         """Whether the data will differ from that of the backup. Locks are not data."""
         has_other_machine = bool(facts.machine) and now.machine_digest != facts.machine_digest
         self.replaces_machine: Final = has_other_machine and not keys_only

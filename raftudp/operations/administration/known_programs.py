@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import re
-import shlex
 from bisect import bisect
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
 from raftudp.core.store.keys.records import key_value_of
 from raftudp.core.store.keys.slices import RecordsSlice
-from raftudp.errors import BackupError
-from raftudp.operations.administration.backup_file import CheckedBackup, shown_key
+from raftudp.operations.administration.backup_file import CheckedBackup
 
 
 class KnownProgram(NamedTuple):
@@ -29,12 +27,21 @@ class KnownProgram(NamedTuple):
     harm: str
     """What its old keys can do."""
     steps_after_loss: str
+    """`{name}` is the last part of the folder."""
     steps_after_restore: str = ""
+    guard: tuple[tuple[bytes, bytes], ...] = ()
+    """Names and values that keep it from choosing a leader. A folder that was lost gets them."""
+    identity: bytes = b""
+    """The name of a key that a lost folder gets back. It is empty if the backup lacks it."""
 
     @property
     def option(self) -> str:
         """Its name for --include."""
         return self.name.lower()
+
+    def owns(self, name: bytes) -> bool:
+        """Whether a key with this name in its folder is one of its own."""
+        return re.fullmatch(self.own_names, name) is not None
 
 
 PROGRAMS: Final = (
@@ -53,9 +60,14 @@ PROGRAMS: Final = (
         rb"|members/[^/]+",
         has_namespace=True,
         harm="promote a standby that lacks rows",
-        steps_after_loss="Stop Patroni on all machines. After the restore, start it on the last"
-        " primary only. When that one leads, start the others. See"
+        steps_after_loss="To choose its last primary, run `patronictl failover {name} --candidate"
+        " MEMBER`. If you have removed that cluster, run `patronictl remove {name}`. See"
         " raftudp/docs/guides/etcd/patroni.md#restore-after-a-total-loss.",
+        # The last leader's WAL position. In every mode, a member that lags behind it is promoted
+        # only by a manual failover. The new leader overwrites it. A `sync` that names nobody would
+        # only work in synchronous mode, and `pause` would need an old `config`.
+        guard=((b"status", b'{"optime":%d}' % (2**63 - 1)),),
+        identity=b"initialize",  # without it, a member with an empty directory runs initdb
     ),
     KnownProgram(
         "Kubernetes",
@@ -105,13 +117,14 @@ def find_folders(data: CheckedBackup) -> Folders:
 
 def prefixes_for(
     folders: Folders, all_data: Sequence[CheckedBackup], kept: tuple[bytes, ...]
-) -> Folders:
+) -> tuple[Folders, set[bytes]]:
     """The widest prefixes that cover the programs' keys, and no other key unless it is `kept`.
 
-    These are namespaces, folders or single keys. Raises BackupError if there are none.
+    These are namespaces, folders or single keys. Also returns the keys that have no such prefix,
+    as `config` beside `config.bak`.
     """
     if not folders:
-        return {}
+        return {}, set()
     widest = {folder: _widest(folder, program) for folder, program in folders.items()}
     candidates = {*folders, *widest.values()}
     own: dict[bytes, bytes] = {}
@@ -119,19 +132,24 @@ def prefixes_for(
     for key in _keys_below(all_data, {*widest.values()}):
         parents = _parents(key)
         for folder in filter(folders.__contains__, parents):
-            if re.fullmatch(folders[folder].own_names, key[len(folder) :]):
+            if folders[folder].owns(key[len(folder) :]):
                 own[key] = folder
         if key not in own and not key.startswith(kept):
             shared.update(candidates.intersection(parents))
     single = {key: folders[folder] for key, folder in own.items() if folder in shared}
-    for key in _keys_below(all_data, single):
-        if key not in own and not key.startswith(kept):
-            raise _inseparable(key, *next(one for one in single.items() if key.startswith(one[0])))
-    return single | {
+    inseparable = {
+        prefix
+        for key in _keys_below(all_data, single)
+        if key not in own and not key.startswith(kept)
+        for prefix in single
+        if key.startswith(prefix)
+    }
+    whole = {
         folder if widest[folder] in shared else widest[folder]: program
         for folder, program in folders.items()
         if folder not in shared
     }
+    return {key: one for key, one in single.items() if key not in inseparable} | whole, inseparable
 
 
 def shortened(
@@ -176,12 +194,3 @@ def _keys_below(all_data: Sequence[CheckedBackup], prefixes: Collection[bytes]) 
         for data in all_data:
             for keys, _ in _records(data):
                 yield from (key for key in keys if key.startswith(wanted))
-
-
-def _inseparable(other: bytes, own: bytes, program: KnownProgram) -> BackupError:
-    return BackupError(
-        f"The key {shown_key(own)} of {program.name} must stay as it is. A restore keeps whole"
-        f" prefixes, so it can't restore {shown_key(other)}. You can copy that key from the backup"
-        " later, with `raftudp export --from`. To leave it as it is too, add this to the same"
-        f" command:\n--keep {shlex.quote(other.decode(errors='replace'))}"
-    )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from raftudp.operations.administration.change_counts import ChangeCount
@@ -119,10 +119,13 @@ class Omission(NamedTuple):
 class Omissions:
     """Counts the keys that are left out."""
 
-    def __init__(self) -> None:
+    def __init__(self, of_programs: Mapping[str, Sequence[bytes]]) -> None:
+        """It begins with these keys of known programs."""
         self._counts: dict[Reason, ChangeCount] = {}
         self.machine = ""
         """The user's own state machine, if it is left out."""
+        for name, keys in of_programs.items():
+            self.add_all(known_program(name), keys)
 
     def add_all(self, reason: Reason, keys: Sequence[bytes]) -> None:
         """Count the next keys."""

@@ -1,19 +1,28 @@
-"""Decides what a restore does with the keys of known programs."""
+"""Decides what a restore does with the keys of known programs.
+
+A folder that the cluster has stays as it is. A folder that only the backup has is *lost*: its keys
+are left out, and it gets the program's guard. The guard is sent as a part of the backup, so the
+switch writes it.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+import shlex
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import NamedTuple
 
+from raftudp.core.store.keys.records import KeyValue, key_value_of, record_of
 from raftudp.core.store.restores.commands import Source
 from raftudp.errors import BackupError
 from raftudp.limits import RESTORE_KEPT_BYTES_MAXIMUM, RESTORE_KEPT_PREFIXES_MAXIMUM
 from raftudp.operations.administration.backup_file import CheckedBackup, shown_key
 from raftudp.operations.administration.change_counts import EXAMPLES
+from raftudp.operations.administration.edited_backup import EditedBackup, Edits, records_of
 from raftudp.operations.administration.known_programs import (
     PROGRAMS,
     Folders,
+    KnownProgram,
     find_folders,
     prefixes_for,
     shortened,
@@ -31,6 +40,8 @@ class ProgramPlan(NamedTuple):
     """The program of each prefix that is kept for one."""
     notes: Sequence[str]
     """Lines for the preview."""
+    left_out: Mapping[str, Sequence[bytes]]
+    """The keys of the file that `backup` lacks or has changed, by the name of their program."""
 
 
 class ProgramKeys:
@@ -51,17 +62,86 @@ class ProgramKeys:
         running = find_folders(present)
         # A program that only etcd's snapshot has is moving here, and needs its keys.
         found = running if source is Source.ETCD else {**self._saved_folders, **running}
-        kept = {folder: one for folder, one in found.items() if one.option not in self._included}
-        chosen, all_data = self._chosen, (self._backup, present)
-        of_programs = prefixes_for(kept, all_data, chosen)
+        lost = {folder: one for folder, one in found.items() if one.guard and folder not in running}
+        unused = _without_keys(present, self._chosen) if lost else ()
+        needed = {key for folder, one in lost.items() for key in _written(folder, one)}
+        # Where --keep has nothing to keep, it must not open the store without the guard.
+        yielding = tuple(one for one in unused if any(key.startswith(one) for key in needed))
+        chosen = tuple(one for one in self._chosen if one not in yielding)
+        guarded = {
+            folder: one
+            for folder, one in lost.items()
+            if not any(key.startswith(chosen) for key in _written(folder, one))
+        }
+        edits = self._guards(guarded)
+        if yielding:
+            narrower, left_out = _around(needed, yielding, self._backup)
+            chosen, edits = (*chosen, *narrower), edits | dict.fromkeys(left_out)
+        kept = {
+            folder: one
+            for folder, one in found.items()
+            if one.option not in self._included and folder not in guarded
+        }
+        all_data = self._edited(edits), present
+        of_programs, inseparable = prefixes_for(kept, all_data, chosen)
         if len(chosen) + len(of_programs) > RESTORE_KEPT_PREFIXES_MAXIMUM:
             of_programs = shortened(of_programs, all_data, chosen)
+        if inseparable:  # the replicas can't keep these, so they get the present records again
+            edits |= dict.fromkeys(inseparable)
+            edits |= {key: record for key, record in records_of(present) if key in inseparable}
         prefixes = _joined(chosen, of_programs)
         names = {prefix: one.name for prefix, one in of_programs.items()}
-        notes = [*self._lines_on_programs(found, running), *self._lines_on_moves(found, prefixes)]
-        return ProgramPlan(self._backup, prefixes, names, notes)
+        waiting = {*guarded, *_still_guarded(running, present)}
+        notes = [
+            *self._lines_on_programs(found, running, waiting),
+            *self._lines_on_moves(found, prefixes),
+        ]
+        return ProgramPlan(
+            self._edited(edits), prefixes, names, notes, self._left_out(edits, found)
+        )
 
-    def _lines_on_programs(self, found: Folders, running: Folders) -> Iterator[str]:
+    def _left_out(self, edits: Edits, found: Folders) -> dict[str, list[bytes]]:
+        left_out: dict[str, list[bytes]] = {}
+        for key, record in records_of(self._backup) if edits else ():
+            if key not in edits:
+                continue
+            new = edits[key]
+            if new is None or key_value_of(key, new).value != key_value_of(key, record).value:
+                one = next((one for folder, one in found.items() if key.startswith(folder)), None)
+                if one is not None and one.option not in self._included:
+                    left_out.setdefault(one.name, []).append(key)
+        return left_out
+
+    def _edited(self, edits: Edits) -> CheckedBackup:
+        return EditedBackup(self._backup, {**edits}) if edits else self._backup
+
+    def _guards(self, folders: Folders) -> dict[bytes, bytes | None]:
+        """The edits that replace the keys of these folders with their guards."""
+        if not folders:
+            return {}
+        revision, all_folders = max(1, self._backup.facts.revision), tuple(folders)
+
+        def new(key: bytes, value: bytes) -> bytes:
+            return record_of(revision, KeyValue(key, value, revision, revision, 1, 0))
+
+        edits: dict[bytes, bytes | None] = {}
+        for folder, one in folders.items():
+            for name, value in ((one.identity, b""), *one.guard):
+                edits[folder + name] = new(folder + name, value)
+        for key, record in records_of(self._backup):
+            if not key.startswith(all_folders):
+                continue
+            for folder in filter(key.startswith, folders):
+                one = folders[folder]
+                if key == folder + one.identity:
+                    edits[key] = new(key, key_value_of(key, record).value)
+                elif one.option not in self._included and one.owns(key[len(folder) :]):
+                    edits.setdefault(key, None)
+        return edits
+
+    def _lines_on_programs(
+        self, found: Folders, running: Folders, waiting: Collection[bytes]
+    ) -> Iterator[str]:
         for program in PROGRAMS:
             folders = sorted(folder for folder, one in found.items() if one is program)
             if not folders:
@@ -71,7 +151,7 @@ class ProgramKeys:
             shown += " and others" * (len(undecided) > EXAMPLES)
             what = f"keys of {program.name} below {shown}"
             if not undecided:
-                yield f"Found keys of {program.name}. --keep leaves them as they are."
+                yield f"Found keys of {program.name}. Because of --keep, they are not restored."
             elif program.option in self._included:
                 yield f"Warning: --include restores the {what}. Old ones can {program.harm}."
             else:
@@ -79,12 +159,12 @@ class ProgramKeys:
                     f"Found {what}. They are not restored, because old ones can {program.harm}. To"
                     f" restore them anyway, add --include {program.option}."
                 )
-            if lost := [folder for folder in folders if folder not in running]:
-                yield (
-                    f"Warning: this cluster has no record of who leads in {shown_key(lost[0])}"
-                    f"{' and others' * (len(lost) > 1)}. {program.steps_after_loss}"
-                )
-            elif program.steps_after_restore:
+            lost = [folder for folder in folders if folder not in running or folder in waiting]
+            for folder in lost[:EXAMPLES]:
+                yield _line_on_loss(folder, program, is_guarded=folder in waiting)
+            if len(lost) > EXAMPLES:
+                yield f"The same applies to {', '.join(map(shown_key, lost[EXAMPLES:]))}."
+            if not lost and program.steps_after_restore:
                 yield program.steps_after_restore
 
     def _lines_on_moves(self, found: Folders, prefixes: tuple[bytes, ...]) -> list[str]:
@@ -100,13 +180,76 @@ class ProgramKeys:
         ]
 
 
+def _line_on_loss(folder: bytes, program: KnownProgram, *, is_guarded: bool) -> str:
+    # Citus adds the number of a group to the name of the cluster.
+    *_, above, last = ["", *folder.decode(errors="replace").split("/")[:-1]]
+    name = shlex.quote(last)
+    if last.isdigit() and folder.count(b"/") > 3:
+        name = f"{shlex.quote(above)} --group {last}"
+    if is_guarded:
+        state = f"That cluster of {program.name} will wait until you choose its leader. "
+    elif program.guard:
+        state = (
+            f"Because of --keep, that cluster of {program.name} can {program.harm}. Leave out"
+            " --keep, unless you have removed that cluster."
+        )
+    else:
+        state = ""
+    steps = program.steps_after_loss.format(name=name) if is_guarded or not state else ""
+    return (
+        f"Warning: this cluster has no record of who leads in {shown_key(folder)}. {state}{steps}"
+    )
+
+
+def _written(folder: bytes, program: KnownProgram) -> list[bytes]:
+    """The keys that a guarded folder has."""
+    return [folder + program.identity, *(folder + name for name, _ in program.guard)]
+
+
+def _still_guarded(running: Folders, present: CheckedBackup) -> Iterator[bytes]:
+    """The folders that have the guard of an earlier restore."""
+    guards = {
+        folder + name: (folder, value)
+        for folder, one in running.items()
+        for name, value in one.guard
+    }
+    for key, record in records_of(present) if guards else ():
+        if key in guards and key_value_of(key, record).value == guards[key][1]:
+            yield guards[key][0]
+
+
+def _without_keys(data: CheckedBackup, prefixes: tuple[bytes, ...]) -> tuple[bytes, ...]:
+    for key, _ in records_of(data) if prefixes else ():
+        if key.startswith(prefixes):
+            prefixes = tuple(one for one in prefixes if not key.startswith(one))
+    return prefixes
+
+
+def _around(
+    needed: Collection[bytes], prefixes: tuple[bytes, ...], backup: CheckedBackup
+) -> tuple[list[bytes], list[bytes]]:
+    """Narrower prefixes for the backup's keys below `prefixes`, which cover no `needed` key. Also
+    returns the keys that have none. Unlike edits, prefixes are known to --resume.
+    """
+    taken = {key[:end] for key in needed for end in range(len(key) + 1)}
+    narrower, without = set(), []
+    for key, _ in records_of(backup):
+        if key.startswith(prefixes) and key not in needed:
+            starts = (key[:end] for end in range(len(key) + 1))
+            if free := next((one for one in starts if one not in taken), None):
+                narrower.add(free)
+            else:
+                without.append(key)
+    return sorted(narrower), without
+
+
 def _joined(chosen: tuple[bytes, ...], of_programs: Folders) -> tuple[bytes, ...]:
     prefixes = (*chosen, *sorted(one for one in of_programs if not one.startswith(chosen)))
     if (
         len(prefixes) > RESTORE_KEPT_PREFIXES_MAXIMUM
         or sum(map(len, prefixes)) > RESTORE_KEPT_BYTES_MAXIMUM
     ):
-        names = " and ".join(sorted({one.name for one in of_programs.values()}))
+        names = " and ".join(sorted({one.name for one in of_programs.values()})) or "--keep"
         raise BackupError(
             f"The keys of {names} must stay as they are, but a restore can't keep {len(prefixes)}"
             f" prefixes such as {shown_key(prefixes[-1])}. Give --keep a shorter prefix that covers"

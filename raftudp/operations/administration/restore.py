@@ -45,6 +45,7 @@ from raftudp.operations.administration.administrative_command import (
     AdministrativeCommand,
     CommandSettings,
     Confirm,
+    say_nothing,
 )
 from raftudp.operations.administration.backup_file import BackupFacts, CheckedBackup
 from raftudp.operations.administration.backup_formats import open_backup
@@ -150,7 +151,7 @@ def restore(
     replacement: Replacement,
     options: RestoreOptions = RestoreOptions(),  # noqa: B008  # immutable
     loss: AfterLoss | None = None,
-    create: Create = create_cluster,
+    create: Create | None = None,
     is_dry: bool = False,
 ) -> Restored:
     """Restore the file into the cluster of the `expected` servers, which `create` finds or creates.
@@ -172,9 +173,10 @@ def restore(
                 options = _with_pending_options(options, client, settings.timeout_s)
             _require_able_servers(backup, expected, client, settings.progress)
             planner = RestorePlanner(backup, options, partial(_age_ms, backup.facts))
-            replace_lost = _replacing(loss, marker, planner) if loss else None
+            check = partial(_require_restorable, planner, expected, client)
+            replace_lost = _replacing(loss, marker, planner, check) if loss else None
             closed = settings._replace(opener=RestoreRequests(client))
-            create = replace_lost or create
+            create = replace_lost or create or partial(create_cluster, before_creation=check)
             if is_dry:
                 create = partial(find_cluster, create)
             created = create(expected, marker, AdminSteps(client), closed)
@@ -207,7 +209,25 @@ def default_plan(backup: CheckedBackup) -> RestorePlan:
     return RestorePlanner(backup, RestoreOptions(), partial(_age_ms, backup.facts)).plan(b"", None)
 
 
-def _replacing(loss: AfterLoss, marker: Marker, planner: RestorePlanner) -> Create | None:
+def _require_restorable(planner: RestorePlanner, servers: NamedAddresses, client: Client) -> None:
+    """Raises BackupError with all reasons for which a new cluster would not get the backup."""
+    reasons = []
+    # Some servers may have started after the first check.
+    for check in (
+        partial(_require_able_servers, planner.backup, servers, client, say_nothing),
+        partial(planner.plan, b"", None),
+    ):
+        try:
+            check()
+        except BackupError as error:
+            reasons.append(str(error))
+    if reasons:
+        raise BackupError("\n".join([*reasons, "No cluster was created."]))
+
+
+def _replacing(
+    loss: AfterLoss, marker: Marker, planner: RestorePlanner, check: Callable[[], None]
+) -> Create | None:
     """The function that replaces the lost cluster, after a question with the preview. None if the
     marker file does not name that cluster, as on new machines or in a second run.
     """
@@ -224,6 +244,7 @@ def _replacing(loss: AfterLoss, marker: Marker, planner: RestorePlanner) -> Crea
         gone=loss.gone,
         confirm=confirm,
         stays_empty=False,
+        before_creation=check,
     )
 
 
@@ -299,24 +320,29 @@ def _require_able_servers(
             f"Upgrade or stop {old}: an earlier version of raftudp gets no data from this cluster,"
             " and answers stale reads with the data from before."
         )
-    elif old:
-        raise BackupError(
-            f"No key was restored: {old} {old:runs|run} an earlier version of raftudp. Upgrade all"
-            " replicas first, or use `raftudp restore` of their version."
+    reasons = []
+    if old and level < FLOOR:
+        reasons.append(
+            f"{old} {old:runs|run} an earlier version of raftudp. Upgrade all replicas first, or"
+            " use `raftudp restore` of their version."
         )
     # The keys of the system may be above the limit of a full store. etcd has none.
     needed_bytes = facts.memory_bytes - (0 if facts.etcd else SYSTEM_RESERVE_BYTES)
-    for name, answer in answers.items():
-        use = data_use(answer)
-        if use is not None and needed_bytes > use.data_bytes_maximum:
-            etcd = facts.etcd
-            largest = f" The largest keys are {', '.join(etcd.largest_keys)}." if etcd else ""
-            raise BackupError(
-                f"No key was restored: the keys of {backup} need {size_text(facts.memory_bytes)},"
-                f" and the data limit of {name} is {size_text(use.data_bytes_maximum)}.{largest}"
-                " Give the replicas more memory: see"
-                " raftudp/docs/reference/limits.md#how-much-data-fits."
-            )
+    limits = [
+        f"the data limit of {name} is {size_text(use.data_bytes_maximum)}"
+        for name, answer in answers.items()
+        if (use := data_use(answer)) is not None and needed_bytes > use.data_bytes_maximum
+    ]
+    if limits:
+        etcd = facts.etcd
+        largest = f" The largest keys are {', '.join(etcd.largest_keys)}." if etcd else ""
+        reasons.append(
+            f"the keys of {backup} need {size_text(facts.memory_bytes)}, and"
+            f" {', and '.join(limits)}.{largest} Give the replicas more memory: see"
+            " raftudp/docs/reference/limits.md#how-much-data-fits."
+        )
+    if reasons:
+        raise BackupError("No key was restored: " + "\nAlso, ".join(reasons))
 
 
 def _age_ms(facts: BackupFacts) -> int | None:
@@ -401,7 +427,7 @@ class _Run:
         try:
             with closing(self._lock):
                 self._lock.take()
-                if self._created.is_new:  # some servers may have started after the first check
+                if self._created.is_new:  # an earlier run may have begun to create it
                     _require_able_servers(
                         self._backup, self._site.servers, self._client, self._settings.progress
                     )

@@ -105,6 +105,7 @@ class RestorePlanner:
             elapsed_ms=elapsed_ms,
             why_ended=why_ended,
             programs=programs.names,
+            edited_out=programs.left_out,
         )
         age = "" if age_ms is None else duration_text(age_ms // 1_000)
         if age and self.backup.facts.from_member:

@@ -170,12 +170,19 @@ class RestoreSteps:
             yield AskToReplace(present, self.plan.preview)
             if self.plan.elapsed_ms and self._backup.facts.leases:
                 self._make_plan(present)  # the answer may have taken longer than a lease lives
-            yield from self._begin(expects_empty=False)
-            if self.plan.keeps_tokens:  # they may have changed during the question
-                yield from self._cancel_if_failed(self._compare_again())
+            yield from self._begin_with_latest_edits()
             yield from self._cancel_if_failed(self._save())
         yield from self._cancel_if_failed(self._load())
         return True
+
+    def _begin_with_latest_edits(self) -> Procedure[None]:
+        """Begin the restore. What is sent may depend on keys that changed during the question."""
+        begun = None
+        while self.plan.keeping != begun:
+            begun = self.plan.keeping
+            yield from self._begin(expects_empty=False)
+            if self.plan.keeps_tokens or self.plan.programs.backup is not self._backup:
+                yield from self._cancel_if_failed(self._compare_again())
 
     def _make_plan(self, present: CheckedBackup | None) -> RestorePlan:
         self.plan = self._planner.plan(self._cluster_id, present)
@@ -204,6 +211,7 @@ class RestoreSteps:
         command = self._command._replace(
             expects_empty=expects_empty,
             keeping=plan.keeping,
+            keys=plan.programs.backup.facts.keys,
             memory_bytes=max(self._command.memory_bytes, plan.changes.memory_bytes),
         )
         try:

@@ -14,7 +14,14 @@ import pytest
 
 from raftudp.client.results import Administered
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership
-from raftudp.errors import ClientError, FoundingError, NameNotResolved, NotDone, OutcomeUnknown
+from raftudp.errors import (
+    BackupError,
+    ClientError,
+    FoundingError,
+    NameNotResolved,
+    NotDone,
+    OutcomeUnknown,
+)
 from raftudp.operations.administration.cluster_creation import (
     CreatedCluster,
     create_cluster,
@@ -544,3 +551,15 @@ def test_two_runs_after_a_total_loss_create_one_cluster(servers: Servers, lost: 
     )
     assert servers.replace_lost_cluster(lost.cluster_id).cluster == other
     assert "continuing with that cluster" in "\n".join(servers.lines)
+
+
+def test_a_restore_can_refuse_before_the_cluster_is_created(tmp_path: Path) -> None:
+    def refuse() -> None:
+        raise BackupError("too large")
+
+    servers = Servers(tmp_path / "marker")
+    with pytest.raises(BackupError):
+        create_cluster(
+            EXPECTED, FileMarker(servers.path), servers, servers.settings, before_creation=refuse
+        )
+    assert not servers.told and not servers.path.exists()

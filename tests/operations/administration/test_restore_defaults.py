@@ -11,6 +11,7 @@ from click.testing import CliRunner
 from raftudp.cli.inspect import inspect_command
 from raftudp.core.store.commands import Operation, Put
 from raftudp.core.store.keys.commands import GrantLease, PutKey, Txn
+from raftudp.core.store.keys.records import key_value_of
 from raftudp.core.store.restores.commands import LeaseRule, SwitchRestore
 from raftudp.errors import BackupError, NoAnswer
 from raftudp.formats.wire.client_messages import RestoreAnswer
@@ -41,8 +42,15 @@ def patroni(leader: bytes, folder: bytes = b"/service/db/") -> list[Put]:
     ]
 
 
+def guard(folder: bytes = b"/service/db/") -> dict[bytes, bytes]:
+    return {
+        folder + b"initialize": b"7450000000000000001",
+        folder + b"status": b'{"optime":9223372036854775807}',
+    }
+
+
 def values(target: Target) -> dict[bytes, bytes]:
-    return {key: item.value for key, item in target.held.items()}
+    return {key: key_value_of(key, one).value for key, one in target.state.store.records.items()}
 
 
 @pytest.fixture
@@ -110,9 +118,11 @@ def test_time_passes_during_the_question(place: Path, monkeypatch: pytest.Monkey
 
 
 @pytest.mark.parametrize("added", [{}, {"include": ("patroni",)}])
-@pytest.mark.parametrize("options", [{}, {"leases": LeaseRule.BACKUP}, {"include": ("patroni",)}])
+@pytest.mark.parametrize(
+    "options", [{}, {"leases": LeaseRule.BACKUP}, {"include": ("patroni",)}, {"keep": (b"/",)}]
+)
 def test_a_resumed_restore_has_the_same_result(place: Path, options: dict, added: dict) -> None:
-    save(place, [*LEASES, *patroni(b"old")], hours=2)
+    save(place, [*LEASES, *patroni(b"old"), Put(b"/other", b"")], hours=2)
     target, told = Target(), []
     target.before[SwitchRestore] = NoAnswer("silent", "silent")
     with pytest.raises(BackupError):
@@ -129,9 +139,12 @@ def test_patroni_keeps_its_keys_in_any_namespace(place: Path, folder: bytes) -> 
     old, new = patroni(b"old", folder), patroni(b"new", folder)
     save(place, old)
     after, shown = restored(place, new + IN_USE)
-    assert after == dict(new) and "--include patroni" in shown and "Stop Patroni" not in shown
+    assert after == dict(new) and "--include patroni" in shown and "failover" not in shown
     after, shown = restored(place, [])
-    assert not after and "Stop Patroni" in shown
+    command = "failover citus --group 0" if b"citus" in folder else "failover db"
+    assert after == guard(folder) and f"{command} --candidate" in shown
+    assert "leave out 1 key of Patroni" in shown
+    assert command in restored(place, [*map(Put, after, after.values())])[1]
     assert restored(place, new, include=("patroni",))[0] == dict(old)
     save(place, [])
     assert restored(place, new + IN_USE)[0] == dict(new)
@@ -149,36 +162,55 @@ def test_patroni_keeps_its_keys_in_any_namespace(place: Path, folder: bytes) -> 
 )
 def test_no_key_of_another_program_is_left_out(place: Path, others: dict[bytes, bytes]) -> None:
     save(place, [*patroni(b"old"), *map(Put, others, others.values())])
-    assert restored(place, [])[0] == others
+    assert restored(place, [])[0] == others | guard()
     assert restored(place, patroni(b"new"))[0] == others | dict(patroni(b"new"))
 
 
-def test_a_key_that_no_prefix_separates_needs_a_decision(place: Path) -> None:
-    save(place, [*patroni(b"old"), Put(b"/service/db/sync2", b"")])
-    with pytest.raises(BackupError, match=r"(?s)Nothing was changed.*\n--keep /service/db/sync2"):
-        restored(place, IN_USE)
-    assert not restored(place, IN_USE, keep=(b"/service/db/sync2",))[0]
+@pytest.mark.parametrize("is_own", [False, True])
+def test_a_key_that_no_prefix_separates_is_restored(place: Path, is_own: bool) -> None:
+    """Patroni's key keeps the value that it gets during the question."""
+    others = dict.fromkeys([b"/service/db/sync.bak", b"/service/db/status2"], b"saved")
+    save(place, [*patroni(b"old"), *map(Put, others, others.values())], is_own=is_own)
+    assert restored(place, [])[0] == others | guard()
+    (place / "saved").unlink(missing_ok=True)
+    target, latest = cluster_with(patroni(b"new") + IN_USE), patroni(b"latest")
+    run_restore(place, target, Asked(meanwhile=lambda: target.apply(latest[1])))
+    assert values(target) == others | dict(latest)
+
+
+def test_only_the_missing_cluster_of_patroni_is_named(place: Path) -> None:
+    save(place, [*patroni(b"old"), *patroni(b"old", b"/service/trial/")])
+    after, shown = restored(place, patroni(b"new"))
+    assert after == dict(patroni(b"new")) | guard(b"/service/trial/")
+    assert "patronictl remove trial" in shown and "failover db" not in shown
+    after, shown = restored(place, patroni(b"new"), keep=(b"/service/",))
+    assert after == dict(patroni(b"new")) and "/service/trial/. Because of --keep" in shown
 
 
 def test_more_clusters_of_patroni_than_prefixes(place: Path) -> None:
-    many = [put for number in range(300) for put in patroni(b"old", b"/service/db%d/" % number)]
-    save(place, many)
-    assert not restored(place, [])[0]
+    folders = [b"/service/db%d/" % number for number in range(300)]
+    old, new = ([put for one in folders for put in patroni(name, one)] for name in (b"a", b"b"))
     others = dict.fromkeys([b"/service/db1", b"/service/db27/notes", b"/service/web"], b"")
-    save(place, [*many, *map(Put, others, others.values())])
-    assert restored(place, [])[0] == others
-    new = patroni(b"new", b"/service/db5/")
-    assert restored(place, [*new, Put(b"/service/db5x", b"")])[0] == others | dict(new)
-    save(place, [*many, *(Put(b"/service/db%dx" % number, b"") for number in range(300))])
+    save(place, [*old, *map(Put, others, others.values())])
+    assert len(restored(place, [])[0]) == len(others) + 2 * len(folders)
+    assert restored(place, new)[0] == others | dict(new)
+    save(place, [*old, *(Put(b"/service/db%dx" % number, b"") for number in range(300))])
     with pytest.raises(BackupError, match="a shorter prefix"):
-        restored(place, [])
-    assert not restored(place, [], keep=(b"/service/db",))[0]
+        restored(place, new)
+    assert restored(place, new, keep=(b"/service/db",))[0] == dict(new)
+
+
+@pytest.mark.parametrize("kept", [b"/", b"/service/", b"/service/db/status"])
+def test_keep_does_not_remove_the_guard(place: Path, kept: bytes) -> None:
+    save(place, [*patroni(b"old"), Put(kept + b"x", b""), Put(b"a", b"")])
+    assert restored(place, [], keep=(kept,))[0] == guard() | {b"a": b""}
 
 
 def test_keep_has_priority_over_include(place: Path) -> None:
     save(place, patroni(b"old"))
     after, shown = restored(place, [], keep=(b"/service/",), include=("patroni",))
-    assert not after and "--include restores" not in shown and "Stop Patroni" in shown
+    assert after == guard() and "--include restores" not in shown
+    assert restored(place, [], include=("patroni",))[0] == dict(patroni(b"old")) | guard()
 
 
 @pytest.mark.parametrize("value", [LEASE_OBJECT, b"k8s:enc:aescbc:v1:"])

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import re
 import shlex
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -20,8 +22,10 @@ from tests.suites.programs.soak.patroni import KEYS, Patroni, arguments
 from tests.suites.programs.soak.report import eventually
 
 GUIDE = "guides/etcd/patroni.md"
-LOG_LINE, RESTORE = blocks(GUIDE, section="Restore after a total loss")
+RESTORE, LOG_LINE, FAILOVER = blocks(GUIDE, section="Restore after a total loss")
 (RESTORE_IN_USE,) = blocks(GUIDE, section="Restore a cluster in use")
+WAITS = "i am not the healthiest node|waiting for leader to bootstrap"
+LEADS = "promoted self|acquired session lock|trying to bootstrap a new|the leader with the lock"
 
 
 def lose_all_data(installation: Installation, *, has_marker: bool) -> None:
@@ -66,47 +70,134 @@ def patroni(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Patroni]:
         yield running
 
 
-@pytest.mark.timeout(900)
-@pytest.mark.parametrize("case", ["stopped", "advice-of-why", "new-machines", "mistyped-prefix"])
-def test_no_row_is_lost(patroni: Patroni, case: str) -> None:
-    """The backup's keys name a primary that lacks rows. A later setting remains."""
-    installation = patroni.installation
-    cluster_id, (former, _) = installation.client.cluster_id.hex(), patroni.roles()
+def settings_of(patroni: Patroni) -> dict:
+    return json.loads(patroni.value("config"))
+
+
+def configure(patroni: Patroni, **settings: object) -> None:
+    """Returns when the primary has saved the settings."""
+    primary = patroni.databases[patroni.value("leader")]
+    eventually("a setting", lambda: Http(primary.api_port)("PATCH /config", settings).status == 200)
+    file = primary.directory / "data/patroni.dynamic.json"
+    eventually("it is saved", lambda: settings.items() <= json.loads(file.read_text()).items())
+
+
+def outdate_backup(patroni: Patroni) -> tuple[str, str, str]:
+    """Make a backup whose keys name a primary that lacks rows, and lack a later setting. Returns
+    that stopped member, the primary and the standby.
+    """
+    installation, (former, _) = patroni.installation, patroni.roles()
     installation.command(*arguments(block(GUIDE, "raftudp backup")))
-    lease = installation.client.get(KEYS + "leader").lease
     installation.client.put("later", "")
-    api, ttl = Http(patroni.databases[former].api_port), json.loads(patroni.value("config"))["ttl"]
-    eventually("a new setting", lambda: api("PATCH /config", {"ttl": ttl + 1}).status == 200)
+    configure(patroni, ttl=settings_of(patroni)["ttl"] + 1)
     patroni.switch_over()
     patroni.stop(former)
     primary, standby = patroni.roles()
     patroni.check()
+    return former, primary, standby
 
-    if case == "stopped":
-        patroni.stop(primary, standby)
-        eventually("the old leader's lease ends", lambda: lease not in installation.client.leases())
-        installation.command(*arguments(RESTORE_IN_USE), "--yes", cluster_id)
-        assert patroni.value("leader") != former
-        patroni.start(former, primary, standby)
-    else:
-        lose_all_data(installation, has_marker=case != "new-machines")
-        if case == "advice-of-why":
-            eventually("the primary is demoted", lambda: not patroni.databases[primary].is_primary)
-            restore = advice_of_why(installation)
-        else:
-            restore = [word.replace("$cluster_id", cluster_id) for word in arguments(RESTORE)]
-            restore += ["--keep", "service/"] * (case == "mistyped-prefix")
-        assert last_primary(patroni) == primary
-        patroni.kill(primary, standby)  # without a store, a shutdown waits for timeouts
-        installation.command(*restore, "--yes", cluster_id)
-        installation.connect()
-        assert not patroni.value("sync")
-        patroni.start(primary)
-        eventually("the last primary leads", lambda: patroni.databases[primary].is_primary)
-        patroni.start(former, standby)
 
-    patroni.roles()
+def check(patroni: Patroni, settings: dict) -> None:
     patroni.check()
+    installation = patroni.installation
     assert not installation.report.violations and not installation.client.get("later")
-    settings = json.loads(patroni.value("config"))
-    assert settings["ttl"] == ttl + 1 and settings["synchronous_mode_strict"]
+    assert settings_of(patroni) == settings
+
+
+def require_waiting(patroni: Patroni, name: str) -> None:
+    """The member decides twice not to lead."""
+    database = patroni.databases[name]
+    log = database.directory / "patroni.log"
+    start = len(log.read_text())
+
+    def decisions() -> list[str]:
+        return re.findall(f"{WAITS}|{LEADS}", log.read_text()[start:])
+
+    eventually(f"{name} decides", lambda: len(decisions()) >= 2)
+    assert not re.search(LEADS, str(decisions())) and not patroni.value("leader")
+
+
+@pytest.mark.timeout(900)
+def test_a_restore_while_patroni_is_stopped(patroni: Patroni) -> None:
+    installation = patroni.installation
+    lease = installation.client.get(KEYS + "leader").lease
+    former, primary, standby = outdate_backup(patroni)
+    settings = settings_of(patroni)
+    patroni.stop(primary, standby)
+    eventually("the old leader's lease ends", lambda: lease not in installation.client.leases())
+    installation.command(*arguments(RESTORE_IN_USE), "--yes", installation.client.cluster_id.hex())
+    assert patroni.value("leader") != former
+    patroni.start(former, primary, standby)
+    patroni.roles()
+    check(patroni, settings)
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize(
+    ("way", "first", "mode"),
+    [
+        ("advice-of-why", "former", True),
+        ("new-machines", "empty", False),
+        *(
+            pytest.param(*case, marks=pytest.mark.scheduled)
+            for case in [
+                ("guide", "standby", True),
+                ("keep", "empty", True),
+                ("in-place", "former", False),
+                ("guide", "standby", False),
+                ("guide", "former", "quorum"),
+            ]
+        ),
+    ],
+)
+def test_patroni_waits_after_a_total_loss(
+    patroni: Patroni, way: str, first: str, mode: bool | str
+) -> None:
+    """`first` runs before the restore. Then the others start, and the last primary is the last."""
+    installation = patroni.installation
+    cluster_id = installation.client.cluster_id.hex()
+    former, primary, standby = outdate_backup(patroni)
+    configure(patroni, synchronous_mode=mode)
+    settings = settings_of(patroni)
+    assert last_primary(patroni) == primary
+    patroni.kill(primary, standby)  # without a store, a shutdown waits for timeouts
+    if first == "empty":
+        shutil.rmtree(patroni.databases[former].directory / "data")
+    order = [standby, former] if first == "standby" else [former, standby]
+
+    if way == "in-place":
+        for lease in installation.client.leases():
+            installation.client.revoke_lease(lease)
+        installation.client.delete_prefix(KEYS)
+        installation.command(*arguments(RESTORE_IN_USE), "--yes", cluster_id)
+        patroni.start(order[0])
+    else:
+        lose_all_data(installation, has_marker=way != "new-machines")
+        patroni.start(order[0])
+        restore = [word.replace("$cluster_id", cluster_id) for word in arguments(RESTORE)]
+        if way == "advice-of-why":
+            restore = advice_of_why(installation)
+        elif way == "new-machines":
+            restore = arguments(RESTORE_IN_USE)
+        installation.command(
+            *restore, *["--keep", "/service/"] * (way == "keep"), "--yes", cluster_id
+        )
+        installation.connect()
+    require_waiting(patroni, order[0])
+    patroni.start(order[1], primary)
+    require_waiting(patroni, order[1])
+    require_waiting(patroni, primary)
+
+    words = FAILOVER.text.replace("$scope", "test").replace("$primary", primary).split()[1:]
+    file = patroni.databases[primary].directory / "patroni.yml"
+    command = [sys.executable, "-c", "from patroni.ctl import ctl; ctl()", "-c", file, *words]
+    subprocess.run([*command, "--force"], check=True)
+    eventually("the last primary leads", lambda: patroni.databases[primary].is_primary)
+    check(patroni, settings)
+
+    configure(patroni, synchronous_mode=True)
+    patroni.roles()
+    patroni.stop(primary)  # the others choose a leader by themselves
+    patroni.check()
+    patroni.start(primary)
+    assert not installation.report.violations

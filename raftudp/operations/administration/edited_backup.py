@@ -1,0 +1,82 @@
+"""A backup in which single keys are added, replaced or left out, without a copy of its file."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterator, Mapping
+from functools import cached_property
+from typing import Final, TypeAlias
+
+from raftudp.core.store.keys.records import page_bytes
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.slices import LeasesSlice, Slice
+from raftudp.limits import KEY_MEMORY_BYTES
+from raftudp.operations.administration.backup_file import BackupFacts, CheckedBackup
+
+Edits: TypeAlias = Mapping[bytes, bytes | None]
+"""The new record of each key. None leaves the key out."""
+
+
+class EditedBackup:
+    """A `CheckedBackup` with some edits."""
+
+    def __init__(self, backup: CheckedBackup, edits: Edits) -> None:
+        self._backup: Final = backup
+        self._edits: Final = edits
+
+    def __str__(self) -> str:
+        return str(self._backup)
+
+    @cached_property
+    def facts(self) -> BackupFacts:
+        """Those of the file, with the number and the size of the keys after the edits."""
+        old = {key: record for key, record in records_of(self._backup) if key in self._edits}
+        new = {key: record for key, record in self._edits.items() if record is not None}
+        facts = self._backup.facts
+        return facts._replace(
+            keys=facts.keys + len(new) - len(old),
+            memory_bytes=facts.memory_bytes + _memory_of(new) - _memory_of(old),
+        )
+
+    def slices(self) -> Iterator[Slice]:
+        """The slices of the file. A new record is a slice by itself, so that none grows."""
+        waiting = sorted(self._edits)
+        for taken in self._backup.slices():
+            if isinstance(taken, RecordsSlice) and taken.keys:
+                keys, records = taken
+                due = bisect_right(waiting, keys[-1])
+                start = 0
+                for key in waiting[:due]:
+                    after = bisect_right(keys, key)
+                    end = after - (after > 0 and keys[after - 1] == key)
+                    if start < end:
+                        yield RecordsSlice(keys[start:end], records[start:end])
+                    yield from self._new([key])
+                    start = after
+                del waiting[:due]
+                if start < len(keys):
+                    yield RecordsSlice(keys[start:], records[start:])
+                continue
+            if isinstance(taken, LeasesSlice):  # all keys come before the leases
+                yield from self._new(waiting)
+                waiting = []
+            yield taken
+        yield from self._new(waiting)
+
+    def leased_keys(self) -> Iterator[bytes]:
+        """As in the file, without the keys that are left out."""
+        return (key for key in self._backup.leased_keys() if self._edits.get(key, b"") is not None)
+
+    def _new(self, keys: list[bytes]) -> list[RecordsSlice]:
+        return [RecordsSlice([key], [record]) for key in keys if (record := self._edits[key])]
+
+
+def records_of(data: CheckedBackup) -> Iterator[tuple[bytes, bytes]]:
+    """All keys in order, each with its record. Raises BackupError if they can't be read."""
+    for taken in data.slices():
+        if isinstance(taken, RecordsSlice):
+            yield from zip(taken.keys, taken.records, strict=True)
+
+
+def _memory_of(records: Mapping[bytes, bytes]) -> int:
+    return KEY_MEMORY_BYTES * len(records) + page_bytes([*records], [*records.values()])
