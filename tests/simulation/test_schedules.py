@@ -14,7 +14,7 @@ from raftudp.simulation.checks.membership_rules import MembershipChecks
 from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs, find_planted_bug
 from raftudp.simulation.planted_bugs.planting import Caught, PlantedBug, planted, run_planted_bug
-from raftudp.simulation.schedules import restore_schedules
+from raftudp.simulation.schedules import restore_schedules, service_schedules
 from raftudp.simulation.schedules.scenes import BUG_SCENES, SCENES
 from raftudp.simulation.schedules.script import SCRIPTS, SEPARATOR, Script, schedule
 
@@ -25,9 +25,10 @@ WITH_OUTPUT = sorted(
 SCHEDULED_BUGS = [
     bug
     for bug in all_planted_bugs()
-    if bug.script and bug.script.__module__ != restore_schedules.__name__
+    if bug.script
+    and bug.script.__module__ not in (restore_schedules.__name__, service_schedules.__name__)
 ]
-"""Those of restores take long, so `test_restores.py` runs them with fewer seeds."""
+"""Those of restores and of the service take long, so their own test files run fewer seeds."""
 SCHEDULES: dict[str, Callable[[int], object]] = {
     **{path.stem: schedule(path.stem) for path in sorted(SCRIPTS.iterdir())},
     **{scene.script: scene.play for scene in (*SCENES.values(), *BUG_SCENES.values())},

@@ -2,26 +2,20 @@
 
 from __future__ import annotations
 
-from functools import partial
 from typing import Any
 
 from raftudp.client import calls
 from raftudp.client.queues.job_search import JobSearch
 from raftudp.client.queues.queue_keys import JobClaim, QueueKeys
 from raftudp.core.store.keys.commands import Compare
-from raftudp.core.store.restores.commands import LeaseRule
 from raftudp.simulation.applications.records import COUNTER
 from raftudp.simulation.planted_bugs.planting import STUCK, bug, replaces
-from raftudp.simulation.schedules.service_schedules import failing_workers, restore_in_place
+from raftudp.simulation.schedules.service_schedules import failing_workers, restore_of_claims
 
 _compare_and_set = calls.compare_and_set
 
 
-@bug(
-    "claim-outlives-its-job",
-    [STUCK],
-    script=partial(restore_in_place, leases=LeaseRule.BACKUP, is_idle=True),
-)
+@bug("claim-outlives-its-job", [STUCK], script=restore_of_claims)
 @replaces(JobSearch, "_check_lease")
 async def _trust_the_lease(_search: JobSearch) -> None:
     """An idle worker keeps renewing a lease to which a restore has attached a claim."""

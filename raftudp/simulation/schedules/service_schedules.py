@@ -178,3 +178,8 @@ def recovery_of_a_stale_replica(seed: int, *, is_idle: bool, is_quick: bool) -> 
             world.start_operator(recovery(world.names, survivor.name, ()))
             world.wait_for_operators()
         return world.result()
+
+
+def restore_of_claims(seed: int) -> RunResult:
+    """A restore brings back claims, with the leases of workers that are idle by then."""
+    return restore_in_place(seed, LeaseRule.BACKUP, is_idle=True)
