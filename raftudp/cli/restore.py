@@ -176,9 +176,7 @@ def restore_command(
     before anything is changed. Clients never see a part of it. If this command is interrupted, run
     it again.
     """
-    _check_combination(file, lost, gone, resume=resume, cancel=cancel)
-    if cancel and dry_run:
-        raise click.UsageError("Give either --dry-run or --cancel.")
+    _check_combination(file, lost, gone, resume=resume, cancel=cancel, dry_run=dry_run)
     if file is None:
         _cancel(servers, marker, key_file, timeout, as_json=as_json)
         return
@@ -212,14 +210,12 @@ def restore_command(
                 loss=loss,
                 is_dry=dry_run,
             )
-    if dry_run:
-        click.echo(_as_json(done, file) if as_json else _dry_text(done), err=is_stdout)
-        return
-    # Without a change, the same explanations were shown just before.
-    summaries = [one.summary for one in done.left_out if done.is_changed]
+    # A dry run, or one without a change, has the same explanations in its other lines.
+    summaries = [one.summary for one in done.left_out if done.is_changed and not dry_run]
     for notice in (*done.created.notices, *summaries):
         output.note(notice)
-    click.echo(_as_json(done, file) if as_json else _last_line(done, str(backup)), err=is_stdout)
+    text = _dry_text(done) if dry_run else _last_line(done, str(backup))
+    click.echo(_as_json(done, file) if as_json else text, err=is_stdout)
 
 
 def _as_json(done: Restored, file: Path) -> str:
@@ -255,12 +251,20 @@ def _last_line(done: Restored, name: str) -> str:
 
 
 def _check_combination(
-    file: Path | None, lost: str | None, gone: Sequence[str], *, resume: bool, cancel: bool
+    file: Path | None,
+    lost: str | None,
+    gone: Sequence[str],
+    *,
+    resume: bool,
+    cancel: bool,
+    dry_run: bool,
 ) -> None:
     if cancel == (file is not None):
         raise click.UsageError("Give either the FILE of a backup, or --cancel.")
     if cancel and resume:
         raise click.UsageError("Give either --resume or --cancel.")
+    if cancel and dry_run:
+        raise click.UsageError("Give either --dry-run or --cancel.")
     if gone and lost is None:
         raise WrongSettings("--gone is only for --after-total-loss: leave it out")
 

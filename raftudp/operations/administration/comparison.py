@@ -297,7 +297,9 @@ class BackupComparison:
             else:
                 self._omissions.add_all(self._why_leased(key, leased.get(key), key in held), [key])
 
-    def _why_leased(self, key: bytes, saved_lease: int | None, is_held: bool) -> omissions.Reason:
+    def _why_leased(
+        self, key: bytes, saved_lease: int | None, is_held: bool
+    ) -> omissions.OmissionReason:
         """Why the rule for leases leaves out a key of the backup."""
         if saved_lease is None:
             return omissions.NEW_LEASE

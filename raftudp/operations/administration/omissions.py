@@ -9,7 +9,7 @@ from raftudp.operations.administration.change_counts import ChangeCount
 from raftudp.operations.administration.known_programs import PROGRAMS
 
 
-class Reason(NamedTuple):
+class OmissionReason(NamedTuple):
     """Why a part of a backup is not restored."""
 
     name: str
@@ -28,42 +28,42 @@ class Reason(NamedTuple):
 
 
 _SECOND_HOLDER: Final = "To restore them, use {option}. A lock can then get a second holder."
-LIVING_LEASE: Final = Reason(
+LIVING_LEASE: Final = OmissionReason(
     "living_lease",
     "because of a living lease",
     "A living lease keeps exactly its present keys and values, because it may be a lock.",
     "--leases backup",
     _SECOND_HOLDER,
 )
-NEW_LEASE: Final = Reason(
+NEW_LEASE: Final = OmissionReason(
     "new_lease",
     "with a lease now, and none in the backup",
     "Such a key stays, and ends with its lease.",
     "--leases backup",
     "To get its saved value, delete it and restore again, or use {option}.",
 )
-LOCK_QUEUE: Final = Reason(
+LOCK_QUEUE: Final = OmissionReason(
     "lock_queue",
     "of a lock or an election",
     "They would overtake the present holder.",
     "--leases backup",
     _SECOND_HOLDER,
 )
-KEPT_PREFIX: Final = Reason(
+KEPT_PREFIX: Final = OmissionReason(
     "kept_prefix",
     "because of --keep",
     "They stay as they are now.",
     None,
     "To restore them, leave out --keep.",
 )
-PROCESS_RECORD: Final = Reason(
+PROCESS_RECORD: Final = OmissionReason(
     "running_process",
     "of running processes, such as locks",
     "They belong to their processes.",
     None,
     "No option restores them.",
 )
-STATE_MACHINE: Final = Reason(
+STATE_MACHINE: Final = OmissionReason(
     "keys_only",
     "because of --keys-only",
     "It stays as it is now.",
@@ -72,22 +72,22 @@ STATE_MACHINE: Final = Reason(
 )
 
 
-def ended_lease(why: str) -> Reason:
+def ended_lease(why: str) -> OmissionReason:
     """`why` is that of the `LeaseDecision`."""
-    return Reason("ended_lease", "whose lease has ended", why, "--leases live")
+    return OmissionReason("ended_lease", "whose lease has ended", why, "--leases live")
 
 
-def known_program(name: str) -> Reason:
+def known_program(name: str) -> OmissionReason:
     """For the keys of the program with this name."""
     program = next(one for one in PROGRAMS if one.name == name)
     why = f"Old ones can {program.harm}."
-    return Reason("known_program", f"of {name}", why, f"--include {program.option}")
+    return OmissionReason("known_program", f"of {name}", why, f"--include {program.option}")
 
 
 class Omission(NamedTuple):
     """All that is left out for one reason."""
 
-    reason: Reason
+    reason: OmissionReason
     keys: int
     what: str
     """Such as "3 keys whose lease has ended"."""
@@ -121,13 +121,13 @@ class Omissions:
 
     def __init__(self, of_programs: Mapping[str, Sequence[bytes]]) -> None:
         """It begins with these keys of known programs."""
-        self._counts: dict[Reason, ChangeCount] = {}
+        self._counts: dict[OmissionReason, ChangeCount] = {}
         self.machine = ""
         """The user's own state machine, if it is left out."""
         for name, keys in of_programs.items():
             self.add_all(known_program(name), keys)
 
-    def add_all(self, reason: Reason, keys: Sequence[bytes]) -> None:
+    def add_all(self, reason: OmissionReason, keys: Sequence[bytes]) -> None:
         """Count the next keys."""
         if keys:
             if reason not in self._counts:
