@@ -17,7 +17,7 @@ from raftudp.client.udp_client import Client
 from raftudp.common.sentences import Names
 from raftudp.common.sizes import size_text
 from raftudp.core.consensus.vocabulary import Cluster
-from raftudp.core.store.commands import Outcome
+from raftudp.core.store.commands import Outcome, UseMachine
 from raftudp.core.store.restores.commands import (
     PLACEHOLDER,
     BeginRestore,
@@ -31,6 +31,7 @@ from raftudp.diagnosis.commands import NamedAddresses
 from raftudp.diagnosis.environment import places_of
 from raftudp.diagnosis.finding import Case
 from raftudp.diagnosis.level_figure import log_level, outdated
+from raftudp.diagnosis.machine_figure import runs_other_machine
 from raftudp.errors import (
     BackupError,
     ClientError,
@@ -216,13 +217,30 @@ def _require_restorable(planner: RestorePlanner, servers: NamedAddresses, client
     for check in (
         partial(_require_able_servers, planner.backup, servers, client, say_nothing),
         partial(planner.plan, b"", None),
+        partial(_require_machine, planner, servers, client),
     ):
         try:
             check()
         except BackupError as error:
             reasons.append(str(error))
     if reasons:
-        raise BackupError("\n".join([*reasons, "No cluster was created."]))
+        raise BackupError("\n".join(["No cluster was created.", *reasons]))
+
+
+def _require_machine(planner: RestorePlanner, servers: NamedAddresses, client: Client) -> None:
+    facts = planner.backup.facts
+    if planner.options.keys_only or not facts.machine:
+        return
+    machine = UseMachine(facts.machine, facts.machine_version)
+    told = client.ask_diagnosis([address for _, address in servers])
+    if others := Names(
+        name for name, at in servers if at in told and runs_other_machine(told[at], machine)
+    ):
+        raise BackupError(
+            f"The state machine {machine.name}, version {machine.version}, was not restored:"
+            f" {others} {others:does|do} not run it. Restore it into replicas with the same"
+            f" version. {KEYS_ONLY}"
+        )
 
 
 def _replacing(

@@ -116,6 +116,21 @@ def test_a_state_machine_is_never_left_out_silently(tmp_path: Path) -> None:
             file.unlink()
 
 
+def test_no_cluster_is_created_for_a_missing_state_machine(tmp_path: Path) -> None:
+    file = tmp_path / "backup"
+    with LocalCluster(1, machine=NOTES) as cluster:
+        cluster.client(timeout=TIMEOUT_S).call("the note")
+        assert backup(file, *where(cluster)).exit_code == 0
+        with LocalCluster(1) as other:
+            for new, is_refused in ((other, True), (cluster, False)):
+                new.kill("ss-0")
+                new.marker_file.unlink()
+                new.start("ss-0")
+                done = call("restore", str(file), *where(new), f"--marker={new.marker_file}")
+                assert ("ss-0 does not run it" in done.stderr) == is_refused == done.returncode
+                assert new.marker_file.exists() != is_refused
+
+
 def test_a_pending_restore(tmp_path: Path) -> None:
     """The backup has the earlier data. Without any, it is refused."""
     file = tmp_path / "rescued"

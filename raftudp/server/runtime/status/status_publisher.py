@@ -13,6 +13,7 @@ from raftudp.diagnosis.backup_reports import last_backup_s, report_key
 from raftudp.diagnosis.commands import NO_SITE, Site
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.level_figure import level_figure
+from raftudp.diagnosis.machine_figure import machine_figure
 from raftudp.diagnosis.path_figures import path_figures
 from raftudp.diagnosis.stopped_machine import StoppedMachine
 from raftudp.formats.wire import replica_states
@@ -177,6 +178,8 @@ class StatusPublisher:
         store = replica.state_machine
         if restore := report_of(store):
             rare |= restore.figures()
+        if self._transport.cluster is None:
+            rare |= machine_figure(store.own_machine.latest)
         if replica.machine_differs_at:
             rare["machine_differs_at"] = replica.machine_differs_at
         return {
