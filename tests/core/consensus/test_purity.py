@@ -40,6 +40,7 @@ ALLOWED_MODULES = {
     "itertools",
     "json",
     "operator",
+    "re",  # patterns for bytes depend on no setting of the process
     "struct",
     "traceback",
     "typing",
