@@ -58,14 +58,18 @@ class ChangeCount:
         """The largest groups with their counts, or some keys."""
         largest = self._groups.most_common(GROUPS_SHOWN)
         if self.keys <= EXAMPLES or largest[0][1] == 1:
-            return ", ".join(map(shown_key, self._first)) + ", ..." * (self.keys > EXAMPLES)
+            return ", ".join(map(shown_key, self._first)) + self._rest(self.keys - len(self._first))
         shown = largest[: EXAMPLES + sum(count > 1 for _, count in largest)]
         parts = [
             f"{shown_key(name)} ({count})" if self._pattern.match(name) else shown_key(name)
             for name, count in shown
         ]
-        others = self.keys - sum(count for _, count in shown)
-        return ", ".join(parts) + f", and {others} more" * bool(others)
+        return ", ".join(parts) + self._rest(self.keys - sum(count for _, count in shown))
+
+    def _rest(self, keys: int) -> str:
+        """Says where the keys are that are not shown, if one folder has all."""
+        where = f" below {shown_key(self._folder)}" if self._folder else ""
+        return f", and {keys} more{where}" if keys else ""
 
     @property
     def amount(self) -> str:
