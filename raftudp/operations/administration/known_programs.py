@@ -65,8 +65,9 @@ PROGRAMS: Final = (
         " raftudp/docs/guides/etcd/patroni.md#restore-after-a-total-loss.",
         # The last leader's WAL position. In every mode, a member that lags behind it is promoted
         # only by a manual failover. The new leader overwrites it. A `sync` that names nobody would
-        # only work in synchronous mode, and `pause` would need an old `config`.
-        guard=((b"status", b'{"optime":%d}' % (2**63 - 1)),),
+        # only work in synchronous mode, and `pause` would need an old `config`. The lag must
+        # also exceed a `maximum_lag_on_failover` of 2**63 - 1, which stands for "no limit".
+        guard=((b"status", b'{"optime":%d}' % (2**64 - 1)),),
         identity=b"initialize",  # without it, a member with an empty directory runs initdb
     ),
     KnownProgram(

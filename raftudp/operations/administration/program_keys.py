@@ -43,6 +43,11 @@ class ProgramPlan(NamedTuple):
     left_out: Mapping[str, Sequence[bytes]]
     """The keys of the file that `backup` lacks or has changed, by the name of their program."""
 
+    @property
+    def keeps_single_keys(self) -> bool:
+        """Whether a key that a program creates later may have none of the prefixes."""
+        return any(not prefix.endswith(b"/") for prefix in self.names)
+
 
 class ProgramKeys:
     """Makes the plans for one backup. The methods raise BackupError."""
@@ -62,7 +67,14 @@ class ProgramKeys:
         running = find_folders(present)
         # A program that only etcd's snapshot has is moving here, and needs its keys.
         found = running if source is Source.ETCD else {**self._saved_folders, **running}
-        lost = {folder: one for folder, one in found.items() if one.guard and folder not in running}
+        still_guarded = {*_still_guarded(running, present)}
+        # --include must not replace the guard of an earlier restore with old keys.
+        renewed = {folder for folder in still_guarded if running[folder].option in self._included}
+        lost = {
+            folder: one
+            for folder, one in found.items()
+            if one.guard and (folder not in running or folder in renewed)
+        }
         unused = _without_keys(present, self._chosen) if lost else ()
         needed = {key for folder, one in lost.items() for key in _written(folder, one)}
         # Where --keep has nothing to keep, it must not open the store without the guard.
@@ -91,7 +103,7 @@ class ProgramKeys:
             edits |= {key: record for key, record in records_of(present) if key in inseparable}
         prefixes = _joined(chosen, of_programs)
         names = {prefix: one.name for prefix, one in of_programs.items()}
-        waiting = {*guarded, *_still_guarded(running, present)}
+        waiting = {*guarded, *still_guarded}
         notes = [
             *self._lines_on_programs(found, running, waiting),
             *self._lines_on_moves(found, prefixes),

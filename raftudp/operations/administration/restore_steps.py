@@ -181,7 +181,9 @@ class RestoreSteps:
         while self.plan.keeping != begun:
             begun = self.plan.keeping
             yield from self._begin(expects_empty=False)
-            if self.plan.keeps_tokens or self.plan.programs.backup is not self._backup:
+            programs = self.plan.programs
+            is_edited = programs.backup is not self._backup
+            if self.plan.keeps_tokens or programs.keeps_single_keys or is_edited:
                 yield from self._cancel_if_failed(self._compare_again())
 
     def _make_plan(self, present: CheckedBackup | None) -> RestorePlan:

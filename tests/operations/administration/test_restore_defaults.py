@@ -45,7 +45,7 @@ def patroni(leader: bytes, folder: bytes = b"/service/db/") -> list[Put]:
 def guard(folder: bytes = b"/service/db/") -> dict[bytes, bytes]:
     return {
         folder + b"initialize": b"7450000000000000001",
-        folder + b"status": b'{"optime":9223372036854775807}',
+        folder + b"status": b'{"optime":18446744073709551615}',
     }
 
 
@@ -178,6 +178,14 @@ def test_a_key_that_no_prefix_separates_is_restored(place: Path, is_own: bool) -
     assert values(target) == others | dict(latest)
 
 
+def test_a_key_that_patroni_creates_during_the_question_stays(place: Path) -> None:
+    other, new = Put(b"/service/db/notes", b""), Put(b"/service/db/history", b"[]")
+    save(place, [*patroni(b"old"), other])
+    target = cluster_with(patroni(b"new") + IN_USE)
+    run_restore(place, target, Asked(meanwhile=lambda: target.apply(new)))
+    assert values(target) == dict([*patroni(b"new"), other, new])
+
+
 def test_only_the_missing_cluster_of_patroni_is_named(place: Path) -> None:
     save(place, [*patroni(b"old"), *patroni(b"old", b"/service/trial/")])
     after, shown = restored(place, patroni(b"new"))
@@ -210,7 +218,8 @@ def test_keep_has_priority_over_include(place: Path) -> None:
     save(place, patroni(b"old"))
     after, shown = restored(place, [], keep=(b"/service/",), include=("patroni",))
     assert after == guard() and "--include restores" not in shown
-    assert restored(place, [], include=("patroni",))[0] == dict(patroni(b"old")) | guard()
+    for present in ([], [*map(Put, after, after.values())]):  # a second restore keeps the guard
+        assert restored(place, present, include=("patroni",))[0] == dict(patroni(b"old")) | guard()
 
 
 @pytest.mark.parametrize("value", [LEASE_OBJECT, b"k8s:enc:aescbc:v1:"])

@@ -156,6 +156,8 @@ def test_patroni_waits_after_a_total_loss(
     """`first` runs before the restore. Then the others start, and the last primary is the last."""
     installation = patroni.installation
     cluster_id = installation.client.cluster_id.hex()
+    patroni.roles()
+    configure(patroni, maximum_lag_on_failover=2**63 - 1)  # even "no limit" must not help a member
     former, primary, standby = outdate_backup(patroni)
     configure(patroni, synchronous_mode=mode)
     settings = settings_of(patroni)
