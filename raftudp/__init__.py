@@ -16,6 +16,7 @@ from raftudp.common.compat.moved_modules import MovedModules
 
 if TYPE_CHECKING:
     from raftudp.client.async_client import AsyncClient
+    from raftudp.client.blocking_client import Client
     from raftudp.client.inspection.comparison import Comparison, ServerDigest
     from raftudp.client.keys.leases import AsyncLease, Lease
     from raftudp.client.keys.types import LeaseInfo
@@ -49,7 +50,6 @@ if TYPE_CHECKING:
     from raftudp.client.typed.typed_mirror import TypedMirror
     from raftudp.client.typed.typed_watches import AsyncTypedWatch, TypedChange, TypedWatch
     from raftudp.client.typed.view import TypedView
-    from raftudp.client.udp_client import Client
     from raftudp.client.watches.async_watches import AsyncMirror, AsyncWatch
     from raftudp.client.watches.mirror import Mirror
     from raftudp.client.watches.watch_iterator import Watch
@@ -174,7 +174,7 @@ __all__ = [
 _HOMES = (
     "raftudp.errors",
     "raftudp.core.state_machines.protocol",
-    "raftudp.client.udp_client",
+    "raftudp.client.blocking_client",
     "raftudp.client.results",
     "raftudp.client.requests",
     "raftudp.core.consensus.vocabulary",

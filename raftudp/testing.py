@@ -15,8 +15,8 @@ from typing import Final
 
 import pytest
 
+from raftudp.client.blocking_client import Client
 from raftudp.client.connection import pytest_run
-from raftudp.client.udp_client import Client
 from raftudp.common.connection import ConnectionSettings
 from raftudp.errors import RaftudpError
 from raftudp.operations.local.local_cluster import LocalCluster, is_of_this_process

@@ -17,7 +17,7 @@ import click
 
 from raftudp.cli.administration import explaining
 from raftudp.cli.suggestions import for_same_cluster
-from raftudp.client.udp_client import Client
+from raftudp.client.blocking_client import Client
 from raftudp.common.connection import running_gateways
 from raftudp.common.durations import parse_duration
 from raftudp.common.program import (

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
-from raftudp.client.udp_client import Client
+from raftudp.client.blocking_client import Client
 from raftudp.common.program import (
     cluster_option,
     duration,

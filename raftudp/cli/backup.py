@@ -15,8 +15,8 @@ from raftudp.cli.administration import (
     explaining,
     overdue_option,
 )
+from raftudp.client.blocking_client import Client
 from raftudp.client.steps import AdminSteps
-from raftudp.client.udp_client import Client
 from raftudp.common.connection import find_connection
 from raftudp.common.program import (
     examples,

@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 
 from raftudp.cli.administration import explaining, overdue_option
-from raftudp.client.udp_client import Client
+from raftudp.client.blocking_client import Client
 from raftudp.common.program import examples, key_file_option, some_servers_option
 from raftudp.operations.administration.regular_backups import update_report
 from raftudp_shell.entry import WrongSettings, client_addresses

@@ -20,10 +20,10 @@ from raftudp.cli.supervisor import (
     Supervisor,
     marker_option,
 )
+from raftudp.client.blocking_client import Client
 from raftudp.client.calls import TIMEOUT_S, lease_seconds
 from raftudp.client.inspection.json_fields import lease_text
 from raftudp.client.keys.leases import Lease, confirmed_until_us
-from raftudp.client.udp_client import Client
 from raftudp.common.clock import boot_us
 from raftudp.common.durations import parse_duration
 from raftudp.common.program import (

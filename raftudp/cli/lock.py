@@ -12,11 +12,11 @@ from typing import Final, NoReturn
 import click
 
 from raftudp.cli.supervisor import FAILED, SupervisedCommand, Supervisor, marker_option
+from raftudp.client.blocking_client import Client
 from raftudp.client.calls import LOCK_TTL_S, TIMEOUT_S, TIMEOUT_S_MAXIMUM
 from raftudp.client.locks.held_lock import Held
 from raftudp.client.locks.leader_loop import wait_for
 from raftudp.client.locks.lock_progress import key_of
-from raftudp.client.udp_client import Client
 from raftudp.common.program import duration, examples, key_file_option, option, some_servers_option
 from raftudp.common.system import IS_LINUX
 from raftudp.errors import ConfigurationError, InvalidRequest, LockHeld, RaftudpError

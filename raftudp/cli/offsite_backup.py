@@ -13,8 +13,8 @@ from raftudp.cli.administration import (
     overdue_option,
     parse_cluster_id,
 )
+from raftudp.client.blocking_client import Client
 from raftudp.client.steps import AdminSteps
-from raftudp.client.udp_client import Client
 from raftudp.common.program import (
     examples,
     key_file_option,

@@ -12,8 +12,8 @@ from typing import Final
 
 import click
 
+from raftudp.client.blocking_client import Client
 from raftudp.client.results import Reported
-from raftudp.client.udp_client import Client
 from raftudp.common.program import examples
 from raftudp.common.user_files import read_limited
 from raftudp.common.user_text import decode

@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 
 from raftudp.cli.administration import confirming, explaining, yes_option
-from raftudp.client.udp_client import Client
+from raftudp.client.blocking_client import Client
 from raftudp.common.program import (
     examples,
     json_option,

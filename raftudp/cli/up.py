@@ -11,8 +11,8 @@ from pathlib import Path
 import click
 
 from raftudp import native
+from raftudp.client.blocking_client import Client
 from raftudp.client.steps import AdminSteps
-from raftudp.client.udp_client import Client
 from raftudp.common.connection import find_connection, recorded
 from raftudp.common.program import examples, option, possible_path
 from raftudp.core.state_machines.loading import find_machine

@@ -14,7 +14,7 @@ Reading order:
   datagram
 - `fast_path`: a shorter way for one small request
 - `link`: the session with a socket and a clock
-- `udp_client`, `blocking_base` and `session_thread`: the blocking client
+- `blocking_client`, `blocking_base` and `session_thread`: the blocking client
 - `async_client`: the one for asyncio
 - `client_base`: their settings; `methods`: the logic of their methods; `calls`: runs a request
 - `keys`, `steps`, `restore_requests` and `many_keys`: calls for other parts of raftudp

@@ -32,7 +32,7 @@ from raftudp.client.locks.async_leader import run_as_leader_async
 from raftudp.client.locks.async_lock import AsyncLock
 from raftudp.client.locks.blocks import AsyncKeptBlock
 from raftudp.client.locks.held_lock import AsyncHeld
-from raftudp.client.locks.jobs import KeeperJob
+from raftudp.client.locks.keeper_job import KeeperJob
 from raftudp.client.locks.lock_progress import Holder
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.locks.presence import PresenceJob

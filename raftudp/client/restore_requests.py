@@ -8,12 +8,12 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
+from raftudp.client.blocking_client import Client
 from raftudp.client.calls import run, value_or_raise
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.requests import Administer, Question
 from raftudp.client.results import Administered, RestoreResult, Value
 from raftudp.client.session.refusals import TEXTS
-from raftudp.client.udp_client import Client
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.commands import level_of
 from raftudp.core.store.restores.commands import BeginRestore, RestoreBlock, RestoreOperation

@@ -356,7 +356,7 @@ _REST = (
         ("log",),
         (_NAME,),
         "latest log entries of NAME and the others",
-        "logs",
+        "log",
         options=(CommandOption("--count", "how many entries, up to 64; the default is 12", "N"),),
         is_in_overview=False,
         has_low_priority=True,

@@ -19,7 +19,7 @@ from raftudp_shell.value_files import ReadInput, ReleaseTerminal
 from raftudp_shell.words import split
 
 if TYPE_CHECKING:
-    from raftudp.client.udp_client import Client
+    from raftudp.client.blocking_client import Client
     from raftudp.operations.local.controls import Controls
     from raftudp.operations.local.process_manager import ProcessManager
     from raftudp_shell.screen import Screen

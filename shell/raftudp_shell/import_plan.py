@@ -19,7 +19,7 @@ from raftudp_shell.reserved_keys import is_protected
 from raftudp_shell.texts import counted, text_of
 
 if TYPE_CHECKING:
-    from raftudp.client.udp_client import Client
+    from raftudp.client.blocking_client import Client
     from raftudp_shell.staged_keys import StagedKeys
 
 _BATCH_BYTES: Final = 512 * KIB

@@ -20,7 +20,7 @@ from raftudp_shell.reserved_keys import is_hidden
 from raftudp_shell.texts import beginning_of, counted, text_of, visible
 
 if TYPE_CHECKING:
-    from raftudp.client.udp_client import Client
+    from raftudp.client.blocking_client import Client
 
 CHARACTERS_JOINED: Final = 65_536
 _LOCKS_NOTE: Final = (

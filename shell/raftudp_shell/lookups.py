@@ -14,7 +14,7 @@ from raftudp_shell.servers import Servers
 from raftudp_shell.texts import bytes_of, text_of
 
 if TYPE_CHECKING:
-    from raftudp.client.udp_client import Client
+    from raftudp.client.blocking_client import Client
 
 TIMEOUT_S = 1.0
 KEYS_MAXIMUM = 50

@@ -13,7 +13,7 @@ from raftudp.errors import NotDone
 from raftudp_shell.command_results import CommandResult, ExitStatus, FailedCommand
 
 if TYPE_CHECKING:
-    from raftudp.client.udp_client import Client
+    from raftudp.client.blocking_client import Client
 
 
 def places_after_restart(client: Client, places: Places) -> Places:

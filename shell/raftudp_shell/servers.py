@@ -17,7 +17,7 @@ from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp_shell.arguments import candidates
 
 if TYPE_CHECKING:
-    from raftudp.client.udp_client import Client
+    from raftudp.client.blocking_client import Client
     from raftudp.operations.local.controls import Controls
     from raftudp.operations.local.process_manager import ProcessManager
 

@@ -9,8 +9,8 @@ from contextlib import AbstractContextManager
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
+from raftudp.client.blocking_client import Client
 from raftudp.client.calls import TIMEOUT_S
-from raftudp.client.udp_client import Client
 from raftudp.common.connection import ConnectionSettings, is_found_up
 from raftudp.common.start import start_collecting
 from raftudp.common.user_text import Chunks, read_lines

@@ -14,7 +14,7 @@ from raftudp.client import calls
 from raftudp.client.calls import CLOSED, value_or_raise
 from raftudp.client.keys.failures import error_of
 from raftudp.client.keys.keyspace import new_lease_id
-from raftudp.client.locks.jobs import (
+from raftudp.client.locks.keeper_job import (
     GIVEN_UP_S,
     RELEASE_TIMEOUT_S,
     AskCluster,

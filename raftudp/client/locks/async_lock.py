@@ -11,7 +11,7 @@ from math import inf
 from typing import Any, TypeVar
 
 from raftudp.client.locks.held_lock import AsyncHeld, LockJob, LockObject
-from raftudp.client.locks.jobs import GIVEN_UP_S, JobSteps, Pause
+from raftudp.client.locks.keeper_job import GIVEN_UP_S, JobSteps, Pause
 from raftudp.client.locks.task_keeper import TaskKeeper
 
 FunctionT = TypeVar("FunctionT", bound=Callable[..., Coroutine[Any, Any, Any]])

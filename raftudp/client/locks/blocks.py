@@ -17,8 +17,8 @@ from contextlib import (
 from functools import wraps
 from typing import TYPE_CHECKING, Any, Final, Generic, Self, TypeAlias, TypeVar
 
-from raftudp.client.locks.jobs import GIVEN_UP_S, KeeperJob
 from raftudp.client.locks.keeper import Keeper
+from raftudp.client.locks.keeper_job import GIVEN_UP_S, KeeperJob
 from raftudp.client.locks.thread_keeper import ThreadKeeper
 from raftudp.errors import ClientError, InvalidRequest
 

@@ -12,14 +12,14 @@ from weakref import WeakSet
 
 from raftudp.client.calls import lock_timeout
 from raftudp.client.coroutines import run_blocking
-from raftudp.client.locks.jobs import (
+from raftudp.client.locks.keeper import Keeper
+from raftudp.client.locks.keeper_job import (
     RELEASE_TIMEOUT_S,
     AskCluster,
     JobSteps,
     KeeperJob,
     Pause,
 )
-from raftudp.client.locks.keeper import Keeper
 from raftudp.client.locks.lock_attempt import CLOCK_TOLERANCE_S, LockAttempt, LockWanted
 from raftudp.client.locks.lock_progress import LockProgress
 from raftudp.client.locks.new_lock import new_lock

@@ -18,7 +18,7 @@ from math import inf
 from typing import Final, TypeAlias
 
 from raftudp.client.calls import FORKED
-from raftudp.client.locks.jobs import AskCluster, JobStep, JobSteps, KeeperJob, Pause, Renew
+from raftudp.client.locks.keeper_job import AskCluster, JobStep, JobSteps, KeeperJob, Pause, Renew
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.requests import ClientOperation, Question
 from raftudp.client.results import Value

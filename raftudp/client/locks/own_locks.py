@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
-    from raftudp.client.locks.jobs import KeeperJob
+    from raftudp.client.locks.keeper_job import KeeperJob
     from raftudp.client.locks.lock_progress import LockProgress
 
 TURN_US: Final = 200_000

@@ -16,7 +16,13 @@ from math import inf
 from typing import Final
 
 from raftudp.client import calls
-from raftudp.client.locks.jobs import RELEASE_TIMEOUT_S, AskCluster, JobSteps, KeeperJob, Pause
+from raftudp.client.locks.keeper_job import (
+    RELEASE_TIMEOUT_S,
+    AskCluster,
+    JobSteps,
+    KeeperJob,
+    Pause,
+)
 from raftudp.client.locks.lock_progress import RENEWALS_PER_TTL
 from raftudp.client.passing_errors import is_passing
 from raftudp.client.requests import ClientOperation

@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Literal
 
-from raftudp.client.locks.jobs import GIVEN_UP_S, KeeperJob
 from raftudp.client.locks.keeper import Keeper, Submit
+from raftudp.client.locks.keeper_job import GIVEN_UP_S, KeeperJob
 from raftudp.client.locks.own_locks import OwnLocks
 
 

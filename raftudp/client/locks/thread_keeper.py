@@ -11,8 +11,8 @@ from math import inf
 from queue import Empty, SimpleQueue
 from typing import Protocol
 
-from raftudp.client.locks.jobs import KeeperJob
 from raftudp.client.locks.keeper import Keeper, Submit
+from raftudp.client.locks.keeper_job import KeeperJob
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.common.clock import monotonic_s
 from raftudp.errors import ClientError, OutcomeUnknown

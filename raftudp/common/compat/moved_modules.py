@@ -11,6 +11,7 @@ from typing import Final
 
 MOVED: Final = {
     "raftudp.administration.cluster_creation": "raftudp.operations.administration.cluster_creation",
+    "raftudp.client.udp_client": "raftudp.client.blocking_client",
     "raftudp.consensus.vocabulary": "raftudp.core.consensus.vocabulary",
     "raftudp.local.local_cluster": "raftudp.operations.local.local_cluster",
     "raftudp.machines.protocol": "raftudp.core.state_machines.protocol",

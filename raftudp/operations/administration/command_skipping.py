@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from raftudp.client.blocking_client import Client
 from raftudp.client.steps import AdminSteps
-from raftudp.client.udp_client import Client
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.plans import SkipIndex

@@ -12,9 +12,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from raftudp.client.blocking_client import Client
 from raftudp.client.session.refusals import TEXTS
 from raftudp.client.steps import AdminSteps
-from raftudp.client.udp_client import Client
 from raftudp.common.machine_memory import free_in_container
 from raftudp.core.consensus.vocabulary import NOTHING, Entry, SnapshotHead
 from raftudp.core.state_machines.loading import find_machine

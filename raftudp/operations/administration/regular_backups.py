@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
-from raftudp.client.udp_client import Client
+from raftudp.client.blocking_client import Client
 from raftudp.diagnosis.backup_reports import BackupReport, decode_backups, report_key
 from raftudp.errors import ClientError
 from raftudp.limits import TTL_MS_MAXIMUM

@@ -10,10 +10,10 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Final, NamedTuple
 
+from raftudp.client.blocking_client import Client
 from raftudp.client.inspection.data_use import data_use
 from raftudp.client.restore_requests import RestoreRequests
 from raftudp.client.steps import AdminSteps
-from raftudp.client.udp_client import Client
 from raftudp.common.sentences import Names
 from raftudp.common.sizes import size_text
 from raftudp.core.consensus.vocabulary import Cluster

@@ -11,9 +11,9 @@ from contextlib import ExitStack, contextmanager, suppress
 from math import inf
 from typing import Final
 
+from raftudp.client.blocking_client import Client
 from raftudp.client.calls import LOCK_TTL_S
 from raftudp.client.locks.held_lock import Held
-from raftudp.client.udp_client import Client
 from raftudp.core.store.keys.visibility import RESTORE_LOCK
 from raftudp.errors import BackupError, ClientError, LockHeld, LockLost, RaftudpError, StoreFull
 from raftudp.limits import IDENTIFIER_BYTES, REQUEST_RECORD_PREFIX

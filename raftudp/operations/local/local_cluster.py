@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Final, Self, TypeVar
 
+from raftudp.client.blocking_client import Client
 from raftudp.client.calls import TIMEOUT_S as CALL_TIMEOUT_S
 from raftudp.client.results import Reported
 from raftudp.client.steps import AdminSteps
-from raftudp.client.udp_client import Client
 from raftudp.common.clock import monotonic_s
 from raftudp.common.user_files import why_not_new
 from raftudp.core.consensus.quorum import quorum_size

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 
+from raftudp.client.blocking_client import Client
 from raftudp.client.steps import AdminSteps
-from raftudp.client.udp_client import Client
 from raftudp.diagnosis.commands import Prompt
 from raftudp.operations.administration import quorum_recovery as recovery
 from raftudp.operations.administration.administrative_command import CommandSettings, Confirm

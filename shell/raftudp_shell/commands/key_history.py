@@ -30,7 +30,7 @@ from raftudp_shell.reserved_keys import check_printable
 from raftudp_shell.texts import beginning_of, bytes_of, read_command, typed_key, visible
 
 if TYPE_CHECKING:
-    from raftudp.client.udp_client import Client
+    from raftudp.client.blocking_client import Client
 
 MARGIN_REVISIONS = 64
 """A busy cluster drops more changes between two attempts. So each one begins later."""

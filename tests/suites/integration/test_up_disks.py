@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from raftudp.client.udp_client import Client
+from raftudp.client.blocking_client import Client
 from raftudp.errors import RaftudpError
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.local.kept_directory import KeptDirectory

@@ -6,11 +6,11 @@
 from __future__ import annotations
 
 import json
+from importlib import import_module
 
 import pytest
 
 import raftudp
-from raftudp.client import udp_client
 from tests.suites.released.names import CURRENT, RECORD, SIGNATURES, signatures
 
 RELEASED: dict[str, list[str]] = json.loads(RECORD.read_text())
@@ -32,7 +32,7 @@ def test_released_names_still_exist(kind: str) -> None:
 
 def test_the_client_has_its_earlier_module() -> None:
     """Editors write this import into programs."""
-    assert udp_client.Client is raftudp.Client
+    assert import_module("raftudp.client.udp_client").Client is raftudp.Client
 
 
 def test_released_calls_still_work() -> None:

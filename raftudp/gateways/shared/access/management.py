@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from raftudp.client.udp_client import Client
+from raftudp.client.blocking_client import Client
 from raftudp.core.store.keys.visibility import USER_KEYS
 from raftudp.errors import ClientError, ConfigurationError, NotDone, StoreFull
 from raftudp.gateways.shared.access.rights import KeySet, Right, Rights

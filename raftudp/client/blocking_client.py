@@ -49,7 +49,7 @@ if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from raftudp.client.keys import Keyspace, LeaseInfo
     from raftudp.client.keys.leases import Lease
     from raftudp.client.locks.held_lock import Held, Lock
-    from raftudp.client.locks.jobs import KeeperJob
+    from raftudp.client.locks.keeper_job import KeeperJob
     from raftudp.client.locks.lock_progress import Holder
     from raftudp.client.locks.thread_keeper import ThreadKeeper
     from raftudp.client.queues.job_queue import JobQueue
