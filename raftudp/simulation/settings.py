@@ -9,7 +9,7 @@ from raftudp.core.store.keys.history import HistoryLimits
 from raftudp.limits import ITERATION_SHARE_WORK
 from raftudp.server.replica.guards.data_limit import UNLIMITED
 from raftudp.server.replica.snapshots.compaction import Compaction
-from raftudp.simulation.links import Uplink
+from raftudp.simulation.environment.links import Uplink
 
 FAULTS: Final = (
     "amnesia",

@@ -27,41 +27,38 @@ from raftudp.feature_level import SERVING_LEVEL
 from raftudp.formats.encoding.records import decode_command
 from raftudp.formats.wire.envelope import KeyRing
 from raftudp.limits import VOTERS_MAXIMUM
-from raftudp.simulation import previous_release
-from raftudp.simulation.administrators import Administrators
 from raftudp.simulation.applications.checks import check_service
 from raftudp.simulation.applications.service import Service
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.linearizability import SearchResult, check
+from raftudp.simulation.checks.recording import recorded
 from raftudp.simulation.checks.rising_revisions import check_rising
 from raftudp.simulation.checks.steady_leader import SteadyLeader
 from raftudp.simulation.checks.violations import Stuck, Violation
-from raftudp.simulation.clients import CallerEnvironment, Done, SimulatedCaller, SimulatedClient
-from raftudp.simulation.crowds import Bystander, Crowd, Rush
-from raftudp.simulation.event_queue import EventQueue
-from raftudp.simulation.keyspace_users import (
-    KeyspaceUser,
-    KeyspaceWatcher,
-    LateLeaseKeeper,
-    LeaseKeeper,
-    Observations,
+from raftudp.simulation.environment.event_queue import EventQueue
+from raftudp.simulation.environment.links import Uplink, Uplinks
+from raftudp.simulation.environment.network import Network
+from raftudp.simulation.environment.path_sizes import PathSizes
+from raftudp.simulation.environment.simulated_clock import MILLION, SimulatedClock
+from raftudp.simulation.environment.transport import (
+    EncryptedTransport,
+    PlainTransport,
+    address_of,
+    body_bytes,
+    packet_bytes,
 )
-from raftudp.simulation.late_upgrade import LateUpgrade
-from raftudp.simulation.links import Uplink, Uplinks
-from raftudp.simulation.lockers import Locker, Resource
-from raftudp.simulation.machine_replay import MachineReplay
-from raftudp.simulation.nemesis import NAMES, Nemesis
-from raftudp.simulation.network import Network
-from raftudp.simulation.operators import Interruptions, Operator, OperatorWork, SimulatedMarker
-from raftudp.simulation.path_sizes import PathSizes
+from raftudp.simulation.faults.late_upgrade import LateUpgrade
+from raftudp.simulation.faults.nemesis import NAMES, Nemesis
+from raftudp.simulation.models.witness import Model, check_history, check_watch, revisions_told
 from raftudp.simulation.pictures.run_recorder import RunRecorder
 from raftudp.simulation.pictures.timeline_events import timeline_events
-from raftudp.simulation.pods import Pods
-from raftudp.simulation.process import Environment, Process, ProcessTransport
-from raftudp.simulation.recording import recorded
 from raftudp.simulation.restores.checks import with_restores
 from raftudp.simulation.restores.fault import Restores
 from raftudp.simulation.restores.holders import HOLDERS, RenewingUser
+from raftudp.simulation.servers import previous_release
+from raftudp.simulation.servers.pods import Pods
+from raftudp.simulation.servers.process import Environment, Process, ProcessTransport
+from raftudp.simulation.servers.simulated_storage import Disk
 from raftudp.simulation.settings import (
     BODY_BYTES,
     FAULTS,
@@ -71,20 +68,33 @@ from raftudp.simulation.settings import (
     Settings,
     draw_faults,
 )
-from raftudp.simulation.simulated_clock import MILLION, SimulatedClock
-from raftudp.simulation.simulated_storage import Disk
-from raftudp.simulation.stale_readers import StaleReader
-from raftudp.simulation.tested_machine import find_tested_machine
+from raftudp.simulation.state_machines.machine_replay import MachineReplay
+from raftudp.simulation.state_machines.tested_machine import find_tested_machine
 from raftudp.simulation.trace_lines import Incident, TracedEvent, lost_message
-from raftudp.simulation.transport import (
-    EncryptedTransport,
-    PlainTransport,
-    address_of,
-    body_bytes,
-    packet_bytes,
+from raftudp.simulation.users.administrators import Administrators
+from raftudp.simulation.users.clients import (
+    CallerEnvironment,
+    Done,
+    SimulatedCaller,
+    SimulatedClient,
 )
-from raftudp.simulation.watchers import Watcher
-from raftudp.simulation.witness import Model, check_history, check_watch, revisions_told
+from raftudp.simulation.users.crowds import Bystander, Crowd, Rush
+from raftudp.simulation.users.keyspace_users import (
+    KeyspaceUser,
+    KeyspaceWatcher,
+    LateLeaseKeeper,
+    LeaseKeeper,
+    Observations,
+)
+from raftudp.simulation.users.lockers import Locker, Resource
+from raftudp.simulation.users.operators import (
+    Interruptions,
+    Operator,
+    OperatorWork,
+    SimulatedMarker,
+)
+from raftudp.simulation.users.stale_readers import StaleReader
+from raftudp.simulation.users.watchers import Watcher
 from raftudp.system.disk.recovery import StoredInstance
 from raftudp.system.marker.content import MarkerState
 from raftudp.timeline.page import Timeline

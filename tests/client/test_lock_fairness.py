@@ -28,7 +28,7 @@ from raftudp.server.replica.requests.watch_requests import Watches
 from raftudp.server.replica.response_batcher import ResponseBatcher
 from raftudp.server.replica.scheduling.budget import WorkBudget
 from raftudp.server.replica.scheduling.turns import WorkQueues
-from raftudp.simulation.event_queue import EventQueue
+from raftudp.simulation.environment.event_queue import EventQueue
 from tests.client.world import CLUSTER, MS, SECOND
 
 pytestmark = pytest.mark.thorough

@@ -8,8 +8,9 @@ from unittest import mock
 
 import pytest
 
-from raftudp.simulation import clients, process
-from raftudp.simulation.transport import ENVELOPE_BYTES
+from raftudp.simulation.environment.transport import ENVELOPE_BYTES
+from raftudp.simulation.servers import process
+from raftudp.simulation.users import clients
 
 QUICK = {"test_determinism.py", "test_command.py"}
 SLOW = {

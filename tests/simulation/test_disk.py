@@ -25,9 +25,9 @@ from raftudp.core.consensus.vocabulary import (
 from raftudp.limits import SECTOR_BYTES
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.disk import IO_ERROR, NO_SPACE, PowerLost, SimulatedFiles
+from raftudp.simulation.environment.disk import IO_ERROR, NO_SPACE, PowerLost, SimulatedFiles
+from raftudp.simulation.servers.simulated_storage import SimulatedDiskStorage
 from raftudp.simulation.settings import Settings
-from raftudp.simulation.simulated_storage import SimulatedDiskStorage
 from raftudp.simulation.world import World
 
 ME = ServerId("ss-0", b"the-first-life..")

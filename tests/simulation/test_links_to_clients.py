@@ -19,7 +19,7 @@ from raftudp.limits import MIB
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.backup import back_up
 from raftudp.server.replica.requests import large_messages
-from raftudp.simulation.links import Uplink
+from raftudp.simulation.environment.links import Uplink
 from tests.simulation.linked_cluster import MBIT, TIMEOUT_US, Caller, LinkedCluster
 
 pytestmark = pytest.mark.usefixtures("ethernet")

@@ -17,8 +17,8 @@ from raftudp.core.store.user_machine.own_machine import OwnMachine
 from raftudp.errors import ClientError
 from raftudp.formats.wire.client_messages import SkipCommand
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.operators import Operator
 from raftudp.simulation.settings import Settings
+from raftudp.simulation.users.operators import Operator
 from raftudp.simulation.world import World
 from tests.simulation.test_own_machine import Counter
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from itertools import count, islice
 from random import Random
 
-from raftudp.simulation.event_queue import EventQueue
-from raftudp.simulation.path_sizes import PathSizes
+from raftudp.simulation.environment.event_queue import EventQueue
+from raftudp.simulation.environment.path_sizes import PathSizes
 from raftudp.simulation.runner import Report
 from raftudp.simulation.settings import BODY_BYTES, Settings, draw_faults
 from raftudp.simulation.world import World

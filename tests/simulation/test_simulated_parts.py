@@ -10,12 +10,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftudp.core.consensus.vocabulary import Role
-from raftudp.simulation import event_queue
 from raftudp.simulation.checks.violations import Stuck
-from raftudp.simulation.event_queue import EventQueue
-from raftudp.simulation.network import HELD_MAXIMUM, Network
+from raftudp.simulation.environment import event_queue
+from raftudp.simulation.environment.event_queue import EventQueue
+from raftudp.simulation.environment.network import HELD_MAXIMUM, Network
+from raftudp.simulation.environment.simulated_clock import SimulatedClock
 from raftudp.simulation.settings import FAULTS, DrawnFaults, Settings, draw_faults
-from raftudp.simulation.simulated_clock import SimulatedClock
 from raftudp.simulation.world import World
 
 CALM = draw_faults(Settings(faults=()), 1, Random(1))._replace(batch_interval_us=1)

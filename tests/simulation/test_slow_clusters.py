@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.simulation.operators import creation
 from raftudp.simulation.schedules.slow_schedules import (
     ROUND_TRIP_US,
     SYNC_US,
     SlowWorld,
     running_cluster,
 )
+from raftudp.simulation.users.operators import creation
 
 SLOW = pytest.mark.parametrize(("sync_us", "round_trip_us"), [(SYNC_US, 0), (0, ROUND_TRIP_US)])
 

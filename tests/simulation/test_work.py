@@ -7,9 +7,9 @@ from collections import Counter
 import pytest
 
 from raftudp.limits import DATAGRAMS_PER_WAKEUP
-from raftudp.simulation.process import DATAGRAM_US, RECEIVE_BUFFER_PACKETS, Process
 from raftudp.simulation.schedules.crowd_schedules import snapshots_under_crowds
 from raftudp.simulation.schedules.world_schedules import ScriptedWorld
+from raftudp.simulation.servers.process import DATAGRAM_US, RECEIVE_BUFFER_PACKETS, Process
 from raftudp.simulation.settings import SLOW_PROCESSORS, Settings
 from raftudp.simulation.world import World
 

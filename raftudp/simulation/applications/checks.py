@@ -14,8 +14,8 @@ from raftudp.simulation.applications.records import (
     Records,
 )
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.keyspace_model import ModelKeys
-from raftudp.simulation.witness import Model
+from raftudp.simulation.models.keyspace_model import ModelKeys
+from raftudp.simulation.models.witness import Model
 
 
 def check_service(records: Records, models: Mapping[Cluster, Model], newest: Cluster) -> None:

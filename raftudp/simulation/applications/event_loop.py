@@ -12,8 +12,8 @@ from math import ceil
 from typing import Any, Final, TypeVar, TypeVarTuple
 
 from raftudp.simulation.checks.violations import Stuck
-from raftudp.simulation.event_queue import EventQueue
-from raftudp.simulation.simulated_clock import MILLION
+from raftudp.simulation.environment.event_queue import EventQueue
+from raftudp.simulation.environment.simulated_clock import MILLION
 
 ITERATION_US: Final = 10
 """So a program that never waits can't stop the simulated time."""

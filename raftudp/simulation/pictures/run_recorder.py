@@ -7,13 +7,13 @@ from typing import Final
 
 from raftudp.core.consensus.vocabulary import Role
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.event_queue import EventQueue
-from raftudp.simulation.network import Network, message_in
+from raftudp.simulation.environment.event_queue import EventQueue
+from raftudp.simulation.environment.network import Network, message_in
 from raftudp.simulation.pictures.links import Links
 from raftudp.simulation.pictures.server_samples import ServerSamples
 from raftudp.simulation.pictures.timeline_events import violation_events
 from raftudp.simulation.pictures.traffic import Traffic
-from raftudp.simulation.process import Process
+from raftudp.simulation.servers.process import Process
 from raftudp.timeline import lanes
 from raftudp.timeline.details import Details
 from raftudp.timeline.events import OBSERVED, Event

@@ -28,9 +28,9 @@ from raftudp.errors import ClientError, NotDone
 from raftudp.server.replica.requests.write_requests import PROPOSAL
 from raftudp.server.replica.service import ClientService
 from raftudp.simulation.planted_bugs.planting import SHORT, Patch, also, bug, do_nothing, replaces
-from raftudp.simulation.previous_release import entries as old_entries
-from raftudp.simulation.process import WatchedStateMachine
 from raftudp.simulation.schedules import world_schedules
+from raftudp.simulation.servers.previous_release import entries as old_entries
+from raftudp.simulation.servers.process import WatchedStateMachine
 
 _refuse_pending_requests = Server._refuse_pending_requests
 _handle_core_answers = ClientService.handle_core_answers

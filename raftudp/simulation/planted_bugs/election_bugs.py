@@ -18,7 +18,6 @@ from raftudp.core.consensus.messages import (
 from raftudp.core.consensus.server import Server
 from raftudp.core.consensus.state import State
 from raftudp.core.consensus.vocabulary import Membership, Role, ServerId
-from raftudp.simulation import process
 from raftudp.simulation.planted_bugs.planting import (
     SHORT,
     UNGUARDED,
@@ -28,6 +27,7 @@ from raftudp.simulation.planted_bugs.planting import (
     replaces,
     rewriting,
 )
+from raftudp.simulation.servers import process
 
 _become_follower = transitions.become_follower
 _become_pre_candidate = transitions.become_pre_candidate

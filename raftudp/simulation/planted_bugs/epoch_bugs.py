@@ -22,7 +22,6 @@ from raftudp.core.store.sessions import Sessions
 from raftudp.diagnosis.judgement import Voters
 from raftudp.errors import RecoveryError
 from raftudp.operations.administration.quorum_recovery import Recovered, _Recovery
-from raftudp.simulation.operators import SimulatedMarker
 from raftudp.simulation.planted_bugs.planting import (
     ASSERTION,
     SHORT,
@@ -35,6 +34,7 @@ from raftudp.simulation.planted_bugs.planting import (
     replaces,
 )
 from raftudp.simulation.schedules import world_schedules
+from raftudp.simulation.users.operators import SimulatedMarker
 from raftudp.system.marker.content import MarkerContent, MarkerState
 
 DISASTER: Final = SHORT._replace(seconds=12, faults=("delay", "disaster", "holding"))

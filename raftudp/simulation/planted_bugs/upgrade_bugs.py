@@ -25,8 +25,8 @@ from raftudp.simulation.planted_bugs.planting import (
     bug,
     replaces,
 )
-from raftudp.simulation.previous_release import entries
 from raftudp.simulation.schedules.scripted_cluster import ScriptedCluster, opened
+from raftudp.simulation.servers.previous_release import entries
 
 LATE: Final = SHORT._replace(faults=("late-upgrade",))
 CROWDED: Final = LATE._replace(faults=("crowds", "late-upgrade"))

@@ -12,10 +12,10 @@ from raftudp.limits import TTL_MS_MINIMUM
 from raftudp.operations.administration.restore_steps import RestoreStage
 from raftudp.simulation.checks.history import KnownEffect, OperationKind, Recorded
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.restore_model import Switched
+from raftudp.simulation.models.restore_model import Switched
+from raftudp.simulation.models.witness import Model
 from raftudp.simulation.restores.commands import RestoreCommand, SentCommand, SimulatedCommand
 from raftudp.simulation.restores.files import ETCD_NAME, SimulatedBackup
-from raftudp.simulation.witness import Model
 
 
 def check_commands(commands: Sequence[SimulatedCommand], models: Mapping[Cluster, Model]) -> None:

@@ -18,9 +18,9 @@ from raftudp.limits import LOCK_PREFIX
 from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.checks.rising_revisions import Told
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.keyspace_model import KeysAt, KeyspaceModel, select
-from raftudp.simulation.keyspace_users import KeyspaceUser
-from raftudp.simulation.witness import Model
+from raftudp.simulation.models.keyspace_model import KeysAt, KeyspaceModel, select
+from raftudp.simulation.models.witness import Model
+from raftudp.simulation.users.keyspace_users import KeyspaceUser
 
 TTL_S: Final = 2
 TTL_MS: Final = 1_000 * TTL_S

@@ -5,10 +5,10 @@ from __future__ import annotations
 from random import Random
 
 from raftudp.server.replica.snapshots.compaction import Compaction
-from raftudp.simulation.crowds import SERVED_US, Rush
+from raftudp.simulation.environment.transport import address_of
 from raftudp.simulation.schedules.world_schedules import ScriptedWorld
 from raftudp.simulation.settings import SHORT_HISTORY, SLOW_PROCESSORS, DrawnFaults
-from raftudp.simulation.transport import address_of
+from raftudp.simulation.users.crowds import SERVED_US, Rush
 from raftudp.simulation.world import SLICE_US
 
 

@@ -14,12 +14,12 @@ from raftudp.errors import ClientError
 from raftudp.limits import LOCK_PREFIX
 from raftudp.simulation.checks.rising_revisions import Told
 from raftudp.simulation.checks.violations import Stuck, Violation
-from raftudp.simulation.process import Process
+from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.restores.commands import BackupCommand
 from raftudp.simulation.restores.holders import TTL_S, EtcdHolder, LockHolder, RenewingUser
 from raftudp.simulation.schedules.renewal_schedules import ScriptedCaller
 from raftudp.simulation.schedules.restore_schedules import RestoreWorld
-from raftudp.simulation.simulated_clock import MILLION
+from raftudp.simulation.servers.process import Process
 
 HOUR_MS: Final = 3_600_000
 OLD, ENDED, NEW, WITHOUT_KEYS = 26, 27, 28, 29

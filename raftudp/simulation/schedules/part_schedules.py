@@ -12,7 +12,7 @@ from raftudp.core.store.keys.items import Item
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.formats.encoding.records import decode_command
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.disk import SimulatedFiles
+from raftudp.simulation.environment.disk import SimulatedFiles
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, ScriptedCluster, opened
 from raftudp.system.disk.log_file import segment_name
 from raftudp.system.disk.log_records import writing_of

@@ -14,13 +14,13 @@ from raftudp.formats.wire.client_messages import OpenForRestore
 from raftudp.operations.administration.restore_steps import RestoreStage
 from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.simulation.checks.violations import Stuck, Violation
-from raftudp.simulation.operators import Operator, creation, recovery
+from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.restores.commands import BackupCommand, CancelCommand, RestoreCommand
 from raftudp.simulation.restores.files import SimulatedBackup, empty_backup
 from raftudp.simulation.restores.users import AccessGateway, Reader, TokenRevoker
 from raftudp.simulation.schedules.world_schedules import ScriptedWorld
 from raftudp.simulation.settings import DrawnFaults
-from raftudp.simulation.simulated_clock import MILLION
+from raftudp.simulation.users.operators import Operator, creation, recovery
 from raftudp.simulation.world import Counts
 from raftudp.system.marker.content import MarkerState
 

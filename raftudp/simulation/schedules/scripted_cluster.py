@@ -61,9 +61,9 @@ from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES, ITERATION_SHARE_WORK
 from raftudp.server.replica.snapshots.snapshot_steps import IncomingSnapshots, OutgoingSnapshots
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.process import WatchedStateMachine
-from raftudp.simulation.watched_server import WatchedServer
-from raftudp.simulation.witness import Model
+from raftudp.simulation.models.witness import Model
+from raftudp.simulation.servers.process import WatchedStateMachine
+from raftudp.simulation.servers.watched_server import WatchedServer
 
 CLUSTER = Cluster(b"the-one-cluster!", 1, b"the-first-epoch!")
 BODY_BYTES = 944

@@ -11,11 +11,11 @@ from raftudp.simulation.applications.client_process import ClientProcess
 from raftudp.simulation.applications.records import JobKind
 from raftudp.simulation.applications.service import Ending
 from raftudp.simulation.checks.violations import Stuck
-from raftudp.simulation.operators import Operator, init_after_total_loss, recovery
+from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.restores.commands import BackupCommand
 from raftudp.simulation.restores.files import SimulatedBackup
 from raftudp.simulation.schedules.restore_schedules import RestoreWorld
-from raftudp.simulation.simulated_clock import MILLION
+from raftudp.simulation.users.operators import Operator, init_after_total_loss, recovery
 from raftudp.simulation.world import RunResult
 
 

@@ -11,10 +11,10 @@ from random import Random
 from typing import Final
 
 from raftudp.simulation.checks.violations import Stuck
-from raftudp.simulation.disk import IO_ERROR
+from raftudp.simulation.environment.disk import IO_ERROR
+from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.schedules.world_schedules import ScriptedWorld
-from raftudp.simulation.simulated_clock import MILLION
-from raftudp.simulation.simulated_storage import Disk
+from raftudp.simulation.servers.simulated_storage import Disk
 
 SYNC_US: Final = 2 * MILLION
 ROUND_TRIP_US: Final = MILLION

@@ -9,8 +9,8 @@ from raftudp.core.congestion.flight import Flight, single
 from raftudp.core.congestion.path import NEVER, Path
 from raftudp.core.congestion.pieces import PieceProgress
 from raftudp.core.congestion.ranges import Ranges
-from raftudp.simulation.event_queue import EventQueue
-from raftudp.simulation.links import Uplink, Uplinks
+from raftudp.simulation.environment.event_queue import EventQueue
+from raftudp.simulation.environment.links import Uplink, Uplinks
 
 DATAGRAM_BYTES: Final = 1_200
 MBIT: Final = 125_000

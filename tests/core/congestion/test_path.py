@@ -14,7 +14,7 @@ from raftudp.core.congestion.path import (
     Path,
 )
 from raftudp.limits import IN_FLIGHT_BYTES_MAXIMUM
-from raftudp.simulation.links import Uplink
+from raftudp.simulation.environment.links import Uplink
 from tests.core.congestion.streams import DATAGRAM_BYTES, MBIT, Bottleneck, RenoStream, Stream
 
 pytestmark = pytest.mark.thorough

@@ -21,7 +21,7 @@ from raftudp.server.replica.expiry import unapplied
 from raftudp.server.replica.guards import application_rights
 from raftudp.server.replica.guards.application_rights import may_run
 from raftudp.server.replica.guards.token_audit import TokenAudit
-from raftudp.simulation.keyspace_model import KeyspaceModel
+from raftudp.simulation.models.keyspace_model import KeyspaceModel
 
 TOKEN = TOKEN_RECORD_PREFIX + b"ci"
 LAST_CODE_WITHOUT_LEVEL = 23

@@ -18,8 +18,8 @@ from raftudp.formats.encoding import cbor
 from raftudp.formats.encoding.keyspace import decode_operation
 from raftudp.formats.encoding.records import decode_command
 from raftudp.limits import LOCK_PREFIX
-from raftudp.simulation.keyspace_model import select
-from raftudp.simulation.witness import Model
+from raftudp.simulation.models.keyspace_model import select
+from raftudp.simulation.models.witness import Model
 from tests.core.store.applying import apply, execute, read_all, write
 from tests.core.store.compat.test_old_limits import machine_at
 from tests.core.store.test_keyspace import (

@@ -34,8 +34,8 @@ from raftudp.errors import DecodeError
 from raftudp.formats.encoding.records import decode_command, encode_command
 from raftudp.formats.encoding.snapshots import SnapshotDecoder
 from raftudp.limits import COMPARED_KEY_BYTES, LOCK_PREFIX, SYSTEM_PREFIX, TRANSACTION_DEPTH_MAXIMUM
-from raftudp.simulation.keyspace_model import select
-from raftudp.simulation.witness import Model
+from raftudp.simulation.models.keyspace_model import select
+from raftudp.simulation.models.witness import Model
 from tests.core.store.applying import (
     CLIENT,
     apply,

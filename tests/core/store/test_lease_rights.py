@@ -15,7 +15,7 @@ from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import DecodeError
 from raftudp.formats.encoding.records import decode_command, encode_command
 from raftudp.limits import TOKEN_PREFIXES_MAXIMUM
-from raftudp.simulation.witness import Model
+from raftudp.simulation.models.witness import Model
 from tests.core.store.applying import apply, execute, write
 from tests.core.store.test_keyspace import (
     TINY,

@@ -42,25 +42,25 @@ from raftudp.simulation.checks import iteration_work
 from raftudp.simulation.checks.announced_work import check_announced
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Crash, Violation
-from raftudp.simulation.long_switch import LongSwitchState
-from raftudp.simulation.path_sizes import PathSizes
-from raftudp.simulation.previous_release import (
+from raftudp.simulation.environment.path_sizes import PathSizes
+from raftudp.simulation.environment.simulated_clock import SimulatedClock
+from raftudp.simulation.servers.long_switch import LongSwitchState
+from raftudp.simulation.servers.previous_release import (
     PREVIOUS_FLOOR,
     PREVIOUS_VERSION,
     as_read,
     request_as_read,
 )
-from raftudp.simulation.settings import BODY_BYTES, DrawnFaults
-from raftudp.simulation.simulated_clock import SimulatedClock
-from raftudp.simulation.simulated_storage import (
+from raftudp.simulation.servers.simulated_storage import (
     QUICK_US_MAXIMUM,
     Disk,
     DiskEnvironment,
     SimulatedDiskStorage,
     open_disk,
 )
-from raftudp.simulation.tested_machine import TestedMachine
-from raftudp.simulation.watched_server import WatchedServer
+from raftudp.simulation.servers.watched_server import WatchedServer
+from raftudp.simulation.settings import BODY_BYTES, DrawnFaults
+from raftudp.simulation.state_machines.tested_machine import TestedMachine
 from raftudp.system.disk.recovery import StoredInstance
 
 RECEIVE_BUFFER_PACKETS: Final = 512

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from random import Random
 from typing import Final
 
-from raftudp.simulation.event_queue import EventQueue
+from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.settings import BODY_BYTES
 
 SIZES_BYTES: Final = (BODY_BYTES, BODY_BYTES, 1_100, 1_340, 2_700, 8_840)

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple, TypeAlias
 
 from raftudp.core.store.keys import commands
 from raftudp.core.store.keys.records import KeyValue
-from raftudp.simulation.restore_model import Switched
+from raftudp.simulation.models.restore_model import Switched
 
 ModelKeys: TypeAlias = dict[bytes, KeyValue]
 ModelItems: TypeAlias = tuple[KeyValue, ...]

@@ -12,8 +12,8 @@ from raftudp.core.consensus.quorum import quorum_size
 from raftudp.core.consensus.vocabulary import Cluster, Membership, Role, ServerId
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.event_queue import EventQueue
-from raftudp.simulation.process import Process
+from raftudp.simulation.environment.event_queue import EventQueue
+from raftudp.simulation.servers.process import Process
 
 MEMBERS_WANTED_MAXIMUM = 7
 

@@ -17,8 +17,10 @@ from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.epoch_record import EpochRecord
 from raftudp.simulation.checks.member_calls import MemberCalls
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.event_queue import EventQueue
-from raftudp.simulation.operators import (
+from raftudp.simulation.environment.event_queue import EventQueue
+from raftudp.simulation.servers.pods import Pods
+from raftudp.simulation.servers.process import Process
+from raftudp.simulation.users.operators import (
     TIMEOUT_S,
     Interruptions,
     Operator,
@@ -28,8 +30,6 @@ from raftudp.simulation.operators import (
     init_after_total_loss,
     recovery,
 )
-from raftudp.simulation.pods import Pods
-from raftudp.simulation.process import Process
 from raftudp.system.marker.content import MarkerContent, MarkerState
 
 PATROL_US_MAXIMUM: Final = 4_000_000

@@ -55,11 +55,15 @@ from raftudp.formats.encoding.records import decode_command
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN
 from raftudp.simulation.checks.rising_revisions import Told
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.clients import Done
-from raftudp.simulation.keyspace_model import KeyspaceModel
-from raftudp.simulation.previous_release import LEVEL_OF_REVISIONS, LEVEL_OF_VERSIONS, level_needed
-from raftudp.simulation.restore_model import RestoreModel, Switched
-from raftudp.simulation.watchers import Watched
+from raftudp.simulation.models.keyspace_model import KeyspaceModel
+from raftudp.simulation.models.restore_model import RestoreModel, Switched
+from raftudp.simulation.servers.previous_release import (
+    LEVEL_OF_REVISIONS,
+    LEVEL_OF_VERSIONS,
+    level_needed,
+)
+from raftudp.simulation.users.clients import Done
+from raftudp.simulation.users.watchers import Watched
 
 ABSENT = (0, None)
 

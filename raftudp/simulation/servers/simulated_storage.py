@@ -22,8 +22,8 @@ from raftudp.server.replica.replica import Replica
 from raftudp.server.runtime.disk_storage import DiskStorage
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Crash, Violation
-from raftudp.simulation.disk import PowerLost, SimulatedFiles
-from raftudp.simulation.event_queue import EventQueue
+from raftudp.simulation.environment.disk import PowerLost, SimulatedFiles
+from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.system.disk.disk_log import DiskLog
 from raftudp.system.disk.files import ASIDE_PREFIX
 from raftudp.system.disk.log_records import Writing

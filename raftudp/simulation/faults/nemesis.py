@@ -9,15 +9,15 @@ from collections.abc import Callable, Collection, Sequence
 from random import Random
 from typing import Final
 
-from raftudp.simulation.administrators import Administrators
-from raftudp.simulation.crowds import Crowd, Rush
-from raftudp.simulation.disk import IO_ERROR, NO_SPACE
-from raftudp.simulation.entry_interrupter import EntryInterrupter
-from raftudp.simulation.event_queue import EventQueue
-from raftudp.simulation.network import Network
-from raftudp.simulation.pods import MEMBERS_WANTED_MAXIMUM, Pods
-from raftudp.simulation.process import Process
+from raftudp.simulation.environment.disk import IO_ERROR, NO_SPACE
+from raftudp.simulation.environment.event_queue import EventQueue
+from raftudp.simulation.environment.network import Network
+from raftudp.simulation.faults.entry_interrupter import EntryInterrupter
+from raftudp.simulation.servers.pods import MEMBERS_WANTED_MAXIMUM, Pods
+from raftudp.simulation.servers.process import Process
 from raftudp.simulation.settings import DrawnFaults
+from raftudp.simulation.users.administrators import Administrators
+from raftudp.simulation.users.crowds import Crowd, Rush
 
 NAMES: Final = tuple(f"ss-{i}" for i in range(9))
 """All server names that may run."""

@@ -22,8 +22,8 @@ from raftudp.core.store.restores.commands import (
     Source,
     SwitchRestore,
 )
-from raftudp.simulation.backup_contents import Contents, contents_of
 from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.models.backup_contents import Contents, contents_of
 
 RESERVED: Final = b"raftudp/"
 LOGINS: Final = b"raftudp/system/access/logins/"

@@ -11,9 +11,9 @@ from random import Random
 from typing import Any, Final, NamedTuple
 
 from raftudp.core.consensus.messages import AddressedMessage
-from raftudp.simulation.event_queue import EventQueue
-from raftudp.simulation.links import Uplinks
-from raftudp.simulation.path_sizes import PathSizes
+from raftudp.simulation.environment.event_queue import EventQueue
+from raftudp.simulation.environment.links import Uplinks
+from raftudp.simulation.environment.path_sizes import PathSizes
 from raftudp.simulation.settings import DrawnFaults
 
 DELAY_US_MINIMUM: Final = 100

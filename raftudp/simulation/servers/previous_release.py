@@ -12,7 +12,7 @@ from raftudp.core.store.compat import entries
 from raftudp.errors import DamageError
 from raftudp.feature_level import FLOOR
 from raftudp.formats.wire.client_messages import UnknownRequest
-from raftudp.simulation.release_facts import (
+from raftudp.simulation.servers.release_facts import (
     LEVEL_OF_REVISIONS,
     LEVEL_OF_VERSIONS,
     PART_BYTES,

@@ -1,0 +1,1 @@
+"""What decides when a fault occurs, and whom it hits."""

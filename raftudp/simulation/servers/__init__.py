@@ -1,0 +1,1 @@
+"""Simulated replica processes: how they run, store data and restart, and their release."""

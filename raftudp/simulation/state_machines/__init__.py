@@ -1,0 +1,1 @@
+"""Tests a user's own state machine: `raftudp simulate --machine`."""

@@ -1,0 +1,1 @@
+"""The clients and administrators of a simulated cluster."""
