@@ -158,9 +158,8 @@ class Runner:
             return FailedCommand(message, ExitStatus.WRONG_USAGE)
         try:
             parsed = parse(root, line)
-            if isinstance(parsed, CommandCall) and isinstance(line, str):
-                if warning := check_quotes(parsed, line):
-                    self._output.note(f"{place}: {warning}" if place else warning)
+            if isinstance(parsed, CommandCall) and (warning := self._check_quotes(parsed, line)):
+                self._output.note(f"{place}: {warning}" if place else warning)
         except WrongUsage as error:
             text = line if isinstance(line, str) else " ".join(word.text for word in line.words)
             advice = advice_for_spaces(root, error, line if isinstance(line, str) else None)
@@ -175,6 +174,12 @@ class Runner:
             message = "interrupted before it was run: nothing was changed"
             return FailedCommand(message, ExitStatus.FAILED)
         return parsed
+
+    def _check_quotes(self, call: CommandCall, line: str | Words) -> str | None:
+        if isinstance(line, str):
+            return check_quotes(call, line)
+        # The user's shell has split these words, but the parts of a transaction are split again.
+        return check_quotes(call, " ".join(word.raw for word in line.words), self._context.to_copy)
 
     def _helped(self, wanted: HelpWanted) -> CommandResult | FailedCommand:
         try:

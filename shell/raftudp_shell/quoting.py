@@ -2,28 +2,31 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from raftudp_shell.arguments import ArgumentKind, CommandCall, Node, WrongUsage, locate
-from raftudp_shell.words import QUOTES, Word, has_inner_quotes, in_quotes, quoted, split
+from raftudp_shell.words import QUOTES, has_inner_quotes, in_quotes, quoted, split
 
 _SHOWN_CHARACTERS_MAXIMUM: Final = 1_000
 
 
-def check_quotes(call: CommandCall, line: str) -> str | None:
-    """A warning if quotes inside a word are removed, as in `"say "hi""`.
+def check_quotes(call: CommandCall, line: str, to_copy: Callable[[str], str] = str) -> str | None:
+    """Raise `WrongUsage` if quotes inside a word would be removed, as in `"say "hi""`. This is the
+    rule for all commands. `to_copy` converts the corrected line for the place where it is typed.
 
-    A script may join quoted parts on purpose, so the command still runs. It raises `WrongUsage`
-    only if the text is JSON with these quotes, and is not JSON without them.
+    Scripts join quoted parts to build JSON. If the result is valid, this only returns a warning.
     """
     has_parts = any(one.kind is ArgumentKind.PART for one in call.command.arguments)
-    corrected, words = _with_quotes_kept(line, has_parts=has_parts)
-    if not words:
+    corrected, results = _with_quotes_kept(line, has_parts=has_parts)
+    if not results:
         return None
-    advice = f"To keep them, put the other kind of quotes around the text{_shown(corrected)}"
-    if not any(_is_json(word.raw[1:-1]) and not _is_json(word.text) for word in words):
+    advice = (
+        f"To keep them, put the other kind of quotes around the text{_shown(to_copy(corrected))}"
+    )
+    if all(map(_is_json, results)):
         return f"Warning: the quotes inside the text are removed. {advice}"
-    message = f"the line was not run: the quotes inside the JSON would be removed. {advice}"
+    message = f"the line was not run: the quotes inside the text would be removed. {advice}"
     error = WrongUsage(message, call.command.full_words, call.values)
     error.as_json = call.as_json
     raise error
@@ -51,20 +54,37 @@ def advice_for_spaces(root: Node, error: WrongUsage, line: str | None) -> str:
     return """, and JSON in single quotes: '{"a": 1}'"""
 
 
-def _with_quotes_kept(line: str, *, has_parts: bool) -> tuple[str, list[Word]]:
-    """The corrected line, and the words that it corrects. `has_parts`: words are split again."""
-    words: list[Word] = []
+def _with_quotes_kept(line: str, *, has_parts: bool) -> tuple[str, list[str]]:
+    """The corrected line, and the values that have lost quotes in the typed one. `has_parts`: words
+    are split again.
+    """
+    results: list[str] = []
     for word in reversed(split(line).words):
-        if has_inner_quotes(word):
-            text, found = word.raw[1:-1], [word]
+        if has_inner_quotes(word) and has_parts:
+            text, found = _with_one_value(word.raw[1:-1]), [_last_word(word.text)]
+        elif has_inner_quotes(word):
+            text, found = word.raw[1:-1], [word.text]
         elif has_parts:
             text, found = _with_quotes_kept(word.text, has_parts=False)
         else:
             continue
         if found:
-            words += found
+            results += found
             line = f"{line[: word.start]}{in_quotes(text)}{line[word.start + len(word.raw) :]}"
-    return line, words
+    return line, results
+
+
+def _last_word(part: str) -> str:
+    words = split(part).words
+    return words[-1].text if words else ""
+
+
+def _with_one_value(part: str) -> str:
+    """A part of a transaction in which all that follows the key is one word."""
+    words = split(part).words
+    if len(words) <= 3:
+        return part
+    return f"{part[: words[2].start]}{quoted(part[words[2].start :])}"
 
 
 def _is_json(text: str) -> bool:

@@ -9,25 +9,24 @@ from tests.shell.fakes import Captured, FakeCluster, run
 
 
 @pytest.mark.parametrize(
-    ("line", "is_run", "meant"),
+    ("line", "meant"),
     [
-        ('put j "{"a": 1}"', False, '{"a": 1}'),
-        ('put j "["a","b"]" --ttl 5', False, '["a","b"]'),
-        ('put j "{"a": "b c"}"', False, '{"a": "b c"}'),
-        ('put --ttl 5 j {"a":  "b"} --escapes', False, '{"a":  "b"}'),
-        ("put j j j", False, "j j"),
-        ("""submit transaction 'write j "{"a": 1}"'""", False, '{"a": 1}'),
-        ('submit transaction "write j {"a":1}"', True, '{"a":1}'),
-        ('put j "say "hi""', True, 'say "hi"'),
-        ("put j '{'a': 1}'", True, "{'a': 1}"),
+        ('put j "{"a": 1}"', '{"a": 1}'),
+        ('put j "["a","b"]" --ttl 5', '["a","b"]'),
+        ('put j "{"a": "b c"}"', '{"a": "b c"}'),
+        ('put --ttl 5 j {"a":  "b"} --escapes', '{"a":  "b"}'),
+        ("put j j j", "j j"),
+        ("""submit transaction 'write j "{"a": 1}"'""", '{"a": 1}'),
+        ('submit transaction "write j {"a":1}"', '{"a":1}'),
+        ('submit transaction "delete a" "write j {"a": "b"}"', '{"a": "b"}'),
+        ('put j "say "hi""', 'say "hi"'),
+        ("put j '{'a': 1}'", "{'a': 1}"),
     ],
 )
-def test_the_advised_line_stores_what_was_meant(
-    capsys: Captured, line: str, is_run: bool, meant: str
-) -> None:
+def test_the_advised_line_stores_what_was_meant(capsys: Captured, line: str, meant: str) -> None:
     cluster = FakeCluster()
-    assert run(cluster, line) is (ExitStatus.DONE if is_run else ExitStatus.WRONG_USAGE)
-    assert bool(cluster.values) is is_run
+    assert run(cluster, line) is ExitStatus.WRONG_USAGE
+    assert not cluster.values
     assert run(cluster, capsys.readouterr().err.splitlines()[-1]) is ExitStatus.DONE
     assert cluster.values[b"j"][0].decode() == meant
     assert "quotes" not in capsys.readouterr().err

@@ -37,6 +37,13 @@ MOVED: dict[str, dict[str, str]] = {}
 """By release: replacements in the old tests, for internal names that were moved or deleted."""
 EXCEPTIONS: dict[str, dict[str, str]] = {
     "0.9.0": {
+        **dict.fromkeys(
+            (
+                f"shell/test_quoting.py::test_the_advised_line_stores_what_was_meant[{beginning}"
+                for beginning in ('submit transaction "', 'put j "say', "put j '{")
+            ),
+            "expects a fault: a value was stored without its inner quotes",
+        ),
         "suites/integration/test_blocks.py::test_a_decorator_refuses_what_it_cannot_cover": (
             "expects a fault: a plain function that returned a generator raised after its writes"
         ),
