@@ -61,11 +61,27 @@ def read(
     if details:
         lease = f"lease {fields['lease']}" if item.lease else "no lease"
         numbers += f", create revision {item.create_revision}, version {item.version}, {lease}"
-    text = "" if raw else f"{key} = {shown_value(item.value)}  ({numbers})"
+    notes = f"  ({numbers})"
     if ttl and (left_s := context.client.lifetime(item.key)) is not None:
         fields["left_s"] = round(left_s, 3)
-        text += f"  ({expiry_text(item, left_s)})"
-    return CommandResult(item.value if raw else Unwrapped(text), [fields])
+        notes += f"  ({expiry_text(item, left_s)})"
+    if raw:
+        return CommandResult(item.value, [fields])
+    lines = _value_lines(context, key, item.value)
+    lines[0] = f"{key} = {lines[0]}"
+    lines[-1] += notes
+    return CommandResult([*map(Unwrapped, lines)] if lines[1:] else Unwrapped(lines[0]), [fields])
+
+
+def _value_lines(context: CommandContext, key: str, value: bytes) -> list[str]:
+    """The value in one line. At a terminal, JSON that does not fit beside its key is indented."""
+    shown = shown_value(value)
+    is_json_possible = context.is_terminal and value.lstrip().startswith((b"{", b"["))
+    if is_json_possible and len(f"{key} = {shown}") > context.width():
+        from raftudp_shell.indented_json import indented_lines
+
+        return indented_lines(value) or [shown]
+    return [shown]
 
 
 def write(
