@@ -16,6 +16,8 @@ from raftudp_shell.texts import bytes_of, text_of, unescaped
 from raftudp_shell.words import Word, Words, quoted, split
 
 YES: Final = "--yes"
+LEADER: Final = "leader"
+"""In place of the name of a server, this word means the current leader."""
 OPTIONS_END: Final = "--"
 """The words after this one are arguments, also if they look like options."""
 _WRITE_OPTIONS_END: Final = f"write '{OPTIONS_END}' before it"

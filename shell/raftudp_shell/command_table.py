@@ -31,8 +31,8 @@ from raftudp_shell.arguments import (
     tree_of,
 )
 
-_NAME = Argument("NAME", ArgumentKind.SERVER, "a server, as 'status' shows it")
-_MEMBER = _NAME._replace(help="a server's full name")
+_NAME = Argument("NAME", ArgumentKind.SERVER, "a server, as 'status' shows it, or 'leader'")
+_MEMBER = _NAME._replace(help="a server's full name, or 'leader'")
 _KEY = Argument("KEY", ArgumentKind.KEY, "a key, at most 4 KiB; in quotes if it has spaces")
 _YES = CommandOption(YES, "do not ask for confirmation")
 _PREFIX = Argument("PREFIX", ArgumentKind.KEY, "only keys that begin with this", optional=True)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 
 from raftudp.client.locks.lock_progress import LOCK_PREFIX
 from raftudp_shell import queue_words
-from raftudp_shell.arguments import ArgumentKind, Node, WrongUsage, locate
+from raftudp_shell.arguments import LEADER, ArgumentKind, Node, WrongUsage, locate
 from raftudp_shell.commands import key_transaction
 from raftudp_shell.key_files.formats import FORMATS
 from raftudp_shell.value_files import paths_beginning
@@ -65,6 +65,9 @@ def next_words(
     match position.argument and position.argument.kind:
         case ArgumentKind.SERVER:
             found = [name for name in names() if name.startswith(letters)]
+            # Before the first letter, it would keep Tab from completing what the names share.
+            if letters and not found and LEADER.startswith(letters):
+                found = [LEADER]
         case ArgumentKind.PART:
             return key_transaction.complete(letters, keys)
         case ArgumentKind.KEY:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Collection, Iterable, Mapping
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from raftudp.client.calls import STATUS_TIMEOUT_S
 from raftudp.client.inspection.directory import numbers_in_order
@@ -14,7 +14,7 @@ from raftudp.diagnosis.failed_request import NO_KEY
 from raftudp.diagnosis.reports import failure_report
 from raftudp.errors import ClientError, NotDone, RaftudpError
 from raftudp.formats.wire.client_messages import StatusAnswer
-from raftudp_shell.arguments import candidates
+from raftudp_shell.arguments import LEADER, candidates
 
 if TYPE_CHECKING:
     from raftudp.client.blocking_client import Client
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
 _STOPPED, _OUTSIDE = "stopped", "no-member"
 """Causes that the shell finds itself. Their errors begin with the name of the server."""
+NO_LEADER = "there is no leader now; 'why' shows the reason"
 POLL_INTERVAL_S = 0.05
 NO_REQUEST_ID = ""
 """For a request that was accepted but has no visible effect yet."""
@@ -61,6 +62,39 @@ def _members(reports: Iterable[ServerReport]) -> set[str]:
     leaders = [answer for answer in answers if answer.role == "leader"]
     latest = max(leaders, key=lambda answer: answer.term, default=None)
     return set() if latest is None else {member.name for member in latest.membership.members}
+
+
+class CurrentLeader(NamedTuple):
+    """The JSON fields of `leader`."""
+
+    name: str
+    address: str
+    term: int
+
+
+def leader_of(reports: tuple[ServerReport, ...]) -> CurrentLeader | None:
+    """The leader, according to the servers with the highest term. Empty servers don't count."""
+    answers = [report.answer for report in reports if report.answer and report.answer.cluster]
+    term = max((answer.term for answer in answers), default=0)
+    for answer in answers:
+        if answer.term == term and answer.leader.name:
+            return CurrentLeader(answer.leader.name, answer.leader.address, term)
+    return None
+
+
+def _name_of_leader(reports: tuple[ServerReport, ...]) -> str:
+    leader = leader_of(require_answers(reports))
+    if leader is None:
+        raise NotDone(f"'{LEADER}' names no server, because {NO_LEADER}")
+    return leader.name
+
+
+def member_name(typed: str, reports: tuple[ServerReport, ...]) -> str:
+    """The server that a full name or `leader` means. A removed server with this name counts too."""
+    names = {report.name for report in reports}
+    for answer in filter(None, (report.answer for report in reports)):
+        names |= {*answer.membership.dismissed, *(one.name for one in answer.membership.members)}
+    return _name_of_leader(reports) if typed == LEADER and typed not in names else typed
 
 
 class UnknownServer(RaftudpError):
@@ -163,26 +197,32 @@ class Servers:
 
     def resolve(self, letters: str) -> str:
         """The server whose name is or begins with `letters`. Raises `UnknownServer` with the known
-        names.
+        names. If no name begins with it, `leader` is the current leader.
 
         The servers are asked unless `letters` are a complete known name, because others may have
         joined.
         """
         if letters in self.known():
             return letters
-        self.ask()
+        reports = self.ask()
         known = self.known()
         found = candidates([*known, *sorted(self._unnamed)], letters)
         if len(found) == 1:
             return found[0]
         if found:
             raise UnknownServer(f"'{letters}' is ambiguous: {', '.join(found)}")
+        if letters == LEADER:
+            return _name_of_leader(reports)
         if known:
             raise UnknownServer(
                 f"there is no server '{letters}'{unusual_characters(letters)}; known are"
                 f" {', '.join(known)}"
             )
         raise UnknownServer(f"no server answered, so the name '{letters}' can't be looked up")
+
+    def has_name(self, letters: str) -> bool:
+        """Whether the name of a server is or begins with `letters`."""
+        return bool(candidates(self.known(), letters))
 
     def full_name(self, letters: str) -> str:
         """The full name for `letters`, if it is known without asking a server."""

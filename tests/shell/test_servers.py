@@ -7,6 +7,7 @@ import pytest
 from raftudp.client.results import ServerReport
 from raftudp.core.consensus.vocabulary import Membership
 from raftudp.diagnosis.advice import HINT_NO_MEMBER
+from raftudp.errors import NotDone
 from raftudp_shell.servers import Servers, UnknownServer, named_error
 from tests.shell.fakes import ADDRESSES, MEMBERSHIP, FakeCluster
 
@@ -79,3 +80,11 @@ def test_a_server_that_left_need_not_answer() -> None:
 def test_the_text_of_an_error_does_not_decide_about_its_name(name: str, text: str) -> None:
     """A name is added if the server has one, also if the error begins with the same word."""
     assert named_error(ServerReport("host:1", name, None, "no key")) == text
+
+
+def test_leader_is_the_current_leader_unless_a_name_begins_with_it() -> None:
+    assert Servers(FakeCluster(leader="ss-2"), {}).resolve("leader") == "ss-2"
+    for name in ("leader", "leader-1"):
+        assert Servers(FakeCluster(), {name: "10.0.0.9:6000"}).resolve("leader") == name
+    with pytest.raises(NotDone, match="there is no leader now"):
+        Servers(FakeCluster(leader=""), {}).resolve("leader")

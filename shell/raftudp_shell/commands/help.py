@@ -10,6 +10,7 @@ from rich.padding import Padding
 from rich.text import Text
 
 from raftudp_shell.arguments import (
+    LEADER,
     ArgumentKind,
     HelpWanted,
     LinePosition,
@@ -88,6 +89,12 @@ def at(context: CommandContext, wanted: HelpWanted) -> CommandResult:
     argument = position.argument
     if argument is not None and argument.kind is ArgumentKind.SERVER:
         known = [(name, "a server") for name in names() if name.startswith(wanted.letters)]
+        if (
+            LEADER.startswith(wanted.letters)
+            and LEADER not in dict(known)
+            and (known or wanted.letters)
+        ):
+            known.append((LEADER, "the current leader"))
         rows += known or [(argument.name, argument.help)]
     elif argument is not None and not wanted.letters:
         rows.append((argument.name, argument.help))

@@ -26,7 +26,7 @@ from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp_shell.command_results import CommandResult, FailedCommand, failed_action, server_action
 from raftudp_shell.context import CommandContext
 from raftudp_shell.rendering import OVERVIEW_WIDTH_MINIMUM, new_table
-from raftudp_shell.servers import is_kubernetes, require_answers
+from raftudp_shell.servers import is_kubernetes, member_name, require_answers
 from raftudp_shell.texts import visible
 
 VACANT = "not running"
@@ -116,6 +116,7 @@ def _learners_of_leader(leader: StatusAnswer, shown: Container[str]) -> list[Mem
 def remove(context: CommandContext, name: str, *, yes: str = "") -> CommandResult:
     """`member remove NAME [--yes]`. It needs the full name, because the server may be unknown."""
     reports = require_answers(context.servers.ask())
+    name = member_name(name, reports)
     best = _best_informed(reports)
     left = [member.name for member in best.membership.members if member.name != name]
     is_member = len(left) < len(best.membership.members)
@@ -143,6 +144,7 @@ def _tolerated(voters: int) -> str:
 def add(context: CommandContext, name: str) -> CommandResult:
     """`member add NAME`. It needs the full name."""
     reports = require_answers(context.servers.ask())
+    name = member_name(name, reports)
     best = _best_informed(reports)
     runs = any(report.answer is not None and report.answer.name == name for report in reports)
     start = "" if runs else _start_advice(context, best, name)

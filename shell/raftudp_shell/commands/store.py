@@ -24,11 +24,14 @@ from raftudp_shell.reserved_keys import check_printable
 from raftudp_shell.servers import named_error, require_answers
 from raftudp_shell.texts import bytes_of, visible
 
+_DUMP: Final = "dump"
 _UNKNOWN: Final = dict.fromkeys(("applied_index", "revision", "items"))
 
 
 def run(context: CommandContext, letters: str | None = None, prefix: str = "") -> CommandResult:
-    """`store [NAME] [PREFIX]`."""
+    """`store [NAME] [PREFIX]`, or `store dump [NAME]`."""
+    if letters == _DUMP and not context.servers.has_name(letters):
+        letters, prefix = prefix or None, ""
     check_printable(bytes_of(prefix))
     if letters is not None:
         name = context.servers.resolve(letters)
