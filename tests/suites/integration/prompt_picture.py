@@ -1,4 +1,4 @@
-"""Makes the README's picture of the prompt: `python -m tests.suites.integration.prompt_picture`."""
+"""Makes the manual's picture of the prompt: `python -m tests.suites.integration.prompt_picture`."""
 
 from __future__ import annotations
 
