@@ -237,7 +237,7 @@ ELECTION = Case(
 SLOW_ELECTION = Case("", "There is no leader yet, and the election takes long.")
 MEMBERS_APART = Case(
     "members-apart",
-    "There is no leader, although {servers} answer this client: they can't hear one another.",
+    "There is no leader, although {servers} answer this client: no majority can reach each other.",
     "Check the network between them, their key files, and --servers.",
 )
 VOTES_REFUSED = Case(
@@ -927,6 +927,12 @@ ERROR_UNRESOLVED = Case(
 ERROR_DATA_ELSEWHERE = ERRORS[Condition.QUORUM_LOST]._replace(
     step="Only {servers} answered, without data. Ask the other members too: replace HOST:PORT by"
     " the address of another server."
+)
+ERROR_MEMBERS_APART = Case(
+    "members-apart",
+    "{servers} answered, but they elect no leader: no majority can reach each other in time.",
+    "Check the network between them. A slow disk or an overloaded machine has the same effect. "
+    + _ASK_WHY,
 )
 ERROR_NO_MAJORITY = Case(
     "members-down",

@@ -39,6 +39,8 @@ _BEGIN_ANEW: Final = " If the cluster was replaced by a new one, create a new cl
 """Not part of the finding, because a shell does this by itself."""
 NO_KEY: Final = ", and no key was given"
 """Most servers don't answer a client without a key."""
+LEADER_MISSED_US: Final = 5_000_000
+"""An election takes about a second. If there is no leader for this long, something prevents it."""
 
 
 class Contact(Protocol):
@@ -65,6 +67,8 @@ class FailedRequest(NamedTuple):
     places: Places
     is_directed: bool
     """Whether only one server could have answered."""
+    leaderless_us: int = 0
+    """For how long during this request all servers with data have reported that none leads."""
 
     @property
     def best(self) -> Contact | None:

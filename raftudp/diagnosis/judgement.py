@@ -27,7 +27,13 @@ from raftudp.diagnosis.evidence import (
     log_end,
     log_position,
 )
-from raftudp.diagnosis.failed_request import NO_KEY, Condition, Contact, FailedRequest
+from raftudp.diagnosis.failed_request import (
+    LEADER_MISSED_US,
+    NO_KEY,
+    Condition,
+    Contact,
+    FailedRequest,
+)
 from raftudp.diagnosis.finding import Case, Finding
 from raftudp.diagnosis.path_figures import ELECTION_TIMEOUT, LAG_BYTES, ROUND_TRIP
 from raftudp.diagnosis.restore_report import RestoreReport, restore_report
@@ -319,6 +325,10 @@ def _no_majority(evidence: Evidence, voters: Voters) -> Finding:
 
 
 def _no_leader(evidence: Evidence, voters: Voters) -> Finding:
+    cut_off = evidence.processes.cut_off if evidence.processes else ()
+    if cut_off and max(1, len({*voters.answering} - {*cut_off})) < voters.needed:
+        # No election can succeed, so there is no reason to wait for one.
+        return advice.MEMBERS_APART.found(servers=voters.answering)._replace(is_urgent=True)
     if slow := _delay(evidence) or _long_round_trip(evidence):
         return advice.SLOW_ELECTION.found(servers=slow.servers).then(slow)
     if not evidence.has_waited:
@@ -931,6 +941,8 @@ def _request(failed: FailedRequest) -> Finding:
             action=f"start {silent}" if silent else "wait",
         )
     case = advice.ERRORS[condition]
+    if condition is Condition.NO_LEADER and failed.leaderless_us >= LEADER_MISSED_US:
+        case = advice.ERROR_MEMBERS_APART
     servers = [(server.name or UNKNOWN_NAME, server.address) for server in asked]
     if condition is Condition.SILENT and len(failed.unresolved) == len(asked):
         case = advice.ERROR_ONE_UNRESOLVED if failed.is_directed else advice.ERROR_UNRESOLVED

@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Final, Protocol
+from typing import Protocol
 
 from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.evidence import OwnState
+from raftudp.diagnosis.failed_request import LEADER_MISSED_US
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.judgement import judge
 from raftudp.system.marker.content import MarkerContent
-
-LEADER_MISSED_US: Final = 5_000_000
-"""An election takes about a second. If there is no leader for this long, something prevents it."""
 
 
 class WatchedMarker(Protocol):

@@ -51,7 +51,7 @@ def stopped_servers(context: CommandContext) -> list[str]:
 def urgent_advice(
     context: CommandContext, emptied: Collection[str] = (), *, is_brief: bool = False
 ) -> str | None:
-    """What `status` advises, unless a majority answers with its data.
+    """What `status` advises, unless a majority answers with its data and is not cut apart.
 
     `emptied` were just started empty: the replicas get some time to find out what that means.
     `is_brief`: leave out what `recover` explains before it asks. For the error of each command.
@@ -65,6 +65,9 @@ def urgent_advice(
                 return f"{found.problem} Next, run:\n{found.command}"
             return str(found) if found.is_urgent else None
         time.sleep(PAUSE_S)
+    if evidence.leader is None and evidence.processes and evidence.processes.cut_off:
+        found = judge(evidence)
+        return str(found) if found.is_urgent else None
     return None
 
 

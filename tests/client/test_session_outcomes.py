@@ -338,8 +338,10 @@ def test_an_unanswered_read_says_that_there_is_no_leader() -> None:
     """Servers answered, but none leads."""
     world = World()
     world.state.leader = None
-    expect(world.ask(Get(b"k"), SECOND), NoAnswer, reason="no-leader")
-    assert "An election takes about a second" in str(outcome_of(world))
+    for seconds, text in ((10, "no majority can reach each other"), (1, "An election takes about")):
+        outcome = world.ask(Get(b"k"), seconds * SECOND)
+        expect(outcome, NoAnswer, reason="no-leader")
+        assert text in str(outcome)
 
 
 def test_an_unanswered_read_says_which_servers_must_start() -> None:

@@ -16,7 +16,8 @@ from raftudp.client.inspection import explanation
 from raftudp.client.session.roster import AnswerSource, Roster
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.diagnosis.commands import Site
-from raftudp.diagnosis.own_state import LEADER_MISSED_US, OwnStateJudge
+from raftudp.diagnosis.failed_request import LEADER_MISSED_US
+from raftudp.diagnosis.own_state import OwnStateJudge
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError
 from raftudp.formats.wire.client_messages import RefusalReason

@@ -56,6 +56,8 @@ class KnownServer:
         self.condition = Condition.SILENT
         self.condition_us: int | None = None
         """When it last reported its condition."""
+        self.changed_us: int | None = None
+        """Since when it has reported this condition."""
         self.answered_us: int | None = None
         self.unanswered_count = 0
         """Requests in a row that were not answered."""
@@ -63,6 +65,14 @@ class KnownServer:
         """The cluster of its latest answer."""
         self.checked_process: bytes | None = None
         """Its process, if that has shown that it speaks the protocol of this version."""
+
+
+def _leaderless_us(answered: list[KnownServer], since_us: int) -> int:
+    """For how long these servers have all reported that there is no leader."""
+    # Earlier reports don't count, because there may have been a leader while nobody asked.
+    servers = [server for server in answered if server.condition is Condition.NO_LEADER]
+    begin_us = max([since_us, *(server.changed_us or 0 for server in servers)])
+    return max([begin_us, *(server.condition_us or 0 for server in servers)]) - begin_us
 
 
 class Roster:
@@ -190,6 +200,8 @@ class Roster:
 
     @staticmethod
     def _note(server: KnownServer, condition: Condition) -> None:
+        if condition is not server.condition:
+            server.changed_us = server.answered_us
         server.condition = condition
         server.condition_us = server.answered_us
 
@@ -318,7 +330,8 @@ class Roster:
         """Why a request that was sent at `since_us` was not answered."""
         asked = [*self.servers.values()]
         answered = [s for s in asked if s.answered_us is not None and s.answered_us >= since_us]
-        return self.with_undecodable(self._error(asked, answered), since_us)
+        error = self._error(asked, answered, leaderless_us=_leaderless_us(answered, since_us))
+        return self.with_undecodable(error, since_us)
 
     def explain_server(self, server: KnownServer) -> NoAnswer:
         """Why a request to this server failed, although the server answered something."""
@@ -329,12 +342,25 @@ class Roster:
         return self._error([KnownServer(address, configured=False)], [], is_directed=True)
 
     def _error(
-        self, asked: list[KnownServer], answered: list[KnownServer], *, is_directed: bool = False
+        self,
+        asked: list[KnownServer],
+        answered: list[KnownServer],
+        *,
+        is_directed: bool = False,
+        leaderless_us: int = 0,
     ) -> NoAnswer:
         names = {s.address: why for s in asked if (why := self.resolution_problem(s.address))}
         members = len(self.members)
         failed = FailedRequest(
-            asked, answered, members, self.cluster, names, self.has_key, self._places, is_directed
+            asked,
+            answered,
+            members,
+            self.cluster,
+            names,
+            self.has_key,
+            self._places,
+            is_directed,
+            leaderless_us,
         )
         try:
             from raftudp.diagnosis.judgement import judge

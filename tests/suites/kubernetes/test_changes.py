@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from raftudp.diagnosis.own_state import LEADER_MISSED_US
+from raftudp.diagnosis.failed_request import LEADER_MISSED_US
 from tests.suites.integration.replicas import time_s
 from tests.suites.kubernetes.cluster import THREE, TIMEOUT_S, Cluster
 from tests.suites.kubernetes.load import Load
