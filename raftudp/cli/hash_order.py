@@ -17,7 +17,7 @@ import click
 from raftudp.errors import ConfigurationError, MachineError
 from raftudp.operations.local.replica_processes import import_path_options
 from raftudp.server.runtime.stopping.parent_death_signal import PARENT_VARIABLE, kill_with_parent
-from raftudp.simulation.state_machines.tested_machine import find_tested_machine
+from raftudp.simulation.servers.tested_machine import find_tested_machine
 
 COMMANDS: Final = 300
 HASH_SEEDS: Final = ("1", "2")

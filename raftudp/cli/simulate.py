@@ -21,8 +21,8 @@ from raftudp.cli.timeline import write_page
 from raftudp.common.program import Option, examples, json_option, option
 from raftudp.errors import ConfigurationError
 from raftudp.limits import VOTERS_MAXIMUM
+from raftudp.simulation.bug_timeline import bug_timeline, catch, has_timeline
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.pictures.bug_timeline import bug_timeline, catch, has_timeline
 from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs, find_planted_bug
 from raftudp.simulation.planted_bugs.planting import Caught, Missed, PlantedBug
 from raftudp.simulation.runner import (
@@ -34,9 +34,9 @@ from raftudp.simulation.runner import (
     run_world,
 )
 from raftudp.simulation.schedules.scenes import BUG_SCENES, SCENES, Scene
+from raftudp.simulation.servers.tested_machine import find_tested_machine
 from raftudp.simulation.settings import FAULTS, Settings
 from raftudp.simulation.state_machines.machine_trial import MISTAKES, try_machine
-from raftudp.simulation.state_machines.tested_machine import find_tested_machine
 from raftudp.simulation.trace_lines import line
 from raftudp.simulation.world import World
 from raftudp.timeline.scene_text import scene_lines

@@ -6,8 +6,8 @@ from typing import NamedTuple, TypeAlias
 
 from raftudp.core.consensus.messages import AddressedMessage, AppendEntries, AppendEntriesResponse
 from raftudp.core.consensus.trace import TraceEvent
-from raftudp.simulation.environment.network import EncryptedPacket
-from raftudp.simulation.environment.transport import RequestPacket
+from raftudp.simulation.network.network import EncryptedPacket
+from raftudp.simulation.network.transport import RequestPacket
 
 
 class Incident(NamedTuple):

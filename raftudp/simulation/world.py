@@ -31,34 +31,42 @@ from raftudp.simulation.applications.checks import check_service
 from raftudp.simulation.applications.service import Service
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.linearizability import SearchResult, check
-from raftudp.simulation.checks.recording import recorded
 from raftudp.simulation.checks.rising_revisions import check_rising
 from raftudp.simulation.checks.steady_leader import SteadyLeader
 from raftudp.simulation.checks.violations import Stuck, Violation
+from raftudp.simulation.clients.clients import (
+    CallerEnvironment,
+    Done,
+    SimulatedCaller,
+    SimulatedClient,
+)
+from raftudp.simulation.clients.recording import recorded
+from raftudp.simulation.clients.watchers import Watcher
 from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.environment.links import Uplink, Uplinks
-from raftudp.simulation.environment.network import Network
-from raftudp.simulation.environment.path_sizes import PathSizes
 from raftudp.simulation.environment.simulated_clock import MILLION, SimulatedClock
-from raftudp.simulation.environment.transport import (
+from raftudp.simulation.faults.late_upgrade import LateUpgrade
+from raftudp.simulation.faults.nemesis import NAMES, Nemesis
+from raftudp.simulation.models.witness import Model, check_history, check_watch, revisions_told
+from raftudp.simulation.network.network import Network
+from raftudp.simulation.network.transport import (
     EncryptedTransport,
     PlainTransport,
     address_of,
     body_bytes,
     packet_bytes,
 )
-from raftudp.simulation.faults.late_upgrade import LateUpgrade
-from raftudp.simulation.faults.nemesis import NAMES, Nemesis
-from raftudp.simulation.models.witness import Model, check_history, check_watch, revisions_told
 from raftudp.simulation.pictures.run_recorder import RunRecorder
 from raftudp.simulation.pictures.timeline_events import timeline_events
 from raftudp.simulation.restores.checks import with_restores
 from raftudp.simulation.restores.fault import Restores
 from raftudp.simulation.restores.holders import HOLDERS, RenewingUser
 from raftudp.simulation.servers import previous_release
+from raftudp.simulation.servers.path_sizes import PathSizes
 from raftudp.simulation.servers.pods import Pods
 from raftudp.simulation.servers.process import Environment, Process, ProcessTransport
 from raftudp.simulation.servers.simulated_storage import Disk
+from raftudp.simulation.servers.tested_machine import find_tested_machine
 from raftudp.simulation.settings import (
     BODY_BYTES,
     FAULTS,
@@ -69,15 +77,8 @@ from raftudp.simulation.settings import (
     draw_faults,
 )
 from raftudp.simulation.state_machines.machine_replay import MachineReplay
-from raftudp.simulation.state_machines.tested_machine import find_tested_machine
 from raftudp.simulation.trace_lines import Incident, TracedEvent, lost_message
 from raftudp.simulation.users.administrators import Administrators
-from raftudp.simulation.users.clients import (
-    CallerEnvironment,
-    Done,
-    SimulatedCaller,
-    SimulatedClient,
-)
 from raftudp.simulation.users.crowds import Bystander, Crowd, Rush
 from raftudp.simulation.users.keyspace_users import (
     KeyspaceUser,
@@ -94,7 +95,6 @@ from raftudp.simulation.users.operators import (
     SimulatedMarker,
 )
 from raftudp.simulation.users.stale_readers import StaleReader
-from raftudp.simulation.users.watchers import Watcher
 from raftudp.system.disk.recovery import StoredInstance
 from raftudp.system.marker.content import MarkerState
 from raftudp.timeline.page import Timeline

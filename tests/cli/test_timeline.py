@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from raftudp.cli.main import main
-from raftudp.simulation.pictures.bug_timeline import has_timeline
+from raftudp.simulation.bug_timeline import has_timeline
 from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs
 from raftudp.simulation.schedules.scenes import SCENES
 from tests.command_runner import CommandRunner

@@ -8,9 +8,9 @@ from unittest import mock
 
 import pytest
 
-from raftudp.simulation.environment.transport import ENVELOPE_BYTES
+from raftudp.simulation.clients import clients
+from raftudp.simulation.network.transport import ENVELOPE_BYTES
 from raftudp.simulation.servers import process
-from raftudp.simulation.users import clients
 
 QUICK = {"test_determinism.py", "test_command.py"}
 SLOW = {

@@ -12,10 +12,10 @@ from raftudp.core.consensus.vocabulary import Cluster, Role
 from raftudp.core.store.commands import Put
 from raftudp.errors import ClientError
 from raftudp.server.replica.snapshots.compaction import Compaction
+from raftudp.simulation.clients.clients import CallerEnvironment, SimulatedCaller
 from raftudp.simulation.environment.links import Uplink, Uplinks
 from raftudp.simulation.servers.process import Process
 from raftudp.simulation.settings import Settings
-from raftudp.simulation.users.clients import CallerEnvironment, SimulatedCaller
 from raftudp.simulation.world import World
 
 MBIT: Final = 125_000

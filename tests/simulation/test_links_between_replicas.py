@@ -16,7 +16,7 @@ from raftudp.diagnosis.path_figures import ROUND_TRIP, follower_losses, path_fig
 from raftudp.formats.wire.client_messages import DiagnosisAnswer, Figure
 from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.simulation.environment.links import Uplink
-from raftudp.simulation.environment.transport import PlainTransport
+from raftudp.simulation.network.transport import PlainTransport
 from tests.simulation.linked_cluster import MBIT, LinkedCluster
 
 pytestmark = pytest.mark.usefixtures("ethernet")

@@ -16,11 +16,11 @@ from raftudp.client.requests import AskMachine
 from raftudp.client.results import Replied
 from raftudp.core.store.commands import Call, CallStatus
 from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.clients.clients import Done
+from raftudp.simulation.servers.tested_machine import find_tested_machine
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.state_machines.machine_replay import MachineReplay
 from raftudp.simulation.state_machines.machine_trial import try_machine
-from raftudp.simulation.state_machines.tested_machine import find_tested_machine
-from raftudp.simulation.users.clients import Done
 from raftudp.simulation.world import World
 from tests.command_runner import CommandRunner
 

@@ -7,8 +7,8 @@ import pytest
 from raftudp.core.consensus.vocabulary import Entry, EntryKind
 from raftudp.core.store.commands import Command, Put
 from raftudp.formats.encoding.records import encode_command
+from raftudp.simulation.bug_timeline import bug_timeline, catch, has_timeline
 from raftudp.simulation.checks.figure_3 import LEADER_APPEND_ONLY, Figure3, ServerView
-from raftudp.simulation.pictures.bug_timeline import bug_timeline, catch, has_timeline
 from raftudp.simulation.pictures.labels import entry_text
 from raftudp.simulation.pictures.links import Links
 from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs, find_planted_bug

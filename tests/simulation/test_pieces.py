@@ -6,8 +6,8 @@ from itertools import count, islice
 from random import Random
 
 from raftudp.simulation.environment.event_queue import EventQueue
-from raftudp.simulation.environment.path_sizes import PathSizes
 from raftudp.simulation.runner import Report
+from raftudp.simulation.servers.path_sizes import PathSizes
 from raftudp.simulation.settings import BODY_BYTES, Settings, draw_faults
 from raftudp.simulation.world import World
 

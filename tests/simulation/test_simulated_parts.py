@@ -13,8 +13,8 @@ from raftudp.core.consensus.vocabulary import Role
 from raftudp.simulation.checks.violations import Stuck
 from raftudp.simulation.environment import event_queue
 from raftudp.simulation.environment.event_queue import EventQueue
-from raftudp.simulation.environment.network import HELD_MAXIMUM, Network
 from raftudp.simulation.environment.simulated_clock import SimulatedClock
+from raftudp.simulation.network.network import HELD_MAXIMUM, Network
 from raftudp.simulation.settings import FAULTS, DrawnFaults, Settings, draw_faults
 from raftudp.simulation.world import World
 

@@ -13,12 +13,12 @@ from raftudp.core.store.commands import Command, OpenSession, Put
 from raftudp.formats.encoding.records import encode_command
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN
 from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.clients.clients import Done
+from raftudp.simulation.clients.watchers import Watched
 from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.models.witness import Model, check_history, check_watch
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, opened
-from raftudp.simulation.users.clients import Done
 from raftudp.simulation.users.lockers import Resource
-from raftudp.simulation.users.watchers import Watched
 
 CLIENT_ID = b"c" * 16
 REQUEST_ID = f"{CLIENT_ID[:CLIENT_ID_BYTES_SHOWN].hex()}-1"

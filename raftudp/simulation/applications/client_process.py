@@ -23,10 +23,10 @@ from raftudp.common import clock
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
 from raftudp.simulation.applications.event_loop import SimulatedLoop
+from raftudp.simulation.clients.clients import CallerEnvironment, SimulatedCaller
+from raftudp.simulation.clients.coroutine_caller import TIMEOUT_S
 from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.servers.process import TIME_OF_DAY_US
-from raftudp.simulation.users.clients import CallerEnvironment, SimulatedCaller
-from raftudp.simulation.users.coroutine_caller import TIMEOUT_S
 
 _CLIENT_LOG: Final = logging.getLogger("raftudp.client")
 

@@ -27,10 +27,10 @@ from raftudp.simulation.applications.records import (
 )
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.clients.clients import CallerEnvironment, SimulatedCaller
 from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.servers.pods import Pods
-from raftudp.simulation.users.clients import CallerEnvironment, SimulatedCaller
 
 CONCURRENCIES: Final = (1, 1, 3)
 """One for each worker process."""

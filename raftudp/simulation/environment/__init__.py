@@ -1,1 +1,1 @@
-"""What simulated processes run on: the event queue, clocks, disks and the network."""
+"""What simulated processes run on: the event queue, clocks, disks and links."""

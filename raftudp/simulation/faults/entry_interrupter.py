@@ -11,7 +11,7 @@ from typing import Final
 
 from raftudp.core.consensus.messages import AddressedMessage, EntryPiece, EntryPiecesReceived
 from raftudp.simulation.environment.event_queue import EventQueue
-from raftudp.simulation.environment.network import HELD_MAXIMUM, HeldPacket, Network, message_in
+from raftudp.simulation.network.network import HELD_MAXIMUM, HeldPacket, Network, message_in
 
 FAULT_US_MAXIMUM: Final = 300_000
 """The fault comes at most so long after the follower's report. The leader appends more meanwhile,

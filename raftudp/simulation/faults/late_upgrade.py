@@ -25,10 +25,10 @@ from raftudp.core.store.keys.commands import AdvanceRevision, PutKey, Txn
 from raftudp.feature_level import SERVING_LEVEL
 from raftudp.formats.encoding.records import encode_command
 from raftudp.limits import TTL_MS_MINIMUM
+from raftudp.simulation.clients.clients import LARGE_VALUE_BYTES, enlarged
 from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.servers.pods import Pods
 from raftudp.simulation.servers.previous_release import PART_BYTES
-from raftudp.simulation.users.clients import LARGE_VALUE_BYTES, enlarged
 
 KEYS: Final = (b"c1", b"e1", b"e2", b"o")
 """Watchers, crowds and etcd's clients read them later. The linearizability search has no answers

@@ -11,8 +11,8 @@ from typing import Final
 
 from raftudp.simulation.environment.disk import IO_ERROR, NO_SPACE
 from raftudp.simulation.environment.event_queue import EventQueue
-from raftudp.simulation.environment.network import Network
 from raftudp.simulation.faults.entry_interrupter import EntryInterrupter
+from raftudp.simulation.network.network import Network
 from raftudp.simulation.servers.pods import MEMBERS_WANTED_MAXIMUM, Pods
 from raftudp.simulation.servers.process import Process
 from raftudp.simulation.settings import DrawnFaults

@@ -55,6 +55,8 @@ from raftudp.formats.encoding.records import decode_command
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN
 from raftudp.simulation.checks.rising_revisions import Told
 from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.clients.clients import Done
+from raftudp.simulation.clients.watchers import Watched
 from raftudp.simulation.models.keyspace_model import KeyspaceModel
 from raftudp.simulation.models.restore_model import RestoreModel, Switched
 from raftudp.simulation.servers.previous_release import (
@@ -62,8 +64,6 @@ from raftudp.simulation.servers.previous_release import (
     LEVEL_OF_VERSIONS,
     level_needed,
 )
-from raftudp.simulation.users.clients import Done
-from raftudp.simulation.users.watchers import Watched
 
 ABSENT = (0, None)
 

@@ -8,7 +8,7 @@ from typing import Final
 from raftudp.core.consensus.vocabulary import Role
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.environment.event_queue import EventQueue
-from raftudp.simulation.environment.network import Network, message_in
+from raftudp.simulation.network.network import Network, message_in
 from raftudp.simulation.pictures.links import Links
 from raftudp.simulation.pictures.server_samples import ServerSamples
 from raftudp.simulation.pictures.timeline_events import violation_events

@@ -34,9 +34,9 @@ from raftudp.operations.administration.lease_modes import LeaseMode
 from raftudp.operations.administration.restore_plan import RestoreOptions, RestorePlanner
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.instance_state import Moment
+from raftudp.simulation.clients.clients import TIMEOUT_US, CallerEnvironment
+from raftudp.simulation.clients.coroutine_caller import CoroutineCaller, suspend
 from raftudp.simulation.restores.files import SimulatedBackup
-from raftudp.simulation.users.clients import TIMEOUT_US, CallerEnvironment
-from raftudp.simulation.users.coroutine_caller import CoroutineCaller, suspend
 from raftudp.simulation.users.keyspace_users import SECOND_US_MINIMUM
 
 BLOCK_BYTES: Final = 300

@@ -13,6 +13,7 @@ from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.commands import Outcome
 from raftudp.core.store.restores.commands import CancelRestore, LeaseRule, Source
 from raftudp.simulation.checks.between_servers import Checks
+from raftudp.simulation.clients.clients import CallerEnvironment, SimulatedCaller
 from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.models.witness import Model
 from raftudp.simulation.restores import files
@@ -27,7 +28,6 @@ from raftudp.simulation.restores.commands import (
 from raftudp.simulation.restores.users import AccessGateway, Reader, RestoreUser
 from raftudp.simulation.servers.pods import Pods
 from raftudp.simulation.servers.process import TIME_OF_DAY_US
-from raftudp.simulation.users.clients import CallerEnvironment, SimulatedCaller
 
 INTERVAL_US: Final = 1_500_000
 """The longest time between two decisions."""

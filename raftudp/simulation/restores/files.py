@@ -13,9 +13,9 @@ from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
 from raftudp.core.store.slices import Slice
 from raftudp.limits import KEY_MEMORY_BYTES, TTL_MS_MINIMUM
 from raftudp.operations.administration.backup_file import BackupFacts, EtcdFacts
+from raftudp.simulation.clients.clients import KEYS, LARGE_VALUE_BYTES, enlarged
 from raftudp.simulation.models.backup_contents import contents_of
 from raftudp.simulation.models.restore_model import LOGINS, TOKENS, logins_value
-from raftudp.simulation.users.clients import KEYS, LARGE_VALUE_BYTES, enlarged
 from raftudp.simulation.users.lockers import LOCK
 
 SLICE_KEYS: Final = 4

@@ -16,12 +16,12 @@ from raftudp.errors import ClientError, RestoreInProgress
 from raftudp.limits import ETCD_GATEWAY_PREFIX, TOKEN_MARK_PREFIX, TTL_MS_MINIMUM
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.clients.clients import KEYS, CallerEnvironment
+from raftudp.simulation.clients.coroutine_caller import CoroutineCaller
 from raftudp.simulation.models.keyspace_model import select
 from raftudp.simulation.models.restore_model import logins_value
 from raftudp.simulation.models.witness import Model
 from raftudp.simulation.restores.files import LOGINS_KEY, TOKEN_KEY
-from raftudp.simulation.users.clients import KEYS, CallerEnvironment
-from raftudp.simulation.users.coroutine_caller import CoroutineCaller
 
 _ALL: Final = (b"\0", b"\0")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from random import Random
 
 from raftudp.server.replica.snapshots.compaction import Compaction
-from raftudp.simulation.environment.transport import address_of
+from raftudp.simulation.network.transport import address_of
 from raftudp.simulation.schedules.world_schedules import ScriptedWorld
 from raftudp.simulation.settings import SHORT_HISTORY, SLOW_PROCESSORS, DrawnFaults
 from raftudp.simulation.users.crowds import SERVED_US, Rush

@@ -12,8 +12,8 @@ from raftudp.errors import ClientError
 from raftudp.formats.wire.client_messages import RenewalAnswer, renewal_of
 from raftudp.limits import TOKEN_RECORD_PREFIX
 from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.clients.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
 from raftudp.simulation.schedules.crowd_schedules import CrowdedWorld
-from raftudp.simulation.users.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
 
 TOKEN = TOKEN_RECORD_PREFIX + b"app"
 KEPT, REVOKED, GRANTED = 1, 2, 3

@@ -20,6 +20,7 @@ from raftudp.core.store.commands import Command, OpenSession, Put
 from raftudp.feature_level import SERVING_LEVEL
 from raftudp.formats.encoding.records import encode_command
 from raftudp.simulation.checks.violations import Stuck, Violation
+from raftudp.simulation.clients.clients import enlarged
 from raftudp.simulation.faults.late_upgrade import append_in_parts
 from raftudp.simulation.schedules import transcript
 from raftudp.simulation.schedules.scripted_cluster import (
@@ -29,7 +30,6 @@ from raftudp.simulation.schedules.scripted_cluster import (
     MessageType,
     ScriptedCluster,
 )
-from raftudp.simulation.users.clients import enlarged
 
 SCRIPTS: Final = Path(__file__).with_name("scripts")
 SEPARATOR: Final = "\n----\n"

@@ -22,8 +22,8 @@ from raftudp.formats.wire.client_messages import PROTOCOL
 from raftudp.formats.wire.codec import decode_request
 from raftudp.formats.wire.parts import PartReceiver, first_part
 from raftudp.simulation.checks.violations import Stuck, Violation
+from raftudp.simulation.clients.clients import enlarged
 from raftudp.simulation.schedules.scripted_cluster import BODY_BYTES, CLUSTER
-from raftudp.simulation.users.clients import enlarged
 
 _LEADER = AnswerSource("a:6000", ServerId("a", b"i" * 16), b"p" * 16, CLUSTER)
 _CLIENT_ID = b"c" * 16

@@ -7,11 +7,11 @@ from typing import Self
 
 from raftudp.core.consensus.vocabulary import Role
 from raftudp.simulation.checks.violations import Stuck, Violation
+from raftudp.simulation.clients.watchers import Watcher
 from raftudp.simulation.environment.simulated_clock import MILLION
 from raftudp.simulation.servers.process import Process
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.users.operators import creation, recovery
-from raftudp.simulation.users.watchers import Watcher
 from raftudp.simulation.world import World
 from raftudp.system.marker.content import MarkerState
 

@@ -42,9 +42,9 @@ from raftudp.simulation.checks import iteration_work
 from raftudp.simulation.checks.announced_work import check_announced
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Crash, Violation
-from raftudp.simulation.environment.path_sizes import PathSizes
 from raftudp.simulation.environment.simulated_clock import SimulatedClock
 from raftudp.simulation.servers.long_switch import LongSwitchState
+from raftudp.simulation.servers.path_sizes import PathSizes
 from raftudp.simulation.servers.previous_release import (
     PREVIOUS_FLOOR,
     PREVIOUS_VERSION,
@@ -58,9 +58,9 @@ from raftudp.simulation.servers.simulated_storage import (
     SimulatedDiskStorage,
     open_disk,
 )
+from raftudp.simulation.servers.tested_machine import TestedMachine
 from raftudp.simulation.servers.watched_server import WatchedServer
 from raftudp.simulation.settings import BODY_BYTES, DrawnFaults
-from raftudp.simulation.state_machines.tested_machine import TestedMachine
 from raftudp.system.disk.recovery import StoredInstance
 
 RECEIVE_BUFFER_PACKETS: Final = 512

@@ -12,9 +12,9 @@ from raftudp.core.state_machines.loading import explained
 from raftudp.core.store.commands import Call, CallAnswer, CallStatus
 from raftudp.core.store.user_machine.runner import WRONG_RESULT
 from raftudp.simulation.checks.violations import Violation, first_difference
+from raftudp.simulation.clients.clients import Done
 from raftudp.simulation.models.restore_model import Switched
-from raftudp.simulation.state_machines.tested_machine import TestedMachine
-from raftudp.simulation.users.clients import Done
+from raftudp.simulation.servers.tested_machine import TestedMachine
 
 
 class MachineReplay:

@@ -12,8 +12,8 @@ from typing import Final
 from raftudp.core.store.user_machine.runner import MachineRunner
 from raftudp.errors import MachineError
 from raftudp.simulation.checks.violations import Violation, first_difference
+from raftudp.simulation.servers.tested_machine import TestedMachine
 from raftudp.simulation.state_machines.machine_replay import MachineReplay
-from raftudp.simulation.state_machines.tested_machine import TestedMachine
 
 COMMANDS: Final = 300
 MISTAKES: Final = frozenset(

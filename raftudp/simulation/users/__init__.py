@@ -1,1 +1,1 @@
-"""The clients and administrators of a simulated cluster."""
+"""Programs and administrators that use a simulated cluster, and check what they get."""

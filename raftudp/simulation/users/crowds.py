@@ -45,9 +45,9 @@ from raftudp.formats.wire.client_messages import (
 )
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.clients.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
 from raftudp.simulation.models.keyspace_model import select
 from raftudp.simulation.models.witness import Model, check_changes
-from raftudp.simulation.users.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
 
 KEYS: Final = tuple(b"c%d" % number for number in range(8))
 QUIET_KEY: Final = b"cq"

@@ -30,10 +30,10 @@ from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.checks.rising_revisions import Told
 from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.clients.clients import CallerEnvironment, enlarged
+from raftudp.simulation.clients.coroutine_caller import TIMEOUT_S, CoroutineCaller
 from raftudp.simulation.models.keyspace_model import Execution, KeyspaceModel, ModelItems, select
 from raftudp.simulation.models.witness import Model
-from raftudp.simulation.users.clients import CallerEnvironment, enlarged
-from raftudp.simulation.users.coroutine_caller import TIMEOUT_S, CoroutineCaller
 
 KEYS: Final = tuple(b"e%d" % number for number in range(6))
 COUNTERS: Final = (b"e1-count", b"e7-count")

@@ -17,9 +17,9 @@ from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.clients.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
 from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.environment.simulated_clock import SimulatedClock
-from raftudp.simulation.users.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
 
 LOCK: Final = key_of("shared")
 TTL_MS: Final = 1_500

@@ -30,9 +30,9 @@ from raftudp.formats.wire.client_messages import (
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.cluster_creation import create_cluster, replace_lost_cluster
 from raftudp.operations.administration.quorum_recovery import recover
+from raftudp.simulation.clients.clients import CallerEnvironment, SimulatedCaller
 from raftudp.simulation.environment.simulated_clock import MILLION
-from raftudp.simulation.environment.transport import address_of
-from raftudp.simulation.users.clients import CallerEnvironment, SimulatedCaller
+from raftudp.simulation.network.transport import address_of
 from raftudp.system.marker.content import MarkerContent, MarkerState
 
 STALL_US_MAXIMUM: Final = 8_000_000

@@ -10,8 +10,8 @@ from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.keys.commands import GetRange
 from raftudp.errors import ClientError
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.users.clients import CallerEnvironment
-from raftudp.simulation.users.coroutine_caller import CoroutineCaller
+from raftudp.simulation.clients.clients import CallerEnvironment
+from raftudp.simulation.clients.coroutine_caller import CoroutineCaller
 
 PAUSE_US: Final = 200_000
 _KEY: Final = b"last"

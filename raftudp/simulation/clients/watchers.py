@@ -12,7 +12,7 @@ from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import ChangesLost, ClientError
 from raftudp.simulation.checks.between_servers import Checks
 from raftudp.simulation.checks.violations import Violation
-from raftudp.simulation.users.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
+from raftudp.simulation.clients.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
 
 PREFIXES: Final = (b"", b"k", b"k1")
 PAUSE_US: Final = 100_000

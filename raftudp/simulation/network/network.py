@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.environment.links import Uplinks
-from raftudp.simulation.environment.path_sizes import PathSizes
+from raftudp.simulation.servers.path_sizes import PathSizes
 from raftudp.simulation.settings import DrawnFaults
 
 DELAY_US_MINIMUM: Final = 100

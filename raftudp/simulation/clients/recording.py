@@ -26,7 +26,7 @@ from raftudp.simulation.checks.history import (
     OperationKind,
     Recorded,
 )
-from raftudp.simulation.users.clients import LEASED_PREFIX, Done
+from raftudp.simulation.clients.clients import LEASED_PREFIX, Done
 
 
 def recorded(done: Iterable[Done]) -> list[Recorded]:

@@ -11,7 +11,7 @@ from raftudp.client.requests import ClientOperation
 from raftudp.client.results import Value
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
-from raftudp.simulation.users.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
+from raftudp.simulation.clients.clients import TIMEOUT_US, CallerEnvironment, SimulatedCaller
 
 TIMEOUT_S: Final = TIMEOUT_US / 1_000_000
 

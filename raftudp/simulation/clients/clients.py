@@ -55,18 +55,18 @@ from raftudp.simulation.checks.epoch_record import is_before
 from raftudp.simulation.checks.instance_state import Moment
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.environment.event_queue import EventQueue
-from raftudp.simulation.environment.network import EncryptedPacket
-from raftudp.simulation.environment.path_sizes import PathSizes
-from raftudp.simulation.environment.transport import (
+from raftudp.simulation.network.network import EncryptedPacket
+from raftudp.simulation.network.transport import (
     AnswerPacket,
     RequestPacket,
     Send,
     address_of,
     name_at,
 )
+from raftudp.simulation.servers.path_sizes import PathSizes
 from raftudp.simulation.servers.previous_release import PREVIOUS_CLIENT_NAME, as_read
+from raftudp.simulation.servers.tested_machine import TestedMachine
 from raftudp.simulation.settings import BODY_BYTES
-from raftudp.simulation.state_machines.tested_machine import TestedMachine
 
 TIMEOUT_US: Final = 4_000_000
 LAST_PAUSE_US: Final = 200_000

@@ -17,7 +17,7 @@ from raftudp.formats.wire.codec import encode_answer, encode_message, encode_req
 from raftudp.formats.wire.envelope import KeyRing
 from raftudp.server.replica.received import AnswerTo, ReceivedRequest
 from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
-from raftudp.simulation.environment.network import EncryptedPacket
+from raftudp.simulation.network.network import EncryptedPacket
 from raftudp.simulation.servers.process import Process
 from raftudp.system.network.addresses import AddressBook
 from raftudp.system.network.udp import Datagrams, UdpSocket

@@ -1,0 +1,1 @@
+"""The real client session in a simulated process, and the record of its operations."""

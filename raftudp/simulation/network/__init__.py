@@ -1,0 +1,1 @@
+"""Carries the messages between simulated processes."""
