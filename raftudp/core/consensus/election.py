@@ -45,17 +45,34 @@ def would_vote(state: State, message: RequestPreVote, now_us: int) -> bool:
     disconnected or removed server from disturbing a working leader (dissertation, sections 4.2.3
     and 9.6). Nor may it be saving a vote: that election is still open, however slow the disk is.
     """
-    since_leader_us = now_us - state.election.heard_from_leader_us
-    hears_leader = state.leader is not None and since_leader_us < (
-        state.configuration.election_timeout_us_minimum
-    )
     return (
         message.term > state.current_term
         and state.role is not Role.LEADER
-        and not hears_leader
+        and not _hears_leader(state, now_us)
         and not _is_voting(state)
         and state.log.is_up_to_date(message.last_log_index, message.last_log_term)
     )
+
+
+def _hears_leader(state: State, now_us: int) -> bool:
+    since_us = now_us - state.election.heard_from_leader_us
+    return state.leader is not None and since_us < state.configuration.election_timeout_us_minimum
+
+
+def is_handover(state: State, candidate: ServerId, message: RequestVote, now_us: int) -> bool:
+    """Whether the leader has asked for this election. Only the trace depends on it.
+
+    The request does not say so. But no other election begins without pre-votes while the leader is
+    heard. Call this before the term is adopted.
+    """
+    if message.term != state.current_term + 1:
+        return False
+    if state.leadership is not None:
+        transfer = state.leadership.transfer
+        return transfer is not None and transfer.target == candidate
+    asked_us = state.election.asked_for_pre_vote_us
+    since_us = now_us - state.configuration.election_timeout_us_maximum
+    return _hears_leader(state, now_us) and (asked_us is None or asked_us < since_us)
 
 
 def _is_voting(state: State) -> bool:

@@ -182,6 +182,8 @@ class FollowerStatus(NamedTuple):
     """The size of the committed entries that it lacks, as far as the log still has them."""
     is_left_behind: bool = False
     """See `State.is_left_behind`."""
+    is_stopping: bool = False
+    """It has asked for permission to stop, and is not back yet."""
 
 
 class ServerStatus(NamedTuple):

@@ -104,7 +104,7 @@ from raftudp.core.consensus.outputs import (
 )
 from raftudp.core.consensus.recovered import RecoveredState
 from raftudp.core.consensus.state import NEVER, State
-from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.trace import HANDOVER, Action
 from raftudp.core.consensus.vocabulary import (
     ANY_INSTANCE,
     FIRST_EPOCH,
@@ -258,6 +258,7 @@ class Server:
                 progress.path.loss,
                 replication.lag_bytes(state, progress),
                 state.is_left_behind(identity),
+                state.wants_to_stop(identity),
             )
             for identity, progress in (() if leadership is None else leadership.progress.items())
         )
@@ -449,6 +450,7 @@ class Server:
         sender = addressed.sender
         match message:
             case RequestPreVote():
+                self._state.election.asked_for_pre_vote_us = now_us
                 self._on_request_pre_vote(sender, message, now_us)
             case RequestPreVoteResponse():
                 self._on_pre_vote_response(sender, message, now_us)
@@ -697,10 +699,10 @@ class Server:
         if election.count_pre_vote(state, voter, message):
             self._start_election(now_us)
 
-    def _start_election(self, now_us: int) -> None:
+    def _start_election(self, now_us: int, asked_by: ServerId | None = None) -> None:
         """Step 4: begin a new term, vote for this server, and ask the others for their votes."""
         state = self._state
-        transitions.become_candidate(state, now_us)
+        transitions.become_candidate(state, now_us, asked_by)
         if election.has_won(state):  # the only member
             transitions.become_leader(state, now_us)
         else:
@@ -710,12 +712,13 @@ class Server:
         """Step 5: grant or refuse the vote. The runtime saves it before the answer leaves."""
         state = self._state
         rollback_detection.observe(state, candidate, message)
+        detail = HANDOVER if election.is_handover(state, candidate, message, now_us) else ""
         self._check_term(candidate, message.term, now_us)  # adopts a higher term
         if self._withholds_vote(candidate, now_us):
             return
         granted = election.may_grant(state, candidate, message)
         if granted:
-            transitions.grant_vote(state, candidate, now_us)
+            transitions.grant_vote(state, candidate, now_us, detail)
         else:
             reason = election.why_refused(state, candidate, message)
             state.note(Action.REFUSE_VOTE, candidate, reason)
@@ -746,7 +749,7 @@ class Server:
             and self._state.role is Role.FOLLOWER
             and self._may_campaign(now_us)
         ):
-            self._start_election(now_us)
+            self._start_election(now_us, asked_by=leader)
 
     def _request_votes(self, now_us: int, *, is_first: bool) -> None:
         """Send the request for a pre-vote or vote to the members that have not answered it."""

@@ -13,6 +13,7 @@ from __future__ import annotations
 from raftudp.core.consensus.messages import MayStop, Stopping
 from raftudp.core.consensus.quorum import quorum_size
 from raftudp.core.consensus.state import NEVER, State
+from raftudp.core.consensus.trace import Action
 from raftudp.core.consensus.vocabulary import Role, ServerId
 
 
@@ -45,6 +46,8 @@ def handle_request(state: State, sender: ServerId, now_us: int) -> MayStop | Non
     if state.log.membership_index > state.commit_index:
         return None  # the change may be rolled back, and the previous membership needs a quorum too
     leadership = state.as_leader
+    if sender not in leadership.stopping:
+        state.note(Action.MEMBER_STOPPING, sender)
     asked_us = leadership.stopping.setdefault(sender, now_us)
     since_us = now_us - state.configuration.election_timeout_us_minimum
     # Without this count, B and C could both get permission in a cluster of three: each request

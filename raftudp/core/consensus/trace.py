@@ -9,8 +9,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import StrEnum
+from typing import Final
 
 from raftudp.core.consensus.vocabulary import Index, ServerId, Term
+
+HANDOVER: Final = "planned handover"
+"""The `detail` of the events of an election that a leadership transfer has started."""
 
 
 class Action(StrEnum):
@@ -53,13 +57,14 @@ class Action(StrEnum):
     SNAPSHOT_INSTALLED = "SnapshotInstalled"
     PRE_CAMPAIGN = "PreCampaign"
     TIMEOUT = "Timeout"
-    """The server became a candidate."""
+    """The server became a candidate. `other` is the leader that told it to, if one did."""
     BECOME_LEADER = "BecomeLeader"
     STEP_DOWN = "StepDown"
     FOLLOW = "Follow"
     """The server learned who leads the current term."""
     UPDATE_TERM = "UpdateTerm"
     GRANT_VOTE = "GrantVote"
+    """`detail` is `HANDOVER` if the leader has asked for this election."""
     REFUSE_VOTE = "RefuseVote"
     """A server refused a vote or a pre-vote. `detail` is the reason."""
     TRUNCATE = "Truncate"
@@ -75,6 +80,8 @@ class Action(StrEnum):
     """A leadership transfer started."""
     TRANSFER_ENDED = "TransferEnded"
     """The leadership transfer was given up."""
+    MEMBER_STOPPING = "MemberStopping"
+    """A member asked this leader for permission to stop."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,7 @@ from raftudp.core.consensus.membership import allowed
 from raftudp.core.consensus.recovered import RecoveredState
 from raftudp.core.consensus.role_state import Candidacy, Leadership
 from raftudp.core.consensus.state import NEVER, NONCE_BITS, State
-from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.trace import HANDOVER, Action
 from raftudp.core.consensus.vocabulary import (
     FIRST_TERM,
     Cluster,
@@ -215,7 +215,7 @@ def become_pre_candidate(state: State, now_us: int) -> None:
     state.note(Action.PRE_CAMPAIGN)
 
 
-def become_candidate(state: State, now_us: int) -> None:
+def become_candidate(state: State, now_us: int, asked_by: ServerId | None = None) -> None:
     """Start an election in a new term, and vote for this server (section 5.2)."""
     assert state.role in (Role.FOLLOWER, Role.PRE_CANDIDATE)
     assert state.membership.is_filled_by(state.identity), "only a member may campaign"
@@ -231,7 +231,8 @@ def become_candidate(state: State, now_us: int) -> None:
         # Servers that learn of a leader tell its address to clients. So followers must know the
         # address before: once this server leads, its entries are sent first.
         state.discovery.deadline_us = now_us
-    state.note(Action.TIMEOUT)  # the name in traces for "became a candidate"
+    # TIMEOUT is the name in traces for "became a candidate".
+    state.note(Action.TIMEOUT, asked_by, "" if asked_by is None else HANDOVER)
 
 
 def resume_election(state: State, now_us: int) -> None:
@@ -284,15 +285,15 @@ def become_leader(state: State, now_us: int) -> None:
     state.note(Action.BECOME_LEADER)
 
 
-def grant_vote(state: State, candidate: ServerId, now_us: int) -> None:
-    """Vote in the current term. Possible only once."""
+def grant_vote(state: State, candidate: ServerId, now_us: int, detail: str = "") -> None:
+    """Vote in the current term. Possible only once. `detail` is for the trace."""
     assert state.voted_for in (None, candidate), "one vote in a term"
     assert state.role in (Role.FOLLOWER, Role.LEARNER, Role.PRE_CANDIDATE)
     if state.role is Role.PRE_CANDIDATE:
         become_follower(state, now_us)
     if state.voted_for is None:
         state.voted_for = candidate
-        state.note(Action.GRANT_VOTE, candidate)
+        state.note(Action.GRANT_VOTE, candidate, detail)
     _reset_election_timer(state, now_us)
 
 

@@ -22,13 +22,14 @@ from raftudp.operations.local.ports import HOST, require_free
 from raftudp.operations.local.process_failure import ProcessFailure, end_of, last_error
 from raftudp.server.runtime.key_files.key_creation import create_key_file
 from raftudp.server.runtime.stopping.parent_death_signal import PARENT_VARIABLE
+from raftudp.server.runtime.stopping.stop_intent import ALL_STOP_SIGNAL
 
 STOP_TIMEOUT_S = 0.5
-"""How long a stopping replica waits for the others. It is short, because in the end all of them
-stop.
+"""How long a stopping replica waits for the others. It is short, because the person at the shell
+may stop a majority.
 """
 END_TIMEOUT_S = 3.0
-"""How long replicas may take to end after SIGTERM, before SIGKILL."""
+"""How long replicas may take to end together, before SIGKILL."""
 ANSWER_TIMEOUT_S = 20.0
 """The time limit from the start of a replica to its first answer. Python starts slowly on a busy
 machine.
@@ -285,14 +286,14 @@ class ReplicaProcesses:
         return ProcessFailure(exit_status, last_error(self.find(name).log_file))
 
     def end(self) -> None:
-        """Stop every process by SIGTERM, and after `END_TIMEOUT_S` by SIGKILL."""
+        """Stop all processes together, without a handover. Kill them after `END_TIMEOUT_S`."""
         self._call(self._end)
         self._thread.shutdown()
 
     def _end(self) -> None:
         for process in self._processes.values():
             if process.poll() is None:
-                process.send_signal(signal.SIGTERM)
+                process.send_signal(ALL_STOP_SIGNAL)
                 process.send_signal(signal.SIGCONT)  # it may be paused
         deadline = monotonic_s() + END_TIMEOUT_S
         for process in self._processes.values():

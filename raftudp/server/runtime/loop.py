@@ -20,7 +20,7 @@ from raftudp.server.runtime.log.telemetry import Telemetry
 from raftudp.server.runtime.stand_in import StandIn
 from raftudp.server.runtime.status.status_publisher import StatusPublisher
 from raftudp.server.runtime.stopping.graceful_shutdown import GracefulShutdown
-from raftudp.server.runtime.stopping.stop_intent import Intent, StopIntent
+from raftudp.server.runtime.stopping.stop_intent import ALL_STOP, Intent, StopIntent
 from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.server.runtime.waker import Waker
 from raftudp.system.network.addresses import AddressBook
@@ -85,6 +85,7 @@ class Loop:
         self._run_periodic_tasks = run_periodic_tasks
         self._shutdown: GracefulShutdown | None = None
         self._stops_wanted = 0
+        self._do_all_stop = False
         self._periodic_tasks_wanted = self._ended = False
         # With a data directory, the cluster is known from the start. Without this, clients would
         # take the first answers for those of an empty server.
@@ -114,6 +115,11 @@ class Loop:
         if is_urgent or not self._stops_wanted:
             self._stops_wanted += 1
         self._waker.wake()
+
+    def request_stop_of_all(self) -> None:
+        """Stop without a handover and without waiting, because the other replicas stop too."""
+        self._do_all_stop = True
+        self.request_stop(is_urgent=False)
 
     @property
     def is_told_to_stop(self) -> bool:
@@ -263,11 +269,15 @@ class Loop:
         if self._stops_wanted > 1:
             self._ended = True
             return
-        intent = self._stop_intent.update(now_us, self._waker.wake)
+        intent = (
+            ALL_STOP if self._do_all_stop else self._stop_intent.update(now_us, self._waker.wake)
+        )
         if intent is None:
             return  # serve until it is known whether the replica will come back
-        if self._shutdown is not None and not intent.waits:
-            message = "This replica ends now, because all replicas of the cluster stop."
+        if intent is ALL_STOP or (self._shutdown is not None and not intent.waits):
+            message = (
+                f"{self._telemetry.subject} ends now, because all replicas of the cluster stop."
+            )
             self._telemetry.log_event(
                 logging.INFO, "stops_at_once", message=message, why=intent.why
             )
@@ -289,9 +299,10 @@ class Loop:
 
     def _begin_shutdown(self, intent: Intent, now_us: int) -> GracefulShutdown:
         state = self._replica.state(now_us)
-        message = "This replica was told to stop. It ends when the others can continue without it."
+        name = self._telemetry.subject
+        message = f"{name} was told to stop. It ends when the others can continue without it."
         if intent.leaves:
-            message = "This replica was told to leave the cluster. It ends when it is removed."
+            message = f"{name} was told to leave the cluster. It ends when it is removed."
         self._telemetry.log_event(
             logging.INFO,
             "stopping",

@@ -56,7 +56,7 @@ from raftudp.server.runtime.marker_file.superseded import is_superseded
 from raftudp.server.runtime.status.health import HealthState
 from raftudp.server.runtime.status.pod_events import pod_events
 from raftudp.server.runtime.status.status_publisher import StatusPublisher
-from raftudp.server.runtime.stopping.stop_intent import stop_intent
+from raftudp.server.runtime.stopping.stop_intent import ALL_STOP_SIGNAL, stop_intent
 from raftudp.server.runtime.stopping.stop_watchdog import StopWatchdog, watch_after_sigterm
 from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.server.runtime.waker import Waker
@@ -153,7 +153,9 @@ def _serve(configuration: Configuration, log_worker: FileWorker) -> Loop:
     )
     _handle_signals(loop, health, telemetry, log_worker)
     _run(loop, data, udp_socket)
-    message = f"This replica has stopped. It applied the log up to index {replica.last_applied}."
+    message = (
+        f"{telemetry.subject} has stopped. It applied the log up to index {replica.last_applied}."
+    )
     telemetry.log_event(logging.INFO, "stopped", message=message, last_applied=replica.last_applied)
     return loop
 
@@ -254,6 +256,7 @@ def _handle_signals(
     # person's Ctrl-C: a second one stops at once.
     signal.signal(signal.SIGTERM, lambda *_: loop.request_stop(is_urgent=False))
     signal.signal(signal.SIGINT, lambda *_: loop.request_stop())
+    signal.signal(ALL_STOP_SIGNAL, lambda *_: loop.request_stop_of_all())
     signal.signal(signal.SIGHUP, lambda *_: loop.request_periodic_tasks())
 
 
@@ -262,7 +265,7 @@ def _end_stuck(telemetry: Telemetry, log_worker: FileWorker) -> None:
     telemetry.log_event(
         logging.ERROR,
         "stuck_at_stop",
-        message="This process was told to stop and did not react, so it ends itself.",
+        message=f"{telemetry.subject} was told to stop and did not react, so it ends itself.",
         what_to_do="nothing; if it happens again, report the traceback on standard error",
     )
     log_worker.wait(LAST_LINES_WAIT_S)
@@ -328,7 +331,7 @@ class _ReplicaData:
             self._telemetry.log_event(
                 logging.ERROR,
                 "machine_out_of_memory",
-                message=stopped.finding(["this replica"]).problem,
+                message=stopped.finding([self._telemetry.subject]).problem,
                 index=error.index,
                 why="".join(traceback.format_exception(error.__cause__)),
                 what_to_do=f"nothing, if command_skipped follows. {stopped.finding(()).step}",
@@ -370,7 +373,8 @@ class _ReplicaData:
         self._telemetry.log_event(
             logging.WARNING,
             "data_of_an_older_epoch",
-            message="The cluster was recovered without this replica. Its data is outdated, and"
+            message=f"The cluster was recovered without {self._telemetry.subject}."
+            " Its data is outdated, and"
             " was set aside. It may have writes that the cluster lost.",
             epoch=instance.state.cluster.epoch,
             recovered_epoch=content.cluster.epoch,
@@ -444,7 +448,8 @@ def _log_recovered(telemetry: Telemetry, recovery: Recovery, duration_us: int) -
         telemetry.log_event(
             logging.INFO,
             "recovered",
-            message=f"This replica has read its data from disk in {duration_us // 1_000} ms.",
+            message=f"{telemetry.subject} has read its data from disk in"
+            f" {duration_us // 1_000} ms.",
             incarnation_whole=instance.identity.instance_id.hex(),
             term=instance.state.hard_state.current_term,
             snapshot_index=instance.state.base.index,
@@ -507,7 +512,8 @@ def _log_started(
     telemetry.log_event(
         logging.INFO,
         "started",
-        message=f"This replica has started: version {__version__}, with its data in {place}.",
+        message=f"{telemetry.subject} has started: version {__version__},"
+        f" with its data in {place}.",
         version=__version__,
         native_module=native.describe(),
         python=platform.python_version(),

@@ -23,7 +23,7 @@ def timeline_events(events: Iterable[TracedEvent]) -> list[timeline.Event]:
                     at_us,
                     server,
                     snake_case(what.action),
-                    message_of(what),
+                    message_of(what, server),
                     what.term,
                     what.index,
                     "" if what.other is None else what.other.name,

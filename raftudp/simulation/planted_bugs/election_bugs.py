@@ -70,19 +70,19 @@ def _pre_campaign_in_last_term(state: State, now_us: int) -> None:
 @bug("term-not-raised", ["one vote"])
 @also(*UNGUARDED)
 @replaces(transitions, "become_candidate")
-def _campaign_in_same_term(state: State, now_us: int) -> None:
+def _campaign_in_same_term(state: State, now_us: int, asked_by: ServerId | None = None) -> None:
     """A candidate does not increase its term."""
-    _become_candidate(state, now_us)
+    _become_candidate(state, now_us, asked_by)
     state.current_term -= 1
     state.trace[-1] = type(state.trace[-1])(
         state.trace[-1].action, state.current_term, state.trace[-1].index
     )
 
 
-def _grant_again(state: State, candidate: ServerId, now_us: int) -> None:
+def _grant_again(state: State, candidate: ServerId, now_us: int, detail: str = "") -> None:
     if state.voted_for != candidate:
         state.voted_for = None
-    _grant_vote(state, candidate, now_us)
+    _grant_vote(state, candidate, now_us, detail)
 
 
 @bug("vote-reset-within-term", ["one vote"], script="second_vote_in_one_term")

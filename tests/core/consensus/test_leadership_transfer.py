@@ -7,7 +7,7 @@ import pytest
 from raftudp.core.consensus.inputs import ReadRequested, TransferRequested
 from raftudp.core.consensus.messages import AppendEntries, RequestPreVote, RequestVote, TimeoutNow
 from raftudp.core.consensus.outputs import Outputs, Refusal
-from raftudp.core.consensus.trace import Action
+from raftudp.core.consensus.trace import HANDOVER, Action
 from raftudp.core.consensus.vocabulary import Role
 from raftudp.simulation.schedules.scripted_cluster import opened
 from tests.core.consensus.leading import Leading
@@ -32,6 +32,17 @@ def test_a_target_with_the_whole_log_campaigns_at_once() -> None:
     assert one.last.proposals[0].refusal is None
     assert one.sent(TimeoutNow, "b") == [TimeoutNow(2)]
     assert one.sent(TimeoutNow, "c") == []
+
+
+@pytest.mark.parametrize(("has_pre_vote", "detail"), [(False, HANDOVER), (True, "")])
+def test_a_voter_recognises_a_handover(has_pre_vote: bool, detail: str) -> None:
+    """A voter that was paused may read the leader's last heartbeat just before an election."""
+    one = follower_of("b")
+    log = one.state.log
+    if has_pre_vote:
+        one.receive("c", RequestPreVote(3, 1, log.last_index, log.last_term))
+    one.receive("c", RequestVote(3, log.last_index, log.last_term))
+    assert [e.detail for e in one.last.trace if e.action is Action.GRANT_VOTE] == [detail]
 
 
 def test_the_leader_waits_until_the_target_has_the_whole_log() -> None:

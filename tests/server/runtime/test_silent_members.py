@@ -4,12 +4,29 @@ from __future__ import annotations
 
 from raftudp.core.consensus.outputs import FollowerStatus, ServerStatus
 from raftudp.core.consensus.vocabulary import Member, Membership, Role
+from raftudp.server.runtime.log.member_news import PLANNED_ABSENCE_US, MemberNews
 from raftudp.server.runtime.log.silent_members import SILENT_US, SilentMembers
 from tests.server.runtime.server_statuses import LEADER
 
 INSTANCE = b"\x01" * 16
 MEMBERSHIP = Membership((Member("ss-0", "h:0", INSTANCE), Member("ss-1", "h:1", INSTANCE)))
 NOTHING: tuple[list[str], list[str]] = ([], [])
+
+
+class Reports:
+    """What the log says about silent members."""
+
+    def __init__(self) -> None:
+        self._contacts, self._news = SilentMembers(), MemberNews(SILENT_US)
+
+    def update(self, status: ServerStatus, now_us: int) -> tuple[list[str], list[str]]:
+        """The members that have stopped answering, and those that answer again."""
+        self._contacts.update(status, now_us)
+        lines = self._news.update(status, self._contacts.last_contact_us)
+        return (
+            [line.other for line in lines if line.event == "member_silent"],
+            [line.other for line in lines if line.event == "member_answers"],
+        )
 
 
 def status(
@@ -22,7 +39,7 @@ def status(
 
 def test_a_new_leader_waits_for_the_first_answer() -> None:
     """A member that never answered this leader is silent since the leader's term began."""
-    members = SilentMembers()
+    members = Reports()
     assert members.update(status(None), 7) == NOTHING
     assert members.update(status(None), 7 + SILENT_US - 1) == NOTHING
     assert members.update(status(None), 7 + SILENT_US) == (["ss-1"], [])
@@ -34,19 +51,36 @@ def test_a_follower_reports_no_silent_members() -> None:
 
     A server that becomes the leader again reports silent members again.
     """
-    members = SilentMembers()
+    members = Reports()
     assert members.update(status(SILENT_US), 0) == (["ss-1"], [])
     assert members.update(status(SILENT_US)._replace(role=Role.FOLLOWER), 1) == NOTHING
-    assert members.update(status(SILENT_US), 2) == (["ss-1"], [])
+    assert members.update(status(SILENT_US, term=3), 2) == (["ss-1"], [])
 
 
 def test_a_member_that_lost_its_data_does_not_answer_again() -> None:
     """The instance that was silent never comes back: the membership tells about the new one."""
-    members = SilentMembers()
+    members = Reports()
     assert members.update(status(SILENT_US), 0) == (["ss-1"], [])
     vacated = Membership((MEMBERSHIP.members[0], Member("ss-1", "h:1", None)))
     assert members.update(status(0, membership=vacated), 1) == NOTHING
     assert members.update(status(0), 2) == NOTHING
+
+
+def test_a_planned_stop_is_reported_only_if_it_lasts() -> None:
+    """The plan ends with the member's first answer, not with its restart."""
+
+    def stopping(last_heard_us: int) -> ServerStatus:
+        follower = FollowerStatus("ss-1", 0, 0, None, last_heard_us, is_stopping=True)
+        return status(0)._replace(followers=(follower,))
+
+    members = Reports()
+    assert members.update(stopping(SILENT_US), 0) == NOTHING
+    assert members.update(status(SILENT_US + 1), 1) == NOTHING
+    assert members.update(status(0), 2) == NOTHING
+    assert members.update(status(SILENT_US), 3) == (["ss-1"], [])
+    members = Reports()
+    assert members.update(stopping(PLANNED_ABSENCE_US - 1), 0) == NOTHING
+    assert members.update(stopping(PLANNED_ABSENCE_US), 1) == (["ss-1"], [])
 
 
 def test_silent_and_vacant_members_count_as_failures() -> None:

@@ -22,6 +22,7 @@ from raftudp.server.runtime.log.telemetry import (
     LogOutput,
     Telemetry,
     configure_logging,
+    new_logger,
     request_id,
 )
 from raftudp.server.runtime.status import health
@@ -60,7 +61,7 @@ def test_a_transition_is_logged(telemetry: Telemetry) -> None:
             "log_level": "info",
             "server": "ss-0",
             "incarnation": "cdcdcdcd",
-            "message": "This replica follows ss-1, the leader of term 3.",
+            "message": "ss-0 follows ss-1, the leader of term 3.",
             "term": 3,
             "index": 9,
             "other": "ss-1",
@@ -252,7 +253,7 @@ def test_the_size_of_datagrams_on_a_path_is_logged(telemetry: Telemetry) -> None
 def test_every_event_has_a_message(action: Action) -> None:
     """It is a sentence with the name of the other server, and without remaining placeholders."""
     for other in (OTHER, None):
-        message = message_of(TraceEvent(action, 3, 9, other, "why"))
+        message = message_of(TraceEvent(action, 3, 9, other, "why"), "ss-0")
         assert message.endswith(".")
         assert "{" not in message
         assert "None" not in message
@@ -287,6 +288,17 @@ def test_a_member_that_does_not_answer_is_logged_once(telemetry: Telemetry) -> N
     ]
 
 
+@pytest.mark.parametrize(("level", "count"), [("info", 1), ("debug", 3)])
+def test_text_has_routine_only_for_debugging(
+    capfd: pytest.CaptureFixture[str], level: str, count: int
+) -> None:
+    """An instance ID and the advice in a normal state are routine."""
+    log = new_logger("text", level, 1).bind(server="ss-0")
+    log.info("incarnation", message="Routine.")
+    log.info("state", message="ss-0 is catching up.", what_to_do="wait")
+    assert len(capfd.readouterr().out.splitlines()) == count
+
+
 def test_the_sentences_of_a_failover_have_names_and_numbers(telemetry: Telemetry) -> None:
     """The lost leader is named only in its own term."""
     third = ServerId("ss-2", bytes(16))
@@ -296,14 +308,14 @@ def test_the_sentences_of_a_failover_have_names_and_numbers(telemetry: Telemetry
         telemetry.handle_trace(TraceEvent(Action.UPDATE_TERM, 4, 9, third), 0)
         telemetry.handle_trace(TraceEvent(Action.PRE_CAMPAIGN, 4, 9), 0)
     assert [line["message"] for line in lines[1:]] == [
-        "No message from the leader ss-1. This replica asks who would vote for it in term 4.",
-        "ss-2 has the higher term 4. This replica adopts it.",
-        "No message from a leader. This replica asks who would vote for it in term 5.",
+        "No message from the leader ss-1. ss-0 asks who would vote for it in term 4.",
+        "ss-2 has the higher term 4. ss-0 adopts it.",
+        "No message from a leader. ss-0 asks who would vote for it in term 5.",
     ]
 
 
 @pytest.mark.parametrize(("index", "end"), [(9, " up to index 9."), (0, ".")])
 def test_an_unknown_index_is_left_out(index: int, end: str) -> None:
     """The live page gets events without their indexes."""
-    message = message_of(TraceEvent(Action.CAUGHT_UP, 3, index, OTHER))
+    message = message_of(TraceEvent(Action.CAUGHT_UP, 3, index, OTHER), "ss-0")
     assert message == f"ss-1 has all the data{end}"

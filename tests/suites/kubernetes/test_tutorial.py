@@ -49,7 +49,7 @@ def test_status_and_logs_show_all_replicas(cluster: Cluster) -> None:
     told = cluster.follow(block("guides/kubernetes/monitor.md", "kubectl logs"))
     cluster.follow(block("guides/use/timeline.md", "kubectl logs"))
     for name in THREE:
-        assert re.search(f" {name} +This replica is ready", told) and f"[pod/{name}/" in told
+        assert re.search(f" {name} +{name} is ready", told) and f"[pod/{name}/" in told
         assert name in (cluster.home / "timeline.html").read_text()
 
 

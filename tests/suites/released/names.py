@@ -140,8 +140,9 @@ def log_events() -> Iterator[str]:
     """The log events whose names occur literally in the runtime."""
     for path in Path(raftudp.__file__).parent.glob("server/runtime/**/*.py"):
         for node in ast.walk(ast.parse(path.read_text())):
-            if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute):
-                if node.func.attr in {"log_event", "_log_limited"} and len(node.args) > 1:
+            if isinstance(node, ast.Call):
+                called = ast.unparse(node.func).rpartition(".")[2]
+                if called in {"log_event", "_log_limited", "Line"} and len(node.args) > 1:
                     event = node.args[1]
                     if isinstance(event, ast.Constant):
                         yield event.value

@@ -13,7 +13,7 @@ from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.formats.wire.client_messages import HistoryAnswer, PastEvent, StatusAnswer
 from raftudp.limits import PAGE_COMMITS_MAXIMUM, PAGE_EVENTS_MAXIMUM
-from raftudp.server.runtime.log.log_messages import STATES, message_of
+from raftudp.server.runtime.log.log_messages import message_of, state_message
 from raftudp.server.runtime.log.telemetry import snake_case
 from raftudp.timeline.causal_order import in_causal_order
 from raftudp.timeline.events import OBSERVED, Event
@@ -140,7 +140,9 @@ class _ServerRecord:
             is_known = key in before and (action in _REPEATED or at_us < before[key] + TOLERANCE_US)
             if action is not None and not is_known:
                 other = ServerId(past.other, b"") if past.other else None
-                text = message_of(TraceEvent(action, past.term, 0, other, past.detail))
+                text = message_of(
+                    TraceEvent(action, past.term, 0, other, past.detail), self._server
+                )
                 name = snake_case(action)
                 found.append(Event(at_us, self._server, name, text, past.term, other=past.other))
         return found
@@ -153,7 +155,7 @@ class _ServerRecord:
             self._add(event)
         before = self._answer
         if before is None or answer.state != before.state:
-            text = STATES.get(answer.state, answer.state)
+            text = state_message(answer.state, self._server)
             self._add(Event(asked_us, self._server, "state", text, state=answer.state))
         self._set_role(answer, asked_us)
         if before is not None and answer.commit_index > before.commit_index:

@@ -48,7 +48,7 @@ class ReplicaKeys:
             return
         self.problem = ""
         transport.replace_keys(self.ring)
-        message = "This replica uses the new keys of the key file."
+        message = f"{telemetry.subject} uses the new keys of the key file."
         telemetry.log_event(
             logging.INFO, "keys_replaced", message=message, keys=self.ring.key_ids_hex()
         )

@@ -38,14 +38,14 @@ def report(
 
 def _log(telemetry: Telemetry, error: RaftudpError, lines: Sequence[str]) -> None:
     if isinstance(error, MachineError):
-        message = "This replica ends, because its state machine can't continue."
+        message = f"{telemetry.subject} ends, because its state machine can't continue."
         telemetry.log_event(logging.ERROR, "machine_refused", message=message, why=" ".join(lines))
     elif isinstance(error, StorageError):
-        message = "The data directory failed, so this replica ends."
+        message = f"The data directory failed, so {telemetry.subject} ends."
         telemetry.log_event(logging.ERROR, "storage_failed", message=message, why=" ".join(lines))
     else:
         for line in lines:
-            message = f"This replica can't run with its settings. {line}"
+            message = f"{telemetry.subject} can't run with its settings. {line}"
             telemetry.log_event(logging.ERROR, "wrong_setting", message=message, why=line)
 
 

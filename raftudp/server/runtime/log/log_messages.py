@@ -5,17 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from raftudp.core.consensus.trace import Action, TraceEvent
+from raftudp.core.consensus.trace import HANDOVER, Action, TraceEvent
 from raftudp.formats.wire import replica_states
 
 EVENTS: Final[Mapping[Action, str]] = {
-    Action.BIND: "This replica belongs to a cluster now.",
-    Action.RESUME: "This replica continues in term {term}, with its log{up_to}.",
-    Action.DISCOVERY_ANSWERED: (
-        "{other} answered: there is a cluster, which this replica will join."
-    ),
+    Action.BIND: "{server} belongs to a cluster now.",
+    Action.RESUME: "{server} continues in term {term}, with its log{up_to}.",
+    Action.DISCOVERY_ANSWERED: ("{other} answered: there is a cluster, which {server} will join."),
     Action.DUPLICATE_IDENTITY: "Two replicas run under the name {other}. Stop one of them.",
-    Action.NEWCOMER: "{other} is running and has no data. This leader sends it the data.",
+    Action.NEWCOMER: "{other} is running and has no data. {server} sends it the data.",
     Action.CAUGHT_UP: "{other} has all the data{up_to}.",
     Action.VACATE: "{other} restarted without its data. It cannot vote until it has caught up.",
     Action.FILL: "{other} has the data again, and can vote.",
@@ -28,48 +26,55 @@ EVENTS: Final[Mapping[Action, str]] = {
     " It gets no data until you update it.",
     Action.EVICT: "{other} lost data that it had acknowledged: its disk holds an old copy."
     " It must start empty.",
-    Action.OVER: "This instance of the replica ended: {detail}. The replica starts empty.",
-    Action.ADOPT_EPOCH: "Recovery: the cluster continues with the data of this replica,"
-    " in {detail}.",
+    Action.OVER: "This instance of {server} ended: {detail}. It starts empty.",
+    Action.ADOPT_EPOCH: "Recovery: the cluster continues with the data of {server}, in {detail}.",
     Action.QUORUM_LOST: "Quorum lost: a majority of the members lost their data."
     " Reads and writes are refused.",
     Action.QUORUM_NOT_LOST: "The quorum is no longer lost.",
-    Action.SNAPSHOT_INSTALLED: "This replica loaded a snapshot from {other}, with the data{up_to}.",
-    Action.PRE_CAMPAIGN: "No message from {leader}. This replica asks who would vote for it in"
+    Action.SNAPSHOT_INSTALLED: "{server} loaded a snapshot from {other}, with the data{up_to}.",
+    Action.PRE_CAMPAIGN: "No message from {leader}. {server} asks who would vote for it in"
     " term {next_term}.",
-    Action.TIMEOUT: "This replica starts the election for term {term}.",
-    Action.BECOME_LEADER: "This replica won the election, and is the leader of term {term}.",
-    Action.STEP_DOWN: "This replica is no longer the leader of term {term}.",
-    Action.FOLLOW: "This replica follows {other}, the leader of term {term}.",
-    Action.UPDATE_TERM: "{other} has the higher term {term}. This replica adopts it.",
-    Action.GRANT_VOTE: "This replica votes for {other} in term {term}.",
-    Action.REFUSE_VOTE: "This replica, in term {term}, refuses to vote for {other}: {detail}.",
-    Action.TRUNCATE: "This replica drops its log entries after index {index}. They were never"
+    Action.TIMEOUT: "{server} starts the election for term {term}.",
+    Action.BECOME_LEADER: "{server} won the election, and is the leader of term {term}.",
+    Action.STEP_DOWN: "{server} is no longer the leader of term {term}.",
+    Action.FOLLOW: "{server} follows {other}, the leader of term {term}.",
+    Action.UPDATE_TERM: "{other} has the higher term {term}. {server} adopts it.",
+    Action.GRANT_VOTE: "{server} votes for {other} in term {term}.",
+    Action.REFUSE_VOTE: "{server}, in term {term}, refuses to vote for {other}: {detail}.",
+    Action.TRUNCATE: "{server} drops its log entries after index {index}. They were never"
     " committed.",
-    Action.QUORUM_UNHEARD: "No majority of the members answers this leader of term {term}, so it"
-    " steps down. Reads and writes wait for a new leader.",
+    Action.QUORUM_UNHEARD: "No majority of the members answers {server}, the leader of term {term},"
+    " so it steps down. Reads and writes wait for a new leader.",
     Action.MEMBERSHIP: "The list of members at index {index} is committed.",
     Action.OPEN: "The cluster is open to clients.",
     Action.SKIP: "All replicas skip the command at index {detail}, because the state machine had"
     " not enough memory for it. The cluster continues.",
-    Action.TRANSFER: "This leader of term {term} hands leadership to {other}.",
+    Action.TRANSFER: "Planned handover: {server}, the leader of term {term}, hands leadership to"
+    " {other}.",
     Action.TRANSFER_ENDED: "{other} did not take over leadership in time.",
+    Action.MEMBER_STOPPING: "Planned stop: {other} was told to stop, and is expected back.",
 }
-"""`{other}` is the server that the event is about, and `{detail}` the event's own detail.
+"""`{server}` has the event, `{other}` is the server that it is about, and `{detail}` its detail.
 `{up_to}` names the index if it is known: the live page gets events without it.
 """
+HANDOVER_EVENTS: Final[Mapping[Action, str]] = {
+    Action.TIMEOUT: "Planned handover: {other} hands leadership to {server}, which starts the"
+    " election for term {term}.",
+    Action.GRANT_VOTE: "Planned handover: {server} votes for {other} in term {term}.",
+}
+"""They replace those of `EVENTS` if the leader has asked for the election."""
 FINAL_EVENTS: Final = frozenset({"wrong_setting", "machine_refused", "storage_failed"})
 """The events that end a process. The field `why` has the error."""
 STATES: Final[Mapping[str, str]] = {
-    "ready": "This replica is ready.",
-    replica_states.NOT_INITIALISED: "This replica is empty, and belongs to no cluster.",
-    replica_states.CATCHING_UP: "This replica is catching up.",
-    "no-quorum": "This replica knows no leader, so it cannot serve reads and writes.",
+    "ready": "{server} is ready.",
+    replica_states.NOT_INITIALISED: "{server} is empty, and belongs to no cluster.",
+    replica_states.CATCHING_UP: "{server} is catching up.",
+    "no-quorum": "{server} knows no leader, so it cannot serve reads and writes.",
     "quorum-lost": "Quorum lost: a majority of the members lost their data."
     " Reads and writes are refused.",
     "total-loss": "Total loss: all servers are empty, and the data of the cluster is lost.",
-    replica_states.OUTDATED: "This replica is too old for the data of its cluster.",
-    replica_states.PEERS_TOO_OLD: "This replica can't run beside the version of other members.",
+    replica_states.OUTDATED: "{server} is too old for the data of its cluster.",
+    replica_states.PEERS_TOO_OLD: "{server} can't run beside the version of other members.",
 }
 
 REFUSED: Final[Mapping[str, str]] = {
@@ -86,9 +91,11 @@ _EXECUTED: Final = {"done", "absent", "different"}
 """Outcomes of requests that were executed. They are only logged if they were slow."""
 
 
-def message_of(event: TraceEvent, leader: str = "") -> str:
-    """What happened, in one or two sentences. `leader` led the event's term, if that is known."""
-    return EVENTS[event.action].format(
+def message_of(event: TraceEvent, server: str, leader: str = "") -> str:
+    """What happened on `server`. `leader` led the event's term, if that is known."""
+    planned = HANDOVER_EVENTS.get(event.action) if event.detail == HANDOVER else None
+    return (planned or EVENTS[event.action]).format(
+        server=server,
         other="A server" if event.other is None else event.other.name,
         detail=event.detail or "no reason given",
         leader=f"the leader {leader}" if leader else "a leader",
@@ -99,13 +106,18 @@ def message_of(event: TraceEvent, leader: str = "") -> str:
     )
 
 
-def request_message(kind: str, outcome: str, duration_ms: float) -> str:
+def state_message(state: str, server: str) -> str:
+    """What the state of `server` means. The state of a later version is returned as it is."""
+    return STATES[state].format(server=server) if state in STATES else state
+
+
+def request_message(server: str, kind: str, outcome: str, duration_ms: float) -> str:
     """What happened to a client's request that failed or was slow."""
     if outcome in _EXECUTED:
         return f"A client's {kind} request was slow: it took {duration_ms:.0f} ms."
     if outcome == "pending_lost":
         return (
-            f"This leader lost leadership {duration_ms:.0f} ms after a client's {kind} request"
+            f"{server} lost leadership {duration_ms:.0f} ms after a client's {kind} request"
             " arrived. It may or may not be executed. The client asks the new leader."
         )
     reason = outcome.replace("_", " ")

@@ -31,6 +31,7 @@ class RestoreLog:
 
     def __init__(self, telemetry: Telemetry, site: Site) -> None:
         self._log = telemetry.log_event
+        self._subject = telemetry.subject
         self._site = site
         self._pending: tuple[int, bool] | None = None
         """Where the restore began, and whether it was interrupted."""
@@ -53,7 +54,7 @@ class RestoreLog:
         has_switched = self._switched_at is not None and state.switched_at > self._switched_at
         # A replica that gets the result in a snapshot applies no switch.
         if has_switched or (has_ended and before_advance != self._before_advance):
-            message = "The restore has finished. This replica serves the data of the backup."
+            message = f"The restore has finished. {self._subject} serves the data of the backup."
             self._log(logging.INFO, "restore_finished", message=message)
         elif has_ended:
             message = "The restore was cancelled. The data is as it was before."

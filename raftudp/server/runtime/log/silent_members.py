@@ -21,24 +21,19 @@ class SilentMembers:
         self._term = 0
         """The term in which this replica leads; 0 while it does not."""
         self._leading_since_us = 0
-        self._silent: frozenset[str] = frozenset()
         self.last_contact_us: dict[str, int] = {}
         """How long ago each other member and each learner answered. Empty unless this one leads."""
         self.failures_tolerated: int | None = None
         """How many more members can fail. None unless this replica leads."""
 
-    def update(self, status: ServerStatus, now_us: int) -> tuple[list[str], list[str]]:
-        """Returns the members that have stopped answering, and those that answer again.
-
-        A member that was replaced by a new, empty instance is in neither list: the membership
-        tells about it.
-        """
+    def update(self, status: ServerStatus, now_us: int) -> None:
+        """Bring the public attributes up to date."""
         if status.role is not Role.LEADER:
-            self._term, self._silent = 0, frozenset()
+            self._term = 0
             self.last_contact_us, self.failures_tolerated = {}, None
-            return [], []
+            return
         if status.term != self._term:
-            self._term, self._leading_since_us, self._silent = status.term, now_us, frozenset()
+            self._term, self._leading_since_us = status.term, now_us
         leading_us = now_us - self._leading_since_us
         # A peer that never answered this leader is silent since the leader's term began.
         names = [member.name for member in status.membership.members]
@@ -52,5 +47,3 @@ class SilentMembers:
         failed = len(names) - len(members - silent - left_behind)
         self.last_contact_us = contact_us
         self.failures_tolerated = max(tolerated_failures(len(names)) - failed, 0)
-        before, self._silent = self._silent, silent
-        return sorted(silent - before), sorted((before - silent) & members)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 import os
 import sys
-from collections.abc import Mapping, MutableMapping
+from collections.abc import Collection, Mapping, MutableMapping
 from functools import partial
 from typing import Any, Final
 
@@ -23,14 +23,15 @@ from raftudp.server.replica.received import FormatFault, RequestReport
 from raftudp.server.runtime.file_worker import FileWorker
 from raftudp.server.runtime.log.data_warnings import DataWarnings, Fullness
 from raftudp.server.runtime.log.log_messages import (
-    STATES,
     message_of,
     refusals_message,
     request_message,
+    state_message,
 )
+from raftudp.server.runtime.log.member_news import MemberNews
 from raftudp.server.runtime.log.plain_structlog import structlog
 from raftudp.server.runtime.log.silent_members import SILENT_US, SilentMembers
-from raftudp.server.runtime.log.text_lines import text_line
+from raftudp.server.runtime.log.text_lines import text_line, without_routine
 from raftudp.system.network.paths import PathChange
 from raftudp.system.network.udp import GsoRefusal
 
@@ -78,6 +79,7 @@ LEVELS: Final[Mapping[Action, int]] = {
     Action.OPEN: logging.INFO,
     Action.TRANSFER: logging.INFO,
     Action.TRANSFER_ENDED: logging.WARNING,
+    Action.MEMBER_STOPPING: logging.INFO,
 }
 """The log level of each event of the core."""
 FIRST_FIELDS: Final = ("timestamp", "event", "level", "server", "message")
@@ -164,6 +166,13 @@ def is_console(log_format: str, descriptor: int) -> bool:
     return log_format in ("text", "console") or (log_format == "auto" and os.isatty(descriptor))
 
 
+def _as_text(_logger: object, _method: str, fields: Mapping[str, Any], *, is_quiet: bool) -> str:
+    shown = without_routine(fields) if is_quiet and "server" in fields else fields
+    if shown is None:
+        raise structlog.DropEvent
+    return text_line(shown)
+
+
 def _logging_settings(
     log_format: str, log_level: str, descriptor: int | None, worker: FileWorker | None = None
 ) -> dict[str, Any]:
@@ -171,7 +180,7 @@ def _logging_settings(
         descriptor = standard_output()
     processors: list[Any] = [_time_and_event_first, structlog.processors.JSONRenderer()]
     if log_format == "text":
-        processors = [lambda _logger, _method, fields: text_line(fields)]
+        processors = [partial(_as_text, is_quiet=log_level.lower() != "debug")]
     elif is_console(log_format, descriptor):
         colors = os.isatty(descriptor)
         renderer = structlog.dev.ConsoleRenderer(0, colors=colors, sort_keys=False)  # no padding
@@ -244,6 +253,8 @@ class Telemetry:
     def __init__(self, name: str, silent_us: int = SILENT_US) -> None:
         """`silent_us`: how long a member may not answer before that is logged."""
         self._log = structlog.get_logger().bind(server=name)
+        self.subject: Final = name or "This replica"
+        """What sentences call this replica. It has no name only if its settings are wrong."""
         self._limit = RateLimit()
         self._last_copy_logged_us = -LAST_COPY_INTERVAL_US
         self.is_leaving = False
@@ -251,6 +262,7 @@ class Telemetry:
         self._logged_state = ("", "", False)
         self._logged_membership = self._logged_past = NO_MEMBERSHIP
         self.silent_members = SilentMembers(silent_us)
+        self._member_news = MemberNews(silent_us)
         self._data_warnings = DataWarnings()
         self._logged_commit = (0, 0)
         """The commit index that was logged last, and when."""
@@ -271,7 +283,7 @@ class Telemetry:
         self._followed = (0, "")
         whole = identity.instance_id.hex()
         self._log = self._log.bind(incarnation=whole[:8])
-        message = f"This replica runs as instance {whole[:8]}."
+        message = f"{self.subject} runs as instance {whole[:8]}."
         self.log_event(logging.INFO, "incarnation", message=message, incarnation_whole=whole)
 
     def handle_trace(self, event: TraceEvent, now_us: int) -> None:
@@ -281,7 +293,7 @@ class Telemetry:
             self._followed = (event.term, event.other.name if event.other else "")
         term, leader = self._followed
         facts: dict[str, object] = {
-            "message": message_of(event, leader if term == event.term else ""),
+            "message": message_of(event, self.subject, leader if term == event.term else ""),
             "term": event.term,
             "index": event.index,
         }
@@ -315,7 +327,7 @@ class Telemetry:
         self.log_event(
             logging.ERROR if state in ERROR_STATES else level,
             "state",
-            message=STATES[state],
+            message=state_message(state, self.subject),
             state=state,
             **facts,
             what_to_do=what_to_do,
@@ -356,20 +368,15 @@ class Telemetry:
             facts = {"term": status.term, "index": status.commit_index}
             self.log_event(logging.DEBUG, "commit", message=message, **facts)
 
-    def handle_followers(self, status: ServerStatus, now_us: int) -> None:
-        """Log which members have stopped answering this leader, and which answer again."""
-        stopped, answering = self.silent_members.update(status, now_us)
-        for name in stopped:
-            self.log_event(
-                logging.WARNING,
-                "member_silent",
-                message=f"{name} does not answer. It has stopped, or the network has a problem.",
-                other=name,
-            )
-        for name in answering:
-            self.log_event(
-                logging.INFO, "member_answers", message=f"{name} answers again.", other=name
-            )
+    def handle_followers(
+        self, status: ServerStatus, now_us: int, restarted: Collection[ServerId] = ()
+    ) -> None:
+        """Log which members this leader misses, which are back, and when all are there."""
+        self.silent_members.update(status, now_us)
+        contact_us = self.silent_members.last_contact_us
+        for line in self._member_news.update(status, contact_us, restarted):
+            facts = {"other": line.other} if line.other else {"term": status.term}
+            self.log_event(line.level, line.event, message=line.message, **facts)
 
     @property
     def is_store_full(self) -> bool:
@@ -412,7 +419,7 @@ class Telemetry:
         client = report.client_id or report.origin.process
         duration_ms = report.duration_us / 1_000
         facts = {
-            "message": request_message(report.kind, report.outcome, duration_ms),
+            "message": request_message(self.subject, report.kind, report.outcome, duration_ms),
             "kind": report.kind,
             "request_id": request_id(report),
             "client": client.hex(),
@@ -459,7 +466,7 @@ class Telemetry:
             self.log_event(
                 logging.ERROR,
                 "last_copy_is_to_stop",
-                message="This replica was told to stop, and may have the only copy of the data.",
+                message=f"{self.subject} was told to stop, and may have the only copy of the data.",
                 what_to_do=what_to_do,
             )
 
@@ -475,7 +482,7 @@ class Telemetry:
             )
         waited_s = waited_us / 1_000_000
         message = (
-            f"This replica waited {waited_s:.1f} s for the other replicas, and stops now although"
+            f"{self.subject} waited {waited_s:.1f} s for the other replicas, and stops now although"
             " the cluster may need it."
         )
         self.log_event(

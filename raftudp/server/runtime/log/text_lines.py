@@ -6,12 +6,19 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
+from raftudp.formats.wire import replica_states
+
 GATEWAY: Final = "gateway"
 """Stands in for the name of a server: the lines of gateways have none."""
 WARNINGS: Final = ("warning", "error", "critical")
 TEXT_LINE: Final = re.compile(r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3})  (\S+)  (.*)")
 """The time, the server and the sentence of a line that `text_line` has made."""
 INDENT: Final = "    "
+ROUTINE: Final = frozenset(
+    {"incarnation", "membership", "membership_in_force"}
+    | {"path_measured", "segmentation_offload_refused"}
+)
+"""Events that add nothing to the story. The leader tells each change of the members."""
 _NO_DETAILS: Final = frozenset(
     {"timestamp", "event", "level", "server", "incarnation", "message"}
     | {"term", "index", "other", "other_incarnation", "detail", "state"}
@@ -24,6 +31,16 @@ _PARAGRAPHS: Final = {
     "exception": "Exception",
     "what_to_do": "What to do",
 }
+
+
+def without_routine(fields: Mapping[str, Any]) -> Mapping[str, Any] | None:
+    """The fields that a person needs. None if the whole line is routine."""
+    if fields["event"] in ROUTINE or fields.get("level") == "debug":
+        return None
+    # Such advice is about a normal state that ends by itself. Only a new cluster needs a person.
+    if fields.get("level") == "info" and fields.get("state") != replica_states.NOT_INITIALISED:
+        return {name: value for name, value in fields.items() if name != "what_to_do"}
+    return fields
 
 
 def sentence_lines(fields: Mapping[str, Any]) -> list[str]:

@@ -107,7 +107,8 @@ class StatusPublisher:
             found = stopped.finding(["this replica"], self._site)
         self._telemetry.handle_membership(status, now_us)
         self._telemetry.handle_commit_index(status, now_us)
-        self._telemetry.handle_followers(status, now_us)
+        restarted = self._transport.duplicate_processes.take_restarted()
+        self._telemetry.handle_followers(status, now_us, restarted)
         self._report_state(state, found, now_us, is_removed=status.is_dismissed)
         self._transport.figures = (
             self._figures(now_us) | level_figure(status.level) | path_figures(status)

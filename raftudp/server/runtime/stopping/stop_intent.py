@@ -9,6 +9,7 @@ deploy/DESIGN.md#why-it-works-this-way.
 
 from __future__ import annotations
 
+import signal
 import time
 from collections import deque
 from collections.abc import Callable
@@ -32,6 +33,8 @@ RETRY_US: Final = (500_000, 1_000_000, 2_000_000, 5_000_000, 10_000_000, 30_000_
 """The pause after each consecutive failure. The last value is used for all further ones."""
 WATCH_RETRY_S: Final = (1.0, 2.0, 5.0, 15.0, 60.0)
 """Like `RETRY_US`, for the watch of the StatefulSet, which runs as long as the replica."""
+ALL_STOP_SIGNAL: Final = signal.SIGUSR1
+"""Tells a replica that all replicas stop now, so that a handover would be useless."""
 
 _ORPHAN: Final = "orphan"
 """The finalizer of an object that is deleted without the objects that it owns."""
@@ -56,6 +59,7 @@ class Intent(NamedTuple):
 
 RETURNS: Final = Intent(leaves=False, why="--on-stop return")
 LEAVES: Final = Intent(leaves=True, why="--on-stop leave", peers=())
+ALL_STOP: Final = Intent(leaves=False, why=ALL_STOP_SIGNAL.name, waits=False)
 
 
 def intent_by(name: str, ordinal: int, replicas: object, start: object = 0) -> Intent:

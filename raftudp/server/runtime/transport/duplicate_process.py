@@ -36,6 +36,7 @@ class DuplicateProcessWatch:
     def __init__(self) -> None:
         self._processes: dict[ServerId, _Processes] = {}
         self._found: list[ServerId] = []
+        self._restarted: set[ServerId] = set()
 
     def observe(self, sender: ServerId, process: bytes, now_us: int) -> None:
         """Called when a message of this sender came from this process."""
@@ -47,6 +48,7 @@ class DuplicateProcessWatch:
         elif process == processes.newer:
             return
         elif process != processes.older:
+            self._restarted.add(sender)
             processes.older, processes.newer, processes.first_heard_us = (
                 processes.newer,
                 process,
@@ -55,6 +57,11 @@ class DuplicateProcessWatch:
         elif now_us >= processes.first_heard_us + OVERLAP_US and not processes.is_reported:
             processes.is_reported = True
             self._found.append(sender)
+
+    def take_restarted(self) -> set[ServerId]:
+        """Instances that have got a new process since the previous call."""
+        restarted, self._restarted = self._restarted, set()
+        return restarted
 
     def take_found(self) -> list[ServerId]:
         """Instances that run in two processes. Each is returned once."""
