@@ -27,8 +27,8 @@ class ElectionState:
     """When a pre-vote begins, unless a leader is heard first. NEVER for a leader."""
     heard_from_leader_us: int = -NEVER
     """When the last message of the current term's leader arrived."""
-    asked_for_pre_vote_us: int | None = None
-    """When another server last asked for a pre-vote. No rule depends on it."""
+    asked_for_pre_vote: tuple[int, int] = (0, 0)
+    """The term and the time of the latest request for a pre-vote. No rule depends on it."""
     is_saving_vote: bool = False
     """Term or vote are not durable yet. The election timer starts when they are."""
     ballot: int = 0

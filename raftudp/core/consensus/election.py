@@ -70,9 +70,9 @@ def is_handover(state: State, candidate: ServerId, message: RequestVote, now_us:
     if state.leadership is not None:
         transfer = state.leadership.transfer
         return transfer is not None and transfer.target == candidate
-    asked_us = state.election.asked_for_pre_vote_us
+    asked_term, asked_us = state.election.asked_for_pre_vote
     since_us = now_us - state.configuration.election_timeout_us_maximum
-    return _hears_leader(state, now_us) and (asked_us is None or asked_us < since_us)
+    return _hears_leader(state, now_us) and (asked_term != message.term or asked_us < since_us)
 
 
 def _is_voting(state: State) -> bool:

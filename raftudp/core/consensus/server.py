@@ -450,7 +450,7 @@ class Server:
         sender = addressed.sender
         match message:
             case RequestPreVote():
-                self._state.election.asked_for_pre_vote_us = now_us
+                self._state.election.asked_for_pre_vote = (message.term, now_us)
                 self._on_request_pre_vote(sender, message, now_us)
             case RequestPreVoteResponse():
                 self._on_pre_vote_response(sender, message, now_us)

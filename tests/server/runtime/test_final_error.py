@@ -32,7 +32,7 @@ def test_a_terminal_shows_the_error_once(
 ) -> None:
     """`terminals` are the descriptors of standard output and standard error, if they are one."""
     logged: list[object] = []
-    telemetry = SimpleNamespace(log_event=lambda *_, why, **__: logged.append(why))
+    telemetry = SimpleNamespace(subject="ss-0", log_event=lambda *_, why, **__: logged.append(why))
     with monkeypatch.context() as patch:
         patch.setattr(final_error, "configure_logging", lambda *_: None)
         patch.setattr(final_error, "Telemetry", lambda _: telemetry)
