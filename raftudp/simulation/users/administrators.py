@@ -1,7 +1,6 @@
-"""Simulated administrators: they create the cluster, recover it after a disaster, and remove and
-re-admit members.
+"""Decides when to create the cluster, to recover it, and to remove and re-admit members.
 
-They run the real commands and know only what can be seen from outside.
+These administrators run the real commands and know only what can be seen from outside.
 """
 
 from __future__ import annotations

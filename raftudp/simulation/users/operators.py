@@ -1,5 +1,5 @@
-"""Simulated administrators: the real code of `init` and `recover` on the simulated network. It may
-be stopped or paused at any step.
+"""Runs the real code of `init` and `recover` on the simulated network. It may be stopped or paused
+at any step.
 
 This code blocks while it waits, so each run of it has its own thread. A thread runs only while the
 simulation waits, and the simulation runs only while all threads wait. Nothing is concurrent, and
