@@ -13,6 +13,7 @@ from raftudp.gateways.http.dashboard.live_page import live_page
 from raftudp.gateways.http.gateway_settings import PORT
 from raftudp.gateways.http.loading import gateway_api
 from raftudp.gateways.shared.settings import parse_token_limits
+from raftudp.limits import HTTP_TOKEN_LOCK_WAITS_MAXIMUM
 from raftudp_shell.entry import WrongSettings
 
 
@@ -27,7 +28,7 @@ from raftudp_shell.entry import WrongSettings
     show_default=False,
     metavar="[NAME=]N,...",
     help="How many requests of each token, or of the named one, may wait for a lock."
-    "  [default: 1024]",
+    f"  [default: {HTTP_TOKEN_LOCK_WAITS_MAXIMUM}]",
 )
 def http(*, waiting_locks_per_token: str, **options: Any) -> None:
     """Run an HTTP gateway, until SIGTERM or Ctrl-C stops it.

@@ -25,6 +25,7 @@ from raftudp.gateways.etcd.etcd_variables import (
     variables_in,
 )
 from raftudp.gateways.etcd.loading import etcd_api
+from raftudp.gateways.http.gateway_settings import PORT as HTTP_PORT
 from raftudp.gateways.shared.access.tokens import ADMINISTRATOR
 from raftudp.gateways.shared.settings import listen_on
 from raftudp.limits import KEY_FILE_BYTES_MAXIMUM
@@ -78,7 +79,7 @@ _SERVERS: Final = "ss-0=10.0.0.1:6000,ss-1=10.0.0.2:6000,ss-2=10.0.0.3:6000"
     help="As --backups, and upload each backup with restic. FILE has its variables, such as"
     " RESTIC_REPOSITORY and RESTIC_PASSWORD.",
 )
-@click.option("--gateway", is_flag=True, help="Run the HTTP gateway at 127.0.0.1:8080.")
+@click.option("--gateway", is_flag=True, help=f"Run the HTTP gateway at 127.0.0.1:{HTTP_PORT}.")
 @click.option(
     "--etcd", is_flag=True, help="Serve etcd's API at this machine's address in --servers."
 )

@@ -102,18 +102,21 @@ class _ServersOption(Option):
 @option(
     "--servers",
     cls=_ServersOption,
-    default="3",
+    default=str(Settings().servers),
     type=click.Choice([str(servers) for servers in range(1, VOTERS_MAXIMUM + 1)]),
     help="Number of servers in each cluster.",
 )
 @option(
     "--seconds",
-    default=20,
+    default=Settings().seconds,
     type=click.IntRange(1, 3600),
     help="Simulated seconds with faults in each run.",
 )
 @option(
-    "--rate", default=50, type=click.IntRange(1, 10_000), help="Operations per simulated second."
+    "--rate",
+    default=Settings().rate,
+    type=click.IntRange(1, 10_000),
+    help="Operations per simulated second.",
 )
 @option(
     "--faults",

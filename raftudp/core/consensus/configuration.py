@@ -10,6 +10,10 @@ from raftudp.core.consensus.vocabulary import (
 from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
 from raftudp.limits import APPEND_ENTRIES_OVERHEAD_BYTES
 
+HEARTBEAT_MS = 50
+ELECTION_TIMEOUT_MS_MINIMUM = 300
+ELECTION_TIMEOUT_MS_MAXIMUM = 600
+"""The defaults of real replicas and of simulated ones."""
 DISCOVERY_INTERVAL_HEARTBEATS = 5
 
 
@@ -21,9 +25,9 @@ class ServerConfiguration(NamedTuple):
     """Name and `host:port` of every expected replica, including this one."""
     body_bytes: int
     """The largest encoded message that fits into a datagram to a peer, until `PathMeasured`."""
-    heartbeat_ms: int = 50
-    election_timeout_ms_minimum: int = 300
-    election_timeout_ms_maximum: int = 600
+    heartbeat_ms: int = HEARTBEAT_MS
+    election_timeout_ms_minimum: int = ELECTION_TIMEOUT_MS_MINIMUM
+    election_timeout_ms_maximum: int = ELECTION_TIMEOUT_MS_MAXIMUM
     level: int = LEVEL_SUPPORTED
     """The highest feature level that this server supports. Only tests change it."""
     machine: int = 0

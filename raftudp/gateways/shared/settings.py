@@ -10,6 +10,7 @@ from ipaddress import IPv4Network, IPv6Network, ip_network
 from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
 
+from raftudp.client import calls
 from raftudp.client.connection.key_file import key_ring
 from raftudp.common.extras import how_to_install
 from raftudp.common.user_text import split_list
@@ -18,7 +19,7 @@ from raftudp.gateways.shared.access.tokens import ADMINISTRATOR, NAME
 from raftudp.system.network.addresses import HostPort
 from raftudp.system.network.binding import bind
 
-TIMEOUT_S: Final = 10.0
+TIMEOUT_S: Final = calls.TIMEOUT_S
 IpNetwork: TypeAlias = IPv4Network | IPv6Network
 _PACKAGES: Final = ("httptools", "starlette", "uvloop")
 

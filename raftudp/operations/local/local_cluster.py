@@ -21,12 +21,12 @@ from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.limits import VOTERS_MAXIMUM
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.cluster_creation import CreatedCluster, create_cluster
+from raftudp.operations.local.kept_directory import REPLICAS
 from raftudp.operations.local.ports import ReservedPorts, consecutive
 from raftudp.operations.local.replica_processes import ReplicaProcesses
 from raftudp.operations.local.temporary_directory import TemporaryDirectory, remove_abandoned
 from raftudp.system.marker.file_marker import FileMarker
 
-REPLICAS: Final = 3
 TIMEOUT_S: Final = 30.0
 """How long the cluster may take to reach a state that a caller waits for."""
 _QUESTION_TIMEOUT_S: Final = 0.5

@@ -15,6 +15,11 @@ from raftudp.common.program import variable
 from raftudp.common.sizes import parse_size, size_text
 from raftudp.common.user_files import read_limited, why_not_new, why_odd
 from raftudp.common.user_text import decode
+from raftudp.core.consensus.configuration import (
+    ELECTION_TIMEOUT_MS_MAXIMUM,
+    ELECTION_TIMEOUT_MS_MINIMUM,
+    HEARTBEAT_MS,
+)
 from raftudp.core.state_machines.loading import find_machine
 from raftudp.core.state_machines.protocol import StateMachine
 from raftudp.core.store.keys.history import default_history_bytes
@@ -47,17 +52,15 @@ from raftudp.system.network.addresses import (
 T = TypeVar("T")
 
 DEFAULTS: Final[Mapping[str, str]] = {
-    "heartbeat_ms": "50",
-    "election_timeout_ms": "300-600",
+    "heartbeat_ms": str(HEARTBEAT_MS),
+    "election_timeout_ms": f"{ELECTION_TIMEOUT_MS_MINIMUM}-{ELECTION_TIMEOUT_MS_MAXIMUM}",
     "stop_timeout": "5",
     "last_copy_timeout": "0",
     "on_stop": "return",
     "log_format": "auto",
     "log_level": "info",
 }
-"""The defaults, for settings that neither the command line nor the environment has. Defaults are
-defined only here.
-"""
+"""The defaults, for settings that neither the command line nor the environment has."""
 ON_STOP: Final = ("return", "leave", "auto")
 LOG_FORMATS: Final = ("auto", "json", "text", "console")
 LOG_LEVELS: Final = ("debug", "info", "warning", "error")
@@ -111,38 +114,36 @@ class Configuration:
     Anyone who can reach the port can then read, write and stop the cluster.
     """
     heartbeat_ms: int
-    """The longest time between two messages of a leader, in milliseconds; default 50.
+    """The longest time between two messages of a leader, in milliseconds.
 
     With a longer time, failures are detected later. With a shorter one, an idle cluster has more to
     do.
     """
     election_timeout_ms_minimum: int
-    """The shortest time without a message of the leader before an election, in milliseconds;
-    default 300.
+    """The shortest time without a message of the leader before an election, in milliseconds.
 
     If the network or the machine pauses for longer, the leader changes without need.
     """
     election_timeout_ms_maximum: int
-    """The longest such time, in milliseconds; default 600.
+    """The longest such time, in milliseconds.
 
     If it is close to the minimum, votes are split.
     """
     stop_timeout_s: float
-    """How long a stop waits until the others can continue without this replica, in seconds; default
-    5.
+    """How long a stop waits until the others can continue without this replica, in seconds.
 
     If this is longer than the grace period of the system (Kubernetes: 30 s), the replica is killed.
     """
     last_copy_timeout_s: float
     """How long a stop waits while this replica's memory may have the only copy of the data, in
-    seconds; default 0, which means no longer than other stops.
+    seconds. 0 means no longer than other stops.
 
     An administrator must notice this and start other replicas. It must also be shorter than the
     grace period.
     """
     on_stop: str
     """What a stop means. `return`: the replica comes back. `leave`: it leaves the cluster for good.
-    `auto`: the StatefulSet of this pod decides. Default return.
+    `auto`: the StatefulSet of this pod decides.
 
     With leave, a replica that is only restarted is removed first, and added again when it is back.
     """
@@ -177,14 +178,14 @@ class Configuration:
     With less, watches can resume and reads can go back only a shorter time.
     """
     datagram_bytes: int | None
-    """An upper limit for the UDP payload, in bytes; by default 60000.
+    """An upper limit for the UDP payload, in bytes; by default `DATAGRAM_BYTES_LOOPBACK`.
 
     Each path gets the size that it carries without IP fragments.
     """
     log_format: str
-    """auto (console on a terminal, else json), json or console; default auto."""
+    """auto (console on a terminal, else json), json or console."""
     log_level: str
-    """debug, info, warning or error; default info.
+    """debug, info, warning or error.
 
     With warning or error, changes of the leader and the membership are not logged.
     """
@@ -460,7 +461,8 @@ class _Checker:
         if not dash or not 0 < bounds[0] < bounds[1] <= ELECTION_TIMEOUT_MS_LIMIT:
             self._problem(
                 "election_timeout_ms",
-                f"{text!r} is not MIN-MAX in milliseconds with MIN below MAX, such as 300-600",
+                f"{text!r} is not MIN-MAX in milliseconds with MIN below MAX, such as"
+                f" {DEFAULTS['election_timeout_ms']}",
             )
             return (0, 0)
         return bounds
