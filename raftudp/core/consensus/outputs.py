@@ -170,6 +170,7 @@ class FollowerStatus(NamedTuple):
     name: str
     match_index: Index
     lag_entries: int
+    """The entries that it lacks. Until it answers this leader, only those since the election."""
     rtt_us: int | None
     """The round-trip time. None until the follower has answered."""
     last_heard_us: int | None

@@ -135,6 +135,17 @@ class Progress:
         self.next_index = max(self.next_index, index + 1)
         return True
 
+    @property
+    def estimated_last_index(self) -> Index:
+        """How much of the log the follower seems to have. Only for reports, never for a commit.
+
+        `match_index` is 0 until the follower accepts a message of this leader, whatever it has.
+        Until then, it is taken to have all before the probe.
+        """
+        if self.mode is Mode.PROBE and not self.match_index:
+            return self.next_index - 1
+        return self.match_index
+
     def resize(self, body_bytes: int, next_round: int) -> None:
         """Use datagrams of another size. A message that is too large for them may never arrive.
         Then all that is not acknowledged is cut and sent again.

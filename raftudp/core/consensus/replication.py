@@ -503,7 +503,7 @@ def _next_new(state: State, progress: Progress) -> SentMessage | None:
 
 def lag_bytes(state: State, progress: Progress) -> int:
     """The size of the committed entries in the log that a follower lacks."""
-    first = max(progress.match_index, state.log.base.index) + 1
+    first = max(progress.estimated_last_index, state.log.base.index) + 1
     return state.log.bytes_between(first, state.commit_index) if first <= state.commit_index else 0
 
 

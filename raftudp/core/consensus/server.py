@@ -251,7 +251,7 @@ class Server:
             FollowerStatus(
                 identity.name,
                 progress.match_index,
-                last_index - progress.match_index,
+                last_index - progress.estimated_last_index,
                 progress.rtt_us and max(progress.rtt_us, progress.delay_us),
                 None if progress.last_heard_us is None else now_us - progress.last_heard_us,
                 progress.path.rtt_us,

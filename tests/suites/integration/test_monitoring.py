@@ -7,8 +7,9 @@ import re
 import shutil
 import socket
 import subprocess
+import urllib.parse
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -32,6 +33,8 @@ from tests.suites.integration.replicas import (
 from tests.suites.manual import block
 
 LAST_BACKUP = "raftudp_last_backup_timestamp_seconds"
+DASHBOARD = json.loads((ROOT / "deploy/chart/monitoring/dashboard.json").read_text())
+PANELS = {panel["title"]: panel for panel in DASHBOARD["panels"]}
 
 
 @pytest.fixture(scope="module")
@@ -117,8 +120,8 @@ def test_prometheus_accepts_the_settings_of_the_guide(tmp_path: Path) -> None:
 
 
 @contextmanager
-def prometheus(cluster: RealCluster, rules: str) -> Iterator[Callable[[], dict[str, str]]]:
-    """A Prometheus for this cluster. Gives a function for the summaries of the alerts that fire."""
+def prometheus(cluster: RealCluster, rules: str) -> Iterator[str]:
+    """A Prometheus for this cluster. Gives the URL of its API."""
     (port,) = free_ports(1, socket.SOCK_STREAM)
     targets = [f"127.0.0.1:{each}" for each in cluster.http.values()]
     settings = {
@@ -129,35 +132,79 @@ def prometheus(cluster: RealCluster, rules: str) -> Iterator[Callable[[], dict[s
     (cluster.directory / "alerts.yaml").write_text(rules)
     (cluster.directory / "prometheus.yaml").write_text(json.dumps(settings))
 
-    def firing() -> dict[str, str]:
-        url, alerts = f"http://127.0.0.1:{port}/api/v1/alerts", []
-        with suppress(OSError), urllib.request.urlopen(url, timeout=TIMEOUT_S) as page:
-            alerts = [one for one in json.load(page)["data"]["alerts"] if one["state"] == "firing"]
-        return {one["labels"]["alertname"]: one["annotations"]["summary"] for one in alerts}
-
     words = ["prometheus", "--config.file=prometheus.yaml", "--storage.tsdb.path=prometheus"]
     words += [f"--web.listen-address=127.0.0.1:{port}", "--log.level=error"]
     with subprocess.Popen(words, cwd=cluster.directory) as process:
         try:
-            yield firing
+            yield f"http://127.0.0.1:{port}/api/v1"
         finally:
             process.kill()
 
 
+def firing(api: str) -> dict[str, str]:
+    """The summaries of the alerts that fire."""
+    alerts = []
+    with suppress(OSError), urllib.request.urlopen(f"{api}/alerts", timeout=TIMEOUT_S) as page:
+        alerts = [one for one in json.load(page)["data"]["alerts"] if one["state"] == "firing"]
+    return {one["labels"]["alertname"]: one["annotations"]["summary"] for one in alerts}
+
+
+def shown(api: str, title: str) -> dict[str, float]:
+    """The values of a panel of the dashboard, by their legend."""
+    values = {}
+    for target in PANELS[title]["targets"]:
+        query = re.sub(r"\$(namespace|servers)", ".*", target["expr"]).replace("$job", "store")
+        form = urllib.parse.urlencode({"query": query.replace("$__rate_interval", "1m")})
+        with urllib.request.urlopen(f"{api}/query?{form}", timeout=TIMEOUT_S) as page:
+            for series in json.load(page)["data"]["result"]:
+                legend = target["legendFormat"].replace("{{", "{").replace("}}", "}")
+                values[legend.format_map(series["metric"])] = float(series["value"][1])
+    return values
+
+
 @pytest.mark.skipif(shutil.which("prometheus") is None, reason="prometheus is not installed")
-def test_an_alert_names_a_dead_replica(tmp_path: Path) -> None:
+def test_alerts_and_dashboard_follow_a_failover(tmp_path: Path) -> None:
     """In a real Prometheus, with the alerts of the chart. Here they do not wait for minutes."""
     rules = re.sub(r" *for: .*\n", "", (ROOT / "deploy/chart/monitoring/alerts.yaml").read_text())
     with (
         RealCluster(tmp_path, 3, options=STABLE_LEADER) as three,
-        prometheus(three, rules) as firing,
+        prometheus(three, rules) as api,
+        three.client() as client,
     ):
-        with three.client() as client:
-            dead = min({*three.names} - {three.leader(client)})
+
+        def check_all_panels() -> None:
+            legends = [legend for title in PANELS for legend in shown(api, title)]
+            assert not [legend for legend in legends if "127.0.0.1" in legend]
+
+        def is_up() -> bool:
+            with suppress(OSError):
+                return shown(api, "Processor").keys() == {*three.names}
+            return False
+
+        writes = 30
+        for number in range(writes):
+            client.put("key", str(number))
+        dead = three.leader(client)
+        wait_until(is_up)
+        wait_until(lambda: shown(api, "Does it work?") == {"": 2})
+        assert shown(api, "Leader").keys() == {dead}
+        assert 0 < shown(api, "Store used")[""] < 1
+        check_all_panels()
+
         three.kill(dead)
+        check_all_panels()
         expected = {
             "RaftudpMemberDown": f"{dead} of store does not answer the leader.",
             "RaftudpNoFailureTolerated": "The next failure stops store.",
         }
-        wait_until(lambda: "RaftudpNoFailureTolerated" in firing())
-        wait_until(lambda: firing() == expected)
+        wait_until(lambda: "RaftudpNoFailureTolerated" in firing(api))
+        wait_until(lambda: firing(api) == expected)
+        (leader,) = shown(api, "Leader")
+        assert leader == three.leader(client)
+        assert shown(api, "Does it work?") == {"": 1}
+        assert 0 < shown(api, "Lag")[dead] < writes
+
+        three.kill(leader)
+        wait_until(lambda: shown(api, "Does it work?") == {"": 0})
+        assert not shown(api, "Leader")
+        check_all_panels()

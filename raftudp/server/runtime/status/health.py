@@ -47,6 +47,7 @@ class StatusSnapshot(NamedTuple):
     disk_syncs: Histogram | None = None
     """How long writes to the log took to become durable. None without a disk."""
     refused_files: Mapping[str, bool] = {}
+    name: str = ""
 
 
 GAUGES: Final = {

@@ -58,6 +58,9 @@ class StatusCollector(Collector):
             for name in names:
                 gauge.add_metric([name], int(name == getattr(snapshot, label)))
             yield gauge
+        info = GaugeMetricFamily("raftudp_info", "always 1; it names the replica", labels=["name"])
+        info.add_metric([snapshot.name], 1)
+        yield info
         ready = int(snapshot.state == "ready")
         yield GaugeMetricFamily("raftudp_ready", "1 when ready to serve", value=ready)
         for name, value in snapshot.gauges.items():

@@ -119,6 +119,7 @@ class StatusPublisher:
         refused["misaddressed"] += replica.misaddressed
         self._health.snapshot = StatusSnapshot(
             iteration_us=now_us,
+            name=status.identity.name,
             role=ROLE_NAMES[status.role],
             state=state,
             what_to_do=what_to_do,
