@@ -1,4 +1,4 @@
-"""Imports the gateway only when it is used. This module works without the extra `etcd`."""
+"""Imports the etcd gateway only when it is used. This works without the extra `etcd`."""
 
 from __future__ import annotations
 

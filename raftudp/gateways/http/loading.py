@@ -1,4 +1,4 @@
-"""Imports the gateway only when it is used. This module works without the extra `http`."""
+"""Imports the HTTP gateway only when it is used. This works without the extra `http`."""
 
 from __future__ import annotations
 
