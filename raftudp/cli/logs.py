@@ -5,67 +5,160 @@ from __future__ import annotations
 import io
 import math
 import os
-import stat
 import sys
 import time
 from collections.abc import Sequence
-from contextlib import suppress
-from datetime import UTC, datetime
-from queue import Empty, Queue
-from threading import Thread
-from typing import BinaryIO, Final, NamedTuple
+from contextlib import ExitStack, closing, suppress
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from pathlib import Path
+from queue import Empty
+from typing import Final, assert_never
 
 import click
 
+from raftudp.common.connection import find_connection, running_gateways, up_at
+from raftudp.common.durations import parse_duration
 from raftudp.common.program import examples
-from raftudp.errors import TextError
-from raftudp.timeline.log_files import DAMAGE, log_lines
-from raftudp.timeline.merged_logs import LogMerger, MergedLine, parsed
+from raftudp.errors import ConfigurationError
+from raftudp.timeline.log_files import time_of
+from raftudp.timeline.merged_logs import pod_logs
+from raftudp.timeline.merged_logs.files import is_regular, read_files
+from raftudp.timeline.merged_logs.kubectl import Kubectl, KubectlError
+from raftudp.timeline.merged_logs.lines import LEVELS, NO_TIME, MergedLine, Selection
+from raftudp.timeline.merged_logs.merger import NEW_WAIT_S, LogMerger
+from raftudp.timeline.merged_logs.sources import AllEnded, PastExpected, Problem, Sources
+from raftudp_shell.signals import Ended, ending_by_signals
 
-FROM_PODS: Final = "kubectl logs -l app=rep --tail=-1 | kubectl exec -i c1 -- raftudp logs"
 NO_INPUT: Final = (
-    f"there are no log lines. Name files, or use a pipe; `kubectl exec` needs -i:\n{FROM_PODS}"
+    "there are no log lines. Name files, or use a pipe; `kubectl exec` needs -i. For pods, run:\n"
+    "raftudp logs --kubernetes"
 )
+RIGHTS: Final = "You need the rights to list and watch `pods`, and to get `pods/log`."
 POLL_S: Final = 0.1
-LINES_READ_AHEAD: Final = 10_000
 
 
-class _EndOfLog(NamedTuple):
-    problem: str
+def _since(_context: click.Context, _option: click.Parameter, text: str | None) -> datetime:
+    if text is None:
+        return NO_TIME
+    with suppress(ValueError, OverflowError):
+        if (seconds := parse_duration(text)) >= 0:
+            return datetime.now(UTC) - timedelta(seconds=seconds)
+    if at := time_of({"timestamp": text}):
+        return at
+    raise click.BadParameter("give a duration such as 10m, or a time such as 2026-01-31T12:00")
 
 
 @click.command(
     short_help="Print the logs of servers as one text, in order of time.",
     epilog=examples(
-        "raftudp logs data/ss-*.log", "kubectl logs -f -l app=rep --tail=-1 | raftudp logs"
+        "raftudp logs --kubernetes --follow",
+        "raftudp logs --since 10m --level warning data/ss-*.log",
+        "docker compose logs | raftudp logs",
     ),
 )
 @click.argument("files", nargs=-1, type=click.Path(allow_dash=True), metavar="[FILE]...")
 @click.option(
+    "--follow",
+    "-f",
+    is_flag=True,
+    help="Print new lines until Ctrl-C, also of rotated files, new pods and restarted containers.",
+)
+@click.option(
+    "--since",
+    metavar="TIME",
+    callback=_since,
+    help="Leave out lines older than a duration (10m) or a time in UTC (2026-01-31T12:00).",
+)
+@click.option("--level", type=click.Choice(LEVELS), help="Leave out lines of a lower level.")
+@click.option(
     "--all",
     "with_routine",
     is_flag=True,
-    help="Also show routine lines, debug lines and all advice.",
+    help="Also show routine lines, debug lines, all advice and each repetition.",
 )
-def logs(*, files: tuple[str, ...], with_routine: bool) -> None:
+@click.option("--kubernetes", "-k", is_flag=True, help="Read the pods of all replicas, by kubectl.")
+@click.option(
+    "--namespace", "-n", metavar="NAME", help="Namespace of the pods; it implies --kubernetes."
+)
+@click.option("--context", metavar="NAME", help="Context of kubectl; it implies --kubernetes.")
+@click.option(
+    "--release",
+    metavar="NAME",
+    help="Helm release or StatefulSet, if the namespace has several; it implies --kubernetes.",
+)
+def logs(
+    *,
+    files: tuple[str, ...],
+    follow: bool,
+    since: datetime,
+    level: str | None,
+    with_routine: bool,
+    kubernetes: bool,
+    namespace: str | None,
+    context: str | None,
+    release: str | None,
+) -> None:
     """Print the logs of replicas and gateways as one text, in order of time.
 
-    Without FILE, it reads standard input. It follows a pipe until the pipe ends. It needs no
-    cluster, and also runs in a pod: `kubectl exec -i c1 -- raftudp logs`. For the entries of the
-    Raft log, use `raftudp log NAME`.
+    Without FILE and --kubernetes, it reads standard input until that ends. At a terminal, it reads
+    the logs of the running `raftudp up` instead. For the entries of the Raft log, use
+    `raftudp log NAME`.
     """
-    if not files and os.isatty(0):
+    kubernetes = kubernetes or (namespace, context, release) != (None, None, None)
+    if kubernetes and files:
+        raise click.UsageError("FILE and the options for Kubernetes can't be used together")
+    with_routine = with_routine or level == "debug"
+    selection, sources = Selection(with_routine, level or LEVELS[0], since), Sources()
+    merger = LogMerger(
+        datetime.now(UTC),
+        folds=not with_routine,
+        has_colours=_has_colours(),
+        new_wait_s=pod_logs.NEW_WAIT_S if kubernetes else NEW_WAIT_S,
+    )
+    try:
+        with ending_by_signals(), ExitStack() as until_end:
+            if kubernetes:
+                kubectl = until_end.enter_context(closing(Kubectl(namespace, context)))
+                pods = pod_logs.PodLogs(kubectl, release, sources, selection, follows=follow)
+                sources.start("the list of pods", pods.read)
+                is_live = follow
+            else:
+                names = files or (_files_of_up() if os.isatty(0) else ["-"])
+                opened = {name: _open(name) for name in names}
+                is_live = follow or not all(map(is_regular, opened.values()))
+                read = partial(read_files, opened, sources, selection, follows=follow)
+                sources.start("the logs", read)
+            problems, has_lines = _print(sources, merger, is_live=is_live, stops_early=follow)
+    except KubectlError as error:
+        problems, has_lines = [str(error)], False
+    except (KeyboardInterrupt, Ended):
+        _write(merger, math.inf)
+        sys.exit(130)
+    _write(merger, math.inf)
+    if any("(Forbidden)" in problem for problem in problems):
+        problems.append(RIGHTS)
+    if problems or not (has_lines or kubernetes):
+        raise click.ClickException("\n".join(problems) or NO_INPUT)
+
+
+def _has_colours() -> bool:
+    is_wanted = not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
+    return is_wanted and sys.stdout.isatty()
+
+
+def _files_of_up() -> Sequence[str]:
+    try:
+        up = up_at(find_connection().servers)
+    except ConfigurationError as error:
+        raise click.UsageError(str(error) if running_gateways() else NO_INPUT) from None
+    found = sorted(Path(up.key_file).parent.glob("ss-*.log")) if up and up.key_file else []
+    if not found:
         raise click.UsageError(NO_INPUT)
-    opened = {name: _open(name) for name in files or ["-"]}
-    has_pipe = not all(stat.S_ISREG(os.fstat(file.fileno()).st_mode) for file in opened.values())
-    arrivals: Queue[MergedLine | _EndOfLog] = Queue(LINES_READ_AHEAD)
-    for name, file in opened.items():
-        Thread(target=_read, args=(name, file, with_routine, arrivals), daemon=True).start()
-    if problems := _print(arrivals, len(opened), has_pipe=has_pipe):
-        raise click.ClickException("\n".join(problems))
+    return [str(path) for path in found]
 
 
-def _open(name: str) -> BinaryIO:
+def _open(name: str) -> io.FileIO:
     try:
         # Python aborts at its end if a thread still reads `sys.stdin`, so this is another object.
         return io.FileIO(os.dup(0) if name == "-" else name)
@@ -76,42 +169,32 @@ def _open(name: str) -> BinaryIO:
         ) from None
 
 
-def _read(
-    name: str, file: BinaryIO, with_routine: bool, arrivals: Queue[MergedLine | _EndOfLog]
-) -> None:
-    problem = f"{name} can't be read to its end"
-    try:
-        with file:
-            for line in parsed(log_lines(file, is_limited=False), with_routine=with_routine):
-                arrivals.put(line)
-        problem = ""
-    except (TextError, OSError, *DAMAGE) as error:
-        problem += f": {error}"
-    finally:
-        arrivals.put(_EndOfLog(problem))
+def _print(
+    sources: Sources, merger: LogMerger, *, is_live: bool, stops_early: bool
+) -> tuple[list[str], bool]:
+    """Print lines until all sources have ended. Returns the problems, and whether lines arrived.
 
-
-def _print(arrivals: Queue[MergedLine | _EndOfLog], count: int, *, has_pipe: bool) -> Sequence[str]:
-    """Print lines until `count` logs have ended, or until Ctrl-C. Returns the problems."""
-    merger = LogMerger(datetime.now(UTC))
-    ends: list[_EndOfLog] = []
+    With `stops_early`, the first problem ends it: a followed log must not be lost silently.
+    """
+    problems: list[str] = []
     has_lines = False
-    try:
-        while len(ends) < count:
-            with suppress(Empty):
-                arrived = arrivals.get(timeout=POLL_S)
-                if isinstance(arrived, _EndOfLog):
-                    ends.append(arrived)
-                else:
+    while not (problems and stops_early):
+        with suppress(Empty):
+            match arrived := sources.arrivals.get(timeout=POLL_S):
+                case MergedLine():
                     merger.add(arrived, time.monotonic())
                     has_lines = True
-            # Files end soon, so all their lines can wait, and their order is exact.
-            _write(merger, time.monotonic() if has_pipe else -math.inf)
-    except KeyboardInterrupt:
-        _write(merger, math.inf)
-        sys.exit(130)
-    _write(merger, math.inf)
-    return [end.problem for end in ends if end.problem] or ([] if has_lines else [NO_INPUT])
+                case PastExpected():
+                    merger.expect_past(time.monotonic())
+                case Problem():
+                    problems.append(arrived.text)
+                case AllEnded():
+                    break
+                case _:
+                    assert_never(arrived)
+        # Files end soon, so all their lines can wait, and their order is exact.
+        _write(merger, time.monotonic() if is_live else -math.inf)
+    return problems, has_lines
 
 
 def _write(merger: LogMerger, now_s: float) -> None:

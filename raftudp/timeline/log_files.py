@@ -10,6 +10,7 @@ from __future__ import annotations
 import gzip
 import io
 import json
+import re
 import zlib
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
@@ -19,18 +20,21 @@ from raftudp.common.sizes import size_text
 from raftudp.common.user_text import Chunks, Undecodable, read_lines
 from raftudp.errors import TextError
 from raftudp.limits import LOG_BYTES_MAXIMUM
-from raftudp.server.runtime.log.text_lines import WARNINGS
+from raftudp.server.runtime.log.text_lines import TEXT_LINE, WARNINGS
 from raftudp.timeline.events import NOTHING, Event
 
 UNUSED: Final = {"audit", "client_request", "path_measured", "segmentation_offload_refused"}
 """Events that say nothing about the cluster."""
 DAMAGE: Final = (EOFError, zlib.error, gzip.BadGzipFile)
 """The errors of a compressed file that is damaged."""
-_GZIP: Final = b"\x1f\x8b"
+GZIP: Final = b"\x1f\x8b"
 _OBJECTS_MAXIMUM: Final = 8
 """In a line, this many opening braces are tried: text before the object may have some too."""
 _DEPTH_MAXIMUM: Final = 3
 """Of objects around a log line."""
+_CONSOLE_LEVEL: Final = re.compile(
+    r"(?:debug {4}|info {5}|warning {2}|error {4}|critical )(?:\x1b\[0m)?\] "
+)
 _DECODER: Final = json.JSONDecoder()
 
 
@@ -69,7 +73,7 @@ def log_lines(file: BinaryIO, *, is_limited: bool = True) -> Iterator[str]:
     """Yield each line that is not empty, when it arrives. Raises TextError, OSError and DAMAGE."""
     buffered = io.BufferedReader(file)  # type: ignore[type-var]  # a buffered stream is allowed
     try:
-        is_compressed = buffered.peek(len(_GZIP)).startswith(_GZIP)
+        is_compressed = buffered.peek(len(GZIP)).startswith(GZIP)
         stream = gzip.GzipFile(fileobj=buffered) if is_compressed else buffered
         for line in read_lines(_Limited(stream) if is_limited else stream):
             text = line.text if isinstance(line, Undecodable) else line
@@ -101,6 +105,9 @@ def read_log(file: BinaryIO) -> LogEvents:
 def fields_of(text: str, depth: int = 0, *, needs_server: bool = True) -> Mapping[str, Any] | None:
     """The fields of a log line in a text; None if there is none. Only replicas name a server."""
     start = text.find("{")
+    # In a line of the formats `text` and `console`, an object is part of a user's key or error.
+    if start > 0 and (TEXT_LINE.search(text, 0, start) or _CONSOLE_LEVEL.search(text, 0, start)):
+        return None
     for _ in range(_OBJECTS_MAXIMUM):
         if start < 0:
             return None
@@ -121,7 +128,8 @@ def _log_fields(
     names = ("event", "timestamp", "server") if needs_server else ("event", "timestamp")
     if all(isinstance(found.get(name), str) for name in names):
         return found
-    if depth < _DEPTH_MAXIMUM:
+    # The line of a gateway has no server, but a user's key in it may look like a line with one.
+    if depth < _DEPTH_MAXIMUM and not _is_own_line(found):
         for value in found.values():
             facts = None
             if isinstance(value, str):
@@ -131,6 +139,11 @@ def _log_fields(
             if facts is not None:
                 return facts
     return None
+
+
+def _is_own_line(found: Mapping[str, Any]) -> bool:
+    event = found.get("event")
+    return isinstance(event, str) and event.isidentifier() and {"timestamp", "level"} <= {*found}
 
 
 def time_of(facts: Mapping[str, Any]) -> datetime | None:

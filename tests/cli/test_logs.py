@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import gzip
+import os
+import pty
 import signal
 import sys
 from pathlib import Path
@@ -11,6 +13,7 @@ from subprocess import PIPE, Popen
 import pytest
 
 from raftudp.cli.main import main
+from raftudp.common.connection import recorded
 from raftudp.server.runtime.log.telemetry import new_logger
 from tests.command_runner import CommandRunner
 from tests.timeline.test_merged_logs import line
@@ -51,3 +54,50 @@ def test_a_log_with_only_routine_is_no_error(tmp_path: Path) -> None:
     (tmp_path / "log").write_text(line(1, event="membership"))
     done = CommandRunner().invoke(main, ["logs", str(tmp_path / "log")])
     assert (done.exit_code, done.stdout) == (0, "")
+
+
+def test_time_and_level_select_lines(tmp_path: Path) -> None:
+    lines = (line(1, level="error"), line(2, level="info"), line(3, level="warning"), "Traceback")
+    (tmp_path / "log").write_text("\n".join(lines))
+    words = ["logs", str(tmp_path / "log"), "--level=warning", "--since=2026-01-02T03:04:02"]
+    rows = CommandRunner().invoke(main, words).stdout.splitlines()
+    assert [row.split()[-1] for row in rows[1:]] == ["3.", "Traceback"]
+    assert "such as 10m" in CommandRunner().invoke(main, [*words, "--since=nan"]).stderr
+
+
+def test_kubernetes_needs_kubectl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    done = CommandRunner().invoke(main, ["logs", "--namespace=a"])
+    assert done.exit_code == 1 and "kubectl is not on the PATH" in done.stderr
+
+
+def test_a_terminal_follows_the_logs_of_up_through_rotation_and_truncation(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name, value in {"XDG_STATE_HOME": str(tmp_path), "NO_COLOR": "", "TERM": "xterm"}.items():
+        monkeypatch.setenv(name, value)
+    log = tmp_path / "ss-0.log"
+
+    def write(second: int) -> None:
+        log.write_text(line(second, timestamp=f"2999-01-01T00:00:0{second}Z", level="error") + "\n")
+
+    write(1)
+    (tmp_path / "key").touch()
+    outer, inner = pty.openpty()
+    command = [sys.executable, "-m", "raftudp", "logs", "--follow"]
+    with (
+        recorded("ss-0=127.0.0.1:1", tmp_path / "key", tmp_path / "marker"),
+        os.fdopen(outer) as screen,
+        Popen(command, stdin=inner, stdout=inner) as process,
+    ):
+        os.close(inner)
+        try:
+            assert "2999" in screen.readline()
+            assert "\x1b[31mERROR: At 1." in screen.readline()
+            log.rename(tmp_path / "old")
+            write(2)
+            assert "At 2." in screen.readline()
+            write(3)
+            assert "At 3." in screen.readline()
+        finally:
+            process.terminate()

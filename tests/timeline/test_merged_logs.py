@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import json
 import math
+from collections.abc import Callable
 from datetime import UTC, datetime
 
 import pytest
 
+from raftudp.formats.wire.replica_states import NOT_INITIALISED
 from raftudp.server.runtime.log.text_lines import text_line
-from raftudp.timeline import merged_logs
-from raftudp.timeline.merged_logs import NEW_WAIT_S, PAST_WAIT_S, LogMerger, parsed
+from raftudp.timeline.merged_logs.lines import Selection, parsed
+from raftudp.timeline.merged_logs.merger import NEW_WAIT_S, PAST_WAIT_S, LogMerger
 
 STARTED = datetime(2026, 1, 2, 3, 4, 30, tzinfo=UTC)
 
@@ -21,7 +23,7 @@ def line(second: int, **fields: object) -> str:
 
 
 def add(merger: LogMerger, now_s: float, *lines: str, with_routine: bool = False) -> LogMerger:
-    for one in parsed(lines, with_routine=with_routine):
+    for one in parsed(lines, Selection(with_routine)):
         merger.add(one, now_s)
     return merger
 
@@ -77,7 +79,7 @@ def test_the_past_waits_for_other_pods_and_new_lines_do_not_delay_it() -> None:
 
 
 def test_the_lines_that_wait_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(merged_logs, "MERGED_LINES_MAXIMUM", 2)
+    monkeypatch.setattr("raftudp.timeline.merged_logs.merger.MERGED_LINES_MAXIMUM", 2)
     merger = add(LogMerger(STARTED), 0, line(2), line(1))
     assert not [*merger.due(0)]
     assert [*add(merger, 0, line(3)).due(0)][-1].endswith("At 1.")
@@ -95,3 +97,53 @@ def test_the_timestamps_of_kubectl_change_nothing(prefix: str, stamp: str) -> No
 def test_a_crash_at_the_start_has_the_time_of_kubectl() -> None:
     rows = shown("[pod/ss-1/replica] 2026-01-02T03:04:09Z Killed", line(1), line(10))
     assert rows[2].split() == ["03:04:09.000", "ss-1", "Killed"]
+
+
+@pytest.mark.parametrize(
+    "wrap",
+    [
+        "ss-0-1  | {}".format,
+        "\x1b[36mss-0-1  | \x1b[0m2026-01-02T03:04:09.1Z {}".format,
+        "raft \x1b[32mss-0\x1b[0m servidor {}".format,
+        "Jan 02 03:04:09 host raftudp[7]: {}".format,
+        "2026-01-02T03:04:09+0000 host raftudp[7]: {}".format,
+        lambda text: json.dumps({"MESSAGE": text}),
+    ],
+)
+def test_text_behind_a_prefix_is_sorted_and_no_key_replaces_a_line(
+    wrap: Callable[[str], str],
+) -> None:
+    key = line(9, server="ss-9")
+    audit = text_line(json.loads(line(2, server="ss-0", event="audit", keys=[key], what=key)))
+    lines = [*audit.splitlines(), text_line(json.loads(line(1, server="ss-0")))]
+    expected = [row.split() for row in shown(*lines)]
+    assert [row[:1] for row in expected[1:]] == [["03:04:01.000"], ["03:04:02.000"], ["What:"]]
+    rows = [row.split() for row in shown(*map(wrap, lines))]
+    assert rows[:3] == expected[:3] and rows[3][-len(expected[3]) :] == expected[3]
+
+
+def test_no_key_replaces_a_line_of_the_formats_json_and_console() -> None:
+    key = line(9, server="ss-9")
+    assert "gateway  At 1." in shown(line(1, event="audit", level="info", keys=key))[1]
+    note, row = shown(f"2026-01-02T03:04:01Z [info     ] A write. keys=['{key}']")
+    assert "A write." in row and "2026-01-02" in note
+    assert "not sorted" in shown("01/02 03:04 A write.")[0]
+
+
+@pytest.mark.parametrize("is_text", [False, True])
+def test_repetitions_are_counted_but_changes_and_audit_lines_are_not(is_text: bool) -> None:
+    def texts(*all_fields: dict[str, object]) -> list[str]:
+        lines = [line(1, server="a", level="info", **fields) for fields in all_fields]
+        if is_text:
+            lines = [row for one in lines for row in text_line(json.loads(one)).splitlines()]
+        return [row[17:] for row in shown(*lines)[1:]]
+
+    assert texts(*({"message": f"Slow: {ms} ms."} for ms in (1, 2, 3, 9, 4))) == [
+        "Slow: 1 ms.",
+        "Slow: 2 ms.",
+        "(3 more since 03:04:01, the slowest) Slow: 9 ms.",
+    ]
+    assert texts(*({"message": state} for state in "ABABABAB")) == [*"ABABABAB"]
+    advised = texts(*({"state": NOT_INITIALISED, "what_to_do": one} for one in "aaab"))
+    assert any(text.endswith("What to do: b") for text in advised)
+    assert len(texts(*({"event": "audit", "keys": [key]} for key in "kkkkk"))) == 5

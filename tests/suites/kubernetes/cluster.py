@@ -14,6 +14,7 @@ import re
 import secrets
 import shutil
 import subprocess
+import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator
@@ -112,6 +113,7 @@ class Cluster:
             *self.names().items(),
             (r" --namespace default", ""),
             (r"\b(kubectl|helm|deploy/\w+\.sh)(?=\s)", rf"\1 --namespace {self.namespace}"),
+            (r"raftudp logs --kubernetes", rf"{sys.executable} -m \g<0> -n {self.namespace}"),
             (r"deployCluster\.sh", rf"\g<0> --registry {REGISTRY} --tag {TAG}"),
             (r"(install|template) \S+ deploy/chart", rf"\g<0> --set '{self.values}'"),
             (r"deploy/chart", self.chart),

@@ -12,6 +12,7 @@ import pytest
 from raftudp.diagnosis.failed_request import LEADER_MISSED_US
 from tests.suites.integration.replicas import time_s
 from tests.suites.kubernetes.cluster import THREE, TIMEOUT_S, Cluster
+from tests.suites.kubernetes.followed_logs import FollowedLogs
 from tests.suites.kubernetes.load import Load
 from tests.suites.manual import block
 
@@ -45,14 +46,32 @@ def wait_for_addresses(cluster: Cluster, addresses: set[str]) -> None:
 
 
 def test_a_deleted_pod_returns(cluster: Cluster, tmp_path: Path, tell: Tell) -> None:
-    """A follower, then the leader. Each gets its data back, and the others keep their instances."""
-    with Load(cluster, tmp_path / "deleted") as load:
+    """A follower, then the leader. Each gets its data back, and the others keep their instances.
+
+    Then a container is killed. One `raftudp logs` shows all of that.
+    """
+    with Load(cluster, tmp_path / "deleted") as load, FollowedLogs(cluster) as logs:
+        logs.wait_for(*(f"{name}  .* is ready" for name in THREE))
         for choose in (cluster.follower, cluster.leader):
             before, name = cluster.instance_ids(), choose()
             cluster.delete(name)
             after = cluster.instance_ids()
             assert {n for n in THREE if before[n] != after[n]} == {name}
             assert not re.search(r'"what_to_do": "[Ss]tart ss-', early_log(cluster, name))
+            logs.wait_for(
+                f"{name}  Kubernetes: The pod is deleted",
+                f"{name}  .* told to stop",
+                f"{name}  Kubernetes: A new pod",
+                f"{name}  Kubernetes: The pod is ready. Ready pods: 3 of 3",
+            )
+        killed = cluster.follower()
+        cluster.signal(killed, "KILL")
+        logs.wait_for(
+            f"{killed}  Kubernetes: The container ended with exit code 137",
+            f"{killed}  (?!Kubernetes).* is ready",
+        )
+        cluster.wait_for_voters(*THREE)
+        cluster.ready_pods()
     tell(load.check())
 
 

@@ -48,8 +48,10 @@ def test_status_and_logs_show_all_replicas(cluster: Cluster) -> None:
     cluster.follow_until(" leader ", block("guides/kubernetes/monitor.md", "raftudp status"))
     told = cluster.follow(block("guides/kubernetes/monitor.md", "kubectl logs"))
     cluster.follow(block("guides/use/timeline.md", "kubectl logs"))
+    read = cluster.follow(block("guides/kubernetes/monitor.md", "logs --kubernetes"))
     for name in THREE:
         assert re.search(f" {name} +{name} is ready", told) and f"[pod/{name}/" in told
+        assert f"  {name}  " in read
         assert name in (cluster.home / "timeline.html").read_text()
 
 

@@ -1,0 +1,76 @@
+"""Merges the lines of several servers into one text, in order of time."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Iterator
+from datetime import datetime
+from itertools import count
+from typing import Final
+
+from raftudp.limits import MERGED_LINES_MAXIMUM
+from raftudp.timeline.merged_logs.lines import NO_TIME, MergedLine
+from raftudp.timeline.merged_logs.repetitions import Repetitions
+from raftudp.timeline.merged_logs.rows import Rows
+
+PAST_WAIT_S: Final = 2.0
+"""`kubectl logs` fetches the past of one pod after the other, with pauses."""
+NEW_WAIT_S: Final = 0.5
+"""For a line that another pod wrote just before."""
+QUIET_S: Final = 10.0
+"""After this time without a line, repetitions are over, and their count is shown."""
+
+
+class LogMerger:
+    """Holds lines back while earlier ones can still arrive. A pipe may never end."""
+
+    def __init__(
+        self,
+        started: datetime,
+        *,
+        folds: bool = True,
+        has_colours: bool = False,
+        new_wait_s: float = NEW_WAIT_S,
+    ) -> None:
+        """Lines from before `started` are the past."""
+        self._started = started
+        self._folds = folds
+        self._new_wait_s = new_wait_s
+        self._held: list[tuple[datetime, int, float, MergedLine]] = []
+        self._numbers = count()
+        self._past_ends_s = 0.0
+        self._quiet_s = 0.0
+        self._shown = NO_TIME
+        self._repetitions = Repetitions()
+        self._rows = Rows(has_colours=has_colours)
+
+    def add(self, line: MergedLine, now_s: float) -> None:
+        if line.has_own_time and line.at < self._started:
+            self.expect_past(now_s)
+        self._rows.width = max(self._rows.width, len(line.server))
+        if line.texts:
+            due_s = now_s + self._new_wait_s
+            self._quiet_s = now_s + QUIET_S
+            heapq.heappush(self._held, (line.at, next(self._numbers), due_s, line))
+
+    def expect_past(self, now_s: float) -> None:
+        """Hold all lines back, because a source is about to deliver earlier ones."""
+        self._past_ends_s = now_s + PAST_WAIT_S
+
+    def due(self, now_s: float) -> Iterator[str]:
+        """The text of the lines that have waited long enough. `math.inf` is the end of all logs."""
+        for line in self._due_lines(now_s):
+            yield from self._rows.of(line)
+
+    def _due_lines(self, now_s: float) -> Iterator[MergedLine]:
+        held = self._held
+        while held and (
+            now_s >= max(self._past_ends_s, held[0][2]) or len(held) > MERGED_LINES_MAXIMUM
+        ):
+            line = heapq.heappop(held)[3]
+            if line.is_note:
+                line = line._replace(at=max(line.at, self._shown))
+            self._shown = line.at
+            yield from self._repetitions.fold(line) if self._folds else [line]
+        if now_s >= self._quiet_s:
+            yield from self._repetitions.counts()

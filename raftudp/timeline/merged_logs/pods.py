@@ -1,0 +1,105 @@
+"""What Kubernetes says about the pod of a replica."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import datetime, timedelta
+from typing import Any, Final, NamedTuple
+
+from raftudp.timeline.merged_logs.kubectl import KubectlError
+
+CONTAINER: Final = "servidor"
+SELECTOR: Final = "statefulset.kubernetes.io/pod-name"
+"""The chart and the plain manifests have no other label in common."""
+_KILLED: Final = 128 + 9
+
+
+class ContainerEnd(NamedTuple):
+    at: datetime | None
+    exit_code: int
+    reason: str
+
+    @property
+    def text(self) -> str:
+        why = "killed" if self.exit_code == _KILLED else ""
+        why = why if self.reason in ("", "Error", "Completed") else self.reason
+        return f"The container ended with exit code {self.exit_code}{f' ({why})' if why else ''}."
+
+
+class Pod(NamedTuple):
+    name: str
+    uid: str
+    stateful_set: str
+    release: str
+    containers: Mapping[str, ContainerEnd | None]
+    """By ID: the previous container and the present one. One that runs has no end."""
+    previous: str
+    """The ID of the container whose log `kubectl logs --previous` prints."""
+    waits_for: str
+    """Why no container runs, such as `CrashLoopBackOff`."""
+    deleted_at: datetime | None
+    ready_at: datetime | None
+
+
+def pod_of(item: Mapping[str, Any]) -> Pod | None:
+    """None if the pod is not that of a replica."""
+    metadata, status = item["metadata"], item.get("status", {})
+    if not any(
+        one["name"] == CONTAINER and "serve" in one.get("args", ())
+        for one in item["spec"]["containers"]
+    ):
+        return None
+    own: Mapping[str, Any] = next(
+        (one for one in status.get("containerStatuses", ()) if one["name"] == CONTAINER), {}
+    )
+    state, last = own.get("state", {}), own.get("lastState", {}).get("terminated", {})
+    containers: dict[str, ContainerEnd | None] = {
+        end["containerID"]: ContainerEnd(
+            _time(end.get("finishedAt")), end["exitCode"], end.get("reason", "")
+        )
+        for end in (last, state.get("terminated", {}))
+        if end.get("containerID")
+    }
+    if "running" in state and own.get("containerID"):
+        containers[own["containerID"]] = None
+    if deleted_at := _time(metadata.get("deletionTimestamp")):  # the end of the grace period
+        deleted_at -= timedelta(seconds=metadata.get("deletionGracePeriodSeconds", 0))
+    ready = [
+        _time(one.get("lastTransitionTime"))
+        for one in status.get("conditions", ())
+        if (one["type"], one["status"]) == ("Ready", "True")
+    ]
+    return Pod(
+        metadata["name"],
+        metadata["uid"],
+        metadata["name"].rpartition("-")[0],
+        metadata.get("labels", {}).get("app.kubernetes.io/instance", ""),
+        containers,
+        last.get("containerID", ""),
+        state.get("waiting", {}).get("reason", ""),
+        deleted_at,
+        ready[0] if ready and not deleted_at else None,
+    )
+
+
+def chosen_stateful_set(pods: Sequence[Pod], release: str | None) -> str:
+    """The only cluster, or that of a release or a StatefulSet. Raises KubectlError."""
+    if not pods:
+        raise KubectlError(
+            "the namespace has no pods of replicas. Name another one with --namespace, or another"
+            " Kubernetes cluster with --context. This lists the candidates:\n"
+            "kubectl get statefulsets --all-namespaces"
+        )
+    names = {pod.stateful_set for pod in pods}
+    chosen = {pod.stateful_set for pod in pods if release in (None, pod.release)}
+    if release in names:
+        chosen = {release}
+    if len(chosen) != 1:
+        problem = "there are several clusters" if chosen else f"there is no release {release!r}"
+        choices = "".join(f"\n--release {name}" for name in sorted(chosen or names))
+        raise KubectlError(f"{problem} in the namespace. Choose one:{choices}")
+    return chosen.pop()
+
+
+def _time(text: str | None) -> datetime | None:
+    return datetime.fromisoformat(text) if text else None

@@ -1,0 +1,73 @@
+"""Removes what kubectl, Compose, stern, journalctl and Docker put around a line."""
+
+from __future__ import annotations
+
+import json
+import re
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from raftudp.server.runtime.log.text_lines import INDENT, TEXT_LINE
+
+_COLOUR: Final = r"\x1b\[[0-9;]*m"
+_STAMP: Final = r"[\d-]{10}T[\d:.Z+-]+"
+_KNOWN: Final = re.compile(
+    r"(?:\[pod/(?P<kubectl>[^/\s]+)/\S+\] "
+    rf"|(?:{_COLOUR})?(?P<compose>[\w.-]+) +\| (?:{_COLOUR})?"
+    rf"|(?:\w+ [ \d]\d [\d:.]{{8,15}}|{_STAMP}) \S+ (?P<journal>[\w.@-]+)\[\d+\]: )?"
+    rf"(?:(?P<stamp>{_STAMP}) (?:std(?:out|err) F )?)?"
+)
+_WORDS: Final = re.compile(rf"(?:(?:{_COLOUR})*[\w.:/@+-]+(?:{_COLOUR})* ){{1,5}}")
+"""The prefix of stern. It has no quotes or brackets, so it can't reach into a user's key."""
+_NAMES: Final = re.compile(r"[a-z][a-z0-9.-]*")
+_PREFIXES_MAXIMUM: Final = 256
+
+
+class BareLine(NamedTuple):
+    """A line as the server wrote it, and what the prefix said."""
+
+    source: str
+    """The pod or the container. It is empty if the prefix names none."""
+    stamp: str
+    text: str
+
+
+class PrefixRemover:
+    """The prefixes of one file or pipe."""
+
+    def __init__(self) -> None:
+        self._sources: dict[str, str] = {}
+        """By prefix. That of stern is only words, so it is learnt from the lines with a time."""
+
+    def remove(self, line: str) -> BareLine:
+        known = _KNOWN.match(line)
+        assert known, "all its parts are optional"
+        source, text = known["kubectl"] or known["compose"] or "", line[known.end() :]
+        if not known[0]:
+            source, text = self._without_words(line)
+        return BareLine(source, known["stamp"] or "", _unwrapped(text))
+
+    def _without_words(self, line: str) -> tuple[str, str]:
+        found = TEXT_LINE.search(line)
+        if found and _WORDS.fullmatch(prefix := line[: found.start()]):
+            words = re.sub(_COLOUR, "", prefix).split()
+            names = [word for word in words if _NAMES.fullmatch(word)]
+            source = names[-2:][0] if names else ""  # the container follows the pod
+            if len(self._sources) < _PREFIXES_MAXIMUM:
+                self._sources[prefix] = source
+            return source, found[0]
+        for prefix, source in self._sources.items():
+            if line.startswith(prefix):
+                return source, line.removeprefix(prefix)
+        return "", line
+
+
+def _unwrapped(text: str) -> str:
+    """The line of a text log in an object of `journalctl -o json`, `stern -o json` or Docker."""
+    if text.startswith("{") and '"event"' not in text:
+        with suppress(ValueError, RecursionError):
+            found = json.loads(text)
+            inner = found.get("MESSAGE") or found.get("message") or found.get("log")
+            if isinstance(inner, str) and (TEXT_LINE.match(inner) or inner.startswith(INDENT)):
+                return inner.rstrip("\n")
+    return text

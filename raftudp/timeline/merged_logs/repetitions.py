@@ -1,0 +1,97 @@
+"""Replaces the repetitions of a line by one line that counts them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from typing import Final
+
+from raftudp.timeline.merged_logs.lines import DURATION, NO_TIME, MergedLine
+
+SHOWN: Final = 2
+"""So many equal lines are shown before the next ones are only counted."""
+PERIOD: Final = timedelta(minutes=1)
+"""A count covers at most this time, so a problem that lasts is shown again."""
+_RUNS_MAXIMUM: Final = 100
+
+
+@dataclass(slots=True)
+class _Run:
+    """Lines of one server that differ only in their durations and details."""
+
+    began: datetime
+    slowest: MergedLine
+    """Of those that are only counted."""
+    count: int = 0
+    advice: set[str] = field(default_factory=set)
+    """The indented lines that were shown, in a text log."""
+
+
+class Repetitions:
+    """Gets the lines in order of time."""
+
+    def __init__(self) -> None:
+        self._runs: dict[tuple[str, str, str], _Run] = {}
+        self._at = NO_TIME
+        self._run: _Run | None = None
+        """That of the last line."""
+        self._folded: list[MergedLine] = []
+        """The last line and its indented lines, if it was only counted."""
+
+    def fold(self, line: MergedLine) -> Iterator[MergedLine]:
+        """The counts that are complete, and then the line unless it is only counted."""
+        if not line.has_own_time:
+            yield from self._fold_other(line)
+            return
+        key = (
+            line.server,
+            line.level,
+            DURATION.sub("", "\n".join([line.sentence, *line.texts[1:]])),
+        )
+        # After other news of a server, the same sentence is news again: ready, not ready, ready.
+        is_news = key not in self._runs and not DURATION.search(line.sentence)
+        is_full = len(self._runs) >= _RUNS_MAXIMUM
+        for other, run in list(self._runs.items()):
+            if is_full or line.at - run.began >= PERIOD or (is_news and other[0] == line.server):
+                yield from self._count(self._runs.pop(other))
+        self._at, self._run, self._folded = line.at, None, []
+        if line.sentence:
+            self._run = run = self._runs.setdefault(key, _Run(line.at, line))
+            run.count += 1
+            self._folded = [line] if run.count > SHOWN else []
+            if run.count == SHOWN + 1 or _duration_ms(line) > _duration_ms(run.slowest):
+                run.slowest = line
+        if not self._folded:
+            yield line
+
+    def _fold_other(self, line: MergedLine) -> Iterator[MergedLine]:
+        """An indented line of a text log has a level, and belongs to the line before it."""
+        if self._run and line.level:
+            text = DURATION.sub("", line.texts[0])
+            if self._folded and text in self._run.advice:
+                self._folded.append(line)
+                return
+            self._run.advice.add(text)
+            if self._folded:  # its advice is new, so it was no repetition
+                self._run.count -= 1
+                yield from self._folded
+                self._folded = []
+        yield line
+
+    def counts(self) -> Iterator[MergedLine]:
+        """End all runs."""
+        runs, self._runs = self._runs, {}
+        for run in runs.values():
+            yield from self._count(run)
+
+    def _count(self, run: _Run) -> Iterator[MergedLine]:
+        if (count := run.count - SHOWN) > 0:
+            line = run.slowest
+            which = ", the slowest" if count > 1 and DURATION.search(line.sentence) else ""
+            text = f"({count} more since {run.began:%H:%M:%S}{which}) {line.texts[0]}"
+            yield line._replace(at=self._at, texts=[text])
+
+
+def _duration_ms(line: MergedLine) -> int:
+    return max(map(int, DURATION.findall(line.sentence)), default=0)

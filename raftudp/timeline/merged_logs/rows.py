@@ -1,0 +1,57 @@
+"""Shows sorted lines as aligned text, with or without colours."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from raftudp.timeline.merged_logs.lines import NO_TIME, MergedLine
+
+_BOLD: Final = "1"
+_DIM: Final = "2"
+_SERVER_COLOURS: Final = ("36", "35", "32", "34", "96", "95", "92", "94")
+_LEVEL_COLOURS: Final = {"debug": _DIM, "warning": "33", "error": "31", "critical": "31"}
+_UNSORTED: Final = "not sorted: these lines have no time in the log format json or text"
+
+
+class Rows:
+    """Remembers what was shown, for the notes between the lines."""
+
+    def __init__(self, *, has_colours: bool) -> None:
+        self.width = 0
+        """Of the column for the server."""
+        self._has_colours = has_colours
+        self._colours: dict[str, str] = {}
+        self._shown = NO_TIME
+        self._has_unsorted = False
+
+    def of(self, line: MergedLine) -> Iterator[str]:
+        clock = ""
+        if line.has_own_time:
+            if line.at < self._shown:
+                yield self._note("back in time: lines arrived late, or clocks differ")
+            if line.at.date() != self._shown.date():
+                yield self._note(f"{line.at.date()}, times in UTC")
+            self._shown = line.at
+            clock = line.at.time().isoformat("milliseconds")
+        elif line.at == NO_TIME and not self._has_unsorted:
+            self._has_unsorted = True
+            yield self._note(_UNSORTED)
+        start = self._painted(f"{clock:12}", _DIM) + "  "
+        start += self._painted(f"{line.server:{self.width}}", self._colour_of(line.server))
+        colour = _LEVEL_COLOURS.get(line.level, _BOLD if line.is_note else "")
+        for text in line.texts:
+            yield f"{start}  {self._painted(text, colour)}"
+            start = " " * (14 + self.width)
+
+    def _colour_of(self, server: str) -> str:
+        if not server:
+            return ""
+        next_colour = _SERVER_COLOURS[len(self._colours) % len(_SERVER_COLOURS)]
+        return self._colours.setdefault(server, next_colour)
+
+    def _note(self, text: str) -> str:
+        return self._painted(f"-- {text} --", _DIM)
+
+    def _painted(self, text: str, colour: str) -> str:
+        return f"\x1b[{colour}m{text}\x1b[0m" if self._has_colours and colour else text

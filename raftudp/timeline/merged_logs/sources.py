@@ -1,0 +1,59 @@
+"""The threads that read logs, and the queue in which their lines arrive."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from queue import Queue
+from threading import Lock, Thread
+from typing import Final, NamedTuple
+
+from raftudp.errors import RaftudpError
+from raftudp.timeline.log_files import DAMAGE
+from raftudp.timeline.merged_logs.lines import MergedLine
+
+LINES_READ_AHEAD: Final = 10_000
+
+
+class Problem(NamedTuple):
+    """Why a source has ended early."""
+
+    text: str
+
+
+class PastExpected:
+    """A source is about to deliver lines that were written some time ago."""
+
+
+class AllEnded:
+    """Nothing arrives after this."""
+
+
+class Sources:
+    """Threads that read logs. Only a source may start another one."""
+
+    def __init__(self) -> None:
+        self.arrivals: Queue[MergedLine | Problem | PastExpected | AllEnded]
+        self.arrivals = Queue(LINES_READ_AHEAD)
+        self._lock = Lock()
+        self._running = 0
+
+    def start(self, name: str, read: Callable[[], None]) -> None:
+        with self._lock:
+            self._running += 1
+        Thread(target=self._run, args=(name, read), daemon=True).start()
+
+    def _run(self, name: str, read: Callable[[], None]) -> None:
+        problem = f"{name} can't be read to its end"
+        try:
+            read()
+            problem = ""
+        except (RaftudpError, OSError, *DAMAGE) as error:
+            problem += f": {error}"
+        finally:
+            if problem:
+                self.arrivals.put(Problem(problem))
+            with self._lock:
+                self._running -= 1
+                is_last = not self._running
+            if is_last:
+                self.arrivals.put(AllEnded())
