@@ -162,8 +162,9 @@ class ContendedCall:
 
     def _contention(self) -> NotDone:
         return NotDone(
-            f"not done: too much contention for {self.key!r}: other calls have used the key all"
-            " the time. Try again with a longer timeout, or spread the data over more keys"
+            f"not done: too much contention for {self.key!r}: other clients changed the key each"
+            " time, or other calls were ahead of this one. Try again with a longer timeout, or"
+            " spread the data over more keys"
         )
 
     async def run(self, attempt: Callable[[ContendedCall], Awaitable[T | Conflict]]) -> T:

@@ -27,7 +27,6 @@ from raftudp import (
     OutcomeUnknown,
     StoreFull,
 )
-from raftudp.client import calls
 from raftudp.client.connection.session_thread import ResultQueue
 from raftudp.client.requests import ClientOperation, ConditionalChange, Get
 from raftudp.core.consensus.vocabulary import ServerId
@@ -178,7 +177,7 @@ def test_updates_of_many_threads_are_all_counted(
     def interfere(value: bytes | None) -> str:
         client.put("n", (value or b"") + b"+")
         if value == b"1++":  # the time ends between two requests, so the outcome is known
-            monkeypatch.setattr(calls, "monotonic_us", lambda: 2**63)
+            monkeypatch.setattr(client, "_raftudp_now_s", lambda: 2**63)
         return "mine"
 
     with pytest.raises(NotDone, match="other clients changed the key"):

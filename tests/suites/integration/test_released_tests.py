@@ -33,7 +33,9 @@ FILES = {
 """By folder. The other files test internal parts or replicas, or mostly wait for timeouts."""
 FAKE_REPLICAS = "tests/client/world.py"
 """Today's file is used. The old one may speak a protocol that clients no longer support."""
-MOVED: dict[str, dict[str, str]] = {}
+MOVED: dict[str, dict[str, str]] = {
+    "0.9.0": {'setattr(calls, "monotonic_us",': 'setattr(client, "_raftudp_now_s",'},
+}
 """By release: replacements in the old tests, for internal names that were moved or deleted."""
 EXCEPTIONS: dict[str, dict[str, str]] = {
     "0.9.0": {
