@@ -6,6 +6,7 @@ from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import FeatureLevel
 from raftudp.common.sentences import listed
 from raftudp.diagnosis.advice import LEFT_BEHIND
+from raftudp.diagnosis.level_figure import outdated
 from raftudp.errors import NotDone
 from raftudp_shell.arguments import CommandCall
 from raftudp_shell.command_results import DONE, CommandResult, FailedCommand
@@ -20,10 +21,10 @@ def run(context: CommandContext) -> CommandResult:
         lines = ["The feature level is not known: no server has reported it."]
     elif found.level >= found.newest:
         lines = [f"The cluster has the feature level {found.level}, which is the newest."]
-        if found.outdated:
-            lines.append(str(LEFT_BEHIND.found(servers=found.outdated)))
     else:
         lines = [f"The cluster has the feature level {found.level}. The newest is {found.newest}."]
+    if found.level and found.outdated and (names := _left_behind(context, found.level)):
+        lines.append(str(LEFT_BEHIND.found(servers=names)))
     if found.level is None or found.level < found.newest:
         lines += _obstacles(found) or [f"To raise it, run:\n{context.to_copy('level raise')}"]
     return CommandResult("\n".join(lines), [found._asdict()])
@@ -51,6 +52,12 @@ def _read(context: CommandContext) -> FeatureLevel:
     if not any(report.answer and report.answer.cluster for report in reports):
         raise NotDone("the servers that answer are empty; 'why' shows more")
     return context.client.feature_level()
+
+
+def _left_behind(context: CommandContext, level: int) -> list[str]:
+    """The servers that can't read the log as it is now."""
+    names = {one.server: one.name or one.server for one in context.servers.ask() if one.answer}
+    return sorted(names[one] for one in outdated(context.client.ask_diagnosis(names), level))
 
 
 def _obstacles(found: FeatureLevel) -> list[str]:

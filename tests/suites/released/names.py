@@ -142,7 +142,7 @@ def log_events() -> Iterator[str]:
         for node in ast.walk(ast.parse(path.read_text())):
             if isinstance(node, ast.Call):
                 called = ast.unparse(node.func).rpartition(".")[2]
-                if called in {"log_event", "_log_limited", "Line"} and len(node.args) > 1:
+                if called in {"log_event", "_log_limited", "NewsLine"} and len(node.args) > 1:
                     event = node.args[1]
                     if isinstance(event, ast.Constant):
                         yield event.value

@@ -17,7 +17,7 @@ moment before it announces its stop.
 """
 
 
-class Line(NamedTuple):
+class NewsLine(NamedTuple):
     """A line for the log."""
 
     level: int
@@ -46,7 +46,7 @@ class MemberNews:
         status: ServerStatus,
         contact_us: Mapping[str, int],
         restarted: Collection[ServerId] = (),
-    ) -> list[Line]:
+    ) -> list[NewsLine]:
         """What has changed. `contact_us` says how long ago each member answered.
 
         A member that was replaced by a new, empty instance has no line: the core tells about it.
@@ -63,7 +63,7 @@ class MemberNews:
         }
         self._silent &= followers.keys()
         self._planned = {one: us for one, us in self._planned.items() if one in followers}
-        lines: list[Line] = []
+        lines: list[NewsLine] = []
         for member, follower in followers.items():
             if member in restarted:
                 lines.append(self._restart(member))
@@ -79,13 +79,15 @@ class MemberNews:
         self._commit_index = status.commit_index
         return lines
 
-    def _restart(self, member: ServerId) -> Line:
+    def _restart(self, member: ServerId) -> NewsLine:
         message = f"{member.name} has restarted with its data."
         if member in self._planned:
             message = f"{member.name} is back after its planned stop, with its data."
-        return Line(logging.INFO, "member_restarted", message, member.name)
+        return NewsLine(logging.INFO, "member_restarted", message, member.name)
 
-    def _silence(self, member: ServerId, follower: FollowerStatus, contact_us: int) -> list[Line]:
+    def _silence(
+        self, member: ServerId, follower: FollowerStatus, contact_us: int
+    ) -> list[NewsLine]:
         name = member.name
         # A member that has restarted is no longer stopping, but it may not have answered yet.
         if follower.is_stopping or contact_us >= self._planned.get(member, contact_us + 1):
@@ -96,7 +98,7 @@ class MemberNews:
             if contact_us >= self._silent_us:
                 return []
             self._silent.remove(member)
-            return [Line(logging.INFO, "member_answers", f"{name} answers again.", name)]
+            return [NewsLine(logging.INFO, "member_answers", f"{name} answers again.", name)]
         if contact_us < self._silent_us:
             return []
         message = f"{name} does not answer. It has stopped, or the network has a problem."
@@ -105,7 +107,7 @@ class MemberNews:
                 return []
             message = f"{name} is not back {contact_us // 1_000_000} s after its planned stop."
         self._silent.add(member)
-        return [Line(logging.WARNING, "member_silent", message, name)]
+        return [NewsLine(logging.WARNING, "member_silent", message, name)]
 
     def _is_whole(self, status: ServerStatus, followers: Collection[FollowerStatus]) -> bool:
         """Whether all members are there. If one is not, the count of updates begins again."""
@@ -123,8 +125,8 @@ class MemberNews:
         return has_data and status.is_open and status.membership_committed
 
 
-def _whole(status: ServerStatus) -> Line:
+def _whole(status: ServerStatus) -> NewsLine:
     count, leader = len(status.membership.members), status.identity.name
     members = "its only member has" if count == 1 else f"all {count} members answer and have"
     message = f"The cluster is whole: {members} the data. {leader} is the leader."
-    return Line(logging.INFO, "cluster_whole", message)
+    return NewsLine(logging.INFO, "cluster_whole", message)
