@@ -135,7 +135,7 @@ def _option(name: str, metavar: str, text: str) -> Callable[[FC], FC]:
 @click.pass_context
 def serve(context: click.Context, /, insecure: bool, **options: str | None) -> None:
     """Run one replica, until SIGTERM or Ctrl-C stops it."""
-    kill_with_parent()
+    has_parent = kill_with_parent()
     if not __debug__:
         report(
             ConfigurationError(
@@ -158,7 +158,7 @@ def serve(context: click.Context, /, insecure: bool, **options: str | None) -> N
     try:
         configuration = configuration_from(options, from_environment)
         warnings = (*configuration.warnings, *misspelt_settings(os.environ))
-        run_replica(replace(configuration, warnings=warnings))
+        run_replica(replace(configuration, warnings=warnings), has_parent=has_parent)
     except ConfigurationError as error:
         report(error, options, from_environment)
         sys.exit(WRONG_SETTINGS)

@@ -76,12 +76,15 @@ LAST_LINES_WAIT_S: Final = 2.0
 """How long a process that ends waits for a log that is blocked."""
 
 
-def run_replica(configuration: Configuration) -> None:
-    """Run a replica until it is told to stop. Raises ConfigurationError and StorageError."""
+def run_replica(configuration: Configuration, *, has_parent: bool = False) -> None:
+    """Run a replica until it is told to stop. Raises ConfigurationError and StorageError.
+
+    `has_parent`: one program, such as `raftudp up`, starts and stops all replicas.
+    """
     log_worker = FileWorker("log-output", LOG_LINES_WAITING_MAXIMUM)
     configure_logging(configuration.log_format, configuration.log_level, log_worker)
     try:
-        loop = _serve(configuration, log_worker)
+        loop = _serve(configuration, log_worker, has_parent=has_parent)
     finally:
         log_worker.wait(LAST_LINES_WAIT_S)
         configure_logging(configuration.log_format, configuration.log_level)
@@ -91,7 +94,7 @@ def run_replica(configuration: Configuration) -> None:
         start_again(lambda: loop.is_told_to_stop)
 
 
-def _serve(configuration: Configuration, log_worker: FileWorker) -> Loop:
+def _serve(configuration: Configuration, log_worker: FileWorker, *, has_parent: bool) -> Loop:
     """Build the replica and run it. Returns its loop, which has ended."""
     now_us = monotonic_us()
     telemetry = _telemetry(configuration)
@@ -152,6 +155,10 @@ def _serve(configuration: Configuration, log_worker: FileWorker) -> Loop:
         disk=data.disk,
     )
     _handle_signals(loop, health, telemetry, log_worker)
+    # Elsewhere the signal has other causes. It must not end a pod that has the last copy, or end a
+    # service with the exit status 0, after which systemd does not start it again.
+    if has_parent:
+        signal.signal(ALL_STOP_SIGNAL, lambda *_: loop.request_stop_of_all())
     _run(loop, data, udp_socket)
     message = (
         f"{telemetry.subject} has stopped. It applied the log up to index {replica.last_applied}."
@@ -256,7 +263,6 @@ def _handle_signals(
     # person's Ctrl-C: a second one stops at once.
     signal.signal(signal.SIGTERM, lambda *_: loop.request_stop(is_urgent=False))
     signal.signal(signal.SIGINT, lambda *_: loop.request_stop())
-    signal.signal(ALL_STOP_SIGNAL, lambda *_: loop.request_stop_of_all())
     signal.signal(signal.SIGHUP, lambda *_: loop.request_periodic_tasks())
 
 

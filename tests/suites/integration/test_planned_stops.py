@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import json
+import signal
+import subprocess
+import sys
 import time
 from pathlib import Path
 from typing import Any
 
 from raftudp.operations.local.local_cluster import LocalCluster
+from raftudp.operations.local.ports import ReservedPorts
 
 
 class Logs:
@@ -73,3 +77,20 @@ def test_replicas_that_end_together_hand_nothing_over(tmp_path: Path) -> None:
     lines = logs.until("stopped")
     assert len(messages(lines, "stops_at_once")) == len(cluster.names)
     assert not messages(lines, "transfer", "stop_timeout_over")
+
+
+def test_the_signal_of_up_is_no_planned_stop_for_other_replicas() -> None:
+    """After the exit status 0, systemd would not start the replica again."""
+    ports = ReservedPorts(1)
+    address = f"127.0.0.1:{ports.ports[0]}"
+    ports.release()
+    options = ["--name", "ss-0", "--listen", address, "--servers", f"ss-0={address}"]
+    command = [sys.executable, "-m", "raftudp", "serve", *options]
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as replica:
+        try:
+            assert replica.stdout is not None
+            assert any(json.loads(line)["event"] == "state" for line in replica.stdout)
+            replica.send_signal(signal.SIGUSR1)
+            assert replica.wait(30) == -signal.SIGUSR1
+        finally:
+            replica.kill()

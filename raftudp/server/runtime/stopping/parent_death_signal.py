@@ -28,13 +28,14 @@ _PR_SET_PDEATHSIG = 1
 """`<linux/prctl.h>`"""
 
 
-def kill_with_parent() -> None:
+def kill_with_parent() -> bool:
     """Ask the kernel to kill this process when the parent ends, if the environment names a
-    parent.
+    parent. Returns whether it does.
     """
     parent = os.environ.pop(PARENT_VARIABLE, "")
     if parent:
         kill_after(int(parent))
+    return bool(parent)
 
 
 def kill_after(parent: int) -> None:
