@@ -89,7 +89,7 @@ def test_the_leader_skips_the_command_and_executes_the_others_once() -> None:
         cluster.start("ss-0")
         assert client.ask("0") == b"12"
         log = (cluster.directory / "ss-0.log").read_text()
-        assert "Pad raised MemoryError on this replica, for the command at index" in log
+        assert "Pad raised MemoryError on ss-0, for the command at index" in log
         assert "command_skipped" in log and "pad.py" in log
 
 
