@@ -154,11 +154,7 @@ def _serve(configuration: Configuration, log_worker: FileWorker, *, has_parent: 
         waker=waker,
         disk=data.disk,
     )
-    _handle_signals(loop, health, telemetry, log_worker)
-    # Elsewhere the signal has other causes. It must not end a pod that has the last copy, or end a
-    # service with the exit status 0, after which systemd does not start it again.
-    if has_parent:
-        signal.signal(ALL_STOP_SIGNAL, lambda *_: loop.request_stop_of_all())
+    _handle_signals(loop, health, telemetry, log_worker, has_parent=has_parent)
     _run(loop, data, udp_socket)
     message = (
         f"{telemetry.subject} has stopped. It applied the log up to index {replica.last_applied}."
@@ -254,7 +250,12 @@ def _run(loop: Loop, data: _ReplicaData, udp_socket: UdpSocket) -> None:
 
 
 def _handle_signals(
-    loop: Loop, health: HealthState, telemetry: Telemetry, log_worker: FileWorker
+    loop: Loop,
+    health: HealthState,
+    telemetry: Telemetry,
+    log_worker: FileWorker,
+    *,
+    has_parent: bool,
 ) -> None:
     watch_after_sigterm(
         StopWatchdog(lambda: health.snapshot, lambda: _end_stuck(telemetry, log_worker))
@@ -264,6 +265,10 @@ def _handle_signals(
     signal.signal(signal.SIGTERM, lambda *_: loop.request_stop(is_urgent=False))
     signal.signal(signal.SIGINT, lambda *_: loop.request_stop())
     signal.signal(signal.SIGHUP, lambda *_: loop.request_periodic_tasks())
+    # Elsewhere the signal has other causes. It must not end a pod that has the last copy, or end a
+    # service with the exit status 0, after which systemd does not start it again.
+    if has_parent:
+        signal.signal(ALL_STOP_SIGNAL, lambda *_: loop.request_stop_of_all())
 
 
 def _end_stuck(telemetry: Telemetry, log_worker: FileWorker) -> None:
