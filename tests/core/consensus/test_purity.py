@@ -40,7 +40,6 @@ ALLOWED_MODULES = {
     "itertools",
     "json",
     "operator",
-    "re",  # patterns for bytes depend on no setting of the process
     "struct",
     "traceback",
     "typing",

@@ -7,21 +7,23 @@ the client reads and compares instead.
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
 from raftudp.core.store.keys.records import head_bytes
 from raftudp.limits import COUNTER_MAXIMUM
 
-_PLAIN: Final = re.compile(rb"-?[0-9]{1,%d}" % len(str(COUNTER_MAXIMUM)))
+_DIGITS_MAXIMUM: Final = len(str(COUNTER_MAXIMUM))
 
 
 def sum_of(record: bytes | None, by: int) -> int | None:
     """The new number of a key with this record. None if the command can't handle it."""
     if record is not None:
-        if not (found := _PLAIN.fullmatch(record, head_bytes(record))):
+        start = head_bytes(record)
+        value = record[start : start + _DIGITS_MAXIMUM + 2]  # enough to see that it is too long
+        digits = value.removeprefix(b"-")
+        if not digits.isdigit() or len(digits) > _DIGITS_MAXIMUM:
             return None
-        by += int(found[0])
+        by += int(value)
     return by if abs(by) <= COUNTER_MAXIMUM else None
 
 
