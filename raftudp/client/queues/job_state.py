@@ -36,7 +36,7 @@ class JobState(NotCopied, Generic[LeaseT, T]):
         self._queue = queue
         self._claim = claim
         self._lease: LeaseT = lease
-        self._group = group or WorkerGroup()
+        self._group = group or WorkerGroup()  # the released signature has no group
         self._was_finish_called = False
         self._is_finished = False
         self._was_told_of_loss = False

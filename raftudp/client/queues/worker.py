@@ -33,11 +33,9 @@ R = TypeVar("R")
 class QueueWorker(ABC, Generic[LeaseT, T]):
     """Runs one job after the other. The coroutines of the blocking driver never suspend."""
 
-    def __init__(
-        self, queue: QueueKeys[T], group: WorkerGroup | None = None, *, until_empty: bool
-    ) -> None:
+    def __init__(self, queue: QueueKeys[T], group: WorkerGroup, *, until_empty: bool) -> None:
         self._queue = queue
-        self._group = group or WorkerGroup()
+        self._group = group
         self._until_empty = until_empty
 
     @property
