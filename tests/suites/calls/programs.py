@@ -60,7 +60,7 @@ class Cluster:
         sockets = [UdpSocket(HOST, 0, is_server=True) for _ in REPLICAS]
         sockets.sort(key=lambda one: str(one.local_address))  # clients sort addresses
         replica_process._bind = lambda settings: sockets[REPLICAS.index(settings.name)]
-        replica_process._handle_signals = lambda *_: None  # only a main thread can
+        replica_process._handle_signals = lambda *_, **__: None  # only a main thread can
         self.addresses = tuple(f"{HOST}:{one.local_address[1]}" for one in sockets)
         servers = list(zip(REPLICAS, self.addresses, strict=True))
         for name, address in servers:
