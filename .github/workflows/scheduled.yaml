@@ -20,7 +20,6 @@ jobs:
           - tox -e kubernetes -- tests/suites/programs/test_soak_of_kubernetes.py tests/suites/programs/test_move_of_kubernetes.py
           - tox -e fuzz
           - tox -e benchmarks
-          - tox -e queue-benchmarks
           - tox -e wheels
     uses: ./.github/workflows/stage.yaml
     with:

@@ -20,7 +20,7 @@ jobs:
       ARGUMENTS: ${{ inputs.arguments }}
       RAFTUDP_TEST_SECONDS: ${{ inputs.is-large && 3600 || 0 }}
       RAFTUDP_TEST_OBJECTS: ${{ inputs.is-large && 5000 || 500 }}
-      RAFTUDP_TEST_QUEUE_PEERS: ${{ contains(inputs.arguments, 'queue-benchmarks') && 1 || 0 }}
+      RAFTUDP_TEST_QUEUE_PEERS: ${{ contains(inputs.arguments, 'benchmarks') && 1 || 0 }}
       ON_HOST: ${{ endsWith(inputs.arguments, 'kubernetes') && !startsWith(inputs.arguments, 'tox') }}
     steps:
       - uses: actions/checkout@v4

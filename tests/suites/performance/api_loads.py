@@ -20,11 +20,9 @@ from tests.suites.performance.etcd_members import etcd_generator
 from tests.suites.performance.measuring import AbsentError, children_s, processor_s
 from tests.suites.performance.sides import TIMEOUT_S, Etcd, output_of
 from tests.suites.performance.stress.grpc_client import (
-    Call,
     CallError,
     Connection,
     connect,
-    encoded,
 )
 
 T = TypeVar("T")
@@ -35,10 +33,6 @@ CALLERS = 64
 OBJECT = b"v" * 2_000
 """About the size of a pod, as Kubernetes stores it."""
 WARM_UP_S = 0.2
-WATCHES, WATCH_STREAMS = 1_000, 10
-LARGE_VALUE = b"v" * 100_000
-REPEATS_PER_S, REPEATS_MAXIMUM = 3, 20
-"""How often a load with watches is repeated. The kernel counts processor time in steps of 10 ms."""
 
 
 @dataclass(eq=False)
@@ -54,8 +48,6 @@ class Target:
     """The port of the HTTP gateway, and a token. etcd has its JSON API on the port for gRPC."""
     keys: int = 0
     """How many keys `fill` has written."""
-    old_revision: int = 0
-    """The revision for `read_old_keys`, once its changes are written."""
 
 
 class EtcdTarget(Etcd):
@@ -203,12 +195,10 @@ def _by_callers(
     return run(load())
 
 
-def read_keys(target: Target, seconds: float, revision: int = 0) -> Values:
+def read_keys(target: Target, seconds: float) -> Values:
     """No two callers read the same key at the same time."""
     fill(target, KEYS)
-    requests = cycle(
-        [pb.RangeRequest(key=key(number), revision=revision) for number in range(KEYS)]
-    )
+    requests = cycle([pb.RangeRequest(key=key(number)) for number in range(KEYS)])
 
     async def read(_number: int, connection: Connection) -> bool:
         response = await connection.ask("KV/Range", next(requests))
@@ -216,21 +206,6 @@ def read_keys(target: Target, seconds: float, revision: int = 0) -> Values:
         return True
 
     return _by_callers(target, seconds, read)
-
-
-def read_old_keys(target: Target, seconds: float) -> Values:
-    """The same at a revision since which each key has changed ten times."""
-
-    async def revision() -> int:
-        async with _connections(target, 1) as (connection,):
-            return (await connection.ask("KV/Range", pb.RangeRequest(key=key(0)))).header.revision
-
-    if not target.old_revision:
-        fill(target, KEYS)
-        target.old_revision = run(revision())
-        for _ in range(10):
-            _write_keys(target, 0, KEYS)
-    return read_keys(target, seconds, target.old_revision)
 
 
 def kubernetes_update(name: bytes, revision: int, value: bytes) -> Any:
@@ -258,75 +233,3 @@ def update_objects(target: Target, seconds: float) -> Values:
         return response.succeeded
 
     return _by_callers(target, seconds, update)
-
-
-class WatchStream:
-    """One call of `Watch`."""
-
-    def __init__(self, connection: Connection) -> None:
-        self._connection = connection
-        self._received: asyncio.Queue[bytes | str | None] = asyncio.Queue()
-        self._call = Call(self._received.put_nowait, self._received.put_nowait)
-        connection.open("Watch/Watch", self._call)
-
-    async def _receive(self) -> Any:
-        if not isinstance(message := await self._received.get(), bytes):
-            raise CallError(f"the stream of watches has ended: {message}")
-        response = pb.WatchResponse.FromString(message)
-        if response.canceled:
-            raise CallError(f"a watch was cancelled: {response.cancel_reason}")
-        return response
-
-    async def create(self, keys: Sequence[bytes]) -> None:
-        """One watch after the other, as Go's client does it."""
-        for watched in keys:
-            request = pb.WatchRequest(create_request={"key": watched})
-            self._connection.send(self._call, encoded(request))
-            response = await self._receive()
-            assert response.created
-
-    async def receive_events(self, count: int) -> None:
-        while count > 0:
-            count -= len((await self._receive()).events)
-
-
-def _repeats(seconds: float) -> int:
-    return min(max(1, round(REPEATS_PER_S * seconds)), REPEATS_MAXIMUM)
-
-
-async def _create(streams: Sequence[WatchStream], keys: Sequence[bytes]) -> None:
-    shares = (keys[place :: len(streams)] for place in range(len(streams)))
-    await asyncio.gather(*map(WatchStream.create, streams, shares))
-
-
-def create_watches(target: Target, seconds: float) -> Values:
-    """A call is the creation of 1,000 watches of different keys."""
-
-    async def load() -> Values:
-        repeats = _repeats(seconds)
-        async with _connections(target, WATCH_STREAMS) as connections:
-            streams = [*map(WatchStream, connections)]
-            meter = Meter(target)
-            await _create(streams, [key(number) for number in range(repeats * WATCHES)])
-            return meter.result(repeats)
-
-    return run(load())
-
-
-def put_to_watchers(target: Target, seconds: float) -> Values:
-    """A call is one large put, until all watches have its event."""
-
-    async def load() -> Values:
-        repeats = _repeats(seconds)
-        async with _connections(target, 1 + WATCH_STREAMS) as (writer, *connections):
-            streams = [*map(WatchStream, connections)]
-            await _create(streams, [b"watched"] * WATCHES)
-            meter = Meter(target)
-            for _ in range(repeats):
-                await asyncio.gather(
-                    writer.ask("KV/Put", pb.PutRequest(key=b"watched", value=LARGE_VALUE)),
-                    *(stream.receive_events(WATCHES // WATCH_STREAMS) for stream in streams),
-                )
-            return meter.result(repeats)
-
-    return run(load())

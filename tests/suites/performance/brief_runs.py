@@ -9,21 +9,16 @@ BRIEF_RUNS = {
     "model.long_searches survivor": r"complete, [\d,]+ states",
     "model.mutants update_term": r"\d+ of \d+ mutants survive",
     f"performance.ceilings {ONCE}": "reads, etcd's API",
-    f"performance.compare api-update api-watch-event http-read {ONCE}": f"(?s)({RATES}.*){{3}}",
+    f"performance.compare api-update api-read-different http-read {ONCE}": f"(?s)({RATES}.*){{3}}",
     f"performance.compare threads-write-one asyncio-read-64B {ONCE}": RATES,
     f"performance.compare pure-write-one {ONCE}": RATES,
     f"performance.compare release-steady release-watch {ONCE}": f"(?s)({RATES}.*){{2}}",
+    f"performance.compare release-increments release-jobs {ONCE}": f"(?s)({RATES}.*){{2}}",
     "performance.fast_path --rounds=1": r"get: fast \d+",
     f"performance.gateway_watchers {ONCE}": r"watch every write: \d",
     f"performance.growth store --keys=100 {ONCE}": "100 keys, a second",
     "performance.growth log --log-seconds=1 --seconds=0.1": "MB a replica",
     f"performance.growth members --members=3 {ONCE}": "of 3 servers",
-    f"performance.job_queue increments jobs start --systems=raftudp,puts --jobs=10 {ONCE}": (
-        r"16 idle workers +\| \d"
-    ),
-    f"performance.job_queue crowd --systems=raftudp --waiting=5000 --jobs=20 {ONCE}": (
-        r"long queue +\| \d"
-    ),
     "performance.links value-150 --link=2,1000 --limit=200": r"\| (yes|no) +\|",
     "performance.lock_handover --workers=4 --seconds=0.3": "turns a second",
     "performance.replay --logs=range-comparison --rounds=1": r"range-comparison +\| \d",

@@ -10,11 +10,12 @@ tests/suites/performance/README.md says what the loads need.
 from __future__ import annotations
 
 import argparse
+import math
 import signal
 import sys
 import time
 import traceback
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from pathlib import Path
 
@@ -27,15 +28,18 @@ from tests.suites.performance.comparison import (
     footprint,
     gateways,
     lossy_links,
+    queues,
     restores,
 )
 from tests.suites.performance.comparison.group import Group, alternate
 from tests.suites.performance.ethernet import HOST, enter_ethernet, replica_host
-from tests.suites.performance.figures import Spread, ratio, table
+from tests.suites.performance.figures import table
 from tests.suites.performance.measuring import AbsentError, parser_for, tell
 from tests.suites.performance.report import data
-from tests.suites.performance.report.data import Measured, spread_text
-from tests.suites.performance.report.sections import ROWS
+from tests.suites.performance.report.data import Measured, Rounds, spread_text
+from tests.suites.performance.report.rows import Compared
+from tests.suites.performance.report.sections import MAIN_ROWS, ROWS
+from tests.suites.performance.report.verdict import ROUNDS_MINIMUM, Estimate, Verdict
 from tests.suites.repository.generated import render
 
 GROUPS = (
@@ -48,18 +52,24 @@ GROUPS = (
     footprint.GROUP,
     restores.GROUP,
     coordination.GROUP,
+    *queues.GROUPS,
 )
 LOADS = [name for group in GROUPS for name in group.loads]
 PUBLISHED = {row.load for row in ROWS}
 ROUND_LIMIT_S = 90
 """With the default options. A load that hangs must not stop the others."""
+MINOR_SHARE = 1 / 3
+"""The part of `--limit` for rows that are not in `MAIN_ROWS`."""
 
 
 def parse_options(words: Sequence[str]) -> argparse.Namespace:
     parser = parser_for(__doc__)
     parser.add_argument("loads", nargs="*", help="beginnings of names; default: all of the results")
     parser.add_argument("--list", action="store_true", help="print the names of all loads")
-    parser.add_argument("--rounds", type=int, default=3, help="for each side; default: 3")
+    length = parser.add_mutually_exclusive_group()
+    length.add_argument("--rounds", type=int, help="for each side; default: until a verdict")
+    about_limit = "the seconds after which a load ends without a verdict; default: %(default)s"
+    length.add_argument("--limit", type=float, default=75, help=about_limit)
     parser.add_argument("--seconds", type=float, default=1, help="of a usual round; default: 1")
     parser.add_argument("--scale", type=float, default=1, help="a factor for the prepared data")
     where = parser.add_mutually_exclusive_group()
@@ -69,22 +79,48 @@ def parse_options(words: Sequence[str]) -> argparse.Namespace:
     for wanted in options.loads:
         if not any(name.startswith(wanted) for name in LOADS):
             parser.error(f"no load begins with {wanted!r}; --list prints their names")
-    if options.rounds < 1 or not 0.1 <= options.seconds <= 60 or not 0.01 <= options.scale <= 100:
+    rounds = ROUNDS_MINIMUM if options.rounds is None else options.rounds
+    if rounds < 1 or not 0.1 <= options.seconds <= 60 or not 0.01 <= options.scale <= 100:
         parser.error(
             "give at least 1 for --rounds, 0.1 to 60 --seconds, and a --scale of 0.01 to 100"
         )
-    if options.save and (options.rounds < 3 or options.seconds < 1 or options.scale != 1):
-        parser.error("--save needs at least 3 rounds of 1 s, and no --scale")
+    if not 0 <= options.limit < math.inf:
+        parser.error("--limit takes a number of seconds, such as 300")
+    if options.save and (rounds < ROUNDS_MINIMUM or options.seconds < 0.5 or options.scale != 1):
+        parser.error(f"--save needs at least {ROUNDS_MINIMUM} rounds of 0.5 s, and no --scale")
     if options.output and not options.output.parent.is_dir():
         parser.error(f"--output: the folder {options.output.parent} does not exist")
     options.loads = [name for name in LOADS if name.startswith(tuple(options.loads or PUBLISHED))]
     return options
 
 
+def stopping_rule(load: str, options: argparse.Namespace) -> Callable[[Rounds, Rounds], bool]:
+    """Tells whether a load that begins now has enough rounds."""
+    began_s = time.monotonic()
+    ends_s = {
+        row.figure: began_s + options.limit * (1 if row in MAIN_ROWS else MINOR_SHARE)
+        for row in ROWS
+        if row.load == load
+    }
+
+    def is_enough(ours: Rounds, theirs: Rounds) -> bool:
+        rounds = max(map(len, ours.values()))
+        if options.rounds:
+            return rounds >= options.rounds
+        if rounds < ROUNDS_MINIMUM or rounds % 2:  # each side must be the first equally often
+            return False
+        return all(
+            time.monotonic() >= end_s
+            or Compared.of(figure, ours, theirs).verdict is not Verdict.UNCLEAR
+            for figure, end_s in ends_s.items()
+        )
+
+    return is_enough
+
+
 def measure(group: Group, options: argparse.Namespace) -> Iterator[tuple[str, Measured]]:
     """The selected loads that succeed. After one that fails, the next gets new clusters."""
     waiting = [name for name in group.loads if name in options.loads]
-    rounds = options.rounds * group.rounds_factor
     limit_s = ROUND_LIMIT_S * max(1, options.seconds, options.scale)
     while waiting:
         name = None
@@ -97,8 +133,9 @@ def measure(group: Group, options: argparse.Namespace) -> Iterator[tuple[str, Me
                 versions += [pair.version] if pair.version else []
                 while waiting:
                     name = waiting.pop(0)
-                    sides = alternate(pair, group.loads[name], rounds, options.seconds, limit_s)
-                    yield name, Measured(*sides, options.rounds, options.seconds, *where, versions)
+                    is_enough = stopping_rule(name, options)
+                    sides = alternate(pair, group.loads[name], is_enough, options.seconds, limit_s)
+                    yield name, Measured(*sides, options.seconds, *where, versions)
         except Exception as error:  # the other loads can still be measured
             if not isinstance(error, AbsentError):
                 traceback.print_exc()
@@ -109,12 +146,15 @@ def measure(group: Group, options: argparse.Namespace) -> Iterator[tuple[str, Me
 
 def text_of(name: str, measured: Measured) -> str:
     """All figures of a load, also those that the results leave out."""
-    rows = []
+    rows, shown = [], {row.figure for row in ROWS if row.load == name}
     for figure, ours in measured.ours.items():
         theirs = measured.theirs.get(figure, [])
-        cells = [spread_text(Spread.of(side)) if side else "" for side in (ours, theirs)]
-        rows.append([figure, *cells, ratio(ours, theirs).text(2) if theirs and all(theirs) else ""])
-    return table([name, "raftudp", "other side", "ratio"], rows)
+        cells = [spread_text(side) if side else "" for side in (ours, theirs)]
+        has_ratio = theirs and all(ours) and all(theirs)
+        ratio = Estimate.of(ours, theirs).text() if has_ratio else ""
+        verdict = Compared.of(figure, *measured[:2]).verdict.name if figure in shown else ""
+        rows.append([figure, *cells, ratio, str(len(ours)), verdict.lower()])
+    return table([name, "raftudp", "other side", "ratio", "rounds", "raftudp is"], rows)
 
 
 def run(options: argparse.Namespace) -> list[str]:

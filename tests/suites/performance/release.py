@@ -9,7 +9,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from raftudp import native
+from tests.suites.performance.comparison.group import Pair, pair_of
 from tests.suites.performance.measuring import AbsentError
+from tests.suites.performance.sides import Raftudp
 from tests.suites.released.sources import PREVIOUS, build_native_module, unpack_package
 
 RELEASE = PREVIOUS
@@ -36,3 +38,13 @@ def released_source() -> Iterator[Path]:
     """The folder of `build_release`, which is deleted afterwards."""
     with tempfile.TemporaryDirectory(prefix="raftudp-benchmark-") as directory:
         yield build_release(Path(directory))
+
+
+@contextmanager
+def with_release(_scale: float) -> Iterator[Pair]:
+    """A cluster of this checkout, and one of the release."""
+    with (
+        released_source() as source,
+        pair_of(Raftudp(on_disk=True), Raftudp(on_disk=True, source=source)) as pair,
+    ):
+        yield pair

@@ -1,4 +1,4 @@
-"""The systems that are compared: raftudp, other systems, and the limits of Python and the kernel.
+"""The systems that are compared: raftudp and etcd.
 
 Their processes have sessions of their own, so that the kernel shares the processors out in the
 same way for all. A system that is not installed reports why.
@@ -7,12 +7,10 @@ same way for all. A system that is not installed reports why.
 from __future__ import annotations
 
 import json
-import secrets
 import socket
 import subprocess
 import sys
 import tempfile
-import time
 from abc import ABC, abstractmethod
 from base64 import b64encode
 from collections.abc import Sequence
@@ -109,20 +107,6 @@ class Side(ABC):
         self.stop()
         self._directory.cleanup()
 
-    def spawn(self, module: str, *words: str) -> subprocess.Popen[str]:
-        """Start a process of this system, which is controlled by lines."""
-        process = subprocess.Popen(
-            [sys.executable, "-m", f"tests.suites.performance.{module}", *words],
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            text=True,
-            cwd=ROOT,
-            env=clean_environment(),
-            start_new_session=True,
-        )
-        self._processes.append(process)
-        return process
-
 
 def output_of(words: Sequence[str], source: Path = ROOT, /, **settings: str) -> str:
     """The output of a load generator that uses the raftudp in the folder `source`. Raises
@@ -147,9 +131,9 @@ def output_of(words: Sequence[str], source: Path = ROOT, /, **settings: str) -> 
     return done.stdout
 
 
-def figure_of(module: str, *words: str) -> Figure:
-    """Run a load generator of this folder, and read the figure that it prints."""
-    told = output_of([sys.executable, "-m", f"tests.suites.performance.{module}", *words])
+def figure_of(module: str, source: Path, *words: str) -> Figure:
+    """Run a load generator of this folder with the raftudp in `source`, and read its figure."""
+    told = output_of([sys.executable, "-m", f"tests.suites.performance.{module}", *words], source)
     return Figure(**json.loads(told))
 
 
@@ -174,7 +158,7 @@ class Raftudp(Side):
         source: Path = ROOT,
     ) -> None:
         super().__init__()
-        self._source = source
+        self.source = source
         names = [f"ss-{place}" for place in range(replicas)]
         disks = {name: self.directory / f"data-{name}" for name in names} if on_disk else None
         self.cluster = RealCluster(self.directory, replicas, disks=disks, host=replica_host())
@@ -197,7 +181,7 @@ class Raftudp(Side):
                 stdout=log,
                 stderr=log,
                 text=True,
-                cwd=self._source,
+                cwd=self.source,
                 env=replica_environment(),
                 start_new_session=True,
             )
@@ -227,13 +211,13 @@ class Raftudp(Side):
         words = [sys.executable, "-m", "tests.suites.performance.load_generator"]
         words += [f"--clients={load.clients}"]
         words += [*generator_options(self, load, seconds), f"--leader={self.leader_process()}"]
-        return Figure(**json.loads(output_of(words, self._source, **self._settings)))
+        return Figure(**json.loads(output_of(words, self.source, **self._settings)))
 
     def run_program(self, module: str, seconds: float) -> dict[str, float]:
         """Run a program of this folder with this side's client. Returns the figures it prints."""
         words = [sys.executable, "-m", f"tests.suites.performance.{module}", *self.where]
         words += [f"--seconds={seconds}", *map(str, self.processes())]
-        return json.loads(output_of(words, self._source, **self._settings))
+        return json.loads(output_of(words, self.source, **self._settings))
 
     def benchmark(self, *words: str) -> Figure:
         """Run `raftudp benchmark` with one level and one kind of operation."""
@@ -298,66 +282,3 @@ def generator_options(side: Raftudp | Etcd, load: Load, seconds: float) -> list[
     processes = ",".join(map(str, side.processes()))
     what = [f"--kind={load.kind}", f"--keys={load.keys}", f"--value-bytes={load.value_bytes}"]
     return [*side.where, f"--processes={processes}", *what, *load.options(seconds)]
-
-
-class PySyncObj(Side):
-    """Three nodes of PySyncObj in memory, without encryption. The leader gets the commands."""
-
-    def start(self) -> None:
-        ports = free_ports(3)
-        addresses = [f"127.0.0.1:{port}" for port in ports]
-        for own in addresses:
-            others = [address for address in addresses if address != own]
-            self.spawn("pysyncobj_peer", own, *others)
-        deadline = time.monotonic() + START_S
-        while not any(self._tell(process, "leader") for process in self._processes):
-            if time.monotonic() > deadline:
-                raise AbsentError("PySyncObj elected no leader")
-            time.sleep(0.2)
-
-    @staticmethod
-    def _tell(process: subprocess.Popen[str], line: str) -> object:
-        assert process.stdin is not None and process.stdout is not None
-        process.stdin.write(f"{line}\n")
-        process.stdin.flush()
-        told = process.stdout.readline()
-        if not told:
-            raise AbsentError(f"PySyncObj's process ended at {line!r}")
-        return json.loads(told)
-
-    def measure(self, load: Load, seconds: float) -> Figure:
-        leader = next(each for each in self._processes if self._tell(each, "leader"))
-        told = self._tell(leader, f"run {load.outstanding} {seconds}")
-        assert isinstance(told, dict)
-        return Figure(**told)
-
-
-class BarePipeline(Side):
-    """A lower limit: see `bare_pipeline`."""
-
-    def __init__(self, *, on_disk: bool) -> None:
-        super().__init__()
-        self._disk = [f"--directory={self.directory}"] if on_disk else []
-        ports = ",".join(map(str, free_ports(3)))
-        self._program = ("bare_pipeline", f"--ports={ports}", f"--key={secrets.token_hex(32)}")
-
-    def start(self) -> None:
-        for place in range(3):
-            self.spawn(*self._program, "replica", f"--place={place}", *self._disk)
-        time.sleep(1.0)  # wait for their sockets
-
-    def measure(self, load: Load, seconds: float) -> Figure:
-        return figure_of(*self._program, "client", *load.options(seconds))
-
-
-class Echo(Side):
-    """A datagram there and back: see `echo`."""
-
-    def start(self) -> None:
-        (port,) = free_ports(1)
-        self._port = str(port)
-        self.spawn("echo", "serve", self._port)
-        time.sleep(1.0)  # wait for its socket
-
-    def measure(self, load: Load, seconds: float) -> Figure:
-        return figure_of("echo", "ask", self._port, str(load.outstanding), str(seconds))

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import count
 from pathlib import Path
+from random import Random
 from xml.etree import ElementTree
 
 import pytest
@@ -18,33 +19,63 @@ from tests.suites.performance.report import data
 from tests.suites.performance.report.chart import chart_text
 from tests.suites.performance.report.data import Measured
 from tests.suites.performance.report.page import headlines_text, page_text
-from tests.suites.performance.report.rows import RATE
+from tests.suites.performance.report.rows import RATE, Compared
 from tests.suites.performance.report.sections import ROWS
+from tests.suites.performance.report.verdict import Verdict, student_t
 
 
 def measured(figure: str, ours: list[float], commit: str = "first") -> Measured:
-    return Measured({figure: ours}, {figure: [10, 20, 10]}, 3, 1, commit, "a machine", ["etcd 3"])
+    return Measured({figure: ours * 3}, {figure: [10, 20] * 3}, 1, commit, "a machine", ["etcd 3"])
 
 
 RESULTS = {
-    "own-write-1MB": measured(RATE, [4, 6, 5]),
-    "own-read-one": measured(RATE, [9, 30, 12]),
-    "failover": measured("time_s", [4, 6, 5], "second"),
+    "own-write-1MB": measured(RATE, [4, 8]),
+    "own-write-one": measured(RATE, [10.2, 20]),
+    "own-read-one": measured(RATE, [8, 25]),
+    "failover": measured("time_s", [4, 6], "second"),
 }
 
 
 def test_a_lower_rate_is_worse_and_a_lower_time_is_better() -> None:
     page = page_text(RESULTS)
-    assert "| 5/s (4 to 6) | 10/s (10 to 20) | 0.40 (0.30 to 0.50) | etcd |" in page
-    assert "**raftudp is better than etcd** in: pause after the leader dies." in page
+    assert "| 5.66/s (4 to 8) | 14.1/s (10 to 20) | 0.40 (0.40 to 0.40) | 6 | etcd |" in page
+    assert "**raftudp is better** in: pause after the leader dies." in page
     slower = [line for line in page.splitlines() if line.startswith("- [")]
-    assert slower == ["- [Size of values](#size-of-values): **writes of 1 MB**."]
-    bars = [one.get("class") for one in ElementTree.fromstring(chart_text(RESULTS))][-8::3]
-    assert bars == ["better", "unclear", "worse"]
+    assert slower == ["- [Large values](#large-values): **writes of 1 MB**."]
+    bars = [one.get("class") for one in ElementTree.fromstring(chart_text(RESULTS))][-11::3]
+    assert bars == ["better", "equal", "unclear", "worse"]
 
 
-def test_a_side_that_lost_a_round_is_not_called_better() -> None:
-    assert "| reads from one client | 12/s | 10/s | unclear |" in headlines_text(RESULTS)
+def test_equal_means_are_not_called_equal_if_the_rounds_vary() -> None:
+    table = headlines_text(RESULTS)
+    assert "| reads from one client | 14.1/s | etcd: 14.1/s | unclear |" in table
+    assert "| writes from one client | 14.3/s | etcd: 14.1/s | equal |" in table
+
+
+def test_the_quantiles_are_those_of_the_tables() -> None:
+    assert [*map(student_t, (2, 5, 30))] == pytest.approx([14.09, 4.773, 3.030], rel=0.002)
+
+
+@pytest.mark.parametrize(("truth", "right"), [(1, Verdict.EQUAL), (0.89, Verdict.WORSE)])
+def test_ending_at_the_first_verdict_seldom_gives_a_false_one(truth: float, right: Verdict) -> None:
+    """The ratios vary by 15%, as on a virtual machine."""
+    noise, options = Random(0), compare.parse_options(["--limit=1e6"])
+
+    def one_round(mean: float, _seconds: float) -> Values:
+        return {RATE: mean * noise.lognormvariate(0, 0.1)}
+
+    def verdict() -> Verdict:
+        is_enough = compare.stopping_rule("own-read-one", options)
+        return Compared.of(RATE, *alternate(Pair(truth, 1), one_round, is_enough, 1, 1e4)).verdict
+
+    assert sum(verdict() is not right for _ in range(200)) <= 10
+
+
+def test_a_load_without_a_verdict_ends_at_its_limit() -> None:
+    sides = RESULTS["own-read-one"][:2]
+    for limit, is_enough in ("1e6", False), ("0", True):
+        options = compare.parse_options([f"--limit={limit}"])
+        assert compare.stopping_rule("own-read-one", options)(*sides) == is_enough
 
 
 def test_a_load_from_another_commit_is_named() -> None:
@@ -59,7 +90,7 @@ def test_rows_loads_and_saved_figures_agree() -> None:
     assert {(name, figure) for name, one in data.read().items() for figure in one.ours} <= shown
 
 
-@pytest.mark.parametrize("option", ["--rounds=2", "--seconds=0.5", "--scale=0.1"])
+@pytest.mark.parametrize("option", ["--rounds=5", "--seconds=0.4", "--scale=0.1"])
 def test_a_trial_is_not_published(option: str) -> None:
     compare.parse_options([option])
     with pytest.raises(SystemExit):
@@ -79,9 +110,11 @@ def test_a_failed_load_keeps_its_figures_and_the_next_gets_new_clusters(
         raise AbsentError("no answer")
 
     loads = {"failover": fail, "footprint": lambda side, _: {"start": side, "turn": next(turns)}}
+    monkeypatch.setattr(compare, "ROWS", [])
     monkeypatch.setattr(compare, "GROUPS", [Group(start, loads)])
     data.save(file := tmp_path / "results", "failover", RESULTS["failover"])
-    assert compare.run(compare.parse_options([*loads, f"--output={file}"])) == ["failover"]
+    options = compare.parse_options([*loads, "--rounds=3", f"--output={file}"])
+    assert compare.run(options) == ["failover"]
     assert data.read(file)["failover"] == RESULTS["failover"]
     assert data.read(file)["footprint"].ours == {"start": [2, 2, 2], "turn": [1, 4, 5]}
 
@@ -92,4 +125,4 @@ def test_a_round_ends_at_the_alarm_of_its_time_limit() -> None:
         signal.raise_signal(signal.SIGALRM)
 
     with pytest.raises(AbsentError, match="took longer"):
-        alternate(Pair(None, None), hang, 1, 1, limit_s=10_000)
+        alternate(Pair(None, None), hang, lambda *_: True, 1, limit_s=10_000)

@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from functools import cache, partial
 from typing import Any
 
 from tests.suites.performance.api_loads import EtcdTarget, Generated
-from tests.suites.performance.comparison.group import Group, Measure, Pair, Values, pair_of
-from tests.suites.performance.release import released_source
+from tests.suites.performance.comparison.group import Group, Measure, Values, pair_of
+from tests.suites.performance.figures import ROOT
+from tests.suites.performance.release import with_release
 from tests.suites.performance.sides import (
-    BarePipeline,
-    Echo,
     Etcd,
     Load,
-    PySyncObj,
     Raftudp,
     figure_of,
     generator_options,
@@ -27,19 +23,13 @@ LOADS = {
     "read-one": Load("read", 1, 1),
     "write-clients": Load("write", 64, 64),
     "read-clients": Load("read", 64, 64),
-    "write-1000-clients": Load("write", 1_000, 1_000),
-    "write-1000-at-once": Load("write", 1, 1_000),
     "write-64B": Load("write", 1, 64),
     "read-64B": Load("read", 1, 64),
-    "read-4kB": Load("read", 1, 64, 4_000),
-    "read-20kB": Load("read", 1, 64, 20_000),
     "read-1MB": Load("read", 1, 2, 1_000_000),
     # These come last, so that their data is not in the store for the others.
-    "write-4kB": Load("write", 1, 64, 4_000),
     "write-20kB": Load("write", 1, 64, 20_000),
     "write-1MB": Load("write", 1, 2, 1_000_000),
 }
-BATCHED = ("write-64B", "write-1000-at-once")
 on_disk = partial(Raftudp, on_disk=True)
 
 
@@ -61,8 +51,9 @@ def _by_generator(load: Load, side: Any, seconds: float) -> Values:
 
 
 def _by_program(style: str, load: Load, side: Raftudp | Etcd, seconds: float) -> Values:
-    words = [f"--system={'etcd' if isinstance(side, Etcd) else 'raftudp'}", f"--style={style}"]
-    return figure_of("python_program", *words, *generator_options(side, load, seconds)).values()
+    system, source = ("etcd", ROOT) if isinstance(side, Etcd) else ("raftudp", side.source)
+    words = [f"--system={system}", f"--style={style}", *generator_options(side, load, seconds)]
+    return figure_of("python_program", source, *words).values()
 
 
 def _generated(prefix: str, *names: str) -> dict[str, Measure]:
@@ -77,12 +68,6 @@ def _programs(styles: tuple[str, ...], *names: str) -> dict[str, Measure]:
     }
 
 
-@contextmanager
-def _with_release(_scale: float) -> Iterator[Pair]:
-    with released_source() as source, pair_of(on_disk(), on_disk(source=source)) as pair:
-        yield pair
-
-
 GROUPS = (
     Group(lambda _: pair_of(on_disk(), EtcdTarget()), _generated("own", *LOADS)),
     Group(
@@ -91,26 +76,14 @@ GROUPS = (
         | _programs(("threads", "asyncio"), "write-64B", "read-64B", "read-1MB", "write-1MB"),
     ),
     Group(
-        lambda _: pair_of(Raftudp(), PySyncObj(), package_version("PySyncObj")),
-        _generated("pysyncobj", *BATCHED),
-    ),
-    Group(
-        _with_release,
+        with_release,
         {
             "release-steady": lambda side, seconds: side.run_program("steady_writers", 2 * seconds),
             "release-watch": lambda side, seconds: side.run_program("many_watches", seconds),
             "release-write-few": partial(_by_generator, Load("write", 8, 8)),
             **_generated("release", *LOADS),
+            "release-threads-read-1MB": partial(_by_program, "threads", LOADS["read-1MB"]),
         },
     ),
     Group(lambda _: pair_of(on_disk(), on_disk(is_pure_python=True)), _generated("pure", *LOADS)),
-    Group(
-        lambda _: pair_of(on_disk(), BarePipeline(on_disk=True)),
-        _generated("bare-disk", "write-one", *BATCHED),
-    ),
-    Group(
-        lambda _: pair_of(Raftudp(), BarePipeline(on_disk=False)),
-        _generated("bare-memory", "write-one", *BATCHED),
-    ),
-    Group(lambda _: pair_of(Raftudp(), Echo()), _generated("echo", "write-one", "write-64B")),
 )

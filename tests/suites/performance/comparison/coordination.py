@@ -28,9 +28,6 @@ class RaftudpCoordination(Raftudp):
     def transact(self, seconds: float) -> Values:
         return self._run(seconds, self._transact).values()
 
-    def renew(self, seconds: float) -> Values:
-        return self._run(seconds, self._renew).values()
-
     def renew_leases(self, seconds: float) -> Values:
         return self._run(seconds, self._renew_leases).values()
 
@@ -59,17 +56,6 @@ class RaftudpCoordination(Raftudp):
         return call
 
     @staticmethod
-    async def _renew(client: AsyncClient) -> Callable[[int], Awaitable[object]]:
-        leased = [await client.put(f"leased-{n}", VALUE, ttl=TTL_S) for n in range(OUTSTANDING)]
-
-        async def call(number: int) -> None:
-            place = number % OUTSTANDING
-            renewed = await client.renew(f"leased-{place}", leased[place].revision, TTL_S)
-            assert renewed, "the lease has expired"
-
-        return call
-
-    @staticmethod
     async def _renew_leases(client: AsyncClient) -> Callable[[int], Awaitable[object]]:
         leases = [await client.grant_lease(TTL_S) for _ in range(OUTSTANDING)]
         return lambda number: client.renew_lease(leases[number % OUTSTANDING])
@@ -87,7 +73,7 @@ class EtcdCoordination(EtcdTarget):
         self.transact = self._load(
             "txn-put", *key, "--val-size=64", f"--txn-ops={KEYS_PER_TRANSACTION}"
         )
-        self.renew = self.renew_leases = self._load("lease-keepalive")
+        self.renew_leases = self._load("lease-keepalive")
         streams = ("--streams=10", f"--watch-per-stream={WATCHERS // 10}")
         # Without a rate it fails, so this one is higher than what is possible.
         self.watch = self._load("watch", key[0], *streams, "--put-rate=1000000", watches=WATCHERS)
@@ -100,7 +86,6 @@ GROUP = Group(
     lambda _scale: pair_of(RaftudpCoordination(on_disk=True), EtcdCoordination()),
     {
         "own-transaction": lambda side, seconds: side.transact(seconds),
-        "own-renewal": lambda side, seconds: side.renew(seconds),
         "own-lease": lambda side, seconds: side.renew_leases(seconds),
         "own-watch": lambda side, seconds: side.watch(seconds),
     },

@@ -69,4 +69,4 @@ def start(_scale: float) -> Iterator[Pair]:
         yield Pair(ours, theirs)
 
 
-GROUP = Group(start, {"failover": lambda side, _: {"time_s": side.fail_over()}}, rounds_factor=3)
+GROUP = Group(start, {"failover": lambda side, _: {"time_s": side.fail_over()}})

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
@@ -18,9 +18,8 @@ from tests.suites.performance.release import released_source
 from tests.suites.performance.sides import Raftudp
 
 PUT = ("put", "--key-size=16", "--val-size=64", "--key-space-size=10000")
-TRANSACTION = ("txn-put", *PUT[1:])
-THREE_PUTS = (*TRANSACTION, "--txn-ops=3")
-GET = ("range", "benchmark-000000")
+RANGE_KEYS = 100
+RANGE = Generated(("range", loads.key(0).decode(), loads.key(RANGE_KEYS).decode()), 16, 16)
 
 
 @contextmanager
@@ -53,43 +52,21 @@ def _with_release(_scale: float) -> Iterator[Pair]:
         yield _pair(ours, theirs)
 
 
-def _ranges(keys: int, callers: int) -> Callable[[Target, float], Values]:
-    read = Generated(("range", loads.key(0).decode(), loads.key(keys).decode()), callers, callers)
-
-    def measure(target: Target, seconds: float) -> Values:
-        loads.fill(target, keys)
-        return read(target, seconds)
-
-    return measure
-
-
-def _puts(value_bytes: int, callers: int) -> Generated:
-    words = "put", "--key-size=16", f"--val-size={value_bytes}", "--key-space-size=10"
-    return Generated(words, callers, callers)
+def _read_range(target: Target, seconds: float) -> Values:
+    loads.fill(target, RANGE_KEYS)
+    return RANGE(target, seconds)
 
 
 GROUP = Group(
     start,
     {
         "api-write-one": Generated(PUT, 1, 1),
-        "api-read-one": Generated(GET, 1, 1),
         "api-write-64": Generated(PUT, 64, 64),
-        "api-read-64": Generated(GET, 64, 64),
         "api-read-different": loads.read_keys,
-        "api-write-500": Generated(PUT, 500, 5),
-        "api-transaction": Generated(TRANSACTION, 64, 64),
-        "api-three-puts": Generated(THREE_PUTS, 64, 64),
         "api-update": loads.update_objects,
-        "api-range": _ranges(100, 16),
+        "api-range": _read_range,
         "http-write": partial(http_load, "PUT", 32),
         "http-read": partial(http_load, "GET", 32),
-        "api-watch-create": loads.create_watches,
-        "api-watch-event": loads.put_to_watchers,
-        # These come last, so that their data is not in the store for the others.
-        "api-read-old": loads.read_old_keys,
-        "api-large-range": _ranges(100_000, 1),
-        "api-write-4kB": _puts(4_000, 64),
-        "api-write-1MB": _puts(1_000_000, 2),
     },
 )
 RELEASE_GROUP = Group(_with_release, {f"release-{name}": GROUP.loads[name] for name in GROUP.loads})

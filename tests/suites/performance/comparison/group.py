@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any, NamedTuple, TypeAlias
 
-from tests.suites.performance.measuring import AbsentError, in_turn, processor_s
+from tests.suites.performance.measuring import AbsentError, processor_s
 from tests.suites.performance.report.data import Rounds
 from tests.suites.performance.sides import Side
 
@@ -32,15 +32,13 @@ class Pair(NamedTuple):
     processes: Sequence[int] = ()
     """A round begins when these are idle."""
     version: str = ""
-    """Of a program that only this group uses."""
+    """Of the programs that only this group uses."""
 
 
 class Group(NamedTuple):
     start: Callable[[float], AbstractContextManager[Pair]]
     """Its argument is the factor for the amount of prepared data."""
     loads: Mapping[str, Measure]
-    rounds_factor: int = 1
-    """For loads whose round is a single short event."""
 
 
 @contextmanager
@@ -50,17 +48,25 @@ def pair_of(ours: Side, theirs: Side, version: str = "") -> Iterator[Pair]:
 
 
 def alternate(
-    pair: Pair, measure: Measure, rounds: int, seconds: float, limit_s: float
+    pair: Pair,
+    measure: Measure,
+    is_enough: Callable[[Rounds, Rounds], bool],
+    seconds: float,
+    limit_s: float,
 ) -> tuple[Rounds, Rounds]:
     """Measure the sides in turn. Raises AbsentError if a round takes longer than the limit."""
     ours: Rounds = {}
     theirs: Rounds = {}
-    for _, (side, figures) in in_turn(rounds, [(pair.ours, ours), (pair.theirs, theirs)]):
-        wait_until_idle(pair.processes)
-        with _time_limit(limit_s):
-            for name, value in measure(side, seconds).items():
-                figures.setdefault(name, []).append(float(f"{value:.4g}"))
-    return ours, theirs
+    sides = [(pair.ours, ours), (pair.theirs, theirs)]
+    while True:
+        for side, figures in sides:
+            wait_until_idle(pair.processes)
+            with _time_limit(limit_s):
+                for name, value in measure(side, seconds).items():
+                    figures.setdefault(name, []).append(float(f"{value:.4g}"))
+        if is_enough(ours, theirs):
+            return ours, theirs
+        sides.reverse()
 
 
 def wait_until_idle(processes: Sequence[int]) -> None:

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
+from statistics import fmean
 from subprocess import Popen
 from typing import NamedTuple
 
@@ -28,7 +29,7 @@ from tests.suites.performance.links.measurements import (
 LINK = Link(30, 100)
 CLIENTS = 16
 LENGTH = 4
-"""A round is so many times as long as usual, to have enough writes for the 99th percentile."""
+"""A round is so many times as long as usual, to have enough writes that lose a packet."""
 BACKUP_BYTES = 20 * MB
 LIMIT_S = 86_400
 """For all rounds together. Each round has a limit of its own."""
@@ -76,7 +77,9 @@ def _write(loss_percent: float, writers: Writers, seconds: float) -> Values:
     time.sleep(LENGTH * seconds)
     hosts.tell(task)
     sorted_s = hosts.result_of(task)
-    return {f"p{share}_ms": sorted_s[len(sorted_s) * share // 100] * 1e3 for share in (50, 99)}
+    values = {f"p{share}_ms": sorted_s[len(sorted_s) * share // 100] * 1e3 for share in (50, 99)}
+    # At 1% loss, about 1% of the writes wait for a timeout. So p99 jumps between two values.
+    return values | {"slowest_ms": fmean(sorted_s[len(sorted_s) * 95 // 100 :]) * 1e3}
 
 
 @contextmanager

@@ -14,7 +14,6 @@ from typing import Any, ClassVar
 TIMEOUT_S = 60
 TTL_S = 120
 """So that no worker loses its job on a busy machine."""
-JOBS_PER_WRITE = 1_000
 
 
 class StoreClient(ABC):
@@ -39,7 +38,7 @@ class StoreClient(ABC):
 
     @abstractmethod
     def put_jobs(self, values: Sequence[str]) -> None:
-        """Add up to `JOBS_PER_WRITE` jobs in one transaction."""
+        """Add the jobs in one transaction."""
 
     @abstractmethod
     def work(self, function: Callable[[str], None]) -> None:
@@ -87,17 +86,6 @@ class RaftudpClient(StoreClient):
 
     def close(self) -> None:
         self._client.close()
-
-
-class PutClient(RaftudpClient):
-    """Writes the counter's key without reading it. No increment can be faster."""
-
-    def increment(self) -> None:
-        self._client.put(self._key, "1")
-
-    def counter(self) -> int:
-        entry = self._client.get(self._key)
-        return entry.version if entry else 0
 
 
 class KazooClient(StoreClient):
@@ -210,7 +198,6 @@ def count_requests(kind: type[StoreClient], count: Callable[[], None]) -> None:
 
 CLIENTS: dict[str, type[StoreClient]] = {
     "raftudp": RaftudpClient,
-    "puts": PutClient,
     "kazoo": KazooClient,
     "rq": RqClient,
 }

@@ -21,7 +21,6 @@ from typing import NamedTuple
 
 from tests.suites.performance.job_queue.clients import (
     CLIENTS,
-    JOBS_PER_WRITE,
     TIMEOUT_S,
     StoreClient,
     count_requests,
@@ -33,10 +32,11 @@ POLL_S = 0.005
 WARM_UP_S = 0.3
 PAUSE_S = 0.1
 """Between the jobs for idle workers, so that all wait again."""
-STARTS_PER_S = 20
+STARTS_PER_S = 10
 """How many of these jobs a round has for each of its `--seconds`."""
+BATCH_JOBS = 200
 JOBS_MAXIMUM = 1_000_000
-"""Of one round, besides those that wait from its start."""
+"""Of one round."""
 
 
 class Used(NamedTuple):
@@ -71,7 +71,7 @@ class Round:
             FORK.RawArray("q", options.count) for _ in range(3)
         )
         self._stops = FORK.RawValue("b")
-        self._runs = FORK.RawArray("B", JOBS_MAXIMUM + options.waiting)
+        self._runs = FORK.RawArray("B", JOBS_MAXIMUM)
         self._started_s = FORK.RawValue("d")
         """When the latest job started. The monotonic clock is the same in all processes."""
         self._jobs = 0
@@ -96,25 +96,11 @@ class Round:
         with self._running(self._work) as client:
             self._warm_up(client)
             while used.seconds < self._options.seconds or not used.operations:
-                self._add_jobs(client, self._options.jobs)
+                client.put_jobs(self._new_values(BATCH_JOBS))
                 first = self._used()
                 self._wait_for_jobs(self._jobs)
                 used = used.plus(first, self._used())
             self._check_all_finished(client)
-        return used.figures()
-
-    def backlog(self) -> dict[str, float]:
-        """A part of a long queue. The other jobs are left."""
-        with self._running(self._work) as client:
-            self._warm_up(client)
-            self._add_jobs(client, self._options.waiting)
-            first = self._used()
-            if first.operations + self._options.jobs > self._jobs:
-                sys.exit("the queue did not become long: give more --waiting")
-            self._wait_for_jobs(first.operations + self._options.jobs)
-            used = Used().plus(first, self._used())
-        if max(self._runs) > 1:
-            sys.exit("a job ran twice")
         return used.figures()
 
     def start(self) -> dict[str, float]:
@@ -185,17 +171,13 @@ class Round:
 
     def _warm_up(self, client: StoreClient) -> None:
         time.sleep(WARM_UP_S)
-        self._add_jobs(client, 2 * self._options.count + 10)
+        client.put_jobs(self._new_values(2 * self._options.count + 10))
         self._wait_for_jobs(self._jobs)
         time.sleep(WARM_UP_S)
 
     def _new_values(self, count: int) -> list[str]:
         self._jobs += count
         return [f"{number:064}" for number in range(self._jobs - count, self._jobs)]
-
-    def _add_jobs(self, client: StoreClient, count: int) -> None:
-        for first in range(0, count, JOBS_PER_WRITE):
-            client.put_jobs(self._new_values(min(JOBS_PER_WRITE, count - first)))
 
     def _check_all_finished(self, client: StoreClient) -> None:
         self._wait_for(lambda: not client.unfinished_jobs(), "an empty queue")
@@ -235,15 +217,13 @@ def _end_with_parent() -> None:
 
 def main() -> None:
     parser = parser_for(__doc__)
-    parser.add_argument("--load", choices=("increments", "jobs", "backlog", "start"), required=True)
+    parser.add_argument("--load", choices=("increments", "jobs", "start"), required=True)
     parser.add_argument("--client", choices=CLIENTS, required=True)
     parser.add_argument("--servers", required=True)
     parser.add_argument("--key-file", type=Path)
     parser.add_argument("--name", required=True, help="a new one for each round")
     parser.add_argument("--count", type=int, required=True, help="of callers or workers")
     parser.add_argument("--seconds", type=float, required=True)
-    parser.add_argument("--jobs", type=int, required=True)
-    parser.add_argument("--waiting", type=int, default=0)
     parser.add_argument("processes", type=int, nargs="*", help="the servers' process IDs")
     options = parser.parse_args()
     print(json.dumps(getattr(Round(options), options.load)()))

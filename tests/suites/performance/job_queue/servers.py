@@ -26,6 +26,8 @@ class Peer(Side):
     where: tuple[str, ...]
     """The option of a client that says where the server is."""
     versions: list[str]
+    client: str
+    """A key of `clients.CLIENTS`."""
 
     def _start_server(self, words: Sequence[str]) -> None:
         with (self.directory / "log").open("a") as log:
@@ -48,6 +50,8 @@ class Peer(Side):
 class Redis(Peer):
     """One server."""
 
+    client = "rq"
+
     def __init__(self) -> None:
         advice = "install it, on Debian with `apt install redis-server`"
         self._program = program("redis-server", advice=advice)
@@ -66,6 +70,8 @@ class Redis(Peer):
 
 class ZooKeeper(Peer):
     """Three servers. The clients go straight to the leader, which saves them a hop."""
+
+    client = "kazoo"
 
     def __init__(self) -> None:
         advice = "on Debian, run `apt install default-jre-headless libzookeeper-java`"

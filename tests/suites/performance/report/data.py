@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
+from statistics import geometric_mean
 from typing import NamedTuple, TypeAlias
 
-from tests.suites.performance.figures import Spread
-
 FILE = Path(__file__).resolve().parents[1] / "results.json"
-QUEUES_FILE = FILE.with_name("queue_results.txt")
-"""The table that `job_queue` prints."""
 
 Rounds: TypeAlias = dict[str, list[float]]
 """For each figure of one side, its value in each round."""
@@ -22,7 +19,6 @@ class Measured(NamedTuple):
 
     ours: Rounds
     theirs: Rounds
-    rounds: int
     seconds: float
     commit: str
     machine: str
@@ -55,6 +51,11 @@ def number_text(value: float) -> str:
     return f"{rounded:,.0f}" if rounded >= 100 else f"{rounded:g}"
 
 
-def spread_text(spread: Spread, unit: str = "") -> str:
-    median, least, most = map(number_text, spread)
-    return f"{median}{unit}" if least == most else f"{median}{unit} ({least} to {most})"
+def mean_text(values: Sequence[float], unit: str = "") -> str:
+    """The geometric mean, so that the two sides of a row give its ratio."""
+    return number_text(geometric_mean(values) if all(values) else 0) + unit
+
+
+def spread_text(values: Sequence[float], unit: str = "") -> str:
+    least, most = number_text(min(values)), number_text(max(values))
+    return mean_text(values, unit) + ("" if least == most else f" ({least} to {most})")

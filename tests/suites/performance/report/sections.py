@@ -8,56 +8,39 @@ from typing import NamedTuple
 from tests.suites.performance.report.data import Results
 from tests.suites.performance.report.rows import Compared, Row
 
+ETCD, RELEASE = "etcd", "previous release"
+
 
 class Section(NamedTuple):
     title: str
     text: str
     rows: Sequence[Row]
-    other: str = "etcd"
+    other: str = ETCD
 
 
 SECTIONS = (
     Section(
         "Reads and writes",
         "Each store is used with its own protocol and load generator. A client has its own"
-        " connection or socket, and one request at a time unless the row says more.",
+        " connection or socket, and one request at a time. So each store runs at its own highest"
+        " rate. etcd's load generator rounds times to 0.1 ms. The last row includes the start of"
+        " the program.",
         (
             Row("own-write-one", "writes from one client", headline="writes from one client"),
+            Row("own-write-one", "median of writes from one client", "p50_ms"),
             Row("own-write-clients", "writes from 64 clients", headline="writes from 64 clients"),
-            Row("own-write-1000-clients", "writes from 1,000 clients"),
-            Row("own-write-1000-at-once", "writes from one client, 1,000 at a time"),
+            Row("own-write-clients", "p99 of writes from 64 clients", "p99_ms"),
             Row("own-read-one", "reads from one client", headline="reads from one client"),
             Row("own-read-clients", "reads from 64 clients", headline="reads from 64 clients"),
-            Row("own-write-clients", "processor time of a write with 64 clients", "servers_us"),
-            Row("own-read-clients", "processor time of a read with 64 clients", "servers_us"),
-        ),
-    ),
-    Section(
-        "Latency",
-        "These times are from the rounds above, so each store runs at its own highest rate."
-        " etcd's load generator rounds to 0.1 ms. The last row includes the start of the program.",
-        (
-            *(
-                Row(f"own-{kind}-{load}", f"{share} of {kind}s from {clients}", figure)
-                for kind in ("write", "read")
-                for load, clients in (("one", "one client"), ("clients", "64 clients"))
-                for share, figure in (("median", "p50_ms"), ("p99", "p99_ms"))
-            ),
             Row("footprint", "`raftudp get` against `etcdctl get`", "get_ms"),
         ),
     ),
     Section(
-        "Size of values",
+        "Large values",
         "One client of the same load generators has 64 requests at a time, or two with 1 MB.",
         (
-            Row("own-write-64B", "writes of 64 bytes"),
-            Row("own-write-4kB", "writes of 4 kB"),
             Row("own-write-20kB", "writes of 20 kB"),
             Row("own-write-1MB", "writes of 1 MB", headline="writes of 1 MB"),
-            Row("own-read-64B", "reads of 64 bytes"),
-            Row("own-read-4kB", "reads of 4 kB"),
-            Row("own-read-20kB", "reads of 20 kB"),
-            Row("own-read-1MB", "reads of 1 MB"),
         ),
     ),
     Section(
@@ -66,65 +49,34 @@ SECTIONS = (
         " `AsyncClient`. For etcd they share a connection of grpcio, and do not decode the"
         " answers.",
         (
-            Row("threads-write-one", "writes from one thread"),
-            Row("threads-write-64B", "writes from 64 threads"),
             Row("asyncio-write-64B", "writes from 64 asyncio tasks"),
-            Row("threads-write-1MB", "writes of 1 MB from 2 threads"),
-            Row("asyncio-write-1MB", "writes of 1 MB from 2 asyncio tasks"),
-            Row("threads-read-one", "reads from one thread"),
-            Row("threads-read-64B", "reads from 64 threads"),
-            Row("asyncio-read-64B", "reads from 64 asyncio tasks"),
             Row("threads-read-1MB", "reads of 1 MB from 2 threads"),
-            Row("asyncio-read-1MB", "reads of 1 MB from 2 asyncio tasks"),
         ),
     ),
     Section(
         "Transactions, leases and watches",
         "raftudp gets 64 requests at a time from one `AsyncClient`, and etcd from 64 clients of"
-        " its load generator. Neither store replicates the renewal of a lease. The renewal of a"
-        " key's time to live is a replicated write. etcd has none, so it renews a lease there.",
+        " its load generator. Neither store replicates the renewal of a lease.",
         (
             Row("own-transaction", "transactions of three puts"),
             Row("own-lease", "renewals of leases"),
-            Row("own-lease", "processor time to renew a lease", "servers_us"),
-            Row("own-renewal", "renewals of times to live"),
-            Row("own-renewal", "processor time to renew a time to live", "servers_us"),
             Row("own-watch", "events for 100 watches of one key"),
         ),
     ),
     Section(
-        "Over HTTP",
-        "One HTTP gateway, which checks a token, is compared with etcd's JSON API.",
-        (
-            Row("http-write", "writes from 32 callers"),
-            Row("http-read", "reads from 32 callers"),
-        ),
-    ),
-    Section(
-        "Through etcd's API",
-        "The same program calls etcd, or one etcd gateway in front of raftudp. It is etcd's load"
-        " generator, or a small Python client for loads that this can't make. There are 64 callers"
-        " with a connection each, unless the row has another number. Kubernetes' update is a"
-        " transaction that compares a key's revision and puts 2 kB. Watches share ten connections.",
+        "Through a gateway",
+        "The same program calls etcd, or one gateway in front of raftudp. It is etcd's load"
+        " generator, or a small Python client for loads that this can't make. Each caller has a"
+        " connection. The last row compares the HTTP gateway, which checks a token, with etcd's"
+        " JSON API. The others use etcd's API over gRPC.",
         (
             Row(
                 "api-write-one", "writes from one caller", headline="one writer through etcd's API"
             ),
             Row("api-write-64", "writes from 64 callers", headline="64 writers through etcd's API"),
-            Row("api-write-500", "500 writers on 5 connections"),
-            Row("api-write-4kB", "writes of 4 kB"),
-            Row("api-write-1MB", "writes of 1 MB from 2 callers"),
-            Row("api-transaction", "transactions of one put"),
-            Row("api-three-puts", "transactions of three puts"),
-            Row("api-update", "Kubernetes' updates"),
-            Row("api-read-one", "reads from one caller"),
-            Row("api-read-64", "reads of one key"),
-            Row("api-read-different", "reads of different keys"),
-            Row("api-read-old", "reads at a revision 100,000 changes back"),
+            Row("api-read-different", "reads of different keys from 64 callers"),
             Row("api-range", "ranges of 100 keys from 16 callers"),
-            Row("api-large-range", "processor time of one range of 100,000 keys", "servers_us"),
-            Row("api-watch-create", "processor time to create 1,000 watches", "servers_us"),
-            Row("api-watch-event", "processor time to send 100 kB to 1,000 watches", "servers_us"),
+            Row("http-write", "writes over HTTP from 32 callers"),
         ),
     ),
     Section(
@@ -144,19 +96,24 @@ SECTIONS = (
     ),
     Section(
         "Failover",
-        "The leader is killed with `kill -9`, in three times as many rounds as usual. The time"
-        " depends mostly on the election timeout, whose default is longer in etcd. Both stores let"
-        " you change it. etcd's caller tries again every 50 ms.",
+        "The leader is killed with `kill -9`, once in each round. The time depends mostly on the"
+        " election timeout, whose default is longer in etcd. Both stores let you change it. etcd's"
+        " caller tries again every 50 ms.",
         (Row("failover", "time until the next write", "time_s", "pause after the leader dies"),),
     ),
     Section(
         "Lossy links",
         "16 Python clients write over emulated links with a round trip of 30 ms and 100 Mbit/s."
         " All links lose packets at random, in both directions. Rounds are four times as long as"
-        " usual.",
+        " usual. At 1% loss, p99 lies at the edge of the writes that wait for a timeout, and jumps"
+        " between two values. So that row has the mean of the slowest 5%, which includes them all.",
         (
-            Row("loss-1", "median of writes at 1% loss", "p50_ms"),
-            Row("loss-1", "p99 of writes at 1% loss", "p99_ms", "p99 of writes at 1% packet loss"),
+            Row(
+                "loss-1",
+                "slowest 5% of writes at 1% loss",
+                "slowest_ms",
+                "slowest 5% of writes at 1% packet loss",
+            ),
             Row("loss-5", "median of writes at 5% loss", "p50_ms"),
             Row("loss-5", "p99 of writes at 5% loss", "p99_ms"),
         ),
@@ -198,15 +155,34 @@ SECTIONS = (
         ),
     ),
     Section(
-        "Compared with PySyncObj",
-        "PySyncObj is a Raft library for Python. Both run without disks here. PySyncObj gets its"
-        " commands inside the leader's process. With its default settings it sends them on a"
-        " timer, which limits its rate.",
+        "Counters and queues",
+        "Each caller or worker is a Python process with a blocking client of its own. All callers"
+        " add to one counter. The jobs have 64 bytes and do nothing, so workers conflict as often"
+        " as possible. They are added 200 at a time, because kazoo's queue gets slower with its"
+        " length. The time to add them does not count. Each round checks that the counter is exact,"
+        " and that each job ran once.\n\n"
+        "kazoo's clients go straight to the leader of three ZooKeepers. Its `Counter` repeats a"
+        " call after each conflict, with pauses of up to a second. Its `LockingQueue` also keeps a"
+        " job until it is finished. An unmeasured load comes first, because Java starts slowly.",
         (
-            Row("pysyncobj-write-64B", "64 writes at a time"),
-            Row("pysyncobj-write-1000-at-once", "1,000 writes at a time"),
+            Row("kazoo-increments", "increments from 16 callers", headline="counter, 16 callers"),
+            Row("kazoo-jobs", "jobs of 8 workers", headline="job queue, 8 workers"),
         ),
-        "PySyncObj",
+        "ZooKeeper",
+    ),
+    Section(
+        "Counters and queues on Redis",
+        "The loads are the same. Redis is a single server without a replica, with `appendfsync"
+        " always`. Its counter is `INCR`, and its queue is RQ. RQ runs `SimpleWorker` without its"
+        " log of each job: the default worker forks for each job, and is slower. RQ also stores a"
+        " result for each job, which raftudp doesn't. The last row is the median time from the call"
+        " that adds a job to the start of its function, for jobs that are at least 0.1 s apart.",
+        (
+            Row("rq-increments", "increments from 16 callers", headline="counter, 16 callers"),
+            Row("rq-jobs", "jobs of 8 workers", headline="job queue, 8 workers"),
+            Row("rq-start", "time until one of 16 idle workers starts a job", "p50_ms"),
+        ),
+        "Redis",
     ),
     Section(
         "Compared with the previous release",
@@ -218,18 +194,38 @@ SECTIONS = (
             Row("release-write-clients", "writes from 64 clients"),
             Row("release-steady", "processor time of a write under a steady load", "servers_us"),
             Row("release-steady", "median of writes under a steady load", "p50_ms"),
-            Row("release-watch", "events for 100 watches of one key"),
+            Row("release-write-20kB", "writes of 20 kB"),
+            Row("release-write-1MB", "writes of 1 MB"),
+            Row("release-threads-read-1MB", "reads of 1 MB from 2 threads"),
+            Row("release-increments", "increments from 16 callers"),
+            Row("release-jobs", "jobs of 8 workers"),
             Row("release-api-write-64", "64 writers through etcd's API"),
-            Row("release-api-read-64", "64 readers through etcd's API"),
             Row("release-kubernetes", "Kubernetes updates"),
             Row("release-kubernetes", "processor time per Kubernetes update", "servers_us"),
         ),
-        "previous release",
+        RELEASE,
     ),
 )
 ROWS = [row for section in SECTIONS for row in section.rows]
+MAIN_ROWS = [row for one in SECTIONS for row in one.rows if row.headline or one.other == RELEASE]
+"""These need a verdict most, so they get more time."""
 
 
-def headlines(results: Results) -> dict[str, Compared]:
-    """The main figures, as far as they were measured."""
-    return {row.headline: one for row in ROWS if row.headline and (one := row.compared(results))}
+class Headline(NamedTuple):
+    title: str
+    other: str
+    compared: Compared
+
+    @property
+    def label(self) -> str:
+        return self.title if self.other == ETCD else f"{self.title} ({self.other})"
+
+
+def headlines(results: Results) -> list[Headline]:
+    """The figures for the README, as far as they were measured."""
+    return [
+        Headline(row.headline, section.other, one)
+        for section in SECTIONS
+        for row in section.rows
+        if row.headline and (one := row.compared(results))
+    ]
