@@ -82,7 +82,8 @@ if TYPE_CHECKING:
         SessionExpired,
         StoreFull,
     )
-    from raftudp.formats.wire.client_messages import DiagnosisAnswer, HistoryAnswer, StatusAnswer
+    from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
+    from raftudp.formats.wire.client_messages import StatusAnswer
     from raftudp.operations.local.local_cluster import LocalCluster
     from raftudp.version import __version__
 
@@ -185,6 +186,7 @@ _HOMES = (
     "raftudp.client.keys.leases",
     "raftudp.client.watches.watch_iterator",
     "raftudp.client.watches.mirror",
+    "raftudp.formats.wire.admin_messages",
     "raftudp.client.inspection.comparison",
     "raftudp.version",
     "raftudp.client.watches.async_watches",

@@ -17,8 +17,9 @@ from raftudp.common.connection import find_connection, recorded
 from raftudp.common.program import examples, option, possible_path
 from raftudp.core.state_machines.loading import find_machine
 from raftudp.diagnosis.advice import SET_ASIDE
-from raftudp.diagnosis.commands import Places, Prompt, shell_command
+from raftudp.diagnosis.commands import shell_command
 from raftudp.diagnosis.environment import programs_directory
+from raftudp.diagnosis.places import Places, Prompt
 from raftudp.errors import ConfigurationError, FoundingError, RaftudpError
 from raftudp.gateways.etcd.etcd_settings import PORT as ETCD_PORT
 from raftudp.gateways.etcd.etcd_settings import EtcdSettings

@@ -62,7 +62,7 @@ from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError
-from raftudp.formats.wire.client_messages import DiagnosisAnswer, HistoryAnswer
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
 from raftudp.formats.wire.forks import fork_count, keep_inherited
 from raftudp.limits import INTEGER_MAXIMUM, LONG_CALLS_AT_A_TIME
 

@@ -41,7 +41,6 @@ from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError
-from raftudp.formats.wire.client_messages import DiagnosisAnswer, HistoryAnswer
 from raftudp.limits import INTEGER_MAXIMUM
 
 if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
@@ -56,6 +55,7 @@ if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from raftudp.client.typed.view import TypedView
     from raftudp.client.watches.mirror import Mirror
     from raftudp.client.watches.watch_iterator import Watch
+    from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
 
 T = TypeVar("T")
 

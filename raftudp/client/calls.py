@@ -10,7 +10,7 @@ from enum import Enum
 from math import inf, isfinite
 from typing import Any, Final, Protocol, TypeAlias, TypeGuard, TypeVar
 
-from raftudp.client.requests import Administer, AskMachine, ClientOperation, Get, ListKeys, Question
+from raftudp.client.requests import AskMachine, ClientOperation, Get, ListKeys, Question
 from raftudp.client.results import Replied, Reported, Value
 from raftudp.core.store.commands import (
     Call,
@@ -28,16 +28,7 @@ from raftudp.errors import (
     InvalidRequest,
     KeyNotFound,
 )
-from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
-from raftudp.formats.wire.client_messages import (
-    AddMember,
-    LifetimeRequest,
-    RaiseLevel,
-    RemoveMember,
-    StatusAnswer,
-    Stop,
-    Transfer,
-)
+from raftudp.formats.wire.client_messages import LifetimeRequest, StatusAnswer
 from raftudp.limits import INTEGER_MAXIMUM, LEASE_TTL_MS_MAXIMUM
 
 ValueT = TypeVar("ValueT", bound=Value)
@@ -52,8 +43,6 @@ STATUS_TIMEOUT_S: Final = 1.0
 """`status` is mostly called when a server is down, so it must not wait long."""
 MEMBER_TIMEOUT_S: Final = 20.0
 """A leader tries for about ten seconds to change the membership, before it refuses the change."""
-RAISE_LEVEL: Final = Administer(None, RaiseLevel(LEVEL_SUPPORTED))
-RAISE_TO_FLOOR: Final = Administer(None, RaiseLevel(FLOOR))
 
 CLOSED: Final = "the client is closed"
 BEGUN_ANEW: Final = "the client was reset by begin_anew()"
@@ -286,23 +275,6 @@ def absent(key: str | bytes) -> KeyNotFound:
 def store(address: str, prefix: str | bytes) -> ListKeys:
     """Build the request for the keys in one server's own store."""
     return ListKeys(in_bytes(prefix), stale=True, server=address)
-
-
-def stop(address: str) -> Administer:
-    return Administer(address, Stop())
-
-
-def transfer(name: str | None) -> Administer:
-    return Administer(None, Transfer(name or ""))
-
-
-def remove_member(name: str) -> Administer:
-    return Administer(None, RemoveMember(name))
-
-
-def add_member(name: str) -> Administer:
-    """Build the request that allows a removed server to join again."""
-    return Administer(None, AddMember(name))
 
 
 class Driver(Protocol):

@@ -50,21 +50,14 @@ from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError, InvalidRequest
 from raftudp.feature_level import FLOOR
-from raftudp.formats.wire.client_messages import (
-    DiagnosisAnswer,
-    DiagnosisRequest,
-    HistoryAnswer,
-    HistoryRequest,
-    LifetimeAnswer,
-    Request,
-    Status,
-)
+from raftudp.formats.wire.client_messages import LifetimeAnswer, Request, Status
 from raftudp.limits import INTEGER_MAXIMUM
 
 if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
     from raftudp.client.inspection.comparison import Comparison
     from raftudp.client.keys import LeaseInfo
     from raftudp.client.locks.lock_progress import Holder
+    from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
 
 T = TypeVar("T")
 LIFETIMES_AT_A_TIME: Final = 64
@@ -474,6 +467,7 @@ async def explain(client: ClientBase, *, timeout: float | None) -> Explanation:
     """Ask all servers, and judge their answers."""
     from raftudp.client.inspection import explanation
     from raftudp.diagnosis.evidence import Evidence
+    from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
 
     deadline = monotonic_s() + explanation.ELECTION_S
     while True:
@@ -504,6 +498,7 @@ async def feature_level(client: ClientBase, *, timeout: float | None) -> Feature
 
 async def _levels(client: ClientBase, reports: list[ServerReport]) -> FeatureLevel:
     from raftudp.client.inspection.levels import feature_level_of
+    from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 
     answering = [report.server for report in reports if report.answer is not None]
     return feature_level_of(
@@ -513,10 +508,12 @@ async def _levels(client: ClientBase, reports: list[ServerReport]) -> FeatureLev
 
 async def raise_feature_level(client: ClientBase, *, timeout: float | None) -> Administered:
     """Ask the leader for the level that `feature_level` calls the newest."""
+    from raftudp.client import admin_calls
+
     timeout_s = calls.call_timeout(timeout, client._timeout_s)
     reports = await status(client, timeout=min(STATUS_TIMEOUT_S, timeout_s / 4))
     found = await _levels(client, reports)
-    request = calls.RAISE_TO_FLOOR if found.newest == FLOOR else calls.RAISE_LEVEL
+    request = admin_calls.RAISE_TO_FLOOR if found.newest == FLOOR else admin_calls.RAISE_LEVEL
     return await run(client, request, Administered, timeout_s)
 
 
@@ -524,6 +521,8 @@ async def ask_diagnosis(
     client: ClientBase, servers: Iterable[str], *, timeout: float = DIAGNOSIS_TIMEOUT_S
 ) -> Mapping[str, DiagnosisAnswer]:
     """Ask these servers about their machines."""
+    from raftudp.formats.wire.admin_messages import DiagnosisAnswer, DiagnosisRequest
+
     questions = _to_each(servers, DiagnosisRequest(0), timeout)
     return calls.answers(await client._ask_servers(questions), DiagnosisAnswer)
 
@@ -538,6 +537,8 @@ async def ask_history(
     timeout: float = DIAGNOSIS_TIMEOUT_S,
 ) -> Mapping[str, HistoryAnswer]:
     """Ask these servers for their events and entries."""
+    from raftudp.formats.wire.admin_messages import HistoryAnswer, HistoryRequest
+
     request = HistoryRequest(0, last_index, entries_maximum, bool(with_summaries))
     questions = _to_each(servers, request, timeout)
     return calls.answers(await client._ask_servers(questions), HistoryAnswer)
@@ -577,22 +578,30 @@ async def store(
 
 
 async def stop(client: ClientBase, server: str, *, timeout: float | None) -> Administered:
+    from raftudp.client import admin_calls
+
     address, timeout = await _find(client, server, timeout, is_change=True)
-    stopped = await run(client, calls.stop(address), Administered, timeout)
+    stopped = await run(client, admin_calls.stop(address), Administered, timeout)
     client._directory.expect_silence(address)
     return stopped
 
 
 async def transfer(client: ClientBase, name: str | None, *, timeout: float | None) -> Administered:
-    return await run(client, calls.transfer(name), Administered, timeout)
+    from raftudp.client import admin_calls
+
+    return await run(client, admin_calls.transfer(name), Administered, timeout)
 
 
 async def remove_member(client: ClientBase, name: str, *, timeout: float | None) -> Administered:
-    return await run(client, calls.remove_member(name), Administered, timeout)
+    from raftudp.client import admin_calls
+
+    return await run(client, admin_calls.remove_member(name), Administered, timeout)
 
 
 async def add_member(client: ClientBase, name: str, *, timeout: float | None) -> Administered:
-    return await run(client, calls.add_member(name), Administered, timeout)
+    from raftudp.client import admin_calls
+
+    return await run(client, admin_calls.add_member(name), Administered, timeout)
 
 
 async def _find(

@@ -1,7 +1,7 @@
 """All requests to a session, and the limits that are checked before anything is sent."""
 
 from collections import Counter
-from typing import Final, NamedTuple, Protocol, TypeAlias, assert_never
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeAlias, assert_never
 
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.commands import (
@@ -41,14 +41,7 @@ from raftudp.core.store.restores.commands import (
 )
 from raftudp.errors import InvalidRequest
 from raftudp.formats.encoding.records import encode_command
-from raftudp.formats.wire.client_messages import (
-    AddMember,
-    AdminAction,
-    LifetimeRequest,
-    RemoveMember,
-    Request,
-    Transfer,
-)
+from raftudp.formats.wire.client_messages import LifetimeRequest, Request
 from raftudp.limits import (
     CALL_BYTES_MAXIMUM,
     COMMAND_BYTES_MAXIMUM,
@@ -64,6 +57,9 @@ from raftudp.limits import (
     TTL_MS_MINIMUM,
     VALUE_BYTES_MAXIMUM,
 )
+
+if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
+    from raftudp.formats.wire.admin_messages import AdminAction
 
 WriteOperation: TypeAlias = (
     Put
@@ -261,7 +257,7 @@ class Administer(NamedTuple):
     """An administrative request to one server, or to the leader (None)."""
 
     server: str | None
-    action: AdminAction
+    action: "AdminAction"
 
 
 _Other: TypeAlias = (
@@ -356,12 +352,8 @@ def _check_other(operation: _Other) -> None:
             _check_with_ttl(operation)
         case ListKeys():
             _check_list(operation)
-        case Administer(_, Transfer(target)):
-            _check_name(target)
-        case Administer(_, RemoveMember(member) | AddMember(member)):
-            if not member:
-                raise InvalidRequest("a member's name is missing")
-            _check_name(member)
+        case Administer(_, action):
+            _check_action(action)
         case Release(write):
             check_limits(write)
         case ReadChanges(prefix):
@@ -370,7 +362,7 @@ def _check_other(operation: _Other) -> None:
             pass  # `check_limits` has checked them
         case BeginRestore() | RestoreBlock() | SwitchRestore() | CancelRestore():
             pass  # only our own command makes them
-        case Question() | ReadRange() | Administer():
+        case Question() | ReadRange():
             pass
         case _:
             assert_never(operation)
@@ -498,6 +490,17 @@ def check_ttl(ttl_ms: int) -> None:
             f"ttl is a number of seconds from {TTL_MS_MINIMUM // 1000} to"
             f" {TTL_MS_MAXIMUM // 1000:,}, not {ttl_ms / 1000:g}"
         )
+
+
+def _check_action(action: "AdminAction") -> None:
+    from raftudp.formats.wire.admin_messages import AddMember, RemoveMember, Transfer
+
+    if isinstance(action, Transfer):
+        _check_name(action.target)
+    elif isinstance(action, RemoveMember | AddMember):
+        if not action.name:
+            raise InvalidRequest("a member's name is missing")
+        _check_name(action.name)
 
 
 def _check_name(name: str) -> None:

@@ -18,13 +18,13 @@ from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.commands import level_of
 from raftudp.core.store.restores.commands import BeginRestore, RestoreBlock, RestoreOperation
 from raftudp.errors import ClientError, NotDone
-from raftudp.formats.wire.client_messages import (
+from raftudp.formats.wire.admin_messages import (
     ForceLevel,
     OpenForRestore,
-    RefusalReason,
     RestoreAnswer,
     RestoreRequest,
 )
+from raftudp.formats.wire.client_messages import RefusalReason
 
 BLOCKS_AT_A_TIME: Final = 4
 """While one block is sent, others are replicated, written and applied."""

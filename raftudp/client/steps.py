@@ -18,17 +18,14 @@ from raftudp.client.results import Administered, Fetched, Reported, ServerReport
 from raftudp.common.clock import monotonic_us
 from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.errors import ClientError
-from raftudp.formats.wire.client_messages import (
-    Backup,
-    BackupNoted,
-    BackupSaved,
+from raftudp.formats.wire.admin_messages import (
     CreateCluster,
     ForceSkip,
-    MemberBackup,
     OpenCluster,
     RecoverEpoch,
     SkipCommand,
 )
+from raftudp.formats.wire.client_messages import Backup, BackupNoted, BackupSaved, MemberBackup
 
 
 class AdminSteps:

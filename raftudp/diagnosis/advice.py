@@ -7,9 +7,10 @@
 from __future__ import annotations
 
 from raftudp.diagnosis import commands
-from raftudp.diagnosis.commands import CommandLine, Places, Prompt, Subject
+from raftudp.diagnosis.commands import CommandLine, Subject
 from raftudp.diagnosis.failed_request import Condition
 from raftudp.diagnosis.finding import Case
+from raftudp.diagnosis.places import Places, Prompt
 from raftudp.formats.wire import replica_states
 
 RUN_AGAIN = "Run the same command again."

@@ -1,50 +1,15 @@
-"""Where the user types, and the commands to copy."""
+"""The commands to copy."""
 
 import shlex
 from collections.abc import Iterable, Sequence
-from enum import Enum
 from typing import Final, NamedTuple, TypeAlias
 
+from raftudp.diagnosis.places import NOWHERE, Places, Prompt
 from raftudp.system.kubernetes.pod_names import set_and_ordinal
 from raftudp.system.network.addresses import is_short_form
 
-CLIENT_POD: Final = "c1"
-"""The pod that the manifests create for clients. It is named only where it is known to exist."""
-
-
 NamedAddresses: TypeAlias = Sequence[tuple[str, str]]
 """The name and `host:port` of each server."""
-
-
-class Prompt(Enum):
-    """Where the user types the advised commands."""
-
-    TERMINAL = "terminal"
-    SHELL = "raftudp-shell"
-    SHELL_OF_UP = "raftudp up"
-    """The shell that `raftudp up` opens. It also has `init` and `recover`."""
-
-
-class Places(NamedTuple):
-    """The paths of a cluster's files, for commands. None if unknown."""
-
-    marker: str | None = None
-    key_file: str | None = None
-    known_in_pod: tuple[tuple[str, str], ...] | None = None
-    """Only on Kubernetes: the servers in the settings of `pod`. Commands run in that pod, whose
-    settings also have the key file and the marker file.
-    """
-    namespace: str | None = None
-    """Only on Kubernetes: the namespace of the cluster."""
-    pod: str = CLIENT_POD
-    """Only on Kubernetes: the pod in which commands run."""
-    prompt: Prompt = Prompt.TERMINAL
-    programs: str | None = None
-    """The directory of `raftudp`, if a new terminal does not find the program."""
-    servers_option: str = ""
-    """A shell's --servers. Empty under `raftudp up`, whose cluster is found without it."""
-    is_found_up: bool = False
-    """Whether a client has found a `raftudp up`, so that its user chose no address and no key."""
 
 
 class Site(NamedTuple):
@@ -64,7 +29,6 @@ class Subject(NamedTuple):
     cluster_id: bytes | None = None
 
 
-NOWHERE: Final = Places()
 NO_SITE: Final = Site((), NOWHERE)
 INIT: Final = "init"
 """Creates a cluster in the shell of `raftudp up`, also after a total loss."""

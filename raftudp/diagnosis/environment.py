@@ -7,7 +7,7 @@ import sys
 from collections.abc import Mapping
 
 from raftudp.common.user_files import absolute_path
-from raftudp.diagnosis.commands import CLIENT_POD, Places
+from raftudp.diagnosis.places import CLIENT_POD, Places
 from raftudp.errors import ConfigurationError
 from raftudp.system.kubernetes.config_map_names import CONFIG_MAP, namespace_of
 from raftudp.system.network.addresses import parse_named_servers

@@ -10,9 +10,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from raftudp.core.consensus.trace import Action
 from raftudp.diagnosis.backup_reports import BackupReport
 from raftudp.diagnosis.certificate_reports import CertificateReport, RefusedFile
-from raftudp.diagnosis.commands import NOWHERE, Places, Site
+from raftudp.diagnosis.commands import Site
+from raftudp.diagnosis.places import NOWHERE, Places
 from raftudp.diagnosis.reports import ServerReport
-from raftudp.formats.wire.client_messages import DiagnosisAnswer, HistoryAnswer, StatusAnswer
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
+from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.system.marker.content import MarkerContent, MarkerState
 
 if TYPE_CHECKING:  # these would delay the first error of a client

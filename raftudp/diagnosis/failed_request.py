@@ -5,7 +5,7 @@ from enum import Enum
 from typing import Final, NamedTuple, Protocol
 
 from raftudp.core.consensus.vocabulary import Cluster
-from raftudp.diagnosis.commands import Places
+from raftudp.diagnosis.places import Places
 from raftudp.errors import Diagnosis, NameNotResolved, NoAnswer
 
 

@@ -6,7 +6,8 @@ from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 from raftudp.common.sentences import Names
-from raftudp.diagnosis.commands import NO_SITE, CommandLine, Places, Prompt, Remedy, Site, Subject
+from raftudp.diagnosis.commands import NO_SITE, CommandLine, Remedy, Site, Subject
+from raftudp.diagnosis.places import Places, Prompt
 from raftudp.errors import Diagnosis
 
 

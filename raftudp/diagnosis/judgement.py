@@ -12,13 +12,7 @@ from raftudp.common.sizes import size_text
 from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Cluster, ServerId
 from raftudp.diagnosis import advice, plans, versions
 from raftudp.diagnosis.certificate_reports import CertificateReport
-from raftudp.diagnosis.commands import (
-    UNKNOWN_ADDRESS,
-    UNKNOWN_NAME,
-    Prompt,
-    Site,
-    start_command,
-)
+from raftudp.diagnosis.commands import UNKNOWN_ADDRESS, UNKNOWN_NAME, Site, start_command
 from raftudp.diagnosis.evidence import (
     UNHEARD_US,
     Evidence,
@@ -36,6 +30,7 @@ from raftudp.diagnosis.failed_request import (
 )
 from raftudp.diagnosis.finding import Case, Finding
 from raftudp.diagnosis.path_figures import ELECTION_TIMEOUT, LAG_BYTES, ROUND_TRIP
+from raftudp.diagnosis.places import Prompt
 from raftudp.diagnosis.restore_report import RestoreReport, restore_report
 from raftudp.diagnosis.stopped_machine import stopped_machine
 from raftudp.formats.wire import replica_states

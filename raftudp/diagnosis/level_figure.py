@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from raftudp.feature_level import LEVEL_SUPPORTED
 
 if TYPE_CHECKING:
-    from raftudp.formats.wire.client_messages import DiagnosisAnswer
+    from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 
 LOG_LEVEL: Final = "level"
 SUPPORTED_LEVEL: Final = "level_supported"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from raftudp.core.store.commands import UseMachine
-from raftudp.formats.wire.client_messages import DiagnosisAnswer
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 from raftudp.limits import STATUS_TEXT_BYTES_MAXIMUM
 
 _PREFIX: Final = "machine:"

@@ -9,7 +9,7 @@ from raftudp.limits import MIB
 
 if TYPE_CHECKING:
     from raftudp.core.consensus.outputs import ServerStatus
-    from raftudp.formats.wire.client_messages import DiagnosisAnswer
+    from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 
 ROUND_TRIP: Final = "round_trip_us"
 ELECTION_TIMEOUT: Final = "election_timeout_us"

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from raftudp.limits import STATUS_TEXT_BYTES_MAXIMUM
 
 if TYPE_CHECKING:
-    from raftudp.formats.wire.client_messages import DiagnosisAnswer
+    from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 
 _FILE: Final = "restore:"
 """The name of the file follows. The value is the progress in percent."""

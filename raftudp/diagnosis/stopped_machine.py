@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from raftudp.diagnosis.advice import MACHINE_STOPPED, SKIP
 from raftudp.diagnosis.commands import Site, client_command
 from raftudp.diagnosis.finding import Finding
-from raftudp.formats.wire.client_messages import DiagnosisAnswer
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 from raftudp.limits import STATUS_TEXT_BYTES_MAXIMUM
 
 _INDEX: Final = "machine_stopped_at"

@@ -437,7 +437,7 @@ static PyObject *decode_entry_pieces_received(Codec *codec, Reader *reader)
 
 /* ---- all messages */
 
-/* The type codes are those of formats/wire/server_decoders.py and formats/wire/client_decoders.py.
+/* The type codes are those of replication_decoders.py and client_decoders.py in formats/wire.
    `count` is that of the array: the type code and the fields. */
 static const struct {
     enum kind kind;

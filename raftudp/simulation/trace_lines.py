@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple, TypeAlias
 
-from raftudp.core.consensus.messages import AddressedMessage, AppendEntries, AppendEntriesResponse
+from raftudp.core.consensus.messages import AddressedMessage
+from raftudp.core.consensus.replication_messages import AppendEntries, AppendEntriesResponse
 from raftudp.core.consensus.trace import TraceEvent
 from raftudp.simulation.network.network import EncryptedPacket
 from raftudp.simulation.network.transport import RequestPacket

@@ -8,7 +8,7 @@ from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, NamedTuple
 
 from raftudp.client.calls import TIMEOUT_S
-from raftudp.diagnosis.commands import NOWHERE, Places, kubectl_command
+from raftudp.diagnosis.places import NOWHERE, Places
 from raftudp.errors import NotDone
 from raftudp_shell.arguments import YES, Node, WrongUsage
 from raftudp_shell.command_results import CommandResult, LongResult
@@ -67,6 +67,8 @@ class CommandContext(NamedTuple):
 
     def in_terminal(self) -> str:
         """`raftudp` and its options, as they reach this cluster from another terminal."""
+        from raftudp.diagnosis.commands import kubectl_command
+
         places = self.places
         if places.known_in_pod is not None:
             return kubectl_command(places.namespace, "exec", "-i", places.pod, "--", "raftudp")

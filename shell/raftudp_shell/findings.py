@@ -7,9 +7,9 @@ from collections.abc import Collection, Sequence
 from pathlib import Path
 
 from raftudp.client.inspection.explanation import gather
-from raftudp.diagnosis.commands import Places, Prompt
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.judgement import Voters, judge
+from raftudp.diagnosis.places import Places, Prompt
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.errors import RaftudpError
 from raftudp.operations.local.process_evidence import process_evidence

@@ -10,12 +10,8 @@ from raftudp.client.results import ServerReport
 from raftudp.core.consensus.trace import Action
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.judgement import differing_machines, reported_restore
-from raftudp.formats.wire.client_messages import (
-    DiagnosisAnswer,
-    HistoryAnswer,
-    PastEvent,
-    StatusAnswer,
-)
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer, PastEvent
+from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp_shell.texts import visible
 
 BOLD: Final = "1"

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from raftudp.client.client_base import begin_anew, follow_up, is_unrelated_up
 from raftudp.client.results import ServerReport
 from raftudp.common.connection import up_at
-from raftudp.diagnosis.commands import Places, Prompt
+from raftudp.diagnosis.places import Places, Prompt
 from raftudp.errors import NotDone
 from raftudp_shell.command_results import CommandResult, ExitStatus, FailedCommand
 

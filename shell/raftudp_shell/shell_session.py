@@ -14,8 +14,8 @@ from raftudp.client.calls import TIMEOUT_S
 from raftudp.common.connection import ConnectionSettings, is_found_up
 from raftudp.common.start import start_collecting
 from raftudp.common.user_text import Chunks, read_lines
-from raftudp.diagnosis.commands import NOWHERE, Places, Prompt
 from raftudp.diagnosis.environment import places_of, programs_directory
+from raftudp.diagnosis.places import NOWHERE, Places, Prompt
 from raftudp.errors import TextError
 from raftudp.system.kubernetes.config_map_names import namespace_of
 from raftudp.system.network.addresses import parse_named_servers

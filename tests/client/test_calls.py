@@ -10,7 +10,8 @@ from raftudp.client import calls
 from raftudp.client.results import Replied, Value
 from raftudp.core.store.commands import CHANGED, RESTORED, Call, RestoreMachine
 from raftudp.errors import ClientError, InvalidRequest, NotDone
-from raftudp.formats.wire.client_messages import Admin, LeaderHint, RefusalReason
+from raftudp.formats.wire.admin_messages import Admin
+from raftudp.formats.wire.client_messages import LeaderHint, RefusalReason
 from raftudp.limits import CALL_BYTES_MAXIMUM
 from tests.client.world import RECOVERED, SECOND, World, expect, ignores, refuses
 

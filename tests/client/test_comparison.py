@@ -9,7 +9,7 @@ import pytest
 from raftudp.client.inspection.comparison import Comparison, ComparisonProgress
 from raftudp.client.results import ServerReport
 from raftudp.errors import NoAnswer
-from raftudp.formats.wire.client_messages import DigestAnswer
+from raftudp.formats.wire.admin_messages import DigestAnswer
 from tests.shell.fakes import ADDRESSES, CLUSTER, FakeCluster
 
 SERVERS = list(ADDRESSES.values())

@@ -6,7 +6,8 @@ from raftudp.core.store.commands import Put
 from raftudp.core.store.restores.commands import CancelRestore
 from raftudp.errors import ClientError, NotDone
 from raftudp.feature_level import RESTORES
-from raftudp.formats.wire.client_messages import Admin, Hello, LeaderHint, RaiseLevel, RefusalReason
+from raftudp.formats.wire.admin_messages import Admin, RaiseLevel
+from raftudp.formats.wire.client_messages import Hello, LeaderHint, RefusalReason
 from tests.client.world import RECOVERED, SECOND, World, expect, ignores, refuses
 
 CANCEL = CancelRestore()

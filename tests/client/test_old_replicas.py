@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.client import calls
+from raftudp.client import admin_calls, calls
 from raftudp.client.inspection.levels import feature_level_of
 from raftudp.client.keys.watches import new_watch
 from raftudp.client.requests import (
@@ -20,6 +20,7 @@ from raftudp.core.store.commands import Put
 from raftudp.diagnosis.versions import unusable_cluster
 from raftudp.errors import ClientError, NotDone
 from raftudp.feature_level import FLOOR
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as wire
 from raftudp.formats.wire.replica_states import CATCHING_UP
 from tests.client.world import (
@@ -51,7 +52,7 @@ def test_reads_and_writes_raise_no_level() -> None:
     expect(world.ask(new_watch("", 1).next_request(1)), RangeKeys)
     for operation in (PUT, calls.put("lock", "1", 5), Put(bytes(2_000), b"")):
         expect(world.ask(operation), Written)
-    assert not world.received(wire.Admin)
+    assert not world.received(admin_wire.Admin)
 
 
 @pytest.mark.parametrize("version", ["0.6.0", "0.7.0", "0.8.0"])
@@ -71,7 +72,7 @@ def test_nothing_is_written_before_the_version_is_known(version: str) -> None:
         ListKeys(),
         ListKeys(stale=True),
         ReadChanges(b"", CLUSTER, 0, 0),
-        calls.RAISE_LEVEL,
+        admin_calls.RAISE_LEVEL,
     ],
 )
 def test_older_replicas_are_named_at_once(operation: ClientOperation) -> None:
@@ -79,7 +80,7 @@ def test_older_replicas_are_named_at_once(operation: ClientOperation) -> None:
     world = below_the_floor("0.6.0")
     for _ in range(3):
         expect(world.ask(operation, SECOND // 2), NotDone, "runs 0.6.0", "Install 0.9.0")
-    assert not world.received(wire.Admin) and world.state.machine.get(b"k") is None
+    assert not world.received(admin_wire.Admin) and world.state.machine.get(b"k") is None
     world.run_for(SECOND)
     for replica in world.replicas.values():
         replica.restart()
@@ -87,11 +88,13 @@ def test_older_replicas_are_named_at_once(operation: ClientOperation) -> None:
     assert not isinstance(world.ask(operation), ClientError)
 
 
-@pytest.mark.parametrize("action", [wire.ForceLevel(FLOOR + 1), wire.OpenForRestore(CLUSTER)])
-def test_older_replicas_are_named_to_a_restore(action: wire.AdminAction) -> None:
+@pytest.mark.parametrize(
+    "action", [admin_wire.ForceLevel(FLOOR + 1), admin_wire.OpenForRestore(CLUSTER)]
+)
+def test_older_replicas_are_named_to_a_restore(action: admin_wire.AdminAction) -> None:
     """They can't decode its requests, so it would wait for its whole timeout."""
     world = below_the_floor("0.8.0")
-    world.change(script=for_kind(wire.Admin, lambda _: []))
+    world.change(script=for_kind(admin_wire.Admin, lambda _: []))
     expect(world.ask(Administer(None, action), SECOND // 2), NotDone, "runs 0.8.0")
 
 
@@ -132,5 +135,5 @@ def test_an_older_follower_stops_no_gateway(version: str) -> None:
 def test_an_empty_replica_does_not_know_the_level() -> None:
     """When a rollout has stopped, no other one tells a level."""
     status = next(iter(World().replicas.values())).status(0)._replace(cluster=None)
-    told = {"a:1": wire.DiagnosisAnswer(0, (), "", (("level", 0),))}
+    told = {"a:1": admin_wire.DiagnosisAnswer(0, (), "", (("level", 0),))}
     assert feature_level_of([ServerReport("a:1", "a", status, None)], told).level is None

@@ -27,6 +27,7 @@ from raftudp.core.store.keys.range_reads import WINDOW_KEYS
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import Compacted, FutureRevision, NoAnswer
 from raftudp.formats.encoding.records import decode_command
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as wire
 from raftudp.limits import KEY_BYTES_MAXIMUM
 from tests.client.world import MS, World, expect, for_kind
@@ -97,7 +98,7 @@ def test_a_list_shows_one_moment(level: int, wanted: ListKeys) -> None:
     world.before_each_read(world.shuffle)
     for _ in range(8):
         world.listing(wanted)
-    assert not world.received(wire.Admin)
+    assert not world.received(admin_wire.Admin)
 
 
 def test_a_list_continues_at_the_next_leader() -> None:

@@ -6,11 +6,12 @@ from typing import get_args
 
 import pytest
 
-from raftudp.client import calls
+from raftudp.client import admin_calls
 from raftudp.client.requests import AskMachine, ClientOperation, ListKeys, Question, ReadChanges
 from raftudp.client.results import Changes
-from raftudp.client.session.request_table import REQUESTS
+from raftudp.client.session.request_table import REQUESTS, admin_requests
 from raftudp.errors import ClientError, NotDone
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as wire
 from tests.client.world import CLUSTER, NOBODY, SECOND, World
 
@@ -19,14 +20,15 @@ OPERATIONS = [
     AskMachine(b"?"),
     ReadChanges(b"", CLUSTER, 0, 0),
     Question(wire.Backup(0, bytes(16), 0)),
-    Question(wire.DigestRequest(0, 1), "host-1:6000"),
-    calls.transfer(None),
+    Question(admin_wire.DigestRequest(0, 1), "host-1:6000"),
+    admin_calls.transfer(None),
 ]
 
 
 def test_each_request_has_a_row() -> None:
     """Parts only carry other requests."""
-    assert set(get_args(wire.Request)) - set(REQUESTS) == {
+    assert set(get_args(admin_wire.RequestOfAdmin)) == set(admin_requests())
+    assert set(get_args(wire.OrdinaryRequest)) - set(REQUESTS) == {
         wire.Part,
         wire.PartsArrived,
         wire.UnknownRequest,

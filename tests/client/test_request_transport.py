@@ -12,7 +12,7 @@ from raftudp.client.session.timers import Timers
 from raftudp.core.congestion.runs import cut_runs
 from raftudp.formats.wire.client_messages import Part, Write
 from raftudp.formats.wire.codec import decode_request, encode_request
-from raftudp.formats.wire.compat.messages import PACED, PartsReceived
+from raftudp.formats.wire.compat.parts import PACED, PartsReceived
 from raftudp.formats.wire.part_sender import OutgoingParts
 from raftudp.limits import BODY_BYTES_MINIMUM, PART_BYTES_OVERHEAD, TRANSFER_SILENCE_US
 from tests.client.world import CLUSTER, SECOND

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from raftudp import AsyncClient, Client, Item
-from raftudp.formats.wire.client_messages import ForceSkip, SkipCommand
+from raftudp.formats.wire.admin_messages import ForceSkip, SkipCommand
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 pytestmark = pytest.mark.timeout(60)

@@ -4,20 +4,19 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.client import calls
+from raftudp.client import admin_calls, calls
 from raftudp.client.requests import Administer
 from raftudp.client.results import Administered
 from raftudp.core.consensus.vocabulary import Member, Membership
 from raftudp.errors import NotDone, OutcomeUnknown
-from raftudp.formats.wire.client_messages import (
+from raftudp.formats.wire.admin_messages import (
     Admin,
-    Answer,
     ChallengeRequest,
     CreateCluster,
     ForceSkip,
-    RefusalReason,
     SkipCommand,
 )
+from raftudp.formats.wire.client_messages import Answer, RefusalReason
 from tests.client.world import (
     CLUSTER,
     MS,
@@ -30,8 +29,8 @@ from tests.client.world import (
     refusal_of,
 )
 
-ADD, REMOVE = calls.add_member("ss-2"), calls.remove_member("ss-2")
-TRANSFER = calls.transfer("ss-2")
+ADD, REMOVE = admin_calls.add_member("ss-2"), admin_calls.remove_member("ss-2")
+TRANSFER = admin_calls.transfer("ss-2")
 MEMBERSHIP = Membership((Member("ss-1", "host-1:6000", b"i" * 16),))
 OPEN_ATTEMPT_MS = 20
 """After so long the first leader has got the request."""
@@ -76,7 +75,7 @@ def test_a_request_goes_to_the_leader(operation: Administer) -> None:
 @pytest.mark.parametrize(
     ("operation", "reason", "text"),
     [
-        (calls.transfer(None), RefusalReason.NO_TARGET, "can become the leader"),
+        (admin_calls.transfer(None), RefusalReason.NO_TARGET, "can become the leader"),
         (REMOVE, RefusalReason.UNSAFE, "caught up"),
     ],
 )
@@ -152,7 +151,7 @@ def test_an_answer_that_comes_late_ends_the_request() -> None:
 def test_leadership_is_not_transferred_twice() -> None:
     """The answer of the first leader is lost, and the next one leads because of the request."""
     world = World()
-    handle = ask_two_leaders(world, calls.transfer("ss-1"), None, RefusalReason.NO_TARGET)
+    handle = ask_two_leaders(world, admin_calls.transfer("ss-1"), None, RefusalReason.NO_TARGET)
     world.run_for(2 * SECOND)
     assert handle not in world.completed
     world["ss-0"].script = lambda _: None
@@ -164,7 +163,7 @@ def test_leadership_is_not_transferred_twice() -> None:
     ("operation", "reason"),
     [
         (TRANSFER, RefusalReason.NOT_LEADER),
-        (calls.remove_member("ss-0"), RefusalReason.TRANSFERRING),
+        (admin_calls.remove_member("ss-0"), RefusalReason.TRANSFERRING),
     ],
 )
 def test_a_request_goes_to_the_next_leader(operation: Administer, reason: RefusalReason) -> None:

@@ -84,8 +84,8 @@ def test_the_watches_of_etcd_s_api_ask_the_leader() -> None:
     """Also if another replica has answered before. The leader knows first of a commit."""
     world = changed()
     world.session._search.leader, leader = None, world.session._search.leader
-    while world.ask(read()) and world.session._watched.current is leader:
-        world.session._watched.current = None
+    while world.ask(read()) and (watched := world.session._watched) and watched.current is leader:
+        watched.current = None
     world.session._search.leader = leader
     request = read(3)._replace(range=WatchedRange(b"a", b""))
     for replica in world.replicas.values():

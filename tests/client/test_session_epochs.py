@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.client import calls
+from raftudp.client import admin_calls, calls
 from raftudp.client.keys.transactions import put_with_lease
 from raftudp.client.locks.lock_progress import key_of
 from raftudp.client.passing_errors import is_passing
@@ -170,7 +170,7 @@ def test_a_recovery_that_is_not_open_ends_the_older_epoch() -> None:
     world = opened()
     world.change("ss-1", cluster=RECOVERED)
     world["ss-1"].is_open = False
-    world.ask(calls.stop("host-1:6000"))
+    world.ask(admin_calls.stop("host-1:6000"))
     assert world.session.epoch == 2
     expect(world.ask(Get(b"first"), SECOND), NoAnswer, reason="not-open")
 

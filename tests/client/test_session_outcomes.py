@@ -41,7 +41,7 @@ from raftudp.formats.wire.client_messages import (
     WriteResult,
 )
 from raftudp.formats.wire.codec import decode_request, encode_answer
-from raftudp.formats.wire.compat.messages import PartsReceived
+from raftudp.formats.wire.compat.parts import PartsReceived
 from tests.client.world import (
     CLUSTER,
     FOREIGN,

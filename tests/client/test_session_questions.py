@@ -9,19 +9,21 @@ from raftudp.client.results import Administered, Found, Listing
 from raftudp.core.store.commands import Put
 from raftudp.core.store.keys.items import Item
 from raftudp.errors import ClientError, DecodeError, NoAnswer, NotDone, OutcomeUnknown
-from raftudp.formats.wire.client_messages import (
+from raftudp.formats.wire.admin_messages import (
     Admin,
-    Answer,
     ChallengeRequest,
     DigestAnswer,
     DigestRequest,
+    Stop,
+)
+from raftudp.formats.wire.client_messages import (
+    Answer,
     GetResult,
     RangePages,
     ReadAnswer,
     RefusalReason,
     Status,
     StatusAnswer,
-    Stop,
 )
 from raftudp.formats.wire.codec import encode_answer
 from raftudp.limits import KEY_BYTES_MAXIMUM, LIST_ITEMS_MAXIMUM

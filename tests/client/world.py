@@ -25,39 +25,42 @@ from raftudp.core.store.keys.commands import Failure, Page
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.user_machine.runner import MachineRunner
 from raftudp.core.store.work import finish
-from raftudp.diagnosis.commands import Places
+from raftudp.diagnosis.places import Places
 from raftudp.errors import ClientError
 from raftudp.feature_level import FLOOR
 from raftudp.formats.encoding.changes import encode_page
 from raftudp.formats.encoding.records import decode_command, encode_command
-from raftudp.formats.wire.client_messages import (
-    PROTOCOL,
-    AddressAnswer,
-    AddressRequest,
+from raftudp.formats.wire.admin_messages import (
     Admin,
     AdminAnswer,
-    Answer,
-    Ask,
-    AskAnswer,
-    Called,
     ChallengeAnswer,
     ChallengeRequest,
     DiagnosisAnswer,
     DiagnosisRequest,
     DigestAnswer,
     DigestRequest,
+    HistoryAnswer,
+    HistoryRequest,
+    RaiseLevel,
+    StartMachine,
+)
+from raftudp.formats.wire.client_messages import (
+    PROTOCOL,
+    AddressAnswer,
+    AddressRequest,
+    Answer,
+    Ask,
+    AskAnswer,
+    Called,
     GetResult,
     Hello,
     HelloAnswer,
-    HistoryAnswer,
-    HistoryRequest,
     LeaderHint,
     LifetimeAnswer,
     LifetimeRequest,
     LockWait,
     Part,
     PartsArrived,
-    RaiseLevel,
     RangePage,
     RangePages,
     Read,
@@ -66,7 +69,6 @@ from raftudp.formats.wire.client_messages import (
     Request,
     RequestRefused,
     SessionOpened,
-    StartMachine,
     Status,
     StatusAnswer,
     Watch,
@@ -77,7 +79,7 @@ from raftudp.formats.wire.client_messages import (
     WriteResult,
 )
 from raftudp.formats.wire.codec import decode_request, encode_answer, encode_request
-from raftudp.formats.wire.compat.messages import PartsReceived
+from raftudp.formats.wire.compat.parts import PartsReceived
 from raftudp.limits import (
     BODY_BYTES_MINIMUM,
     PART_BYTES_OVERHEAD,

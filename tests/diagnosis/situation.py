@@ -10,8 +10,9 @@ from raftudp.core.consensus.trace import Action
 from raftudp.core.consensus.vocabulary import Membership
 from raftudp.diagnosis.advice import UNRESOLVED
 from raftudp.diagnosis.certificate_reports import CertificateReport, RefusedFile
-from raftudp.diagnosis.commands import Places, Prompt
+from raftudp.diagnosis.places import Places, Prompt
 from raftudp.errors import FoundingError, NameNotResolved, NoAnswer
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as wire
 from raftudp.limits import CERTIFICATE_REPORT_PREFIX
 from raftudp.operations.local.process_failure import ProcessFailure
@@ -141,23 +142,27 @@ class Situation(FakeCluster):
         names = {} if "unnamed" in self.options else {a: n for n, a in ADDRESSES.items()}
         return sorted(one._replace(name=names.get(one.server, one.name)) for one in reports)
 
-    def ask_diagnosis(self, servers: Iterable[str]) -> dict[str, wire.DiagnosisAnswer]:
-        heard = tuple(wire.Heard(name, int(us)) for name, us in self.having("heard_us").items())
+    def ask_diagnosis(self, servers: Iterable[str]) -> dict[str, admin_wire.DiagnosisAnswer]:
+        heard = tuple(
+            admin_wire.Heard(name, int(us)) for name, us in self.having("heard_us").items()
+        )
         return {
-            ADDRESSES[name]: wire.DiagnosisAnswer(
+            ADDRESSES[name]: admin_wire.DiagnosisAnswer(
                 1,
                 heard,
                 words.get("lookup", ""),
-                tuple(wire.Figure(word, int(words[word])) for word in FIGURES & words.keys()),
+                tuple(admin_wire.Figure(word, int(words[word])) for word in FIGURES & words.keys()),
             )
             for name, words in self.servers.items()
             if ADDRESSES[name] in servers
         }
 
-    def ask_history(self, servers: Iterable[str]) -> dict[str, wire.HistoryAnswer]:
-        event = wire.PastEvent(0, Action.REFUSE_VOTE, 2, "ss-1", "its log is older")
+    def ask_history(self, servers: Iterable[str]) -> dict[str, admin_wire.HistoryAnswer]:
+        event = admin_wire.PastEvent(0, Action.REFUSE_VOTE, 2, "ss-1", "its log is older")
         return {
-            ADDRESSES[name]: wire.HistoryAnswer(1, 4, 1, (), (event._replace(ago_us=int(us)),))
+            ADDRESSES[name]: admin_wire.HistoryAnswer(
+                1, 4, 1, (), (event._replace(ago_us=int(us)),)
+            )
             for name, us in self.having("refused_us").items()
         }
 

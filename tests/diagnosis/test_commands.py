@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from raftudp.diagnosis import commands
-from raftudp.diagnosis.commands import NamedAddresses, Places, Site, Subject
+from raftudp.diagnosis.commands import NamedAddresses, Site, Subject
 from raftudp.diagnosis.environment import places_of, pod_for_commands
+from raftudp.diagnosis.places import Places
 
 MARKER = "configmap:raft/raftudp-marker"
 KEY_FILE = "/etc/raftudp/key/key"

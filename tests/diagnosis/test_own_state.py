@@ -6,9 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftudp.diagnosis.commands import NOWHERE, Site
+from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.failed_request import LEADER_MISSED_US
 from raftudp.diagnosis.own_state import OwnStateJudge
+from raftudp.diagnosis.places import NOWHERE
 from raftudp.server.runtime.log.telemetry import Telemetry
 from raftudp.server.runtime.marker_file.marker_watch import MarkerWatch
 from tests.server.runtime.server_statuses import LEADER as ALONE

@@ -10,7 +10,12 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from raftudp import limits
-from raftudp.core.consensus import messages as m
+from raftudp.core.consensus.replication_messages import (
+    AppendEntries,
+    AppendEntriesResponse,
+    EntryPiece,
+    EntryPiecesReceived,
+)
 from raftudp.core.consensus.vocabulary import Entry, EntryKind
 from raftudp.core.store.commands import Outcome
 from raftudp.core.store.keys.commands import Failure, Page
@@ -38,10 +43,10 @@ COMMON = [
     (Kind.ANSWER, w.ReadAnswer(9, (w.GetResult(1, b"value", 4), w.GetResult(2, None, 0)))),
     (Kind.ANSWER, w.Part(2**50, 1, 2, 9, b"data")),
     (Kind.ANSWER, w.RangePage(1, Failure.NONE, 7, 9, b"a", PAGE, False, True)),
-    (Kind.SERVER, m.AppendEntries(4, 1, 9, 3, 8, (Entry(3, EntryKind.COMMAND, b"data"),) * 30)),
-    (Kind.SERVER, m.AppendEntriesResponse(4, 1, True, 10, 0, 0, 0)),
-    (Kind.SERVER, m.EntryPiece(4, 1, 9, 3, 8, 4, 14, 4, 2, b"data")),
-    (Kind.SERVER, m.EntryPiecesReceived(4, 1, 9, 4, (0, 2, 3, 4))),
+    (Kind.SERVER, AppendEntries(4, 1, 9, 3, 8, (Entry(3, EntryKind.COMMAND, b"data"),) * 30)),
+    (Kind.SERVER, AppendEntriesResponse(4, 1, True, 10, 0, 0, 0)),
+    (Kind.SERVER, EntryPiece(4, 1, 9, 3, 8, 4, 14, 4, 2, b"data")),
+    (Kind.SERVER, EntryPiecesReceived(4, 1, 9, 4, (0, 2, 3, 4))),
     (Kind.REQUEST, w.Part(2**50, 1, 2, 9, b"data")),
     (Kind.REQUEST, w.PartsArrived((w.ArrivedParts(2**62, b"\x05"),) * 2)),
     (Kind.ANSWER, w.PartsArrived((w.ArrivedParts(2**62, b"\x05"),))),

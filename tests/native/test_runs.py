@@ -17,7 +17,7 @@ from raftudp.core.congestion.runs import (
     datagram_count,
     split_segments,
 )
-from raftudp.core.consensus.messages import EntryPiece, InstallSnapshot
+from raftudp.core.consensus.replication_messages import EntryPiece, InstallSnapshot
 from raftudp.formats.wire import batches
 from raftudp.formats.wire.client_messages import Part
 from raftudp.formats.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind

@@ -27,17 +27,10 @@ from raftudp.client.results import (
 )
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.core.store.keys.items import Item
-from raftudp.diagnosis.commands import NOWHERE, Places
+from raftudp.diagnosis.places import NOWHERE, Places
 from raftudp.errors import ClientError, NoAnswer
-from raftudp.formats.wire.client_messages import (
-    DiagnosisAnswer,
-    Figure,
-    Follower,
-    HistoryAnswer,
-    LeaderHint,
-    LogEntry,
-    StatusAnswer,
-)
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer, Figure, HistoryAnswer, LogEntry
+from raftudp.formats.wire.client_messages import Follower, LeaderHint, StatusAnswer
 from raftudp.operations.administration.administrative_command import Confirm
 from raftudp.operations.administration.cluster_creation import CreatedCluster
 from raftudp.operations.administration.quorum_recovery import Recovered

@@ -7,7 +7,7 @@ from datetime import datetime
 import pytest
 
 from raftudp.core.consensus.trace import Action
-from raftudp.formats.wire.client_messages import DiagnosisAnswer, Figure, HistoryAnswer, PastEvent
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer, Figure, HistoryAnswer, PastEvent
 from raftudp_shell.live_view import LiveView
 from tests.shell.fakes import ADDRESSES, FakeCluster
 

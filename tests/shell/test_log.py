@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.formats.wire.client_messages import LogEntry, SummarisedEntry
+from raftudp.formats.wire.admin_messages import LogEntry, SummarisedEntry
 from raftudp_shell.command_results import ExitStatus
 from tests.shell.fakes import Captured, FakeCluster, printed_json, run
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from raftudp.core.store.keys.items import Item
-from raftudp.diagnosis.commands import Places
+from raftudp.diagnosis.places import Places
 from raftudp.operations.administration.quorum_recovery import Recovered
 from raftudp_shell.command_results import CommandResult, ExitStatus
 from raftudp_shell.line_runner import Runner

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from raftudp.core.consensus.vocabulary import Membership
-from raftudp.diagnosis.commands import Places
+from raftudp.diagnosis.places import Places
 from raftudp.system.marker.content import MarkerContent, MarkerState
 from raftudp.system.marker.file_marker import FileMarker
 from tests.shell.fakes import CLUSTER, MEMBERSHIP, Captured, FakeCluster, printed, run

@@ -9,7 +9,7 @@ import pytest
 
 from raftudp.client.results import ServerReport
 from raftudp.core.consensus.vocabulary import Member, Membership
-from raftudp.diagnosis.commands import Places
+from raftudp.diagnosis.places import Places
 from raftudp.errors import NotDone, OutcomeUnknown
 from raftudp.formats.wire.client_messages import Follower
 from raftudp_shell.arguments import CommandCall, parse

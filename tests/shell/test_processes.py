@@ -7,7 +7,7 @@ import json
 import pytest
 
 from raftudp.core.consensus.vocabulary import Membership
-from raftudp.diagnosis.commands import Places
+from raftudp.diagnosis.places import Places
 from raftudp_shell.command_results import ExitStatus
 from tests.shell.fakes import (
     MEMBERSHIP,

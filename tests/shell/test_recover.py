@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from raftudp.diagnosis.commands import Places, Prompt
+from raftudp.diagnosis.places import Places, Prompt
 from raftudp.errors import NoAnswer
 from raftudp_shell.command_results import ExitStatus
 from tests.shell.fakes import CLUSTER, Captured, FakeCluster, FakeProcessManager, run

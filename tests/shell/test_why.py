@@ -9,8 +9,8 @@ import pytest
 from raftudp.client.session.roster import Roster
 from raftudp.diagnosis.advice import QUORUM_LOST
 from raftudp.diagnosis.certificate_reports import CertificateReport
-from raftudp.diagnosis.commands import Places, Prompt
 from raftudp.diagnosis.failed_request import Condition
+from raftudp.diagnosis.places import Places, Prompt
 from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
 from raftudp.limits import CERTIFICATE_REPORT_PREFIX
 from raftudp.operations.local.process_failure import ProcessFailure

@@ -13,7 +13,7 @@ import pytest
 from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.core.store.commands import Put
 from raftudp.diagnosis.path_figures import ROUND_TRIP, follower_losses, path_figures
-from raftudp.formats.wire.client_messages import DiagnosisAnswer, Figure
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer, Figure
 from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.simulation.environment.links import Uplink
 from raftudp.simulation.network.transport import PlainTransport

@@ -15,7 +15,7 @@ from raftudp.core.consensus.vocabulary import EntryKind
 from raftudp.core.store.commands import CallAnswer
 from raftudp.core.store.user_machine.own_machine import OwnMachine
 from raftudp.errors import ClientError
-from raftudp.formats.wire.client_messages import SkipCommand
+from raftudp.formats.wire.admin_messages import SkipCommand
 from raftudp.simulation.checks.violations import Violation
 from raftudp.simulation.settings import Settings
 from raftudp.simulation.users.operators import Operator

@@ -25,7 +25,7 @@ from raftudp.common.clock import monotonic_us
 from raftudp.core.congestion.path import NEVER
 from raftudp.core.congestion.runs import Run, split_segments
 from raftudp.core.consensus.vocabulary import Cluster, ServerId
-from raftudp.diagnosis.commands import Places
+from raftudp.diagnosis.places import Places
 from raftudp.errors import NotDone, RemoteError
 from raftudp.formats.wire.batches import decrypt_batch, encrypt_requests
 from raftudp.formats.wire.client_messages import (

@@ -16,7 +16,7 @@ from raftudp.client.requests import Question, TimedQuestions
 from raftudp.client.results import ServerReport, Value
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError, NoAnswer
-from raftudp.formats.wire.client_messages import DigestAnswer, DigestRequest
+from raftudp.formats.wire.admin_messages import DigestAnswer, DigestRequest
 from raftudp.version import parse_reported_version
 
 ANSWER_TIMEOUT_S: Final = 1.0

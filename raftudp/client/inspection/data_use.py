@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from raftudp.common.sizes import size_text
-from raftudp.formats.wire.client_messages import DiagnosisAnswer
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 
 NEARLY_FULL_PERCENT = 80
 

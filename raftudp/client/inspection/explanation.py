@@ -14,15 +14,15 @@ from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.advice import ELECTION
 from raftudp.diagnosis.backup_reports import decode_backups
 from raftudp.diagnosis.certificate_reports import decode_refused, decode_reports
-from raftudp.diagnosis.commands import Places
 from raftudp.diagnosis.evidence import Evidence, LocalProcesses
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.judgement import judge
+from raftudp.diagnosis.places import Places
 from raftudp.diagnosis.reports import Explanation, ServerReport
 from raftudp.diagnosis.scaled_down import with_missing_pods
 from raftudp.diagnosis.server_lines import explanation_of
 from raftudp.errors import ClientError, ConfigurationError, FoundingError, KubernetesError
-from raftudp.formats.wire.client_messages import DiagnosisAnswer, HistoryAnswer
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
 from raftudp.limits import CERTIFICATE_REPORT_PREFIX, CERTIFICATE_REPORTS_MAXIMUM
 from raftudp.system.kubernetes.api import KubernetesApi
 from raftudp.system.kubernetes.config_map_names import namespace_of

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from raftudp.client.results import FeatureLevel, ServerReport
 from raftudp.diagnosis.level_figure import log_level, outdated
 from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
-from raftudp.formats.wire.client_messages import DiagnosisAnswer
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 
 
 def feature_level_of(

@@ -7,7 +7,8 @@ from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import ServerReport
 from raftudp.diagnosis.path_figures import datagram_bytes, follower_losses
 from raftudp.diagnosis.restore_report import restore_report
-from raftudp.formats.wire.client_messages import DiagnosisAnswer, Follower, StatusAnswer
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer
+from raftudp.formats.wire.client_messages import Follower, StatusAnswer
 
 
 def status_fields(report: ServerReport, diagnosis: DiagnosisAnswer | None) -> JsonObject:

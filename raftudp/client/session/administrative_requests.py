@@ -12,33 +12,36 @@ asked again until the caller's time is over. Everything else is *unknown*.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple
 
 from raftudp.client.requests import Administer
-from raftudp.client.results import Administered
+from raftudp.client.results import Administered, Value
 from raftudp.client.session.pending import PendingRequest, Submission
 from raftudp.client.session.refusals import NOT_THE_LEADER, OF_VERSIONS, RETRY_LATER, refusal_text
-from raftudp.client.session.request_table import REQUESTS
+from raftudp.client.session.request_table import kind_of
 from raftudp.client.session.response_timer import ResponseTimer
 from raftudp.client.session.roster import AnswerSource, KnownServer
-from raftudp.errors import NoAnswer, NotDone, OutcomeUnknown
-from raftudp.formats.wire.client_messages import (
+from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
+from raftudp.formats.wire.admin_messages import (
     AddMember,
     Admin,
     AdminAction,
     AdminAnswer,
-    Answer,
     ChallengeAnswer,
     ChallengeRequest,
+    ForceLevel,
     ForceSkip,
-    RefusalReason,
+    OpenForRestore,
+    RaiseLevel,
     RemoveMember,
-    RequestRefused,
     SkipCommand,
+    StartMachine,
     Stop,
     Transfer,
 )
+from raftudp.formats.wire.client_messages import Answer, RefusalReason, RequestRefused
 
 
 class ActionAttempt:
@@ -77,7 +80,7 @@ class PendingAction(PendingRequest):
 
     def __init__(self, submission: Submission, operation: Administer, client_name: str) -> None:
         """Request IDs begin with `client_name`."""
-        super().__init__(submission, REQUESTS[Admin], operation.server)
+        super().__init__(submission, kind_of(Admin), operation.server)
         self.action = operation.action
         self._client_name = client_name
         self._is_challenge_due = True
@@ -98,6 +101,10 @@ class PendingAction(PendingRequest):
     def waits_for_leader(self) -> bool:
         # After the final refusal, only the processes of earlier attempts are asked.
         return self.is_for_leader and self._refusal is None
+
+    @property
+    def works_with_old_replicas(self) -> bool:
+        return not isinstance(self.action, RaiseLevel | ForceLevel | OpenForRestore | StartMachine)
 
     def send(self, now_us: int) -> None:
         """Send the attempts that are due, and ask for a challenge if one is needed."""
@@ -279,3 +286,27 @@ def _is_done_already(action: AdminAction, reason: RefusalReason) -> bool:
             return reason in (RefusalReason.UNKNOWN_MEMBER, RefusalReason.ALREADY_MEMBER)
         case _:
             return False
+
+
+class FeatureChange(PendingAction):
+    """Asks the leader to raise the feature level, or to use the state machine, for writes that
+    wait in `feature_gate`.
+    """
+
+    def __init__(
+        self,
+        submission: Submission,
+        action: AdminAction,
+        on_end: Callable[[FeatureChange, Value | ClientError], None],
+    ) -> None:
+        super().__init__(submission, Administer(None, action), "")
+        self._on_end = on_end
+
+    def _fail(self, why: NoAnswer | str) -> None:
+        # The writes that wait were not sent, whatever became of this request.
+        self.finish(NotDone("not done: ").because(why))
+
+    def finish(self, value: Value | ClientError) -> None:
+        """Tell the writes that wait."""
+        self.drop()
+        self._on_end(self, value)

@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from itertools import count
 from random import Random
-from typing import Final, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from raftudp.client.requests import (
     Administer,
@@ -34,17 +34,15 @@ from raftudp.client.requests import (
 )
 from raftudp.client.results import Replied, Value
 from raftudp.client.session.address_requests import AddressRequests
-from raftudp.client.session.administrative_requests import PendingAction
-from raftudp.client.session.change_requests import PendingChanges, WatchedServers
 from raftudp.client.session.leadership import LeaderSearch
 from raftudp.client.session.lock_endings import ENDING_US, LockEndings, wants_lock
 from raftudp.client.session.member_discovery import MemberDiscovery
 from raftudp.client.session.monotonic_reads import REVISION_FIELDS
 from raftudp.client.session.old_replicas import OldReplicas
-from raftudp.client.session.pending import PendingRequests, Submission
+from raftudp.client.session.pending import PendingRequest, PendingRequests, Submission
 from raftudp.client.session.questions import GetBatches, PendingGet, PendingQuestion
 from raftudp.client.session.read_ahead import ReadAhead
-from raftudp.client.session.request_table import SCOPES, Scope
+from raftudp.client.session.request_table import Scope, scope_of
 from raftudp.client.session.request_transport import Outgoing, RequestTransport
 from raftudp.client.session.response_timer import ResponseTimers
 from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
@@ -54,7 +52,7 @@ from raftudp.common.compat.releases import RECENT_PROTOCOL, is_too_old
 from raftudp.core.congestion.runs import Run
 from raftudp.core.store.commands import Outcome, Put, Transaction
 from raftudp.core.store.keys.commands import Increment, PlainPut, Txn
-from raftudp.diagnosis.commands import NOWHERE, Places
+from raftudp.diagnosis.places import NOWHERE, Places
 from raftudp.errors import ClientError, NoAnswer, NotDone
 from raftudp.formats.wire.client_messages import (
     AddressAnswer,
@@ -77,6 +75,9 @@ from raftudp.formats.wire.client_messages import (
 )
 from raftudp.formats.wire.codec import decode_answer, encode_request
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN, IDENTIFIER_BYTES
+
+if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
+    from raftudp.client.session.change_requests import WatchedServers
 
 Completion: TypeAlias = tuple[int, Value | ClientError]
 """The handle that `submit` returned for an operation that has ended, and its outcome."""
@@ -147,14 +148,14 @@ class Session:
         self._all_writes = [self._writes]
         """If the session of `_writes` is too full for a renewal, a second one comes before it."""
         self._gets = GetBatches(self._requests)
-        self._watched = WatchedServers(self._requests, random)
+        self._watched: WatchedServers | None = None
         self._endings = LockEndings()
         self._read_ahead = ReadAhead(self._timers, self.submit, self._drop_own)
 
     def _drop_own(self, handle: int) -> None:
         """End a request that reads ahead, without a result."""
         request = self._requests.by_handle[handle]
-        assert isinstance(request, PendingChanges)
+        assert isinstance(request, PendingRequest)
         request.drop()
         self._deadlines.remove(handle)
 
@@ -191,8 +192,13 @@ class Session:
             case AskMachine(query, stale):
                 PendingQuestion(submission, Question(Ask(0, stale, query)))
             case ReadChanges():
+                from raftudp.client.session.change_requests import PendingChanges, WatchedServers
+
+                self._watched = self._watched or WatchedServers(self._requests, self._random)
                 PendingChanges(submission, operation, self._watched, self._deadlines)
             case Administer():
+                from raftudp.client.session.administrative_requests import PendingAction
+
                 PendingAction(submission, operation, self._client_name)
             case Release(_, cluster) if cluster not in (None, self.roster.cluster):
                 self._complete(handle, NotDone(RECOVERED))
@@ -226,7 +232,7 @@ class Session:
         server = self._server_of(source, answer)
         if isinstance(answer, HelloAnswer) and answer.is_open:
             self.roster.note_open(source.cluster)
-        scope = SCOPES.get(type(answer))
+        scope = scope_of(type(answer))
         if not self.roster.admit(source, server, now_us):
             if server is not None:
                 self._search.receive_foreign(server, now_us)
@@ -420,7 +426,8 @@ class Session:
             self._writes.submit(handle, release, now_us)
         for writes in self._all_writes:
             writes.flush(now_us)
-        self._watched.flush(now_us)
+        if self._watched is not None:
+            self._watched.flush(now_us)
         self._requests.flush(now_us)
         self._gets.flush(now_us)
         self._member_discovery.flush(now_us)

@@ -14,11 +14,10 @@ release. It waits only for a question about the level, and fails if that is stil
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, TypeAlias
+from typing import TYPE_CHECKING, Final, TypeAlias
 
-from raftudp.client.requests import Administer, Question
+from raftudp.client.requests import Question
 from raftudp.client.results import Value
-from raftudp.client.session.administrative_requests import PendingAction
 from raftudp.client.session.pending import PendingRequests, Submission
 from raftudp.client.session.questions import PendingQuestion
 from raftudp.client.session.roster import AnswerSource
@@ -26,14 +25,10 @@ from raftudp.core.store.commands import Call, Operation, RestoreMachine, level_o
 from raftudp.core.store.keys.commands import Increment
 from raftudp.core.store.restores.commands import BeginRestore
 from raftudp.errors import ClientError, NoAnswer, NotDone
-from raftudp.formats.wire.client_messages import (
-    AdminAction,
-    Hello,
-    HelloAnswer,
-    RaiseLevel,
-    SessionOpened,
-    StartMachine,
-)
+from raftudp.formats.wire.client_messages import Hello, HelloAnswer, SessionOpened
+
+if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
+    from raftudp.client.session.administrative_requests import FeatureChange
 
 LEVEL_TOO_LOW: Final = "not done: the feature level of the cluster is too low for this command"
 """The error of a write that does not raise the level."""
@@ -51,7 +46,8 @@ class FeatureGate:
         self.on_end = on_end
         self.level = 0
         self.has_machine = False
-        self._asked: dict[AdminAction, FeatureChange] = {}
+        self._asked: dict[int | None, FeatureChange] = {}
+        """By the level that is asked for. None: for the state machine."""
         self._questions: dict[int, LevelQuestion] = {}
 
     def learn(self, opened: SessionOpened) -> None:
@@ -64,19 +60,29 @@ class FeatureGate:
         if (level := level_of(operation)) > self.level:
             if type(operation) is Increment:
                 return self._ask_level(level, submitted_us)
-            return self._ask(RaiseLevel(level), submitted_us)
+            return self._ask(level, submitted_us)
         if not self.has_machine and (
             isinstance(operation, Call | RestoreMachine)
             or (type(operation) is BeginRestore and operation.machine)
         ):
-            return self._ask(StartMachine(), submitted_us)
+            return self._ask(None, submitted_us)
         return None
 
-    def _ask(self, action: AdminAction, submitted_us: int) -> FeatureRequest:
-        """Start a request, unless one for this action is pending."""
-        if action not in self._asked or self._asked[action].is_ended:
-            self._asked[action] = FeatureChange(self._submission(submitted_us), action, self)
-        return self._asked[action]
+    def _ask(self, level: int | None, submitted_us: int) -> FeatureRequest:
+        """Ask for this level, or with None for the state machine, unless that is pending."""
+        from raftudp.client.session.administrative_requests import FeatureChange
+        from raftudp.formats.wire.admin_messages import RaiseLevel, StartMachine
+
+        def on_end(request: FeatureChange, value: Value | ClientError) -> None:
+            if not isinstance(value, ClientError):
+                self.level = max(self.level, level or 0)
+                self.has_machine |= level is None
+            self.on_end(request, value)
+
+        if level not in self._asked or self._asked[level].is_ended:
+            action = StartMachine() if level is None else RaiseLevel(level)
+            self._asked[level] = FeatureChange(self._submission(submitted_us), action, on_end)
+        return self._asked[level]
 
     def _ask_level(self, level: int, submitted_us: int) -> FeatureRequest:
         """Ask whether the log has this level, unless that question is pending."""
@@ -115,25 +121,4 @@ class LevelQuestion(PendingQuestion):
         self._gate.on_end(self, value)
 
 
-class FeatureChange(PendingAction):
-    """Asks the leader to raise the feature level, or to use the state machine."""
-
-    def __init__(self, submission: Submission, action: AdminAction, gate: FeatureGate) -> None:
-        super().__init__(submission, Administer(None, action), "")
-        self._gate = gate
-
-    def _fail(self, why: NoAnswer | str) -> None:
-        # The writes that wait were not sent, whatever became of this request.
-        self.finish(NotDone("not done: ").because(why))
-
-    def finish(self, value: Value | ClientError) -> None:
-        """Tell the writes that wait."""
-        self.drop()
-        if not isinstance(value, ClientError):
-            if isinstance(self.action, RaiseLevel):
-                self._gate.level = max(self._gate.level, self.action.level)
-            self._gate.has_machine |= isinstance(self.action, StartMachine)
-        self._gate.on_end(self, value)
-
-
-FeatureRequest: TypeAlias = FeatureChange | LevelQuestion
+FeatureRequest: TypeAlias = "FeatureChange | LevelQuestion"

@@ -7,20 +7,15 @@ questions about servers and changes of members go on. An older follower only cou
 
 from __future__ import annotations
 
-from typing import Final
 from weakref import WeakKeyDictionary
 
-from raftudp.client.session.administrative_requests import PendingAction
-from raftudp.client.session.pending import PendingRequest, PendingRequests
-from raftudp.client.session.request_table import REQUESTS, Scope
+from raftudp.client.session.pending import PendingRequests
 from raftudp.client.session.roster import AnswerSource, KnownServer
 from raftudp.client.session.writes import PendingWrite
 from raftudp.common.compat.releases import too_old_text
 from raftudp.errors import NotDone
 from raftudp.formats.wire import client_messages as wire
 from raftudp.formats.wire.replica_states import CATCHING_UP
-
-_FOR_FEATURES: Final = (wire.RaiseLevel, wire.ForceLevel, wire.OpenForRestore, wire.StartMachine)
 
 
 class OldReplicas:
@@ -57,7 +52,7 @@ class OldReplicas:
                     if is_asked and self._has_no_other_way(one, status, now_us):
                         self._refuse_all(one, status.version)
         request = requests.by_number.get(getattr(answer, "request", 0))
-        return is_useless and request is not None and not _works_anywhere(request)
+        return is_useless and request is not None and not request.works_with_old_replicas
 
     def _has_no_other_way(
         self, server: KnownServer, status: wire.StatusAnswer, now_us: int
@@ -87,14 +82,8 @@ class OldReplicas:
         for request in requests:
             timer = request.response_timer
             is_there = leads if request.is_for_leader else timer and timer.server is server
-            if is_there and not _works_anywhere(request):
+            if is_there and not request.works_with_old_replicas:
                 request.finish(NotDone(text))
         if leads and not any(one.waits_for_leader for one in requests.by_handle.values()):
             requests.search.leader = None  # the next call finds out whether it was upgraded
             requests.roster.forget_process(server)
-
-
-def _works_anywhere(request: PendingRequest) -> bool:
-    if isinstance(request, PendingAction):
-        return not isinstance(request.action, _FOR_FEATURES)
-    return request.kind.scope is not Scope.STORE or request.kind is REQUESTS[wire.Backup]

@@ -15,7 +15,7 @@ from raftudp.client.results import Value
 from raftudp.client.session.leadership import LeaderSearch
 from raftudp.client.session.monotonic_reads import HighWaterMark
 from raftudp.client.session.refusals import not_sent, overloaded
-from raftudp.client.session.request_table import Receiver, RequestKind
+from raftudp.client.session.request_table import REQUESTS, Receiver, RequestKind, Scope
 from raftudp.client.session.request_transport import RequestTransport
 from raftudp.client.session.response_timer import ResponseTimer, ResponseTimers
 from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
@@ -24,6 +24,7 @@ from raftudp.client.session.window import RequestWindow
 from raftudp.errors import ClientError, NoAnswer
 from raftudp.formats.wire.client_messages import (
     Answer,
+    Backup,
     RefusalReason,
     Request,
     RequestRefused,
@@ -186,6 +187,11 @@ class PendingRequest(PendingOperation):
             requests.queue[self] = None
         else:
             window.add(self, self.submitted_us)
+
+    @property
+    def works_with_old_replicas(self) -> bool:
+        """Whether replicas from before the previous release may answer it."""
+        return self.kind.scope is not Scope.STORE or self.kind is REQUESTS[Backup]
 
     @abstractmethod
     def send(self, now_us: int) -> None:

@@ -3,9 +3,12 @@
 A row is all that a session needs for a new question. `refusals` says what each refusal means.
 """
 
+from collections.abc import Callable
 from enum import Enum, auto
+from functools import cache
 from typing import Final, NamedTuple
 
+from raftudp.core.congestion.runs import Run
 from raftudp.formats.wire import client_messages as wire
 
 
@@ -60,17 +63,43 @@ REQUESTS: Final[dict[type[wire.Request], RequestKind]] = {
     wire.LeasesRequest: RequestKind((wire.LeasesAnswer,), Receiver.LEADER, Scope.STORE),
     wire.Hello: RequestKind((wire.HelloAnswer,), Receiver.ANY, Scope.MEMBER),
     wire.AddressRequest: RequestKind((wire.AddressAnswer,), Receiver.ANY, Scope.MEMBER),
-    wire.DigestRequest: RequestKind((wire.DigestAnswer,), Receiver.ANY, Scope.MEMBER),
-    wire.HistoryRequest: RequestKind((wire.HistoryAnswer,), Receiver.ANY, Scope.MEMBER),
-    wire.RestoreRequest: RequestKind((wire.RestoreAnswer,), Receiver.LEADER, Scope.MEMBER),
     wire.Status: RequestKind((wire.StatusAnswer,), Receiver.ANY, Scope.PROCESS),
-    wire.DiagnosisRequest: RequestKind((wire.DiagnosisAnswer,), Receiver.ANY, Scope.PROCESS),
-    wire.ChallengeRequest: RequestKind((wire.ChallengeAnswer,), Receiver.LEADER, Scope.PROCESS),
-    wire.Admin: RequestKind((wire.AdminAnswer,), Receiver.LEADER, Scope.PROCESS),
 }
-SCOPES: Final[dict[type, Scope]] = {
-    message: kind.scope
-    for request, kind in REQUESTS.items()
-    for message in (request, *kind.answers)
-}
-"""The scope of each request, and of each answer."""
+_WITHOUT_ROW: Final = (Run, wire.Part, wire.PartsArrived, wire.WriteRefused, wire.RequestRefused)
+"""They belong to requests of any kind."""
+
+
+@cache
+def admin_requests() -> dict[type[wire.Request], RequestKind]:
+    """The rest of the table. A client that only uses keys does not load these messages."""
+    from raftudp.formats.wire import admin_messages as admin
+
+    return {
+        admin.DigestRequest: RequestKind((admin.DigestAnswer,), Receiver.ANY, Scope.MEMBER),
+        admin.HistoryRequest: RequestKind((admin.HistoryAnswer,), Receiver.ANY, Scope.MEMBER),
+        admin.RestoreRequest: RequestKind((admin.RestoreAnswer,), Receiver.LEADER, Scope.MEMBER),
+        admin.DiagnosisRequest: RequestKind((admin.DiagnosisAnswer,), Receiver.ANY, Scope.PROCESS),
+        admin.ChallengeRequest: RequestKind(
+            (admin.ChallengeAnswer,), Receiver.LEADER, Scope.PROCESS
+        ),
+        admin.Admin: RequestKind((admin.AdminAnswer,), Receiver.LEADER, Scope.PROCESS),
+    }
+
+
+def kind_of(request: type[wire.Request]) -> RequestKind:
+    """The row of a request."""
+    return REQUESTS.get(request) or admin_requests()[request]
+
+
+def _find_scope(message: type) -> Scope | None:
+    if message in _WITHOUT_ROW:
+        return None
+    return _scope_in(REQUESTS, message) or _scope_in(admin_requests(), message)
+
+
+def _scope_in(rows: dict[type[wire.Request], RequestKind], message: type) -> Scope | None:
+    return next((row.scope for one, row in rows.items() if message in (one, *row.answers)), None)
+
+
+scope_of: Final[Callable[[type], Scope | None]] = cache(_find_scope)
+"""The scope of a request or an answer, by its class. None if no row has it."""

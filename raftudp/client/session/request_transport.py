@@ -8,7 +8,7 @@ from itertools import count
 from random import Random
 from typing import TYPE_CHECKING, NamedTuple
 
-from raftudp.client.session.request_table import SCOPES, Scope
+from raftudp.client.session.request_table import Scope, scope_of
 from raftudp.client.session.timers import Timer, Timers
 from raftudp.core.congestion.path import NEVER
 from raftudp.core.congestion.runs import Run
@@ -170,7 +170,7 @@ class RequestTransport:
         `cluster` is the cluster in the envelope, if it is not the session's own cluster.
         """
         budget = self.body_bytes(server)
-        if cluster is None and SCOPES[type(request)] is Scope.STORE:
+        if cluster is None and scope_of(type(request)) is Scope.STORE:
             cluster = self._cluster_at(server)
         body = self._encode(request)
         if len(body) <= budget:

@@ -4,8 +4,8 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from raftudp.core.consensus.vocabulary import Cluster, Membership, ServerId
-from raftudp.diagnosis.commands import NOWHERE, Places
 from raftudp.diagnosis.failed_request import Condition, FailedRequest
+from raftudp.diagnosis.places import NOWHERE, Places
 from raftudp.errors import NoAnswer
 from raftudp.formats.wire.client_messages import HelloAnswer, LeaderHint, RefusalReason
 from raftudp.limits import MEMBERS_MAXIMUM

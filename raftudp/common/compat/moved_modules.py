@@ -20,7 +20,18 @@ MOVED: Final = {
     "raftudp.store.keys.records": "raftudp.core.store.keys.records",
     "raftudp.wire.client_messages": "raftudp.formats.wire.client_messages",
 }
+_ADMIN_MESSAGES: Final = """
+    AddMember Admin AdminAction AdminAnswer ChallengeAnswer ChallengeRequest CreateCluster
+    DiagnosisAnswer DiagnosisRequest DigestAnswer DigestRequest Figure ForceLevel ForceSkip Heard
+    HistoryAnswer HistoryRequest LogEntry OpenCluster OpenForRestore PastEvent RaiseLevel
+    RecoverEpoch RemoveMember RestoreAnswer RestoreRequest SkipCommand StartMachine Stop
+    SummarisedEntry Transfer
+"""
 MOVED_CLASSES: Final = {
+    **{
+        f"raftudp.formats.wire.client_messages.{name}": "raftudp.formats.wire.admin_messages"
+        for name in _ADMIN_MESSAGES.split()
+    },
     "raftudp.client.locks.held_lock.AsyncLock": "raftudp.client.locks.async_lock",
 }
 _PACKAGES: Final = {name.rpartition(".")[0] for name in MOVED}

@@ -12,7 +12,8 @@ from typing import Any
 
 from raftudp.core.congestion.runs import Run
 from raftudp.core.consensus.inputs import Input
-from raftudp.core.consensus.messages import AddressedMessage, AppendEntries, EntryPiece
+from raftudp.core.consensus.messages import AddressedMessage
+from raftudp.core.consensus.replication_messages import AppendEntries, EntryPiece
 from raftudp.core.consensus.state import State
 from raftudp.core.consensus.vocabulary import Entry, EntryKind
 

@@ -17,7 +17,7 @@ from raftudp.core.congestion.flight import Flight, single
 from raftudp.core.congestion.path import NEVER, Path
 from raftudp.core.congestion.ranges import Ranges
 from raftudp.core.congestion.runs import RUN_BYTES_MAXIMUM, RUN_PIECES_MAXIMUM
-from raftudp.core.consensus.messages import EntryPiecesReceived
+from raftudp.core.consensus.replication_messages import EntryPiecesReceived
 from raftudp.core.consensus.vocabulary import Index
 from raftudp.limits import (
     APPEND_ENTRIES_OVERHEAD_BYTES,

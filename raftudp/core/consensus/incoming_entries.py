@@ -12,7 +12,11 @@ from itertools import chain
 from typing import Final
 
 from raftudp.core.congestion.pieces import Joiner
-from raftudp.core.consensus.messages import AppendEntries, EntryPiece, EntryPiecesReceived
+from raftudp.core.consensus.replication_messages import (
+    AppendEntries,
+    EntryPiece,
+    EntryPiecesReceived,
+)
 from raftudp.core.consensus.vocabulary import Entry, EntryKind, Index, Term
 from raftudp.limits import ENTRY_RUNS_MAXIMUM, REORDER_BYTES_MAXIMUM
 

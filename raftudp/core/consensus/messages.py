@@ -1,4 +1,5 @@
-"""The messages between servers, one class each. `formats.wire.codec` encodes and decodes them.
+"""The messages between servers, one class each. Those that carry entries and snapshots are in
+`replication_messages`. `formats.wire.codec` encodes and decodes them.
 
 Sender, receiver and cluster are in the envelope (`AddressedMessage`) and encrypted with the
 message. A response names the term, ballot or round that it answers. Each message can be understood
@@ -8,10 +9,17 @@ alone, and may be lost, repeated, reordered or delayed for any time.
 from typing import NamedTuple, TypeAlias
 
 from raftudp.core.congestion.runs import Run
+from raftudp.core.consensus.replication_messages import (
+    AppendEntries,
+    AppendEntriesResponse,
+    EntryPiece,
+    EntryPiecesReceived,
+    InstallSnapshot,
+    PiecesReceived,
+)
 from raftudp.core.consensus.vocabulary import (
     NOTHING_SEEN,
     Cluster,
-    Entry,
     Index,
     Membership,
     MembershipPosition,
@@ -56,105 +64,6 @@ class RequestVoteResponse(NamedTuple):
 
     term: Term
     vote_granted: bool
-
-
-class AppendEntries(NamedTuple):
-    """Figure 2, "AppendEntries RPC". Without entries it is a heartbeat, which still checks that the
-    logs agree.
-    """
-
-    term: Term
-    round: int
-    """Numbers the event-loop iterations in which the leader sent something. An answer to a round
-    confirms reads and shows that the follower was alive after it.
-    """
-    previous_log_index: Index
-    previous_log_term: Term
-    leader_commit: Index
-    entries: tuple[Entry, ...]
-
-
-class AppendEntriesResponse(NamedTuple):
-    """The answer to one AppendEntries: an acceptance or a rejection. Fields that do not apply
-    are 0.
-    """
-
-    term: Term
-    round: int
-    """The round of the answered message, or 0 if that message was of an earlier term."""
-    success: bool
-    match_index: Index
-    """In an acceptance: the last index that the message verified. The log may be longer."""
-    rejected_index: Index
-    """In a rejection: the `previous_log_index` at which the logs did not match."""
-    hint_index: Index
-    """In a rejection: the highest index whose term is not above the requested one (optimisation in
-    section 5.3).
-    """
-    hint_term: Term
-    """In a rejection: the term at `hint_index`."""
-    level: int = 0
-    """If `round` is not 0: the highest feature level that the follower supports."""
-    machine: int = 0
-    """In an acceptance: the number of the state machine that the follower runs
-    (`raftudp.core.state_machines.numbers`).
-    """
-
-
-def acceptance(
-    term: Term, round_: int, match_index: Index, machine: int, level: int
-) -> AppendEntriesResponse:
-    """The answer that the follower's log matches the leader's up to `match_index`."""
-    no_rejection = (0, 0, 0)
-    return AppendEntriesResponse(term, round_, True, match_index, *no_rejection, level, machine)
-
-
-def rejection(
-    term: Term, round_: int, rejected_index: Index, hint: tuple[Index, Term], level: int
-) -> AppendEntriesResponse:
-    """The answer that the logs don't match at `rejected_index`, but may match at `hint`."""
-    return AppendEntriesResponse(term, round_, False, 0, rejected_index, *hint, level)
-
-
-def sign_of_life(answer: AppendEntriesResponse) -> AppendEntriesResponse:
-    """What a follower can say at once, while `answer` waits for its disk: that it got this round in
-    this term. It is a rejection of index 0, which says nothing about the log.
-    """
-    return rejection(answer.term, answer.round, 0, (0, 0), answer.level)
-
-
-class EntryPiece(NamedTuple):
-    """A piece of an AppendEntries with one command that does not fit into a datagram. It is also a
-    heartbeat. The first five fields are those of the AppendEntries.
-    """
-
-    term: Term
-    round: int
-    previous_log_index: Index
-    previous_log_term: Term
-    leader_commit: Index
-    entry_term: Term
-    entry_bytes: int
-    """The size of the whole command."""
-    piece_bytes: int
-    """The size of each piece but the last one."""
-    number: int
-    """The position of the piece, from 0."""
-    data: bytes
-
-
-class EntryPiecesReceived(NamedTuple):
-    """Tells which pieces of an incomplete entry have arrived. It is no promise: the follower may
-    drop them. The piece that completes the entry is answered by an AppendEntriesResponse.
-    """
-
-    term: Term
-    round: int
-    """The round of the piece that it answers."""
-    previous_log_index: Index
-    piece_bytes: int
-    runs: tuple[int, ...]
-    """Pairs of a first number and an end: (0, 4, 6, 7) means 0 to 3, and 6."""
 
 
 class TimeoutNow(NamedTuple):
@@ -271,39 +180,6 @@ class LeftBehind(NamedTuple):
 
 class EpochNotice(NamedTuple):
     """The envelope's recovery epoch is open. A server in an older epoch must restart empty."""
-
-
-class InstallSnapshot(NamedTuple):
-    """One piece of a snapshot (paper, section 7). It can be understood alone, and is also a
-    heartbeat.
-    """
-
-    term: Term
-    round: int
-    index: Index  # type: ignore[assignment]  # hides tuple.index
-    """The last index that the snapshot includes."""
-    snapshot: int
-    """The number of the sender's snapshot, so that pieces of different snapshots are not mixed."""
-    number: int
-    """The position of the piece, from 0."""
-    count: int  # type: ignore[assignment]  # hides tuple.count
-    """The number of pieces, or 0 while the sender doesn't know it yet."""
-    data: bytes
-
-
-class PiecesReceived(NamedTuple):
-    """Tells which pieces have arrived. The last piece is answered by an AppendEntriesResponse."""
-
-    term: Term
-    round: int
-    """The latest round of the pieces that it answers."""
-    snapshot: int
-    received_below: int
-    """All pieces below this number have arrived."""
-    runs: tuple[int, ...]
-    """The latest pieces that arrived after a missing one, as pairs of a first number and an end:
-    (5, 9, 10, 11) means 5 to 8, and 10. Earlier ones were in earlier reports.
-    """
 
 
 ElectionMessage: TypeAlias = (

@@ -15,7 +15,8 @@ from enum import IntEnum
 from typing import NamedTuple
 
 from raftudp.core.congestion.runs import Run
-from raftudp.core.consensus.messages import AddressedMessage, InstallSnapshot
+from raftudp.core.consensus.messages import AddressedMessage
+from raftudp.core.consensus.replication_messages import InstallSnapshot
 from raftudp.core.consensus.trace import TraceEvent
 from raftudp.core.consensus.vocabulary import (
     Cluster,

@@ -11,7 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from raftudp.core.consensus.log import entry_bytes
-from raftudp.core.consensus.messages import AppendEntries
+from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.core.consensus.vocabulary import Index, Term
 from raftudp.limits import REORDER_BYTES_MAXIMUM
 

@@ -17,19 +17,18 @@ from typing import TypeAlias
 
 from raftudp.core.congestion.runs import datagram_count, run_of
 from raftudp.core.consensus.entry_transfer import SentMessage
-from raftudp.core.consensus.messages import (
+from raftudp.core.consensus.messages import LeftBehind, Message
+from raftudp.core.consensus.progress import Mode, Progress
+from raftudp.core.consensus.quorum import quorum_value
+from raftudp.core.consensus.replication_messages import (
     AppendEntries,
     AppendEntriesResponse,
     EntryPiece,
     EntryPiecesReceived,
     InstallSnapshot,
-    LeftBehind,
-    Message,
     acceptance,
     rejection,
 )
-from raftudp.core.consensus.progress import Mode, Progress
-from raftudp.core.consensus.quorum import quorum_value
 from raftudp.core.consensus.role_state import Leadership
 from raftudp.core.consensus.state import NEVER, State
 from raftudp.core.consensus.trace import Action

@@ -66,25 +66,19 @@ from raftudp.core.consensus.inputs import (
 from raftudp.core.consensus.membership_change import ChangeDecision, NextMembership
 from raftudp.core.consensus.messages import (
     AddressedMessage,
-    AppendEntries,
-    AppendEntriesResponse,
     Challenge,
     ChallengeResponse,
     DiscoveryMessage,
     DiscoveryResponse,
     ElectionMessage,
-    EntryPiece,
-    EntryPiecesReceived,
     EpochNotice,
     Evicted,
     FirstMembership,
-    InstallSnapshot,
     Leave,
     LeftBehind,
     MayStop,
     MembershipMessage,
     Message,
-    PiecesReceived,
     Removed,
     RequestPreVote,
     RequestPreVoteResponse,
@@ -92,7 +86,6 @@ from raftudp.core.consensus.messages import (
     RequestVoteResponse,
     Stopping,
     TimeoutNow,
-    rejection,
 )
 from raftudp.core.consensus.outputs import (
     FollowerStatus,
@@ -103,6 +96,15 @@ from raftudp.core.consensus.outputs import (
     ServerStatus,
 )
 from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.replication_messages import (
+    AppendEntries,
+    AppendEntriesResponse,
+    EntryPiece,
+    EntryPiecesReceived,
+    InstallSnapshot,
+    PiecesReceived,
+    rejection,
+)
 from raftudp.core.consensus.state import NEVER, State
 from raftudp.core.consensus.trace import HANDOVER, Action
 from raftudp.core.consensus.vocabulary import (

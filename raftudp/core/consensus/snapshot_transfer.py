@@ -14,7 +14,7 @@ from raftudp.core.congestion.path import Path
 from raftudp.core.congestion.pieces import PieceProgress
 from raftudp.core.congestion.ranges import Ranges
 from raftudp.core.congestion.runs import RUN_BYTES_MAXIMUM, RUN_PIECES_MAXIMUM
-from raftudp.core.consensus.messages import PiecesReceived
+from raftudp.core.consensus.replication_messages import PiecesReceived
 from raftudp.core.consensus.vocabulary import Index, ServerId
 from raftudp.limits import (
     REORDER_BYTES_MAXIMUM,

@@ -9,15 +9,15 @@ from __future__ import annotations
 
 from raftudp.core.congestion.runs import Run, only, piece_of
 from raftudp.core.consensus.inputs import SnapshotArrived, SnapshotDamaged, SnapshotProduced
-from raftudp.core.consensus.messages import (
+from raftudp.core.consensus.messages import Message
+from raftudp.core.consensus.outputs import PieceReceived, PieceToSend
+from raftudp.core.consensus.progress import Mode, Progress
+from raftudp.core.consensus.replication_messages import (
     AppendEntriesResponse,
     InstallSnapshot,
-    Message,
     PiecesReceived,
     acceptance,
 )
-from raftudp.core.consensus.outputs import PieceReceived, PieceToSend
-from raftudp.core.consensus.progress import Mode, Progress
 from raftudp.core.consensus.role_state import Leadership, OwnSnapshot
 from raftudp.core.consensus.snapshot_transfer import (
     Cut,

@@ -7,7 +7,7 @@ Both ways give the same datagrams and messages (tests/native compares them).
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from raftudp.core.congestion.runs import (
     RUN_BYTES_MAXIMUM,
@@ -21,7 +21,7 @@ from raftudp.core.congestion.runs import (
     split_segments,
     with_message,
 )
-from raftudp.core.consensus.messages import EntryPiece, InstallSnapshot, Message
+from raftudp.core.consensus.replication_messages import EntryPiece, InstallSnapshot
 from raftudp.core.consensus.vocabulary import Cluster, ServerId
 from raftudp.errors import EnvelopeError
 from raftudp.formats.wire.client_messages import Answer, Part, Request
@@ -39,6 +39,9 @@ from raftudp.formats.wire.envelope import (
     Route,
 )
 from raftudp.formats.wire.native_codec import CODEC
+
+if TYPE_CHECKING:
+    from raftudp.core.consensus.messages import Message
 
 JOINED: Final[tuple[Any, ...]] = (
     Part,

@@ -1,4 +1,4 @@
-"""Decoders for messages between clients and replicas.
+"""Decoders for `client_messages`.
 
 They check the number, types and ranges of all fields, and raise `DecodeError` if anything is wrong.
 The tables at the end have a row for each type code. Fields that a row does not name are integers.
@@ -10,7 +10,6 @@ from raftudp.core.store.commands import CallStatus, Outcome
 from raftudp.core.store.keys.changes import Loss, Place
 from raftudp.core.store.keys.commands import StoredEvent
 from raftudp.core.store.keys.records import NUMBERS
-from raftudp.core.store.restores.commands import LeaseRule
 from raftudp.errors import DecodeError
 from raftudp.formats.encoding.fields import (
     address,
@@ -33,7 +32,7 @@ from raftudp.formats.encoding.keyspace import (
     record_from,
     signed,
 )
-from raftudp.formats.encoding.records import cluster_from, membership_from, membership_or_empty_from
+from raftudp.formats.encoding.records import cluster_from, membership_or_empty_from
 from raftudp.formats.wire import client_messages as wire
 from raftudp.formats.wire.client_messages import LeaderHint, RefusalReason
 from raftudp.formats.wire.field_checks import (
@@ -53,23 +52,14 @@ from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     COMMANDS_PER_REQUEST_MAXIMUM,
     DATAGRAM_BYTES_MAXIMUM,
-    DIGEST_BYTES,
-    EVENT_DETAIL_BYTES_MAXIMUM,
-    EVENTS_MAXIMUM,
-    FIGURES_MAXIMUM,
-    HEARD_MAXIMUM,
-    KEY_BYTES_MAXIMUM,
     LEASE_ID_BYTES,
     LIST_ITEMS_MAXIMUM,
     LIST_PAGES_BYTES_MAXIMUM,
-    LOG_ENTRIES_MAXIMUM,
     MEMBERS_MAXIMUM,
     MESSAGE_BYTES_MAXIMUM,
     PARTS_MAXIMUM,
     QUERY_RESULT_BYTES_MAXIMUM,
-    RESTORE_KEPT_PREFIXES_MAXIMUM,
     STATUS_TEXT_BYTES_MAXIMUM,
-    SUMMARY_CHARACTERS,
     TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM,
     WATCH_WAIT_MS_MAXIMUM,
 )
@@ -77,26 +67,6 @@ from raftudp.limits import (
 _OUTCOMES = tuple(Outcome)
 assert all(outcome == place for place, outcome in enumerate(_OUTCOMES))
 _REASONS = {int(reason): reason for reason in RefusalReason}
-
-
-def _action(value: object) -> wire.AdminAction:
-    match value:
-        case tuple((code, *fields)) if type(code) is int and code in ACTIONS:
-            _, decode = ACTIONS[code]
-            return decode(tuple(fields))
-        case _:
-            raise DecodeError("not an action")
-
-
-_known_admin = record(wire.Admin, challenge=identifier, action=_action)
-
-
-def _admin(fields: tuple[object, ...]) -> wire.Admin | wire.UnknownRequest:
-    match fields:
-        case (request, _, tuple((code, *_)), *_) if integer(code) not in ACTIONS:
-            return wire.UnknownRequest(integer(request))
-        case _:
-            return _known_admin(fields)
 
 
 def _part(part: wire.Part) -> wire.Part:
@@ -141,19 +111,9 @@ def _get_result(value: object) -> wire.GetResult | wire.LongGetResult:
     return _long_result(value) if is_long else _short_result(value)
 
 
-def _word(value: object) -> str:
+def word(value: object) -> str:
+    """A short text, such as the name of a state."""
     return text(value, STATUS_TEXT_BYTES_MAXIMUM)
-
-
-_plain_entry = record(wire.LogEntry, kind=_word)
-_summarised_entry = record(
-    wire.SummarisedEntry, kind=_word, summary=lambda value: text(value, 4 * SUMMARY_CHARACTERS)
-)
-
-
-def _log_entry(value: object) -> wire.LogEntry | wire.SummarisedEntry:
-    has_summary = type(value) is tuple and len(value) > len(wire.LogEntry._fields)
-    return _summarised_entry(value) if has_summary else _plain_entry(value)
 
 
 _CALL_STATUSES = tuple(sorted(CallStatus))
@@ -190,28 +150,7 @@ _part_number = in_range(0, PARTS_MAXIMUM - 1)
 _follower = record(
     wire.Follower, name=name, rtt_us=or_none(integer), last_heard_us=or_none(integer)
 )
-_past_event = record(
-    wire.PastEvent,
-    action=_word,
-    other=or_empty(name),
-    detail=lambda value: text(value, EVENT_DETAIL_BYTES_MAXIMUM),
-)
 
-ACTIONS: dict[int, DecoderRow[wire.AdminAction]] = {
-    1: row(wire.Stop),
-    2: row(wire.Transfer, target=or_empty(name)),
-    3: row(wire.CreateCluster, cluster=cluster_from, membership=membership_from),
-    4: row(wire.OpenCluster, cluster=cluster_from),
-    5: row(wire.RecoverEpoch, cluster=cluster_from),
-    6: row(wire.RemoveMember, name=name),
-    7: row(wire.AddMember, name=name),
-    8: row(wire.RaiseLevel, level=in_range(1)),
-    9: row(wire.StartMachine),
-    10: row(wire.SkipCommand, skipped=in_range(1)),
-    11: row(wire.ForceSkip, skipped=in_range(1)),
-    12: row(wire.ForceLevel, level=in_range(1)),
-    13: row(wire.OpenForRestore, cluster=cluster_from),
-}
 
 _IN_BOTH_DIRECTIONS: dict[int, DecoderRow[wire.Part | wire.PartsArrived]] = {
     30: row(
@@ -244,20 +183,10 @@ REQUESTS: dict[int, DecoderRow[wire.Request]] = {
         gets=array_of(record(wire.GetRequest, key=key), COMMANDS_PER_REQUEST_MAXIMUM),
     ),
     24: row(wire.Status),
-    25: row(wire.ChallengeRequest),
-    26: (wire.Admin, _admin),
     27: row(wire.Backup, token=identifier),
     28: row(wire.AddressRequest, server=address),
     **_IN_BOTH_DIRECTIONS,
-    32: row(wire.DiagnosisRequest),
-    33: row(wire.DigestRequest),
     34: row(wire.Ask, stale=boolean, query=bytes_up_to(CALL_BYTES_MAXIMUM)),
-    105: row(wire.RestoreRequest),
-    35: row(
-        wire.HistoryRequest,
-        entries_maximum=in_range(0, LOG_ENTRIES_MAXIMUM),
-        with_summaries=boolean,
-    ),
     36: row(wire.LifetimeRequest, key=key),
     75: row(
         wire.RangePages,
@@ -313,41 +242,21 @@ ANSWERS: dict[int, DecoderRow[wire.Answer]] = {
         wire.StatusAnswer,
         name=name,
         instance_id=instance_id,
-        role=_word,
-        state=_word,
-        durability=_word,
+        role=word,
+        state=word,
+        durability=word,
         leader=_leader_hint,
         cluster=or_none(cluster_from),
-        version=_word,
+        version=word,
         membership=membership_or_empty_from,
         is_dismissed=boolean,
         is_open=boolean,
         followers=array_of(_follower, MEMBERS_MAXIMUM),
     ),
-    47: row(wire.ChallengeAnswer, challenge=identifier),
-    48: row(wire.AdminAnswer),
     49: row(wire.BackupBlock, data=bytes_up_to(BACKUP_BLOCK_BYTES)),
     50: row(wire.AddressAnswer, address=or_empty(address)),
-    52: row(
-        wire.DiagnosisAnswer,
-        heard=array_of(record(wire.Heard, name=name), HEARD_MAXIMUM),
-        unresolved=or_empty(address),
-        figures=array_of(record(wire.Figure, name=_word), FIGURES_MAXIMUM),
-    ),
-    112: row(
-        wire.RestoreAnswer,
-        keys_only=boolean,
-        leases=in_range(0, max(LeaseRule)),
-        prefixes=array_of(bytes_up_to(KEY_BYTES_MAXIMUM), RESTORE_KEPT_PREFIXES_MAXIMUM),
-    ),
-    53: row(wire.DigestAnswer, is_expected=boolean, digest=bytes_up_to(DIGEST_BYTES)),
     54: (wire.Called, _called),
     55: row(wire.AskAnswer, status=_call_status, data=bytes_up_to(QUERY_RESULT_BYTES_MAXIMUM)),
-    56: row(
-        wire.HistoryAnswer,
-        entries=array_of(_log_entry, LOG_ENTRIES_MAXIMUM),
-        events=array_of(_past_event, EVENTS_MAXIMUM),
-    ),
     57: row(wire.LifetimeAnswer, left_us=or_none(integer), no_ttl_before=key),
     58: row(wire.LockTurn),
     86: row(

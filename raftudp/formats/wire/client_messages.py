@@ -1,4 +1,5 @@
-"""The messages between clients and replicas. `codec` encodes and decodes them.
+"""The messages between clients and replicas, except for `admin_messages`. `codec` encodes and
+decodes them.
 
 A `Write` names the *process* that must receive it. Only that process can accept it, and only once,
 because its replay window rejects repeated datagrams. So a refusal is final, and the client can
@@ -9,13 +10,18 @@ requests that are not answered.
 """
 
 from enum import IntEnum
-from typing import Final, NamedTuple, TypeAlias
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, Union
 
+from raftudp.common.compat.moved_modules import moved_class
 from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.core.store.commands import CallStatus, Outcome
 from raftudp.core.store.keys.changes import Loss, Place
 from raftudp.core.store.keys.commands import Failure, GetRange, Page, StoredEvent
 from raftudp.core.store.keys.intervals import range_after
+
+if TYPE_CHECKING:
+    from raftudp.formats.wire.admin_messages import AnswerToAdmin, RequestOfAdmin
 
 PROTOCOL: Final = 4
 """The version of these messages. It rises with each release that adds a request or an answer, and
@@ -626,287 +632,6 @@ class AddressAnswer(NamedTuple):
     """`host:port` with an IP address. Empty if the replica knows none."""
 
 
-class DiagnosisRequest(NamedTuple):
-    """Ask what a server knows about its machine and its connections."""
-
-    request: int
-
-
-class Heard(NamedTuple):
-    """When a server last heard another one."""
-
-    name: str
-    ago_us: int
-
-
-class Figure(NamedTuple):
-    """A measured value."""
-
-    name: str
-    value: int
-
-
-class DiagnosisAnswer(NamedTuple):
-    """What a server knows about its machine and its connections."""
-
-    request: int
-    heard: tuple[Heard, ...]
-    """At most `HEARD_MAXIMUM`. Servers that were never heard are missing."""
-    unresolved: str
-    """The `host:port` of a server whose name can't be resolved; empty if there is none."""
-    figures: tuple[Figure, ...]
-    """`unknown_key_ago_us`: since the latest datagram with a key that the server does not have.
-    `pause_us`, `pause_cpu_us`: the longest event-loop iteration of the last 10 to 20 s, and its CPU
-    time. `disk_write_us`: the time of the latest write to disk. `keys`, `data_bytes`,
-    `data_memory_bytes`, `data_bytes_maximum`: as in the metrics of the same names.
-    `data_full`: 1 if a write was refused for lack of room, and the data has not shrunk since.
-    `machine_differs_at`: the log index at which the user's own state machine differed from that of
-    the leader. `machine_stopped_at`: that of a command for which it has not enough memory; then
-    there is also `class:` with its name. Receivers ignore other names.
-    `request_wait_us`: the longest wait of a request for its turn in the last 10 to 20 s.
-    `dropped_ago_us`: since a request was dropped or refused for overload, for 10 s after that.
-    `datagram_bytes`: the size of datagrams on the narrowest path to another replica.
-    `lag_bytes`: the committed entries that the slowest follower lacks, if that is over 8 MiB.
-    For levels and losses, see `diagnosis.level_figure` and `diagnosis.path_figures`. For a
-    restore, see `diagnosis.restore_report`.
-    """
-
-
-class DigestRequest(NamedTuple):
-    """Ask for the digest of the replica's store at an index that it has applied last, or will reach
-    soon.
-    """
-
-    request: int
-    index: int  # type: ignore[assignment]  # hides tuple.index, which is not used
-
-
-class DigestAnswer(NamedTuple):
-    """The digest, if it is computed already."""
-
-    request: int
-    applied_index: int
-    """The index that the replica has applied last."""
-    is_expected: bool
-    """Whether there is a digest, or will be: ask again. If not, ask for another index."""
-    digest: bytes
-    """32 bytes: SHA-256 (`core.store.state_digest`). Empty if it is not computed."""
-    keys_count: int
-    """The number of keys at the index. 0 if the digest is not computed."""
-
-
-class RestoreRequest(NamedTuple):
-    """Ask for the options of the pending restore."""
-
-    request: int
-
-
-class RestoreAnswer(NamedTuple):
-    """What the pending `BeginRestore` leaves as it is."""
-
-    request: int
-    restore_id: int
-    """0 if no restore is pending."""
-    keys_only: bool
-    leases: int
-    """A `LeaseRule`."""
-    prefixes: tuple[bytes, ...]
-
-
-class HistoryRequest(NamedTuple):
-    """Ask for the latest entries of a replica's log, and for its latest events."""
-
-    request: int
-    last_index: int
-    """The entries end here, or at the end of the log if it is shorter."""
-    entries_maximum: int
-    """At most `LOG_ENTRIES_MAXIMUM`."""
-    with_summaries: bool = False
-    """Asks for `SummarisedEntry` in place of `LogEntry`. Older replicas ignore it."""
-
-
-class LogEntry(NamedTuple):
-    """An entry of a log, without its data."""
-
-    term: int
-    kind: str
-    """`EntryKind` in lower case. Later versions may have more kinds."""
-
-
-class SummarisedEntry(NamedTuple):
-    """A `LogEntry` with one more field. That class keeps its length, because programs unpack it."""
-
-    term: int
-    kind: str
-    summary: str
-    """What the entry does, for people: `put colour`. It may be empty."""
-
-
-class PastEvent(NamedTuple):
-    """Something that a replica did."""
-
-    ago_us: int
-    action: str
-    """`core.consensus.trace.Action`. Later versions may have more actions."""
-    term: int
-    other: str
-    """The name of the other server concerned, or empty."""
-    detail: str
-
-
-class HistoryAnswer(NamedTuple):
-    """The latest entries and events."""
-
-    request: int
-    commit_index: int
-    first_index: int
-    """The index of the first of `entries`."""
-    entries: tuple[LogEntry | SummarisedEntry, ...]
-    """Older entries may be missing, because they were replaced by a snapshot."""
-    events: tuple[PastEvent, ...]
-    """At most `EVENTS_MAXIMUM`, the oldest one first."""
-
-
-class ChallengeRequest(NamedTuple):
-    """Request a challenge: 16 bytes that are valid for one administrative request and a
-    short time.
-    """
-
-    request: int
-
-
-class ChallengeAnswer(NamedTuple):
-    """The challenge."""
-
-    request: int
-    challenge: bytes
-
-
-class Stop(NamedTuple):
-    """Stop this replica's process gracefully."""
-
-
-class Transfer(NamedTuple):
-    """Transfer leadership to `target`. Empty: to a follower that the leader chooses."""
-
-    target: str
-
-
-class CreateCluster(NamedTuple):
-    """Create this cluster with this membership. Only for an empty server that is one of the
-    members.
-    """
-
-    cluster: Cluster
-    membership: Membership
-
-
-class OpenCluster(NamedTuple):
-    """Accept clients. Sent after the marker file reached its last state."""
-
-    cluster: Cluster
-
-
-class OpenForRestore(NamedTuple):
-    """Like `OpenCluster`, but an empty cluster opens with a pending restore, so that no client
-    sees an empty store. It changes nothing in a cluster that is open.
-    """
-
-    cluster: Cluster
-
-
-class RecoverEpoch(NamedTuple):
-    """Start a new recovery epoch with this replica as the only member.
-
-    Sent after the marker file records the recovery and this replica's name.
-    """
-
-    cluster: Cluster
-
-
-class RemoveMember(NamedTuple):
-    """Remove a member. Only the leader can do it."""
-
-    name: str
-
-
-class AddMember(NamedTuple):
-    """Allow a removed name to join again. Only the leader can do it."""
-
-    name: str
-
-
-class RaiseLevel(NamedTuple):
-    """Raise the feature level of the log, so that it may have newer commands.
-
-    Only the leader can do it.
-    """
-
-    level: int
-
-
-class ForceLevel(NamedTuple):
-    """Like `RaiseLevel`, but it does not wait for silent members. A restore uses it."""
-
-    level: int
-
-
-class StartMachine(NamedTuple):
-    """Let the log use the user's own state machine that the replicas run.
-
-    Only the leader can do it.
-    """
-
-
-class SkipCommand(NamedTuple):
-    """Skip the command for which the user's own state machine has not enough memory.
-
-    Only the leader can do it.
-    """
-
-    skipped: int
-    """The log index of the command."""
-
-
-class ForceSkip(NamedTuple):
-    """Like `SkipCommand`, even if later writes of keys could get other results."""
-
-    skipped: int
-
-
-AdminAction: TypeAlias = (
-    Stop
-    | Transfer
-    | CreateCluster
-    | OpenCluster
-    | RecoverEpoch
-    | RemoveMember
-    | AddMember
-    | RaiseLevel
-    | StartMachine
-    | SkipCommand
-    | ForceSkip
-    | ForceLevel
-    | OpenForRestore
-)
-
-
-class Admin(NamedTuple):
-    """An administrative request with its challenge. A repetition gets the answer of the
-    first one.
-    """
-
-    request: int
-    challenge: bytes
-    action: AdminAction
-
-
-class AdminAnswer(NamedTuple):
-    """The request was accepted. OpenCluster, RemoveMember and AddMember are already committed."""
-
-    request: int
-
-
 PROBE: Final = 3 << 61
 """A part with a transfer from this number on only tests the size of datagrams. The receiver
 acknowledges it and keeps nothing.
@@ -945,7 +670,7 @@ def probe_arrived(probe: Part) -> PartsArrived:
 
 KeyspaceRead: TypeAlias = TxnRequest | LeaseRequest | LeaseCheck | LeasesRequest
 ChangesRequest: TypeAlias = Watch | LockWait
-Request: TypeAlias = (
+OrdinaryRequest: TypeAlias = (
     Hello
     | RangePages
     | RenewLeases
@@ -961,16 +686,10 @@ Request: TypeAlias = (
     | MemberBackup
     | Status
     | AddressRequest
-    | DiagnosisRequest
-    | DigestRequest
-    | HistoryRequest
-    | RestoreRequest
-    | ChallengeRequest
-    | Admin
     | Part
     | PartsArrived
 )
-Answer: TypeAlias = (
+OrdinaryAnswer: TypeAlias = (
     HelloAnswer
     | WriteAnswer
     | WriteRefused
@@ -993,12 +712,11 @@ Answer: TypeAlias = (
     | RequestRefused
     | StatusAnswer
     | AddressAnswer
-    | DiagnosisAnswer
-    | DigestAnswer
-    | HistoryAnswer
-    | RestoreAnswer
-    | ChallengeAnswer
-    | AdminAnswer
     | Part
     | PartsArrived
 )
+Request: TypeAlias = Union[OrdinaryRequest, "RequestOfAdmin"]
+Answer: TypeAlias = Union[OrdinaryAnswer, "AnswerToAdmin"]
+
+if not TYPE_CHECKING:  # type checkers would accept any name
+    __getattr__ = partial(moved_class, __name__)

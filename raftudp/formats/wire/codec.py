@@ -2,36 +2,32 @@
 
 Encoding is one call of cbor2, because NamedTuples are tuples. Decoding checks the number, types and
 ranges of the fields: any bytes give a valid message or a `DecodeError`. If the native module is
-active, it encodes and decodes the common messages.
+active, it encodes and decodes the most frequent messages.
+
+The tables here have the messages that every process loads. `all_decoders` has the others too.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from raftudp.core.consensus.messages import Message
 from raftudp.errors import DecodeError, EncodeError
 from raftudp.formats.encoding import cbor
 from raftudp.formats.encoding.fields import integer
-from raftudp.formats.wire import client_decoders, server_decoders
-from raftudp.formats.wire.client_decoders import ACTIONS
-from raftudp.formats.wire.client_messages import Admin, Answer, Request, UnknownRequest
-from raftudp.formats.wire.compat import messages as earlier
+from raftudp.formats.wire.client_decoders import ANSWERS, REQUESTS
+from raftudp.formats.wire.client_messages import Answer, Request, UnknownRequest
 from raftudp.formats.wire.envelope import Kind
-from raftudp.formats.wire.field_checks import DecoderRow
+from raftudp.formats.wire.field_checks import DecoderRow, codes_in
 from raftudp.formats.wire.native_codec import CODEC, GROWN
+from raftudp.formats.wire.replication_decoders import MESSAGES
+
+if TYPE_CHECKING:
+    from raftudp.core.consensus.messages import Message
 
 T = TypeVar("T")
 
-MESSAGES: dict[int, DecoderRow[Message]] = server_decoders.MESSAGES
-REQUESTS: dict[int, DecoderRow[Request]] = {**client_decoders.REQUESTS, **earlier.REQUESTS}
-ANSWERS: dict[int, DecoderRow[Answer]] = {**client_decoders.ANSWERS, **earlier.ANSWERS}
-_MESSAGE_CODES = {kind: code for code, (kind, _) in MESSAGES.items()}
-_REQUEST_CODES = {kind: code for code, (kind, _) in REQUESTS.items()}
-_ANSWER_CODES = {kind: code for code, (kind, _) in ANSWERS.items()}
-_ACTION_CODES = {kind: code for code, (kind, _) in ACTIONS.items()}
-_CODES: dict[type, int] = {**_MESSAGE_CODES, **_REQUEST_CODES, **_ANSWER_CODES}
+_CODES = codes_in(MESSAGES, REQUESTS, ANSWERS)
 _TABLES: dict[Kind, Mapping[int, DecoderRow[Any]]] = {
     Kind.SERVER: MESSAGES,
     Kind.REQUEST: REQUESTS,
@@ -55,13 +51,11 @@ def encode_request(request: Request) -> bytes:
     encoded = None if CODEC is None else CODEC.encode(request)
     if encoded is not None:
         return encoded
-    if isinstance(request, Admin):
-        action = request.action
-        coded_action = (_ACTION_CODES[type(action)], *action)
-        return cbor.encode(
-            (_REQUEST_CODES[Admin], request.request, request.challenge, coded_action)
-        )
-    return cbor.encode((_REQUEST_CODES[type(request)], *request))
+    if type(request) in _CODES:
+        return cbor.encode((_CODES[type(request)], *request))
+    from raftudp.formats.wire.admin_decoders import fields_of
+
+    return cbor.encode((code_of(type(request)), *fields_of(request)))
 
 
 def decode_request(data: bytes) -> Request:
@@ -98,9 +92,13 @@ def decode_body(kind: Kind, data: bytes) -> object:
 
 def code_of(message_class: type) -> int:
     """The type code of a class of messages."""
-    if message_class not in _CODES:
+    if message_class in _CODES:
+        return _CODES[message_class]
+    from raftudp.formats.wire.all_decoders import CODES
+
+    if message_class not in CODES:
         raise EncodeError(f"{message_class.__name__} has no type code")
-    return _CODES[message_class]
+    return CODES[message_class]
 
 
 def _decode(kind: Kind, data: bytes, table: Mapping[int, DecoderRow[T]]) -> T:
@@ -111,8 +109,12 @@ def _decode(kind: Kind, data: bytes, table: Mapping[int, DecoderRow[T]]) -> T:
     if type(value) is not tuple or not value or type(value[0]) is not int:
         raise DecodeError("not an array with a message type")
     if value[0] not in table:
-        if kind is Kind.REQUEST and len(value) > 1 and value[0] not in _CODES.values():
+        from raftudp.formats.wire.all_decoders import CODES, TABLES
+
+        if kind is Kind.REQUEST and len(value) > 1 and value[0] not in CODES.values():
             return cast("T", UnknownRequest(integer(value[1])))
-        raise DecodeError("unknown message type")
+        table = TABLES[kind]
+        if value[0] not in table:
+            raise DecodeError("unknown message type")
     _, decode = table[value[0]]
     return decode(value[1:])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from operator import call
 from typing import Any, TypeAlias, TypeVar
 
@@ -49,6 +49,11 @@ def row(
     """A message that is a `record`. `finish` gets it then, for rules about several fields."""
     decode = record(kind, **checks)
     return kind, decode if finish is None else lambda value: finish(decode(value))
+
+
+def codes_in(*tables: Mapping[int, DecoderRow[Any]]) -> dict[type, int]:
+    """The type code of each class in these tables."""
+    return {kind: code for table in tables for code, (kind, _) in table.items()}
 
 
 def in_range(minimum: int, maximum: int = INTEGER_MAXIMUM) -> Check[int]:

@@ -9,7 +9,7 @@ from cryptography.exceptions import InvalidTag
 
 from raftudp import limits, native
 from raftudp.core.congestion.runs import Run, Segments
-from raftudp.core.consensus.messages import (
+from raftudp.core.consensus.replication_messages import (
     AppendEntries,
     AppendEntriesResponse,
     EntryPiece,
@@ -20,7 +20,6 @@ from raftudp.core.store.commands import Outcome
 from raftudp.core.store.keys.commands import Failure, Page
 from raftudp.formats.wire.client_decoders import ANSWERS, REQUESTS
 from raftudp.formats.wire.client_messages import (
-    Admin,
     ArrivedParts,
     GetRequest,
     GetResult,
@@ -38,8 +37,9 @@ from raftudp.formats.wire.client_messages import (
     WriteResult,
 )
 from raftudp.formats.wire.envelope import DecryptedDatagram
+from raftudp.formats.wire.field_checks import codes_in
 from raftudp.formats.wire.keys import Checksum
-from raftudp.formats.wire.server_decoders import MESSAGES
+from raftudp.formats.wire.replication_decoders import MESSAGES
 
 if TYPE_CHECKING:
     from raftudp.native import _native
@@ -82,21 +82,14 @@ _LIMITS: Final = (
     "TRANSFERS_PER_ACKNOWLEDGEMENT_MAXIMUM",
 )
 GROWN: Final = (HelloAnswer, RequestRefused, LifetimeAnswer)
-"""Their last field is sent only if it is set."""
-_ENCODED_IN_PYTHON: Final = (Admin, *GROWN)
-"""`formats.wire.codec` changes these before it encodes them."""
+"""Their last field is sent only if it is set, so `formats.wire.codec` encodes them in Python."""
 
 
 def make_codec() -> _native.Codec | None:
     """Tell the native module the classes and limits of messages. None if it is not active."""
     if native.Codec is None:
         return None
-    codes = {
-        message: code
-        for table in (MESSAGES, REQUESTS, ANSWERS)
-        for code, (message, _) in table.items()
-        if message not in _ENCODED_IN_PYTHON
-    }
+    codes = codes_in(MESSAGES, REQUESTS, ANSWERS)
     return native.Codec(
         {
             **{message.__name__: message for message in _CLASSES},
@@ -104,7 +97,7 @@ def make_codec() -> _native.Codec | None:
             "outcomes": tuple(Outcome),
             "command_kind": EntryKind.COMMAND,
             "no_failure": Failure.NONE,
-            "codes": codes,
+            "codes": {kind: code for kind, code in codes.items() if kind not in GROWN},
             "Checksum": Checksum,
             "crc32": crc32,
             "InvalidTag": InvalidTag,

@@ -13,11 +13,12 @@ from raftudp.client.results import Administered, Reported
 from raftudp.common.clock import monotonic_s
 from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.diagnosis import advice
-from raftudp.diagnosis.commands import Prompt, Site
+from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.environment import places_of, programs_directory
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import Case
 from raftudp.diagnosis.judgement import judge
+from raftudp.diagnosis.places import Prompt
 from raftudp.diagnosis.plans import RepairPlan
 from raftudp.diagnosis.reports import ServerReport
 from raftudp.errors import ClientError, NameNotResolved, OutcomeUnknown

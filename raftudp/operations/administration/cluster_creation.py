@@ -16,10 +16,11 @@ from typing import Final, NamedTuple
 from raftudp.common.sentences import Names, listed
 from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Cluster, Member, Membership
 from raftudp.diagnosis import advice
-from raftudp.diagnosis.commands import Prompt, Site
+from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.finding import for_prompt
 from raftudp.diagnosis.judgement import SAFE_MEMBERS, judge
+from raftudp.diagnosis.places import Prompt
 from raftudp.diagnosis.plans import Init, InitAfterLoss
 from raftudp.errors import ClientError, FoundingError
 from raftudp.formats.wire.client_messages import StatusAnswer

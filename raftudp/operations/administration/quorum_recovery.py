@@ -21,9 +21,9 @@ from typing import Final, NamedTuple
 
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership
 from raftudp.diagnosis import advice
-from raftudp.diagnosis.commands import Prompt
 from raftudp.diagnosis.evidence import Evidence, log_end
 from raftudp.diagnosis.judgement import Voters, judge
+from raftudp.diagnosis.places import Prompt
 from raftudp.diagnosis.plans import FinishRecovery, Recover
 from raftudp.errors import ClientError, RecoveryError
 from raftudp.limits import IDENTIFIER_BYTES

@@ -40,7 +40,7 @@ from raftudp.errors import (
     StoreFull,
 )
 from raftudp.feature_level import FLOOR
-from raftudp.formats.wire.client_messages import RestoreAnswer
+from raftudp.formats.wire.admin_messages import RestoreAnswer
 from raftudp.limits import SYSTEM_RESERVE_BYTES
 from raftudp.operations.administration.administrative_command import (
     AdministrativeCommand,

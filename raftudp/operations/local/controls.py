@@ -9,8 +9,8 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from raftudp.common.clock import monotonic_us
-from raftudp.diagnosis.commands import Prompt
 from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.places import Prompt
 from raftudp.errors import ConfigurationError, RaftudpError
 from raftudp.operations.administration.administrative_command import say_nothing
 from raftudp.operations.local.local_cluster import LocalCluster

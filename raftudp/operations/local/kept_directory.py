@@ -17,7 +17,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftudp.common.user_files import read_limited
-from raftudp.diagnosis.commands import Places, shell_command
+from raftudp.diagnosis.commands import shell_command
+from raftudp.diagnosis.places import Places
 from raftudp.errors import ConfigurationError
 from raftudp.limits import KIB, VOTERS_MAXIMUM
 from raftudp.operations.local.ports import HOST, consecutive

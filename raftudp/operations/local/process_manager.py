@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Sequence
 
 from raftudp.client.blocking_client import Client
 from raftudp.client.steps import AdminSteps
-from raftudp.diagnosis.commands import Prompt
+from raftudp.diagnosis.places import Prompt
 from raftudp.operations.administration import quorum_recovery as recovery
 from raftudp.operations.administration.administrative_command import CommandSettings, Confirm
 from raftudp.operations.administration.cluster_creation import (

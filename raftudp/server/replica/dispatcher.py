@@ -11,17 +11,20 @@ from raftudp.core.consensus.vocabulary import Cluster, Role
 from raftudp.core.store.keys.changes import Place
 from raftudp.core.store.work import CHANGE_WORK
 from raftudp.errors import DecodeError
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as wire
-from raftudp.formats.wire.client_messages import (
-    AddressRequest,
+from raftudp.formats.wire.admin_messages import (
     Admin,
-    Ask,
-    Backup,
     ChallengeRequest,
     DiagnosisRequest,
     DigestRequest,
-    Hello,
     HistoryRequest,
+)
+from raftudp.formats.wire.client_messages import (
+    AddressRequest,
+    Ask,
+    Backup,
+    Hello,
     LifetimeRequest,
     Part,
     PartsArrived,
@@ -189,7 +192,7 @@ class Dispatcher:
                 self._responses.add_refused(origin, loss, number)
             case Hello(number):
                 self._responses.add(origin, self._self_report.hello(number, status))
-            case Status() | HistoryRequest() | DigestRequest() | wire.RestoreRequest():
+            case Status() | HistoryRequest() | DigestRequest() | admin_wire.RestoreRequest():
                 self._responses.add(origin, self._self_report.answer(origin, request, now_us))
             case ChallengeRequest():
                 self._administration.challenge(origin, request, status, now_us)

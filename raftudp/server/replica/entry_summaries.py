@@ -22,7 +22,7 @@ from raftudp.core.store.keys.commands import (
 from raftudp.core.store.keys.visibility import APPLICATION_KEYS
 from raftudp.errors import DecodeError
 from raftudp.formats.encoding.records import decode_command, operation_key, operation_type
-from raftudp.formats.wire.client_messages import SummarisedEntry
+from raftudp.formats.wire.admin_messages import SummarisedEntry
 from raftudp.limits import SUMMARY_CHARACTERS, SUMMARY_DECODED_BYTES
 
 _VERBS: Final[dict[type, str]] = {Put: "put", PlainPut: "put", Txn: "transaction"}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from raftudp.core.consensus.trace import Action, TraceEvent
-from raftudp.formats.wire.client_messages import PastEvent
+from raftudp.formats.wire.admin_messages import PastEvent
 from raftudp.limits import EVENT_DETAIL_CHARACTERS, EVENTS_MAXIMUM
 
 _LEFT_OUT: Final = frozenset({Action.UPDATE_TERM, Action.MEMBERSHIP, Action.TRUNCATE})

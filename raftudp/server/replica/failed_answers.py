@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from raftudp.core.store.commands import CallStatus
 from raftudp.errors import EncodeError
+from raftudp.formats.wire.admin_messages import AdminAnswer
 from raftudp.formats.wire.client_messages import (
-    AdminAnswer,
     Answer,
     Called,
     LeaderHint,

@@ -18,12 +18,9 @@ from raftudp.core.consensus.inputs import (
     StopRequested,
     TransferRequested,
 )
-from raftudp.core.consensus.messages import (
-    AddressedMessage,
-    AppendEntries,
-    EntryPiece,
-)
+from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.core.consensus.outputs import Outputs, ServerStatus
+from raftudp.core.consensus.replication_messages import AppendEntries, EntryPiece
 from raftudp.core.consensus.server import Server
 from raftudp.core.consensus.trace import TraceEvent
 from raftudp.core.consensus.vocabulary import Index, Role

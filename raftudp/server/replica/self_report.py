@@ -9,18 +9,16 @@ from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.core.consensus.server import Server
 from raftudp.core.consensus.vocabulary import Index, Role
 from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as wire
 from raftudp.formats.wire import replica_states
-from raftudp.formats.wire.client_messages import (
-    Answer,
+from raftudp.formats.wire.admin_messages import (
     DigestRequest,
-    Follower,
     HistoryAnswer,
     HistoryRequest,
     LogEntry,
-    Status,
-    StatusAnswer,
 )
+from raftudp.formats.wire.client_messages import Answer, Follower, Status, StatusAnswer
 from raftudp.server.replica.entry_summaries import summarised
 from raftudp.server.replica.event_history import EventHistory
 from raftudp.server.replica.guards.application_rights import visible_status
@@ -121,7 +119,7 @@ class SelfReport:
     def answer(
         self,
         origin: Origin,
-        request: Status | HistoryRequest | DigestRequest | wire.RestoreRequest,
+        request: Status | HistoryRequest | DigestRequest | admin_wire.RestoreRequest,
         now_us: int,
     ) -> Answer:
         """Answer a question about this replica itself. That needs no leader."""
@@ -133,23 +131,23 @@ class SelfReport:
                 return self._tell_history(request, now_us)
             case DigestRequest():
                 return self._digests.answer(request, now_us)
-            case wire.RestoreRequest(number):
+            case admin_wire.RestoreRequest(number):
                 return self._tell_restore(number)
             case _:
                 assert_never(request)
 
-    def _tell_restore(self, request: int) -> wire.RestoreAnswer:
+    def _tell_restore(self, request: int) -> admin_wire.RestoreAnswer:
         state = self._state_machine
         if state.restore is None:
-            return wire.RestoreAnswer(request, 0, False, 0, ())
+            return admin_wire.RestoreAnswer(request, 0, False, 0, ())
         begin = state.restore.begin
         # A new cluster uses its class only from the first call on, so `in_use` would not do.
         keys_only = state.own_machine.latest is not None and not begin.machine
-        return wire.RestoreAnswer(request, begin.restore_id, keys_only, *begin.keeping)
+        return admin_wire.RestoreAnswer(request, begin.restore_id, keys_only, *begin.keeping)
 
     def _tell_history(self, request: HistoryRequest, now_us: int) -> HistoryAnswer:
         first, entries = self._server.latest_entries(request.last_index, request.entries_maximum)
-        told: Sequence[LogEntry | wire.SummarisedEntry]
+        told: Sequence[LogEntry | admin_wire.SummarisedEntry]
         if request.with_summaries:
             _, before = self._server.latest_entries(first - 1, 1)  # it may be a part of a command
             told = summarised(before + entries)[len(before) :]

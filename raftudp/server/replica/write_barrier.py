@@ -11,13 +11,9 @@ from raftudp.core.consensus.inputs import (
     Input,
     VoteSaving,
 )
-from raftudp.core.consensus.messages import (
-    INDEPENDENT_OF_LOG,
-    AddressedMessage,
-    AppendEntriesResponse,
-    sign_of_life,
-)
+from raftudp.core.consensus.messages import INDEPENDENT_OF_LOG, AddressedMessage
 from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.replication_messages import AppendEntriesResponse, sign_of_life
 from raftudp.core.consensus.server import Server
 from raftudp.server.replica.received import Transport
 from raftudp.server.replica.storage import Storage

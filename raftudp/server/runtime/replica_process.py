@@ -29,12 +29,14 @@ from raftudp.core.state_machines.numbers import machine_number
 from raftudp.core.store.keys.history import HistoryLimits
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.user_machine.runner import MachineOutOfMemory, MachineRunner
-from raftudp.diagnosis.commands import Places, Site
+from raftudp.diagnosis.commands import Site
 from raftudp.diagnosis.environment import pod_for_commands
 from raftudp.diagnosis.own_state import OwnStateJudge
+from raftudp.diagnosis.places import Places
 from raftudp.diagnosis.stopped_machine import StoppedMachine
 from raftudp.errors import ConfigurationError, FoundingError
 from raftudp.formats.encoding.records import decode_command
+from raftudp.formats.wire import all_decoders  # noqa: F401 (or `codec` loads it in the event loop)
 from raftudp.limits import BODY_BYTES_MINIMUM, IDENTIFIER_BYTES
 from raftudp.server.replica.replica import Instance, Replica
 from raftudp.server.replica.self_report import Identity

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections import Counter
 
 from raftudp.core.congestion.runs import Run, message_of
-from raftudp.core.consensus.messages import AppendEntriesResponse, EntryPiece
 from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.replication_messages import AppendEntriesResponse, EntryPiece
 from raftudp.core.consensus.state import State
 from raftudp.limits import REORDER_BYTES_MAXIMUM
 from raftudp.simulation.checks.violations import Violation

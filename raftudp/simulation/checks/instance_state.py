@@ -6,17 +6,15 @@ from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from raftudp.core.consensus.messages import (
-    AddressedMessage,
-    AppendEntries,
-    AppendEntriesResponse,
-    EntryPiece,
-    RequestVote,
-    RequestVoteResponse,
-)
+from raftudp.core.consensus.messages import AddressedMessage, RequestVote, RequestVoteResponse
 from raftudp.core.consensus.outputs import Outputs
 from raftudp.core.consensus.progress import Progress
 from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.replication_messages import (
+    AppendEntries,
+    AppendEntriesResponse,
+    EntryPiece,
+)
 from raftudp.core.consensus.state import State
 from raftudp.core.consensus.vocabulary import (
     NOTHING,

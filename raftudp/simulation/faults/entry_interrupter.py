@@ -9,7 +9,8 @@ from collections.abc import Callable
 from random import Random
 from typing import Final
 
-from raftudp.core.consensus.messages import AddressedMessage, EntryPiece, EntryPiecesReceived
+from raftudp.core.consensus.messages import AddressedMessage
+from raftudp.core.consensus.replication_messages import EntryPiece, EntryPiecesReceived
 from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.network.network import HELD_MAXIMUM, HeldPacket, Network, message_in
 

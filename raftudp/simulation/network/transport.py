@@ -11,8 +11,9 @@ from raftudp.client.session.roster import AnswerSource
 from raftudp.core.congestion.runs import cut_runs, split_segments
 from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.core.consensus.vocabulary import ANY_INSTANCE, ServerId
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer, DiagnosisRequest, Figure
 from raftudp.formats.wire.batches import join_runs
-from raftudp.formats.wire.client_messages import Answer, DiagnosisAnswer, DiagnosisRequest, Figure
+from raftudp.formats.wire.client_messages import Answer
 from raftudp.formats.wire.codec import encode_answer, encode_message, encode_request
 from raftudp.formats.wire.envelope import KeyRing
 from raftudp.server.replica.received import AnswerTo, ReceivedRequest

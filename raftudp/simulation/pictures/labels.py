@@ -6,6 +6,14 @@ from typing import Final
 
 from raftudp.core.consensus import messages
 from raftudp.core.consensus.messages import Message
+from raftudp.core.consensus.replication_messages import (
+    AppendEntries,
+    AppendEntriesResponse,
+    EntryPiece,
+    EntryPiecesReceived,
+    InstallSnapshot,
+    PiecesReceived,
+)
 from raftudp.core.consensus.vocabulary import Entry, EntryKind
 from raftudp.core.store.commands import CompareAndSet, Delete, Put, PutWithTtl
 from raftudp.errors import DecodeError
@@ -26,7 +34,7 @@ _WORDS: Final[dict[type, str]] = {
     messages.DiscoveryResponse: "the cluster exists",
     messages.Challenge: "are you running?",
     messages.ChallengeResponse: "I am",
-    messages.PiecesReceived: "got it",
+    PiecesReceived: "got it",
 }
 _RELEASED_NAMES: Final = {
     "RenewTtl": "RenewLease",
@@ -74,20 +82,20 @@ def message_label(message: Message) -> tuple[MessageKind, str]:
             return "election", "yes" if is_granted else "no"
         case messages.RequestVoteResponse(vote_granted=is_granted):
             return "election", "vote" if is_granted else "no vote"
-        case messages.AppendEntries() | messages.AppendEntriesResponse():
+        case AppendEntries() | AppendEntriesResponse():
             return _replication_label(message)
-        case messages.EntryPiece() | messages.EntryPiecesReceived():
+        case EntryPiece() | EntryPiecesReceived():
             return "entries", piece_text(message)
-        case messages.InstallSnapshot():
+        case InstallSnapshot():
             return "entries", "snapshot"
         case _:
             return "membership", _WORDS.get(type(message), type(message).__name__)
 
 
-def piece_text(message: messages.EntryPiece | messages.EntryPiecesReceived) -> str:
+def piece_text(message: EntryPiece | EntryPiecesReceived) -> str:
     """Such as `piece 1/3 of entry 5`, or `I have pieces 1, 3-4 of entry 5`. People count from 1."""
     entry = f"of entry {message.previous_log_index + 1}"
-    if isinstance(message, messages.EntryPiece):
+    if isinstance(message, EntryPiece):
         count = -(-message.entry_bytes // message.piece_bytes)
         return f"piece {message.number + 1}/{count} {entry}"
     runs = zip(message.runs[::2], message.runs[1::2], strict=True)
@@ -98,9 +106,9 @@ def piece_text(message: messages.EntryPiece | messages.EntryPiecesReceived) -> s
 
 
 def _replication_label(
-    message: messages.AppendEntries | messages.AppendEntriesResponse,
+    message: AppendEntries | AppendEntriesResponse,
 ) -> tuple[MessageKind, str]:
-    if isinstance(message, messages.AppendEntries):
+    if isinstance(message, AppendEntries):
         after = f"after {message.previous_log_index}"
         if not message.entries:
             return "heartbeat", f"heartbeat {after}"
@@ -120,7 +128,7 @@ def message_text(message: Message) -> str:
     """The name of a message in the code, and its fields."""
     name = type(message).__name__
     match message:
-        case messages.AppendEntries():
+        case AppendEntries():
             entries = ", ".join(map(entry_text, message.entries[:8])) or "no entries"
             return (
                 f"{name} of term {message.term}: {entries}{', …' if message.entries[8:] else ''}"
@@ -141,4 +149,4 @@ def is_refusal(message: Message) -> bool:
     """Whether this is an answer that says no."""
     if isinstance(message, messages.RequestVoteResponse | messages.RequestPreVoteResponse):
         return not message.vote_granted
-    return isinstance(message, messages.AppendEntriesResponse) and not message.success
+    return isinstance(message, AppendEntriesResponse) and not message.success

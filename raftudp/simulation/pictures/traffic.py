@@ -9,13 +9,19 @@ from operator import attrgetter
 
 from raftudp.core.consensus import messages
 from raftudp.core.consensus.messages import AddressedMessage
+from raftudp.core.consensus.replication_messages import (
+    AppendEntries,
+    EntryPiece,
+    EntryPiecesReceived,
+    InstallSnapshot,
+)
 from raftudp.simulation.pictures.labels import is_refusal, message_label, message_text
 from raftudp.timeline.details import Arrow, Mark, MessageKind
 
 _ANSWER_SUFFIX = "Response"
 _NAMES: dict[type, str] = {
-    messages.EntryPiece: "AppendEntries",
-    messages.EntryPiecesReceived: "AppendEntriesResponse",
+    EntryPiece: "AppendEntries",
+    EntryPiecesReceived: "AppendEntriesResponse",
 }
 """A piece is a request like the whole message, and has either kind of answer."""
 
@@ -128,11 +134,11 @@ def _name_of(message: object) -> str:
 def _contents(addressed: AddressedMessage) -> list[Hashable]:
     """What a request has that its sender would need to send only once, without losses."""
     match addressed.message:
-        case messages.AppendEntries(term=term, previous_log_index=previous, entries=entries):
+        case AppendEntries(term=term, previous_log_index=previous, entries=entries):
             return [(term, previous + place) for place in range(len(entries))]
-        case messages.EntryPiece() as piece:
+        case EntryPiece() as piece:
             return [(piece.term, piece.previous_log_index, piece.piece_bytes, piece.number)]
-        case messages.InstallSnapshot() as piece:
+        case InstallSnapshot() as piece:
             return [(piece.term, piece.snapshot, piece.number)]
         case messages.RequestVote() | messages.RequestPreVote() as request:
             return [(type(request), request)]

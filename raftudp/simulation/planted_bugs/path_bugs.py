@@ -7,8 +7,12 @@ from typing import Final
 from raftudp.core.congestion.flight import Flight
 from raftudp.core.consensus import replication, snapshotting
 from raftudp.core.consensus.entry_transfer import EntryTransfer
-from raftudp.core.consensus.messages import AppendEntries, AppendEntriesResponse, acceptance
 from raftudp.core.consensus.progress import Progress
+from raftudp.core.consensus.replication_messages import (
+    AppendEntries,
+    AppendEntriesResponse,
+    acceptance,
+)
 from raftudp.core.consensus.role_state import OwnSnapshot
 from raftudp.core.consensus.snapshot_transfer import Cut, IncomingSnapshot, SnapshotTransfer
 from raftudp.core.consensus.state import State

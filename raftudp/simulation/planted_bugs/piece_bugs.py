@@ -6,14 +6,13 @@ from raftudp.core.congestion.pieces import Joiner
 from raftudp.core.consensus import incoming_entries, replication
 from raftudp.core.consensus.entry_transfer import EntryTransfer
 from raftudp.core.consensus.incoming_entries import IncomingEntries
-from raftudp.core.consensus.messages import (
-    AddressedMessage,
+from raftudp.core.consensus.messages import AddressedMessage, Message
+from raftudp.core.consensus.progress import Progress
+from raftudp.core.consensus.replication_messages import (
     AppendEntries,
     EntryPiece,
     EntryPiecesReceived,
-    Message,
 )
-from raftudp.core.consensus.progress import Progress
 from raftudp.core.consensus.role_state import Leadership
 from raftudp.core.consensus.server import Server
 from raftudp.core.consensus.state import State

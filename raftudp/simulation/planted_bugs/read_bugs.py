@@ -7,9 +7,9 @@ from typing import Final
 from raftudp.client.session.monotonic_reads import StaleRead
 from raftudp.client.session.roster import KnownServer
 from raftudp.core.consensus import reading, replication
-from raftudp.core.consensus.messages import AppendEntries, AppendEntriesResponse
 from raftudp.core.consensus.outputs import ReadGrant
 from raftudp.core.consensus.quorum import quorum_value
+from raftudp.core.consensus.replication_messages import AppendEntries, AppendEntriesResponse
 from raftudp.core.consensus.role_state import Leadership, WaitingRead
 from raftudp.core.consensus.server import Server
 from raftudp.core.consensus.state import NEVER, State

@@ -6,9 +6,9 @@ from typing import Final
 
 from raftudp.core.consensus import first_membership, quorum, replication, transitions
 from raftudp.core.consensus.inputs import EntriesPersisted
-from raftudp.core.consensus.messages import AppendEntries, AppendEntriesResponse
 from raftudp.core.consensus.outputs import Outputs
 from raftudp.core.consensus.progress import Mode, Progress
+from raftudp.core.consensus.replication_messages import AppendEntries, AppendEntriesResponse
 from raftudp.core.consensus.role_state import Leadership
 from raftudp.core.consensus.state import State
 from raftudp.core.consensus.trace import Action

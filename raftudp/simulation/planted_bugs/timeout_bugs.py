@@ -5,12 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from raftudp.core.consensus import election, newcomers, timeouts, transitions
-from raftudp.core.consensus.messages import (
-    AppendEntriesResponse,
-    RequestPreVoteResponse,
-    RequestVoteResponse,
-)
+from raftudp.core.consensus.messages import RequestPreVoteResponse, RequestVoteResponse
 from raftudp.core.consensus.progress import Progress
+from raftudp.core.consensus.replication_messages import AppendEntriesResponse
 from raftudp.core.consensus.role_state import Newcomer
 from raftudp.core.consensus.state import State
 from raftudp.core.consensus.vocabulary import ServerId

@@ -25,7 +25,8 @@ from raftudp.core.store.restores.commands import (
     SwitchRestore,
 )
 from raftudp.errors import BackupError, ClientError, NotDone, RestoreInProgress
-from raftudp.formats.wire.client_messages import Backup, ForceLevel
+from raftudp.formats.wire.admin_messages import ForceLevel
+from raftudp.formats.wire.client_messages import Backup
 from raftudp.limits import TTL_MS_MINIMUM
 from raftudp.operations.administration import restore_steps
 from raftudp.operations.administration.backup_file import BackupWriter, OwnBackup

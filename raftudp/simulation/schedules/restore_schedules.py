@@ -10,7 +10,7 @@ from random import Random
 
 from raftudp.core.consensus.vocabulary import Role
 from raftudp.core.store.restores.commands import LeaseRule, Source
-from raftudp.formats.wire.client_messages import OpenForRestore
+from raftudp.formats.wire.admin_messages import OpenForRestore
 from raftudp.operations.administration.restore_steps import RestoreStage
 from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.simulation.checks.violations import Stuck, Violation

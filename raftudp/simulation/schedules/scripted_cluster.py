@@ -30,8 +30,6 @@ from raftudp.core.consensus.inputs import (
 from raftudp.core.consensus.log import entry_bytes
 from raftudp.core.consensus.messages import (
     AddressedMessage,
-    AppendEntries,
-    EntryPiece,
     RequestPreVote,
     RequestPreVoteResponse,
     RequestVote,
@@ -39,6 +37,7 @@ from raftudp.core.consensus.messages import (
 )
 from raftudp.core.consensus.outputs import Outputs, Proposal, ReadGrant, ServerStatus
 from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.replication_messages import AppendEntries, EntryPiece
 from raftudp.core.consensus.server import ServerConfiguration
 from raftudp.core.consensus.trace import Action, TraceEvent
 from raftudp.core.consensus.vocabulary import (

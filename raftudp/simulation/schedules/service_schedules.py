@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from raftudp.core.store.restores.commands import LeaseRule, Source
-from raftudp.formats.wire.client_messages import OpenForRestore
+from raftudp.formats.wire.admin_messages import OpenForRestore
 from raftudp.simulation.applications.client_process import ClientProcess
 from raftudp.simulation.applications.records import JobKind
 from raftudp.simulation.applications.service import Ending

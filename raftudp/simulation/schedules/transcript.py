@@ -7,6 +7,14 @@ from collections.abc import Iterator
 from raftudp.core.consensus import messages
 from raftudp.core.consensus.messages import AddressedMessage, Message
 from raftudp.core.consensus.outputs import Outputs
+from raftudp.core.consensus.replication_messages import (
+    AppendEntries,
+    AppendEntriesResponse,
+    EntryPiece,
+    EntryPiecesReceived,
+    InstallSnapshot,
+    PiecesReceived,
+)
 from raftudp.core.consensus.vocabulary import (
     FIRST_TERM,
     Entry,
@@ -58,15 +66,15 @@ def render_message(message: Message) -> str:
             return f"{'votes' if granted else 'does not vote'} (term {term})"
         case messages.RequestPreVoteResponse(term=term, vote_granted=granted):
             return f"{'would vote' if granted else 'would not vote'} (term {term})"
-        case messages.AppendEntries():
+        case AppendEntries():
             entries = " ".join(render_entry(entry) for entry in message.entries)
             return (
                 f"AppendEntries term {message.term} after {message.previous_log_index}/"
                 f"{message.previous_log_term} commit {message.leader_commit} [{entries}]"
             )
-        case messages.AppendEntriesResponse(success=True):
+        case AppendEntriesResponse(success=True):
             return f"holds all up to {message.match_index} (term {message.term})"
-        case messages.AppendEntriesResponse():
+        case AppendEntriesResponse():
             return (
                 f"does not match at {message.rejected_index}, "
                 f"try {message.hint_index}/{message.hint_term} (term {message.term})"
@@ -78,7 +86,7 @@ def render_message(message: Message) -> str:
 def render_other(message: Message) -> str:
     """One line about a message on pieces, membership or snapshots."""
     match message:
-        case messages.EntryPiece() | messages.EntryPiecesReceived():
+        case EntryPiece() | EntryPiecesReceived():
             return f"{piece_text(message)} (term {message.term})"
         case messages.DiscoveryResponse(leader=leader):
             lost = ", the quorum is lost" if message.is_quorum_lost else ""
@@ -91,10 +99,10 @@ def render_other(message: Message) -> str:
             return f"ChallengeResponse{'' if wants else ', does not want to join'}"
         case messages.Removed():
             return f"Removed by {message.index}/{message.term}"
-        case messages.InstallSnapshot():
+        case InstallSnapshot():
             piece = f"piece {message.number} of {message.count or '?'}"
             return f"InstallSnapshot term {message.term} up to {message.index}, {piece}"
-        case messages.PiecesReceived():
+        case PiecesReceived():
             return f"has all pieces below {message.received_below} (term {message.term})"
         case _:
             return type(message).__name__

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any, Final, Protocol
 
-from raftudp.client.session.request_table import SCOPES, Scope
+from raftudp.client.session.request_table import Scope, scope_of
 from raftudp.core.congestion.runs import cut_runs, message_of
 from raftudp.core.consensus.inputs import OpenRequested
 from raftudp.core.consensus.messages import AddressedMessage
@@ -501,7 +501,7 @@ class Process:
         """Whether a request is a read, and the log has an old level."""
         # Only the code of the release that wrote such a log could answer it.
         kind = type(message_of(received.request))
-        is_read = SCOPES.get(kind) is Scope.STORE and kind is not wire.Write
+        is_read = scope_of(kind) is Scope.STORE and kind is not wire.Write
         return is_read and self.state_machine.level < SERVING_LEVEL
 
     @property

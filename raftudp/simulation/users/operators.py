@@ -13,20 +13,20 @@ from random import Random
 from threading import Semaphore, Thread
 from typing import Final, TypeAlias
 
-from raftudp.client import calls
+from raftudp.client import admin_calls, calls
 from raftudp.client.requests import Administer, Question
 from raftudp.client.results import Administered, Reported, Value
 from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.errors import ClientError
-from raftudp.formats.wire.client_messages import (
+from raftudp.formats.wire.admin_messages import (
     CreateCluster,
     DiagnosisAnswer,
     DiagnosisRequest,
     OpenCluster,
     OpenForRestore,
     RecoverEpoch,
-    Status,
 )
+from raftudp.formats.wire.client_messages import Status
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.cluster_creation import create_cluster, replace_lost_cluster
 from raftudp.operations.administration.quorum_recovery import recover
@@ -235,7 +235,7 @@ class Operator(SimulatedCaller):
 
     def raise_to_floor(self, *, timeout: float) -> Administered:
         """Raise the feature level only so far that the previous release still supports it."""
-        return self._administer(calls.RAISE_TO_FLOOR, timeout)
+        return self._administer(admin_calls.RAISE_TO_FLOOR, timeout)
 
     def create_cluster(
         self, server: str, cluster: Cluster, membership: Membership, *, timeout: float
@@ -253,7 +253,7 @@ class Operator(SimulatedCaller):
 
     def change_member(self, name: str, *, removes: bool) -> Administered:
         """Remove a member, or allow its name to join again."""
-        operation = calls.remove_member(name) if removes else calls.add_member(name)
+        operation = admin_calls.remove_member(name) if removes else admin_calls.add_member(name)
         return self._administer(operation, calls.MEMBER_TIMEOUT_S)
 
     def _administer(self, operation: Administer, timeout_s: float) -> Administered:

@@ -10,14 +10,9 @@ from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.common.sentences import Names
 from raftudp.common.user_text import split_list
 from raftudp.diagnosis import advice, commands
-from raftudp.diagnosis.commands import (
-    INIT,
-    Places,
-    Prompt,
-    Site,
-    Subject,
-)
+from raftudp.diagnosis.commands import INIT, Site, Subject
 from raftudp.diagnosis.judgement import judge
+from raftudp.diagnosis.places import Places, Prompt
 from raftudp.diagnosis.plans import Wipe
 from raftudp.errors import NotDone
 from raftudp_shell.arguments import YES, WrongUsage

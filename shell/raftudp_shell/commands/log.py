@@ -11,7 +11,7 @@ from rich.text import Text
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.client.results import ServerReport
 from raftudp.errors import NotDone
-from raftudp.formats.wire.client_messages import HistoryAnswer, LogEntry, SummarisedEntry
+from raftudp.formats.wire.admin_messages import HistoryAnswer, LogEntry, SummarisedEntry
 from raftudp.limits import LOG_ENTRIES_MAXIMUM
 from raftudp_shell.arguments import WrongUsage
 from raftudp_shell.command_results import CommandResult, FailedCommand

@@ -20,7 +20,8 @@ from raftudp.diagnosis.path_figures import datagram_bytes, follower_losses
 from raftudp.diagnosis.reports import failure_report
 from raftudp.diagnosis.server_lines import hint_of
 from raftudp.errors import NotDone
-from raftudp.formats.wire.client_messages import DiagnosisAnswer, StatusAnswer
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer
+from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.formats.wire.replica_states import OUTDATED
 from raftudp.version import parse_reported_version
 from raftudp_shell.arguments import WrongUsage

@@ -16,8 +16,6 @@ from raftudp.core.consensus.inputs import (
 )
 from raftudp.core.consensus.messages import (
     AddressedMessage,
-    AppendEntries,
-    AppendEntriesResponse,
     DiscoveryMessage,
     Message,
     RequestPreVoteResponse,
@@ -25,6 +23,7 @@ from raftudp.core.consensus.messages import (
 )
 from raftudp.core.consensus.outputs import Outputs, ServerStatus
 from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.replication_messages import AppendEntries, AppendEntriesResponse
 from raftudp.core.consensus.server import Server, ServerConfiguration
 from raftudp.core.consensus.state import State
 from raftudp.core.consensus.vocabulary import (

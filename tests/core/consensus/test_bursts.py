@@ -9,7 +9,8 @@ import pytest
 
 from raftudp.core.congestion.runs import Run
 from raftudp.core.consensus import bursts
-from raftudp.core.consensus.messages import AddressedMessage, AppendEntries, EntryPiece
+from raftudp.core.consensus.messages import AddressedMessage
+from raftudp.core.consensus.replication_messages import AppendEntries, EntryPiece
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER
 from tests.core.consensus.one_server import command, follower_of, identity
 

@@ -16,7 +16,6 @@ from raftudp.core.consensus.inputs import (
     ReadRequested,
 )
 from raftudp.core.consensus.messages import (
-    AppendEntries,
     DiscoveryMessage,
     DiscoveryResponse,
     Leave,
@@ -24,6 +23,7 @@ from raftudp.core.consensus.messages import (
     RequestVote,
 )
 from raftudp.core.consensus.outputs import Refusal
+from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.core.consensus.trace import Action
 from raftudp.core.consensus.vocabulary import (
     ANY_INSTANCE,

@@ -12,15 +12,15 @@ from raftudp.common.compat.levels import WHOLE_COMMANDS
 from raftudp.core.congestion.runs import cut_runs, run_of
 from raftudp.core.consensus.incoming_entries import IncomingEntries
 from raftudp.core.consensus.inputs import LevelRequested, LogCompacted, PathMeasured
-from raftudp.core.consensus.messages import (
+from raftudp.core.consensus.messages import Message
+from raftudp.core.consensus.progress import Mode
+from raftudp.core.consensus.replication_messages import (
     AppendEntries,
     EntryPiece,
     EntryPiecesReceived,
-    Message,
     acceptance,
     rejection,
 )
-from raftudp.core.consensus.progress import Mode
 from raftudp.core.consensus.vocabulary import Entry, EntryKind, Role
 from raftudp.diagnosis.path_figures import LAG_BYTES, path_figures
 from raftudp.errors import DecodeError

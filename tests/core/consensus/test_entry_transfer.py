@@ -8,7 +8,7 @@ from raftudp.core.congestion.path import Path
 from raftudp.core.consensus import replication
 from raftudp.core.consensus.entry_transfer import EntryTransfer, SentMessage, key_of
 from raftudp.core.consensus.inputs import LogCompacted
-from raftudp.core.consensus.messages import AppendEntries, AppendEntriesResponse
+from raftudp.core.consensus.replication_messages import AppendEntries, AppendEntriesResponse
 from raftudp.limits import BODY_BYTES_MINIMUM, MIB, REORDER_BYTES_MAXIMUM
 from tests.core.consensus.leading import HEARTBEAT_MS, Leading
 from tests.core.consensus.one_server import OneServer, command, identity

@@ -15,8 +15,6 @@ from raftudp.core.consensus.inputs import (
 )
 from raftudp.core.consensus.membership import vacated
 from raftudp.core.consensus.messages import (
-    AppendEntries,
-    AppendEntriesResponse,
     EpochNotice,
     Message,
     RequestPreVote,
@@ -24,6 +22,7 @@ from raftudp.core.consensus.messages import (
     RequestVoteResponse,
 )
 from raftudp.core.consensus.outputs import Refusal
+from raftudp.core.consensus.replication_messages import AppendEntries, AppendEntriesResponse
 from raftudp.core.consensus.vocabulary import (
     Cluster,
     Entry,

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import pytest
 
-from raftudp.core.consensus.messages import AppendEntries, Evicted, RequestVoteResponse
+from raftudp.core.consensus.messages import Evicted, RequestVoteResponse
+from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.core.consensus.trace import Action
 from tests.core.consensus.leading import Leading
 from tests.core.consensus.one_server import OneServer, follower_of, identity

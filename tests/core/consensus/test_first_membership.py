@@ -9,7 +9,6 @@ import pytest
 
 from raftudp.core.consensus.inputs import CommandsProposed, CreateRequested, OpenRequested
 from raftudp.core.consensus.messages import (
-    AppendEntries,
     ChallengeResponse,
     DiscoveryMessage,
     DiscoveryResponse,
@@ -24,6 +23,7 @@ from raftudp.core.consensus.messages import (
     TimeoutNow,
 )
 from raftudp.core.consensus.outputs import Refusal
+from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.core.consensus.trace import Action
 from raftudp.core.consensus.vocabulary import ANY_INSTANCE, Member, Membership, Role, ServerId
 from raftudp.limits import BODY_BYTES_MINIMUM

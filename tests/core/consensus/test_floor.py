@@ -7,13 +7,13 @@ import pytest
 from raftudp.core.consensus.inputs import OpenRequested, ReadRequested, TooOldPeersChanged
 from raftudp.core.consensus.membership import vacated
 from raftudp.core.consensus.messages import (
-    AppendEntries,
     DiscoveryResponse,
     LeftBehind,
     RequestVoteResponse,
     TimeoutNow,
 )
 from raftudp.core.consensus.outputs import ReadGrant, Refusal
+from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.core.consensus.trace import Action
 from raftudp.core.consensus.vocabulary import Entry, EntryKind, Role
 from raftudp.feature_level import FLOOR

@@ -16,8 +16,9 @@ from raftudp.core.consensus.membership_change import (
     LEAVE_ELECTION_TIMEOUTS,
     REQUEST_ELECTION_TIMEOUTS,
 )
-from raftudp.core.consensus.messages import AppendEntries, Leave, Removed, TimeoutNow
+from raftudp.core.consensus.messages import Leave, Removed, TimeoutNow
 from raftudp.core.consensus.outputs import Refusal
+from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.core.consensus.trace import Action
 from raftudp.core.consensus.vocabulary import MembershipPosition, ServerId
 from raftudp.limits import VOTERS_MAXIMUM

@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from raftudp.core.consensus.inputs import ReadRequested, TransferRequested
-from raftudp.core.consensus.messages import AppendEntries, RequestPreVote, RequestVote, TimeoutNow
+from raftudp.core.consensus.messages import RequestPreVote, RequestVote, TimeoutNow
 from raftudp.core.consensus.outputs import Outputs, Refusal
+from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.core.consensus.trace import HANDOVER, Action
 from raftudp.core.consensus.vocabulary import Role
 from raftudp.simulation.schedules.scripted_cluster import opened

@@ -14,16 +14,18 @@ from raftudp.core.consensus.inputs import (
 )
 from raftudp.core.consensus.messages import (
     AddressedMessage,
-    AppendEntries,
-    AppendEntriesResponse,
-    InstallSnapshot,
     LeftBehind,
     MayStop,
     RequestVote,
     Stopping,
-    rejection,
 )
 from raftudp.core.consensus.outputs import Outputs, Proposal, Refusal
+from raftudp.core.consensus.replication_messages import (
+    AppendEntries,
+    AppendEntriesResponse,
+    InstallSnapshot,
+    rejection,
+)
 from raftudp.core.consensus.trace import Action
 from raftudp.core.consensus.vocabulary import Entry, EntryKind
 from raftudp.core.state_machines.numbers import machine_number

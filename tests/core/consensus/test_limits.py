@@ -6,8 +6,8 @@ import pytest
 
 from raftudp.core.consensus.inputs import LogCompacted
 from raftudp.core.consensus.log import entry_bytes
-from raftudp.core.consensus.messages import AppendEntries, EntryPiece
 from raftudp.core.consensus.outputs import Refusal
+from raftudp.core.consensus.replication_messages import AppendEntries, EntryPiece
 from raftudp.formats.wire.codec import encode_message
 from raftudp.limits import (
     APPEND_ENTRIES_OVERHEAD_BYTES,

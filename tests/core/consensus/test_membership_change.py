@@ -9,7 +9,8 @@ import pytest
 
 from raftudp.core.consensus import membership
 from raftudp.core.consensus.inputs import MemberRemovalRequested, TransferRequested
-from raftudp.core.consensus.messages import AppendEntries, Removed
+from raftudp.core.consensus.messages import Removed
+from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.core.consensus.trace import Action
 from raftudp.core.consensus.vocabulary import Entry, EntryKind, MembershipPosition, Role
 from tests.core.consensus.leading import (

@@ -4,14 +4,10 @@ for the leader learn the new address at once.
 
 from __future__ import annotations
 
-from raftudp.core.consensus.messages import (
-    AppendEntries,
-    DiscoveryMessage,
-    DiscoveryResponse,
-    RequestVote,
-)
+from raftudp.core.consensus.messages import DiscoveryMessage, DiscoveryResponse, RequestVote
 from raftudp.core.consensus.outputs import Outputs
 from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.core.consensus.trace import Action
 from raftudp.core.consensus.vocabulary import (
     NOTHING,

@@ -8,13 +8,9 @@ from __future__ import annotations
 import pytest
 
 from raftudp.core.consensus.inputs import LeaveRequested, LogCompacted, StopRequested
-from raftudp.core.consensus.messages import (
-    AppendEntries,
-    Challenge,
-    ChallengeResponse,
-    DiscoveryResponse,
-)
+from raftudp.core.consensus.messages import Challenge, ChallengeResponse, DiscoveryResponse
 from raftudp.core.consensus.newcomers import SILENCE_ELECTION_TIMEOUTS
+from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.core.consensus.trace import Action
 from raftudp.core.consensus.vocabulary import MembershipPosition, Role, ServerId
 from raftudp.limits import LEARNERS_MAXIMUM

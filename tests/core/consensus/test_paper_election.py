@@ -5,13 +5,12 @@ from __future__ import annotations
 import pytest
 
 from raftudp.core.consensus.messages import (
-    AppendEntries,
-    AppendEntriesResponse,
     RequestPreVote,
     RequestPreVoteResponse,
     RequestVote,
     RequestVoteResponse,
 )
+from raftudp.core.consensus.replication_messages import AppendEntries, AppendEntriesResponse
 from raftudp.core.consensus.trace import Action
 from raftudp.core.consensus.vocabulary import Cluster, Role, ServerId
 from raftudp.simulation.schedules.script import Script, read_script

@@ -5,13 +5,9 @@ from __future__ import annotations
 import pytest
 
 from raftudp.core.consensus.inputs import ReadRequested
-from raftudp.core.consensus.messages import (
-    AddressedMessage,
-    AppendEntries,
-    EntryPiecesReceived,
-    RequestVote,
-)
+from raftudp.core.consensus.messages import AddressedMessage, RequestVote
 from raftudp.core.consensus.outputs import ReadGrant, Refusal
+from raftudp.core.consensus.replication_messages import AppendEntries, EntryPiecesReceived
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, ScriptedCluster, opened
 from tests.core.consensus.leading import Leading
 from tests.core.consensus.one_server import OneServer, identity

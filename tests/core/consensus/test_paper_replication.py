@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from raftudp.core.consensus.inputs import EntriesPersisted
-from raftudp.core.consensus.messages import AppendEntries, AppendEntriesResponse, RequestVote
+from raftudp.core.consensus.messages import RequestVote
+from raftudp.core.consensus.replication_messages import AppendEntries, AppendEntriesResponse
 from raftudp.core.consensus.vocabulary import EntryKind, Role, ServerId
 from raftudp.simulation.schedules.scripted_cluster import opened
 from tests.core.consensus.leading import Leading

@@ -6,8 +6,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftudp.core.consensus.entry_transfer import SentMessage
-from raftudp.core.consensus.messages import AppendEntries, AppendEntriesResponse
 from raftudp.core.consensus.progress import Mode, Progress
+from raftudp.core.consensus.replication_messages import AppendEntries, AppendEntriesResponse
 from raftudp.core.consensus.vocabulary import Role
 from raftudp.limits import IN_FLIGHT_BYTES_MAXIMUM
 from tests.core.consensus.one_server import OneServer, identity

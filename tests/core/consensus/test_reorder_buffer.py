@@ -6,8 +6,8 @@ from itertools import permutations
 
 import pytest
 
-from raftudp.core.consensus.messages import AppendEntries
 from raftudp.core.consensus.reorder_buffer import ReorderBuffer
+from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.limits import ENTRY_OVERHEAD_BYTES, REORDER_BYTES_MAXIMUM
 from tests.core.consensus.one_server import OneServer, command
 

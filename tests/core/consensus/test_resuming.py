@@ -9,8 +9,6 @@ import pytest
 
 from raftudp.core.consensus.inputs import LogCompacted
 from raftudp.core.consensus.messages import (
-    AppendEntries,
-    AppendEntriesResponse,
     DiscoveryMessage,
     DiscoveryResponse,
     RequestPreVote,
@@ -20,6 +18,7 @@ from raftudp.core.consensus.messages import (
     TimeoutNow,
 )
 from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.replication_messages import AppendEntries, AppendEntriesResponse
 from raftudp.core.consensus.rollback_detection import WITHHOLD_ELECTION_TIMEOUTS, observed_state
 from raftudp.core.consensus.vocabulary import (
     ANY_INSTANCE,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from raftudp.common.compat.levels import SKIPS
 from raftudp.core.consensus.inputs import EntriesApplied, SkipRequested
-from raftudp.core.consensus.messages import AppendEntries
 from raftudp.core.consensus.outputs import Proposal, Refusal
+from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.core.consensus.skipping import Applicable
 from raftudp.core.consensus.vocabulary import Entry, EntryKind, Skip
 from tests.core.consensus.leading import Leading

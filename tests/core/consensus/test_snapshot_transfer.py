@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from raftudp.core.congestion.flight import OVERTAKEN_BY, single
 from raftudp.core.congestion.path import FIRST_WINDOW_DATAGRAMS, Path
-from raftudp.core.consensus.messages import PiecesReceived
+from raftudp.core.consensus.replication_messages import PiecesReceived
 from raftudp.core.consensus.snapshot_transfer import (
     IncomingSnapshot,
     SnapshotTransfer,

@@ -12,14 +12,14 @@ from raftudp.core.consensus.inputs import (
     SnapshotDamaged,
     SnapshotProduced,
 )
-from raftudp.core.consensus.messages import (
+from raftudp.core.consensus.outputs import PieceReceived
+from raftudp.core.consensus.progress import Mode
+from raftudp.core.consensus.replication_messages import (
     AppendEntries,
     AppendEntriesResponse,
     InstallSnapshot,
     PiecesReceived,
 )
-from raftudp.core.consensus.outputs import PieceReceived
-from raftudp.core.consensus.progress import Mode
 from raftudp.core.consensus.trace import Action
 from raftudp.core.consensus.vocabulary import Entry, EntryKind, Role, SnapshotHead
 from raftudp.limits import SNAPSHOT_PIECE_OVERHEAD_BYTES

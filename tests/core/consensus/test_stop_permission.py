@@ -8,7 +8,8 @@ from __future__ import annotations
 import pytest
 
 from raftudp.core.consensus.inputs import StopRequested, TransferRequested
-from raftudp.core.consensus.messages import AppendEntries, MayStop, Stopping
+from raftudp.core.consensus.messages import MayStop, Stopping
+from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.core.consensus.state import RELEASE_ELECTION_TIMEOUTS
 from raftudp.core.consensus.trace import Action
 from raftudp.core.consensus.vocabulary import ServerId

@@ -8,13 +8,12 @@ import pytest
 
 from raftudp.core.consensus.inputs import ProcessPaused, VoteSaving
 from raftudp.core.consensus.messages import (
-    AppendEntries,
     RequestPreVote,
     RequestPreVoteResponse,
     RequestVote,
     RequestVoteResponse,
-    sign_of_life,
 )
+from raftudp.core.consensus.replication_messages import AppendEntries, sign_of_life
 from raftudp.core.consensus.vocabulary import Role
 from tests.core.consensus.leading import Leading
 from tests.core.consensus.one_server import OneServer, follower_of, identity

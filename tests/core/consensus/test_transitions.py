@@ -9,7 +9,7 @@ from collections.abc import Callable
 import pytest
 
 from raftudp.core.consensus import reading, transitions
-from raftudp.core.consensus.messages import AppendEntries
+from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.core.consensus.state import State
 from raftudp.core.consensus.vocabulary import Role
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from raftudp.formats.wire.client_messages import Part
-from raftudp.formats.wire.compat.messages import PartsReceived
-from raftudp.formats.wire.compat.parts import parts_received
+from raftudp.formats.wire.compat.parts import PartsReceived, parts_received
 from raftudp.formats.wire.part_sender import OutgoingParts
 from raftudp.formats.wire.parts import IncomingParts
 

@@ -6,6 +6,14 @@ from hypothesis import strategies as st
 
 from raftudp.common.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.core.consensus import messages as m
+from raftudp.core.consensus.replication_messages import (
+    AppendEntries,
+    AppendEntriesResponse,
+    EntryPiece,
+    EntryPiecesReceived,
+    InstallSnapshot,
+    PiecesReceived,
+)
 from raftudp.core.consensus.vocabulary import (
     Cluster,
     Entry,
@@ -23,8 +31,10 @@ from raftudp.core.store.keys.changes import Loss, Place
 from raftudp.core.store.keys.items import Item
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.formats.encoding.keyspace import encode_operation
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.compat import messages as old_wire
+from raftudp.formats.wire.compat.parts import PartsReceived
 from raftudp.limits import (
     ENTRY_PIECES_MAXIMUM,
     ENTRY_RUNS_MAXIMUM,
@@ -91,11 +101,11 @@ def tuples_of(element: st.SearchStrategy, max_size: int = 6) -> st.SearchStrateg
 
 
 @st.composite
-def append_entries(draw: st.DrawFn) -> m.AppendEntries:
+def append_entries(draw: st.DrawFn) -> AppendEntries:
     """The terms of a log never decrease, and the leader's term is at least the last one."""
     taken = draw(st.lists(entries, max_size=6))
     previous, *terms, term = sorted(draw(integers) for _ in range(len(taken) + 2))
-    return m.AppendEntries(
+    return AppendEntries(
         term,
         draw(integers),
         draw(st.integers(0, INTEGER_MAXIMUM - 6)),
@@ -109,16 +119,16 @@ piece_numbers = st.integers(0, 9) | st.integers(0, SNAPSHOT_PIECES_MAXIMUM - 1)
 
 
 @st.composite
-def pieces(draw: st.DrawFn) -> m.InstallSnapshot:
+def pieces(draw: st.DrawFn) -> InstallSnapshot:
     """The number of a piece is below the count, if the count is known."""
     number = draw(piece_numbers)
     count = draw(st.just(0) | st.integers(number + 1, SNAPSHOT_PIECES_MAXIMUM))
     numbers = [draw(integers) for _ in range(4)]
-    return m.InstallSnapshot(*numbers, number, count, draw(values))
+    return InstallSnapshot(*numbers, number, count, draw(values))
 
 
 @st.composite
-def entry_pieces(draw: st.DrawFn) -> m.EntryPiece:
+def entry_pieces(draw: st.DrawFn) -> EntryPiece:
     """The terms are in order, and only the last piece is shorter."""
     previous_term, entry_term, term = sorted(draw(integers) for _ in range(3))
     data = draw(st.binary(min_size=1, max_size=100))
@@ -127,7 +137,7 @@ def entry_pieces(draw: st.DrawFn) -> m.EntryPiece:
     piece_bytes = len(data) + missing_bytes
     entry_bytes = number * piece_bytes + len(data) + (not missing_bytes and draw(st.booleans()))
     position = min(draw(integers), INTEGER_MAXIMUM - 1), previous_term, draw(integers)
-    return m.EntryPiece(
+    return EntryPiece(
         term, draw(integers), *position, entry_term, entry_bytes, piece_bytes, number, data
     )
 
@@ -152,7 +162,7 @@ membership_position = st.builds(MembershipPosition, st.booleans(), integers, int
 messages = st.one_of(
     append_entries(),
     st.builds(
-        m.AppendEntriesResponse,
+        AppendEntriesResponse,
         integers,
         integers,
         st.booleans(),
@@ -182,11 +192,11 @@ messages = st.one_of(
     st.builds(m.LeftBehind, integers, integers, integers),
     entry_pieces(),
     st.builds(
-        m.EntryPiecesReceived, integers, integers, integers, st.integers(1, 65_000), entry_runs
+        EntryPiecesReceived, integers, integers, integers, st.integers(1, 65_000), entry_runs
     ),
     pieces(),
     st.builds(
-        m.PiecesReceived,
+        PiecesReceived,
         integers,
         integers,
         integers,
@@ -297,18 +307,18 @@ commands = st.one_of(
 )
 
 actions = st.one_of(
-    st.just(w.Stop()),
-    st.builds(w.Transfer, st.just("") | names),
-    st.builds(w.CreateCluster, clusters, memberships),
-    st.builds(w.OpenCluster, clusters),
-    st.builds(w.OpenForRestore, clusters),
-    st.builds(w.RecoverEpoch, clusters),
-    st.builds(w.RemoveMember, names),
-    st.builds(w.AddMember, names),
-    st.just(w.StartMachine()),
-    st.builds(w.ForceLevel, st.integers(1, 2**63 - 1)),
-    st.builds(w.ForceSkip, st.integers(1, 2**63 - 1)),
-    st.builds(w.SkipCommand, st.integers(1, 2**63 - 1)),
+    st.just(admin_wire.Stop()),
+    st.builds(admin_wire.Transfer, st.just("") | names),
+    st.builds(admin_wire.CreateCluster, clusters, memberships),
+    st.builds(admin_wire.OpenCluster, clusters),
+    st.builds(admin_wire.OpenForRestore, clusters),
+    st.builds(admin_wire.RecoverEpoch, clusters),
+    st.builds(admin_wire.RemoveMember, names),
+    st.builds(admin_wire.AddMember, names),
+    st.just(admin_wire.StartMachine()),
+    st.builds(admin_wire.ForceLevel, st.integers(1, 2**63 - 1)),
+    st.builds(admin_wire.ForceSkip, st.integers(1, 2**63 - 1)),
+    st.builds(admin_wire.SkipCommand, st.integers(1, 2**63 - 1)),
 )
 part_numbers = st.integers(0, PARTS_MAXIMUM - 1)
 parts = st.builds(
@@ -320,7 +330,7 @@ parts = st.builds(
     values,
 )
 parts_received = st.builds(
-    old_wire.PartsReceived,
+    PartsReceived,
     integers,
     st.integers(0, PARTS_MAXIMUM),
     tuples_of(part_numbers, PARTS_MISSING_MAXIMUM),
@@ -364,11 +374,15 @@ requests = st.one_of(
     st.builds(
         old_wire.ContinueWatch, integers, keys, places, st.integers(0, WATCH_WAIT_MS_MAXIMUM)
     ),
-    st.builds(w.DiagnosisRequest, integers),
-    st.builds(w.RestoreRequest, integers),
-    st.builds(w.DigestRequest, integers, integers),
+    st.builds(admin_wire.DiagnosisRequest, integers),
+    st.builds(admin_wire.RestoreRequest, integers),
+    st.builds(admin_wire.DigestRequest, integers, integers),
     st.builds(
-        w.HistoryRequest, integers, integers, st.integers(0, LOG_ENTRIES_MAXIMUM), st.booleans()
+        admin_wire.HistoryRequest,
+        integers,
+        integers,
+        st.integers(0, LOG_ENTRIES_MAXIMUM),
+        st.booleans(),
     ),
     st.builds(w.Ask, integers, st.booleans(), values),
     st.builds(w.LifetimeRequest, integers, keys),
@@ -399,8 +413,8 @@ requests = st.one_of(
         st.just(9),
     ),
     st.builds(w.Status, integers),
-    st.builds(w.ChallengeRequest, integers),
-    st.builds(w.Admin, integers, identifiers, actions),
+    st.builds(admin_wire.ChallengeRequest, integers),
+    st.builds(admin_wire.Admin, integers, identifiers, actions),
     parts,
     parts_received,
 )
@@ -494,28 +508,33 @@ answers = st.one_of(
         tuples_of(st.builds(k.StoredEvent, integers, keys, records, records)),
     ),
     st.builds(
-        w.RestoreAnswer, integers, integers, st.booleans(), st.integers(0, 2), tuples_of(keys)
-    ),
-    st.builds(
-        w.DiagnosisAnswer,
+        admin_wire.RestoreAnswer,
         integers,
-        st.lists(st.builds(w.Heard, names, integers), max_size=8).map(tuple),
-        st.just("") | addresses,
-        st.lists(st.builds(w.Figure, words, integers), max_size=16).map(tuple),
+        integers,
+        st.booleans(),
+        st.integers(0, 2),
+        tuples_of(keys),
     ),
     st.builds(
-        w.HistoryAnswer,
+        admin_wire.DiagnosisAnswer,
+        integers,
+        st.lists(st.builds(admin_wire.Heard, names, integers), max_size=8).map(tuple),
+        st.just("") | addresses,
+        st.lists(st.builds(admin_wire.Figure, words, integers), max_size=16).map(tuple),
+    ),
+    st.builds(
+        admin_wire.HistoryAnswer,
         integers,
         integers,
         integers,
         st.lists(
-            st.builds(w.LogEntry, integers, words)
-            | st.builds(w.SummarisedEntry, integers, words, words),
+            st.builds(admin_wire.LogEntry, integers, words)
+            | st.builds(admin_wire.SummarisedEntry, integers, words, words),
             max_size=64,
         ).map(tuple),
         st.lists(
             st.builds(
-                w.PastEvent,
+                admin_wire.PastEvent,
                 integers,
                 words,
                 integers,
@@ -525,7 +544,9 @@ answers = st.one_of(
             max_size=32,
         ).map(tuple),
     ),
-    st.builds(w.DigestAnswer, integers, integers, st.booleans(), st.binary(max_size=32), integers),
+    st.builds(
+        admin_wire.DigestAnswer, integers, integers, st.booleans(), st.binary(max_size=32), integers
+    ),
     (calls := st.builds(w.Called, identifiers, integers, integers, statuses, values)),
     st.builds(w.CalledBatch, st.lists(calls, min_size=1, max_size=3).map(tuple)),
     st.builds(w.AskAnswer, integers, integers, statuses, values),
@@ -553,8 +574,8 @@ answers = st.one_of(
         is_open=st.booleans(),
         followers=tuples_of(followers),
     ),
-    st.builds(w.ChallengeAnswer, integers, identifiers),
-    st.builds(w.AdminAnswer, integers),
+    st.builds(admin_wire.ChallengeAnswer, integers, identifiers),
+    st.builds(admin_wire.AdminAnswer, integers),
     parts,
     parts_received,
 )

@@ -13,6 +13,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftudp.core.consensus import messages as m
+from raftudp.core.consensus.replication_messages import (
+    AppendEntries,
+    InstallSnapshot,
+    PiecesReceived,
+)
 from raftudp.core.consensus.vocabulary import (
     Entry,
     EntryKind,
@@ -24,10 +29,10 @@ from raftudp.core.store.commands import Outcome
 from raftudp.core.store.keys.items import Item
 from raftudp.errors import DecodeError
 from raftudp.formats.encoding import cbor
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
+from raftudp.formats.wire.all_decoders import ANSWERS, MESSAGES, REQUESTS
 from raftudp.formats.wire.codec import (
-    ANSWERS,
-    REQUESTS,
     decode_answer,
     decode_message,
     decode_request,
@@ -36,8 +41,8 @@ from raftudp.formats.wire.codec import (
     encode_request,
 )
 from raftudp.formats.wire.compat import messages as old_wire
+from raftudp.formats.wire.compat.parts import PartsReceived
 from raftudp.formats.wire.native_codec import GROWN
-from raftudp.formats.wire.server_decoders import MESSAGES
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     COMMANDS_PER_REQUEST_MAXIMUM,
@@ -71,8 +76,8 @@ PLAIN = {int, bool, bytes, str, NoneType, EntryKind, Outcome, w.RefusalReason}
 HINT = w.LeaderHint("ss-0", "host:1")
 NOOP = Entry(1, EntryKind.NOOP, b"")
 FIRST_MEMBER = Member("ss-0", "host:1", ID)
-PIECE = m.InstallSnapshot(1, 1, 1, 1, 0, 0, b"x")
-PIECES_RECEIVED = m.PiecesReceived(1, 1, 1, 0, ())
+PIECE = InstallSnapshot(1, 1, 1, 1, 0, 0, b"x")
+PIECES_RECEIVED = PiecesReceived(1, 1, 1, 0, ())
 
 
 hints_of = functools.cache(get_type_hints)
@@ -110,8 +115,8 @@ def test_every_kind_is_generated(encode: Callable, decode: Callable, valid: st.S
     """The strategy generates every class of the union, and each class has a type code."""
     union, table = {
         encode_message: (m.Message, MESSAGES),
-        encode_request: (w.Request, REQUESTS),
-        encode_answer: (w.Answer, ANSWERS),
+        encode_request: (w.OrdinaryRequest | admin_wire.RequestOfAdmin, REQUESTS),
+        encode_answer: (w.OrdinaryAnswer | admin_wire.AnswerToAdmin, ANSWERS),
     }[encode]
     old = {encode_request: old_wire.REQUESTS, encode_answer: old_wire.ANSWERS}.get(encode, {})
     kinds = {*get_args(union), *(kind for kind, _ in old.values())} - {w.UnknownRequest}
@@ -253,8 +258,8 @@ def with_member(**changes: object) -> m.FirstMembership:
     return m.FirstMembership(Membership((FIRST_MEMBER._replace(**changes),)))
 
 
-def append(*entries: Entry, previous_log_index: int = 0) -> m.AppendEntries:
-    return m.AppendEntries(1, 1, previous_log_index, 0, 0, entries)
+def append(*entries: Entry, previous_log_index: int = 0) -> AppendEntries:
+    return AppendEntries(1, 1, previous_log_index, 0, 0, entries)
 
 
 def read_answer(value_bytes: int) -> w.ReadAnswer:
@@ -348,9 +353,9 @@ LIMITS = {
     "parts": (lambda n: w.Part(1, 0, n, 1, b""), PARTS_MAXIMUM),
     "bytes in parts": (lambda n: w.Part(1, 0, 1, n, b""), MESSAGE_BYTES_MAXIMUM),
     "data of a part": (lambda n: w.Part(1, 0, 1, 1, bytes(n)), 65_000),
-    "received parts": (lambda n: old_wire.PartsReceived(1, n, ()), PARTS_MAXIMUM),
-    "missing parts": (lambda n: old_wire.PartsReceived(1, 0, (1,) * n), PARTS_MISSING_MAXIMUM),
-    "missing part": (lambda n: old_wire.PartsReceived(1, 0, (n,)), PARTS_MAXIMUM - 1),
+    "received parts": (lambda n: PartsReceived(1, n, ()), PARTS_MAXIMUM),
+    "missing parts": (lambda n: PartsReceived(1, 0, (1,) * n), PARTS_MISSING_MAXIMUM),
+    "missing part": (lambda n: PartsReceived(1, 0, (n,)), PARTS_MAXIMUM - 1),
 }
 
 
@@ -421,7 +426,7 @@ def test_the_encoding_does_not_change_between_versions():
     """
     entries = (Entry(2, EntryKind.COMMAND, b"one"), Entry(2, EntryKind.COMMAND, b"two"))
     on_disk = bytes.fromhex("82 83 02 01 43 6f6e65 83 02 01 43 74776f")
-    sent = encode_message(m.AppendEntries(2, 7, 5, 1, 4, entries))
+    sent = encode_message(AppendEntries(2, 7, 5, 1, 4, entries))
     assert sent == bytes.fromhex("87 01 02 07 05 01 04") + on_disk
     (record,) = entry_records(6, entries)
     assert record.payload == bytes.fromhex("82 06") + on_disk
@@ -430,20 +435,22 @@ def test_the_encoding_does_not_change_between_versions():
 @pytest.mark.parametrize(
     ("code", "action"),
     [
-        (1, w.Stop()),
-        (2, w.Transfer("ss-1")),
-        (6, w.RemoveMember("ss-1")),
-        (7, w.AddMember("ss-1")),
-        (8, w.RaiseLevel(4)),
-        (9, w.StartMachine()),
-        (10, w.SkipCommand(4)),
-        (11, w.ForceSkip(4)),
-        (12, w.ForceLevel(4)),
+        (1, admin_wire.Stop()),
+        (2, admin_wire.Transfer("ss-1")),
+        (6, admin_wire.RemoveMember("ss-1")),
+        (7, admin_wire.AddMember("ss-1")),
+        (8, admin_wire.RaiseLevel(4)),
+        (9, admin_wire.StartMachine()),
+        (10, admin_wire.SkipCommand(4)),
+        (11, admin_wire.ForceSkip(4)),
+        (12, admin_wire.ForceLevel(4)),
     ],
 )
-def test_actions_with_equal_fields_keep_their_codes_and_types(code: int, action: w.AdminAction):
+def test_actions_with_equal_fields_keep_their_codes_and_types(
+    code: int, action: admin_wire.AdminAction
+):
     """They are equal as tuples, so a comparison would not notice if one became another."""
-    sent = encode_request(w.Admin(1, bytes(16), action))
+    sent = encode_request(admin_wire.Admin(1, bytes(16), action))
     assert cbor2.loads(sent)[-1] == [code, *action]
     assert type(decode_request(sent).action) is type(action)
 

@@ -15,8 +15,7 @@ from raftudp.errors import DecodeError
 from raftudp.formats.wire.batches import join_runs
 from raftudp.formats.wire.client_messages import ArrivedParts, Part, PartsArrived
 from raftudp.formats.wire.codec import decode_answer, encode_answer
-from raftudp.formats.wire.compat.messages import PACED, PartsReceived
-from raftudp.formats.wire.compat.parts import PartReceiver
+from raftudp.formats.wire.compat.parts import PACED, PartReceiver, PartsReceived
 from raftudp.formats.wire.part_sender import OutgoingParts, PartSender
 from raftudp.formats.wire.parts import ranges_in
 from raftudp.limits import (

@@ -9,16 +9,18 @@ import pytest
 from raftudp.common.compat.limits import ENTRY_DATA_BYTES_MAXIMUM
 from raftudp.core.consensus.log import entry_bytes
 from raftudp.core.consensus.messages import (
-    AppendEntries,
-    AppendEntriesResponse,
     ChallengeResponse,
     DiscoveryMessage,
     DiscoveryResponse,
+    FirstMembership,
+    Message,
+)
+from raftudp.core.consensus.replication_messages import (
+    AppendEntries,
+    AppendEntriesResponse,
     EntryPiece,
     EntryPiecesReceived,
-    FirstMembership,
     InstallSnapshot,
-    Message,
     PiecesReceived,
 )
 from raftudp.core.consensus.vocabulary import (

@@ -17,13 +17,8 @@ from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import ClientError, OutcomeUnknown
 from raftudp.feature_level import FLOOR
-from raftudp.formats.wire.client_messages import (
-    Answer,
-    OpenCluster,
-    RaiseLevel,
-    RecoverEpoch,
-    Request,
-)
+from raftudp.formats.wire.admin_messages import OpenCluster, RaiseLevel, RecoverEpoch
+from raftudp.formats.wire.client_messages import Answer, Request
 from raftudp.formats.wire.codec import decode_request, encode_answer, encode_request
 from raftudp.limits import DATAGRAM_BYTES_LOOPBACK, KIB
 from raftudp.server.replica.received import Origin, ReceivedRequest

@@ -42,7 +42,8 @@ from raftudp.errors import (
 from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
 from raftudp.formats.encoding.records import decode_command, encode_command
 from raftudp.formats.encoding.snapshots import SnapshotDecoder, SnapshotEncoder
-from raftudp.formats.wire.client_messages import BackupBlock, Figure
+from raftudp.formats.wire.admin_messages import Figure
+from raftudp.formats.wire.client_messages import BackupBlock
 from raftudp.limits import (
     ACCESS_PREFIX,
     CODE_PREFIX,

@@ -14,7 +14,7 @@ from raftudp.core.store.keys.commands import GrantLease, PutKey, Txn
 from raftudp.core.store.keys.records import key_value_of
 from raftudp.core.store.restores.commands import LeaseRule, SwitchRestore
 from raftudp.errors import BackupError, NoAnswer
-from raftudp.formats.wire.client_messages import RestoreAnswer
+from raftudp.formats.wire.admin_messages import RestoreAnswer
 from raftudp.operations.administration.backup_file import BackupWriter
 from raftudp.operations.administration.backup_places import NewFile
 from raftudp.system.marker.file_marker import FileMarker

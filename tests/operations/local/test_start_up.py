@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from raftudp.formats.wire.client_messages import CreateCluster
+from raftudp.formats.wire.admin_messages import CreateCluster
 from tests.server.replica.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster
 
 

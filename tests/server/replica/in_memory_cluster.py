@@ -23,16 +23,18 @@ from raftudp.core.store.user_machine.runner import MachineRunner
 from raftudp.errors import EncodeError
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.formats.encoding.records import decode_command, encode_command
-from raftudp.formats.wire.batches import join_runs
-from raftudp.formats.wire.client_messages import (
+from raftudp.formats.wire.admin_messages import (
     Admin,
     AdminAction,
-    Answer,
     ChallengeAnswer,
     ChallengeRequest,
     CreateCluster,
-    GetRequest,
     OpenCluster,
+)
+from raftudp.formats.wire.batches import join_runs
+from raftudp.formats.wire.client_messages import (
+    Answer,
+    GetRequest,
     Read,
     ReadAnswer,
     Request,

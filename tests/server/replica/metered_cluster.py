@@ -24,11 +24,12 @@ from raftudp.core.store.keys.slices import TtlsSlice
 from raftudp.core.store.untracked import untracked
 from raftudp.core.store.work import BYTES_PER_KEY
 from raftudp.formats.encoding.records import encode_command
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.batches import join_runs
 from raftudp.formats.wire.codec import decode_answer, decode_request, encode_request
 from raftudp.formats.wire.compat import messages as old_wire
-from raftudp.formats.wire.compat.parts import PartReceiver
+from raftudp.formats.wire.compat.parts import PACED, PartReceiver, PartsReceived
 from raftudp.limits import (
     DATAGRAM_BYTES_LOOPBACK,
     DATAGRAMS_PER_WAKEUP,
@@ -230,11 +231,11 @@ class MeteredCluster:
         pairs = zip(callers or self.callers, operations, strict=False)
         return self.ask([self.write(caller, [one]) for caller, one in pairs], callers)
 
-    def administer(self, action: w.AdminAction) -> list[Any]:
+    def administer(self, action: admin_wire.AdminAction) -> list[Any]:
         """All callers request this at once."""
         for _ in range(20):
-            challenges = self.ask([w.ChallengeRequest(0)] * len(self.callers))
-            answers = self.ask([w.Admin(0, one.challenge, action) for one in challenges])
+            challenges = self.ask([admin_wire.ChallengeRequest(0)] * len(self.callers))
+            answers = self.ask([admin_wire.Admin(0, one.challenge, action) for one in challenges])
             if set(answers) != {w.RefusalReason.NOT_READY}:
                 break
             self.run(100_000)
@@ -304,7 +305,7 @@ class MeteredCluster:
             body = encode_request(request)
             datagrams = [decode_request(body)]  # it must be within the limits
             if len(body) > self._body_bytes:
-                transfer, count = old_wire.PACED + next(self._numbers), -(-len(body) // size)
+                transfer, count = PACED + next(self._numbers), -(-len(body) // size)
                 datagrams = [
                     w.Part(transfer, at, count, len(body), body[at * size : (at + 1) * size])
                     for at in range(count)
@@ -350,7 +351,7 @@ class MeteredCluster:
             results[origin, -answer.sequence] = answer
         elif isinstance(answer, old_wire.ListPage | w.RangePage) and not answer.is_last:
             self.pages.append(answer)
-        elif not isinstance(answer, w.PartsArrived | old_wire.PartsReceived):
+        elif not isinstance(answer, w.PartsArrived | PartsReceived):
             results[origin, answer.request] = answer
 
     # ---- replicas

@@ -18,20 +18,17 @@ from raftudp.core.consensus.inputs import (
 from raftudp.core.consensus.outputs import Proposal, Refusal, ServerStatus
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.formats.encoding.records import decode_command
-from raftudp.formats.wire.client_messages import (
+from raftudp.formats.wire.admin_messages import (
     AddMember,
     Admin,
     AdminAction,
     AdminAnswer,
-    Answer,
     ChallengeAnswer,
     ChallengeRequest,
-    LeaderHint,
     RecoverEpoch,
-    RefusalReason,
     RemoveMember,
-    RequestRefused,
 )
+from raftudp.formats.wire.client_messages import Answer, LeaderHint, RefusalReason, RequestRefused
 from raftudp.server.replica.admin.admin_requests import CHALLENGE_VALID_US, Administration
 from raftudp.server.replica.received import Origin, RequestReport
 from raftudp.server.replica.response_batcher import ResponseBatcher

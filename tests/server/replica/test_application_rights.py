@@ -13,9 +13,11 @@ from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys.changes import Place
 from raftudp.core.store.keys.intervals import range_after
 from raftudp.formats.encoding.keyspace import decode_result, encode_operation
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.codec import encode_request
 from raftudp.formats.wire.compat import messages as old_wire
+from raftudp.formats.wire.compat.parts import PartsReceived
 from raftudp.limits import KEY_BYTES_MAXIMUM, SYSTEM_PREFIX
 from raftudp.operations.administration.restore_lock import LOCK
 from tests.formats.wire.old_parts import OldOutgoing
@@ -86,11 +88,11 @@ def test_forbidden_commands_do_not_reach_the_log(
         w.LifetimeRequest(1, SECRET),
         w.Backup(1, bytes(16), 0),
         w.MemberBackup(1, bytes(16), 0),
-        w.DigestRequest(1, 1),
-        w.HistoryRequest(1, 9, 9),
-        w.HistoryRequest(1, 9, 9, with_summaries=True),
-        w.RestoreRequest(1),
-        w.DiagnosisRequest(1),
+        admin_wire.DigestRequest(1, 1),
+        admin_wire.HistoryRequest(1, 9, 9),
+        admin_wire.HistoryRequest(1, 9, 9, with_summaries=True),
+        admin_wire.RestoreRequest(1),
+        admin_wire.DiagnosisRequest(1),
     ],
 )
 def test_forbidden_questions_are_refused(
@@ -105,9 +107,14 @@ def test_only_the_actions_that_writes_need_are_permitted(
     leader: Node, application: InMemoryClient
 ) -> None:
     """Every other administrative request is refused, although its challenge is valid."""
-    assert isinstance(application.command(leader, w.RaiseLevel(2)), w.AdminAnswer)
-    assert application.command(leader, w.StartMachine()).reason is w.RefusalReason.NO_MACHINE
-    for action in set(get_args(w.AdminAction)) - {w.RaiseLevel, w.StartMachine}:
+    assert isinstance(application.command(leader, admin_wire.RaiseLevel(2)), admin_wire.AdminAnswer)
+    assert (
+        application.command(leader, admin_wire.StartMachine()).reason is w.RefusalReason.NO_MACHINE
+    )
+    for action in set(get_args(admin_wire.AdminAction)) - {
+        admin_wire.RaiseLevel,
+        admin_wire.StartMachine,
+    }:
         assert (
             application.command(leader, action(*[CLUSTER] * len(action._fields))).reason
             is FORBIDDEN
@@ -148,8 +155,8 @@ def test_parts_for_an_administrator_are_not_sent_to_an_application(
     """It knows the ID of the process and the number of the transfer."""
     client.send(leader, client.write(leader, {6: c.Put(SECRET, bytes(200_000))}))
     first, *_ = client.send(leader, w.Read(False, (w.GetRequest(1, SECRET),)))
-    assert application.send(leader, old_wire.PartsReceived(first.transfer, 32, ())) == []
-    assert client.send(leader, old_wire.PartsReceived(first.transfer, 32, ()))
+    assert application.send(leader, PartsReceived(first.transfer, 32, ())) == []
+    assert client.send(leader, PartsReceived(first.transfer, 32, ()))
 
 
 def test_the_status_has_members_and_no_figures(
@@ -200,7 +207,7 @@ def test_reads_of_etcd_are_answered_without_secrets(
     leader: Node, application: InMemoryClient, key: bytes, end: bytes, visible: list[bytes]
 ) -> None:
     """Ranges, transactions and watches. The count does not reveal them either."""
-    application.command(leader, w.RaiseLevel(KEYSPACE))
+    application.command(leader, admin_wire.RaiseLevel(KEYSPACE))
     application.execute(c.Put(b"mine", b"x"))
     fetch = k.GetRange(key, end, None, False)
     page = application.ask(

@@ -19,6 +19,7 @@ from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.formats.encoding.keyspace import decode_result, encode_operation
 from raftudp.formats.encoding.records import decode_command
 from raftudp.formats.encoding.snapshots import SnapshotDecoder
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.limits import REPEATED_WITHIN_US, UNAPPLIED_SHARES_MAXIMUM
@@ -50,7 +51,7 @@ def small_shares(
 ) -> InMemoryCluster:
     cluster = InMemoryCluster(size, compaction, body_bytes=60_000)
     cluster.run_version(level).create_cluster()
-    InMemoryClient(cluster).command(cluster.leader(), w.RaiseLevel(KEYSPACE))
+    InMemoryClient(cluster).command(cluster.leader(), admin_wire.RaiseLevel(KEYSPACE))
     for node in cluster.nodes.values():
         node.replica.budget.share = SHARE
         node.replica.service.log_work._work_maximum = UNAPPLIED_SHARES_MAXIMUM * SHARE
@@ -258,13 +259,13 @@ def test_a_backup_and_a_digest_begin_between_commands() -> None:
     administrator = InMemoryClient(cluster)
     index = begin(client, set_all(b"new"))
     client.execute(set_all(b"2nd"))
-    early, late = w.DigestRequest(1, index - 1), w.DigestRequest(2, index)
+    early, late = admin_wire.DigestRequest(1, index - 1), admin_wire.DigestRequest(2, index)
     administrator.send(leader, early, late)
     iterate_until(cluster, lambda: leader.replica.last_applied == index)
     digest = state_of(leader).digest()
     cluster.run(1_000)
-    assert not administrator.ask(leader, early, w.DigestAnswer).is_expected
-    assert administrator.ask(leader, late, w.DigestAnswer).digest == digest
+    assert not administrator.ask(leader, early, admin_wire.DigestAnswer).is_expected
+    assert administrator.ask(leader, late, admin_wire.DigestAnswer).digest == digest
     begin(client, set_all(b"3rd"))
     client.execute(set_all(b"4th"))
     administrator.send(leader, w.Backup(3, bytes(16), 0))
@@ -293,11 +294,11 @@ def test_a_digest_that_is_requested_just_before_a_command_ends(
         apply_batch(applier, first, entries, *rest)
 
     monkeypatch.setattr(Applier, "_apply_batch", never_in_vain)
-    administrator, request = InMemoryClient(cluster), w.DigestRequest(1, index - 1)
+    administrator, request = InMemoryClient(cluster), admin_wire.DigestRequest(1, index - 1)
     while leader.replica.last_applied < index:
         administrator.send(leader, request)
     iterate_until(cluster, lambda: state_of(leader).get(b"other"))
-    assert not administrator.ask(leader, request, w.DigestAnswer).is_expected
+    assert not administrator.ask(leader, request, admin_wire.DigestAnswer).is_expected
 
 
 def test_the_bytes_of_puts_count_when_they_are_applied() -> None:
@@ -490,7 +491,7 @@ def test_a_write_that_was_refused_after_waiting_is_never_executed() -> None:
     }
     cluster.cut_off.clear()
     cluster.run(ELECTION_US)
-    administrator.command(cluster.leader(), w.Transfer(leader.name))
+    administrator.command(cluster.leader(), admin_wire.Transfer(leader.name))
     cluster.run(ELECTION_US)
     assert cluster.leader() is leader and not leader.replica.load.waiting
     assert getattr(state_of(leader).get(KEYS[0]), "value", None) != b"mine"
@@ -518,7 +519,7 @@ def test_renewals_have_a_reserve_in_the_log(monkeypatch: pytest.MonkeyPatch) -> 
     monkeypatch.setattr(write_requests, "PENDING_WRITES_MAXIMUM", 1)
     cluster = InMemoryCluster(3).create_cluster()
     client = cluster.connect()
-    client.command(cluster.leader(), w.RaiseLevel(KEYSPACE))
+    client.command(cluster.leader(), admin_wire.RaiseLevel(KEYSPACE))
     answers = client.execute(Put(b"a", b""), Put(b"b", b""), k.KeepLease(7))
     assert only(answers[:1], w.WriteRefused).sequences == (2,)
     assert {type(one) for one in answers[1:]} == {w.WriteAnswer, w.Called}

@@ -28,10 +28,11 @@ from raftudp.core.store.slices import CallResultsSlice, FrozenSession, SessionsS
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.formats.encoding.changes import decode_page
 from raftudp.formats.encoding.keyspace import decode_result, encode_operation
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
-from raftudp.formats.wire.codec import REQUESTS
+from raftudp.formats.wire.all_decoders import REQUESTS
 from raftudp.formats.wire.compat import messages as old_wire
-from raftudp.formats.wire.compat.parts import parts_received
+from raftudp.formats.wire.compat.parts import PartsReceived, parts_received
 from raftudp.limits import (
     COMMANDS_PER_REQUEST_MAXIMUM,
     DATAGRAMS_PER_WAKEUP,
@@ -90,7 +91,7 @@ def row(*types: type) -> Callable[[F], F]:
 def test_every_request_action_and_operation_has_a_row() -> None:
     """A new type needs a row with its most expensive input."""
     types = {kind for kind, _ in REQUESTS.values()} | {
-        *get_args(w.AdminAction),
+        *get_args(admin_wire.AdminAction),
         *get_args(Operation),
     }
     assert types == {one for covered in ROWS.values() for one in covered}
@@ -165,73 +166,82 @@ def names(prefix: bytes, count: int) -> list[bytes]:
 # ---- questions about the replica
 
 
-@row(w.Hello, w.Status, w.HistoryRequest, w.RestoreRequest, w.ChallengeRequest, w.LifetimeRequest)
+@row(
+    w.Hello,
+    w.Status,
+    admin_wire.HistoryRequest,
+    admin_wire.RestoreRequest,
+    admin_wire.ChallengeRequest,
+    w.LifetimeRequest,
+)
 def test_small_questions(start: Start) -> None:
     """A full batch of each kind, for the largest cluster."""
     cluster = start(CROWD, size=limits.VOTERS_MAXIMUM)
     cluster.execute([c.PutWithTtl(b"a", b"", HOUR_MS, None, None)] * CROWD)
     assert all(one.is_open for one in each(cluster, w.Hello(0)))
     assert {len(one.followers) for one in each(cluster, w.Status(0))} == {6}
-    history = w.HistoryRequest(0, limits.INTEGER_MAXIMUM, limits.LOG_ENTRIES_MAXIMUM)
+    history = admin_wire.HistoryRequest(0, limits.INTEGER_MAXIMUM, limits.LOG_ENTRIES_MAXIMUM)
     assert {len(one.entries) for one in each(cluster, history)} == {limits.LOG_ENTRIES_MAXIMUM}
     summaries = each(cluster, history._replace(with_summaries=True), most=40)
     assert {one.entries[-1].summary for one in summaries} == {"put with ttl a"}
-    assert {one.restore_id for one in each(cluster, w.RestoreRequest(0))} == {0}
-    assert len({one.challenge for one in each(cluster, w.ChallengeRequest(0))}) == CROWD
+    assert {one.restore_id for one in each(cluster, admin_wire.RestoreRequest(0))} == {0}
+    assert len({one.challenge for one in each(cluster, admin_wire.ChallengeRequest(0))}) == CROWD
     assert all(one.left_us for one in each(cluster, w.LifetimeRequest(0, b"a")))
 
 
-@row(w.AddressRequest, w.DiagnosisRequest)
+@row(w.AddressRequest, admin_wire.DiagnosisRequest)
 def test_requests_for_the_transport(start: Start) -> None:
     """They reach a replica only in parts, and are then malformed."""
     cluster = start(CROWD)
-    cluster.send([w.AddressRequest(0, "ss-0:6000"), w.DiagnosisRequest(0)] * (CROWD // 2))
+    cluster.send([w.AddressRequest(0, "ss-0:6000"), admin_wire.DiagnosisRequest(0)] * (CROWD // 2))
     cluster.settle()
     assert cluster.leader.replica.service.refusals["malformed"] == CROWD
 
 
 @row(
-    w.Admin,
-    w.Stop,
-    w.CreateCluster,
-    w.OpenCluster,
-    w.OpenForRestore,
-    w.RecoverEpoch,
-    w.RaiseLevel,
-    w.ForceLevel,
-    w.AddMember,
+    admin_wire.Admin,
+    admin_wire.Stop,
+    admin_wire.CreateCluster,
+    admin_wire.OpenCluster,
+    admin_wire.OpenForRestore,
+    admin_wire.RecoverEpoch,
+    admin_wire.RaiseLevel,
+    admin_wire.ForceLevel,
+    admin_wire.AddMember,
 )
 def test_administration(start: Start) -> None:
     """No action depends on the size of the store."""
     cluster = start(CROWD, size=3)
-    expected: dict[w.AdminAction, object] = {
-        w.CreateCluster(
+    expected: dict[admin_wire.AdminAction, object] = {
+        admin_wire.CreateCluster(
             CLUSTER._replace(cluster_id=b"another cluster!"), cluster.cluster.membership
         ): (w.RefusalReason.ALREADY_BOUND),
-        w.OpenCluster(CLUSTER): None,
-        w.OpenForRestore(CLUSTER._replace(epoch=9)): w.RefusalReason.ALREADY_BOUND,
-        w.RaiseLevel(LEVEL_SUPPORTED): None,
-        w.ForceLevel(LEVEL_SUPPORTED - 1): None,
-        w.AddMember("ss-0"): w.RefusalReason.ALREADY_MEMBER,
-        w.Stop(): None,
+        admin_wire.OpenCluster(CLUSTER): None,
+        admin_wire.OpenForRestore(CLUSTER._replace(epoch=9)): w.RefusalReason.ALREADY_BOUND,
+        admin_wire.RaiseLevel(LEVEL_SUPPORTED): None,
+        admin_wire.ForceLevel(LEVEL_SUPPORTED - 1): None,
+        admin_wire.AddMember("ss-0"): w.RefusalReason.ALREADY_MEMBER,
+        admin_wire.Stop(): None,
     }
     for action, refusal in expected.items():
         assert set(map(refusal_in, cluster.administer(action))) == {refusal}, action
     cluster.cluster.cut_off.add(cluster.leader.name)
     cluster.run(5 * SECOND)
-    recovery = w.RecoverEpoch(CLUSTER._replace(epoch=2, epoch_id=b"the second epoch"))
+    recovery = admin_wire.RecoverEpoch(CLUSTER._replace(epoch=2, epoch_id=b"the second epoch"))
     assert None in map(refusal_in, cluster.administer(recovery))
 
 
 def refusal_in(answer: object) -> object:
-    return None if isinstance(answer, w.AdminAnswer) else answer
+    return None if isinstance(answer, admin_wire.AdminAnswer) else answer
 
 
-@row(w.RemoveMember)
+@row(admin_wire.RemoveMember)
 def test_removal_of_a_member(start: Start) -> None:
     """One request of the crowd removes it."""
     cluster = start(CROWD, size=3)
-    assert None in map(refusal_in, cluster.administer(w.RemoveMember(follower(cluster).name)))
+    assert None in map(
+        refusal_in, cluster.administer(admin_wire.RemoveMember(follower(cluster).name))
+    )
     assert len(cluster.leader.replica.latest_status.membership.members) == 2
 
 
@@ -261,7 +271,7 @@ def test_gets_of_the_largest_values(cluster: MeteredCluster) -> None:
     assert all(one.value == LARGEST for one in each(cluster, w.Read(False, gets), 160))
 
 
-@row(w.PartsArrived, old_wire.PartsReceived)
+@row(w.PartsArrived, PartsReceived)
 def test_answers_in_the_smallest_datagrams(start: Start) -> None:
     """Also with the acknowledgements of old clients."""
     cluster = start(CROWD, body_bytes=BODY_BYTES)
@@ -419,12 +429,12 @@ def add_sessions(cluster: MeteredCluster, full_count: int = 50) -> None:
         node.replica._state_machine._sessions.load(SessionsSlice((*full, *empty)))
 
 
-@row(w.DigestRequest)
+@row(admin_wire.DigestRequest)
 def test_digest(start: Start) -> None:
     """The crowd asks while it is computed."""
     cluster = start(CROWD)
     cluster.execute([k.DeletePrefix(b"large/0")])
-    request = w.DigestRequest(0, cluster.leader.replica.last_applied + 1)
+    request = admin_wire.DigestRequest(0, cluster.leader.replica.last_applied + 1)
     assert all(one.is_expected for one in each(cluster, request))
     cluster.execute([c.Put(key(0), b"")])
     cluster.settle()
@@ -754,7 +764,7 @@ def test_a_restore(start: Start) -> None:
     blocks = largest_blocks()
     cluster = start(len(blocks))
     cluster.add_keys(locks := names(limits.LOCK_PREFIX, MANY // 10))
-    cluster.administer(w.RaiseLevel(LEVEL_SUPPORTED))
+    cluster.administer(admin_wire.RaiseLevel(LEVEL_SUPPORTED))
     begin = r.BeginRestore(1, "", r.Source.SAME_CLUSTER, 0, 0, False)
     for end in (r.CancelRestore(), r.SwitchRestore(1, len(blocks), 0)):
         results = cluster.execute([begin]) + cluster.execute(blocks) + cluster.execute([end])
@@ -763,7 +773,7 @@ def test_a_restore(start: Start) -> None:
 
 
 def begin_keeping_switch(cluster: MeteredCluster, *prefixes: bytes) -> Callable[[], list[Any]]:
-    cluster.administer(w.RaiseLevel(LEVEL_SUPPORTED))
+    cluster.administer(admin_wire.RaiseLevel(LEVEL_SUPPORTED))
     keeping, sender = r.Keeping(r.LeaseRule.LIVE, prefixes), [cluster.administrator]
     blocks, state = largest_blocks(), cluster.leader.replica._state_machine
     for one in (
@@ -858,14 +868,14 @@ def test_many_times_to_live_end_at_once(start: Start) -> None:
     assert cluster.store.get(key(0)) is None
 
 
-@row(w.Transfer)
+@row(admin_wire.Transfer)
 def test_a_new_leader_takes_over(start: Start) -> None:
     """It reads all times to live, and the old one forgets them."""
     cluster = start(size=2)
     cluster.add_times([*map(key, range(MANY))], HOUR_MS, are_leases=False)
     cluster.settle()
     successor = follower(cluster)
-    cluster.administer(w.Transfer(successor.name))
+    cluster.administer(admin_wire.Transfer(successor.name))
     cluster.run_until(lambda: successor.replica.latest_status.role is Role.LEADER)
     cluster.settle()
     assert len(successor.replica.service.ttl_expiry._ends) == MANY
@@ -953,11 +963,11 @@ class Talkative:
 
 def with_machine(start: Start, callers: int) -> MeteredCluster:
     cluster = start(callers, machine=Talkative)
-    assert set(map(refusal_in, cluster.administer(w.StartMachine()))) == {None}
+    assert set(map(refusal_in, cluster.administer(admin_wire.StartMachine()))) == {None}
     return cluster
 
 
-@row(w.StartMachine, c.UseMachine, c.Call, c.CompareMachines, w.Ask, c.RestoreMachine)
+@row(admin_wire.StartMachine, c.UseMachine, c.Call, c.CompareMachines, w.Ask, c.RestoreMachine)
 def test_calls_and_queries(start: Start) -> None:
     """The largest commands and results. Repeated calls get their results again."""
     cluster = with_machine(start, CROWD)
@@ -987,12 +997,12 @@ def test_a_backup_of_many_results_of_calls(start: Start) -> None:
     assert cluster.store.is_frozen
 
 
-def skip_a_command(start: Start, action: Callable[[int], w.AdminAction]) -> None:
+def skip_a_command(start: Start, action: Callable[[int], admin_wire.AdminAction]) -> None:
     """Only the leader had the memory for it. The commands after it are checked in steps. But they
     are applied at once, so they are few here.
     """
     cluster = start(size=3, machine=Talkative)
-    cluster.administer(w.StartMachine())
+    cluster.administer(admin_wire.StartMachine())
     add_sessions(cluster)
     Talkative.has_memory = True
     index = cluster.execute([c.Call(b"too much")])[0].revision
@@ -1004,13 +1014,13 @@ def skip_a_command(start: Start, action: Callable[[int], w.AdminAction]) -> None
     cluster.run_until(lambda: cluster.store.get(b"a"))
 
 
-@row(w.SkipCommand)
+@row(admin_wire.SkipCommand)
 def test_a_skip(start: Start) -> None:
     """It copies all sessions to check the log."""
-    skip_a_command(start, w.SkipCommand)
+    skip_a_command(start, admin_wire.SkipCommand)
 
 
-@row(w.ForceSkip)
+@row(admin_wire.ForceSkip)
 def test_a_forced_skip(start: Start) -> None:
     """It checks nothing."""
-    skip_a_command(start, w.ForceSkip)
+    skip_a_command(start, admin_wire.ForceSkip)

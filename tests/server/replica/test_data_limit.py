@@ -11,12 +11,8 @@ from raftudp.core.store.commands import CompareAndSet, Delete, Operation, Outcom
 from raftudp.core.store.keys.commands import DeleteRange, GetRange, PutKey, Txn
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.formats.encoding.records import decode_command
-from raftudp.formats.wire.client_messages import (
-    RaiseLevel,
-    RefusalReason,
-    WriteAnswer,
-    WriteRefused,
-)
+from raftudp.formats.wire.admin_messages import RaiseLevel
+from raftudp.formats.wire.client_messages import RefusalReason, WriteAnswer, WriteRefused
 from raftudp.limits import (
     CERTIFICATE_REPORT_PREFIX,
     CODE_PREFIX,

@@ -8,7 +8,8 @@ import pytest
 
 from raftudp.core.store import state_machine
 from raftudp.core.store.state_machine import ReplicatedState
-from raftudp.formats.wire.client_messages import Backup, BackupBlock, DigestAnswer, DigestRequest
+from raftudp.formats.wire.admin_messages import DigestAnswer, DigestRequest
+from raftudp.formats.wire.client_messages import Backup, BackupBlock
 from raftudp.server.replica.snapshots.digest_requests import Digests
 from tests.server.replica.in_memory_cluster import FilledCluster, Node
 

@@ -8,7 +8,7 @@ from raftudp.core.consensus.vocabulary import Entry, EntryKind
 from raftudp.core.store import commands as c
 from raftudp.core.store.keys import commands as k
 from raftudp.formats.encoding.records import encode_command
-from raftudp.formats.wire.client_messages import HistoryAnswer, HistoryRequest
+from raftudp.formats.wire.admin_messages import HistoryAnswer, HistoryRequest
 from raftudp.limits import INTEGER_MAXIMUM, SUMMARY_CHARACTERS, SYSTEM_PREFIX
 from raftudp.server.replica.entry_summaries import summarised
 from tests.server.replica.in_memory_cluster import InMemoryCluster

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from raftudp.core.consensus.trace import Action, TraceEvent
 from raftudp.core.consensus.vocabulary import ServerId
-from raftudp.formats.wire.client_messages import HistoryAnswer, HistoryRequest, LogEntry, PastEvent
+from raftudp.formats.wire.admin_messages import HistoryAnswer, HistoryRequest, LogEntry, PastEvent
 from raftudp.limits import EVENT_DETAIL_CHARACTERS, EVENTS_MAXIMUM, INTEGER_MAXIMUM
 from raftudp.server.replica.event_history import EventHistory
 from tests.server.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node

@@ -8,6 +8,7 @@ from raftudp.core.store.commands import Put, Transaction
 from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys.changes import Loss, Place
 from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.limits import KIB, MIB
@@ -24,7 +25,7 @@ class Store:
     def __init__(self) -> None:
         self.cluster = InMemoryCluster(1, body_bytes=2 * MIB).create_cluster()
         self.leader = self.cluster.leader()
-        InMemoryClient(self.cluster).command(self.leader, w.RaiseLevel(LEVEL_SUPPORTED))
+        InMemoryClient(self.cluster).command(self.leader, admin_wire.RaiseLevel(LEVEL_SUPPORTED))
         self.writer, self.reader = self.cluster.connect(), self.cluster.connect()
         self.keys = state_of(self.leader).store
         self.write(1)

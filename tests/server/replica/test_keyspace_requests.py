@@ -12,6 +12,7 @@ from raftudp.core.store.keys.changes import Place
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.work import finish
 from raftudp.formats.encoding.keyspace import decode_result, encode_operation
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.limits import TOKEN_RECORD_PREFIX
@@ -38,7 +39,7 @@ LEASED = k.Txn((), tuple(k.PutKey(key, b"", 7, False, False) for key in (b"a", b
 
 @pytest.fixture(autouse=True)
 def feature_level(client: InMemoryClient, leader: Node) -> None:
-    client.command(leader, w.RaiseLevel(KEYSPACE))
+    client.command(leader, admin_wire.RaiseLevel(KEYSPACE))
 
 
 def receipt(client: InMemoryClient, operation: k.KeyspaceWrite) -> k.Receipt:
@@ -101,7 +102,7 @@ def test_a_repeated_command_gets_its_first_result(client: InMemoryClient, leader
 def recover(client: InMemoryClient, survivor: Node) -> None:
     """This replica continues alone in the next recovery epoch."""
     client.cluster = CLUSTER._replace(epoch=2, epoch_id=b"2" * 16)
-    for action in (w.RecoverEpoch, w.OpenCluster):
+    for action in (admin_wire.RecoverEpoch, admin_wire.OpenCluster):
         client.command(survivor, action(client.cluster))
         client.replicas.run(ELECTION_US)
 
@@ -207,7 +208,7 @@ def test_a_full_store_refuses_only_what_adds_data() -> None:
     """A transaction counts with the branch that it would execute."""
     cluster = InMemoryCluster(1, data_bytes_maximum=100).create_cluster()
     client = cluster.connect()
-    client.command(cluster.leader(), w.RaiseLevel(KEYSPACE))
+    client.command(cluster.leader(), admin_wire.RaiseLevel(KEYSPACE))
     for operation in (GRANT, LEASED, k.PlainPut(b"a", b"")):
         assert only(client.execute(operation), w.WriteRefused).reason is w.RefusalReason.STORE_FULL
     assert not receipt(client, k.Txn((), (k.DeleteRange(b"a", b""),), LEASED.success)).failure
@@ -219,7 +220,7 @@ def test_a_full_store_has_a_small_reserve_for_claims() -> None:
     """It has 500 bytes here. A deleted key makes room only once."""
     cluster = InMemoryCluster(1, data_bytes_maximum=10_000).create_cluster()
     client = cluster.connect()
-    client.command(cluster.leader(), w.RaiseLevel(KEYSPACE))
+    client.command(cluster.leader(), admin_wire.RaiseLevel(KEYSPACE))
     client.execute(k.PlainPut(b"a", value := bytes(9_839)))
     assert not receipt(client, GRANT).failure
     move = (k.DeleteRange(b"a"), k.PutKey(b"b", value))

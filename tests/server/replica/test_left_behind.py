@@ -5,6 +5,7 @@ from __future__ import annotations
 from raftudp.core.store.commands import Put
 from raftudp.core.store.keys.changes import Place
 from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from tests.server.replica.in_memory_cluster import ELECTION_US, InMemoryCluster
 
@@ -18,7 +19,7 @@ def test_it_serves_nobody_and_is_not_ready() -> None:
     state = old.replica._server._state
     state.configuration = state.configuration._replace(level=LEVEL_SUPPORTED - 1)
     cluster.cut_off.add(old.name)
-    client.command(leader, w.RaiseLevel(LEVEL_SUPPORTED))
+    client.command(leader, admin_wire.RaiseLevel(LEVEL_SUPPORTED))
     cluster.cut_off.clear()
     cluster.run(ELECTION_US)
     assert client.ask(old, w.Status(1), w.StatusAnswer).state == "outdated"

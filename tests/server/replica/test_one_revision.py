@@ -9,6 +9,7 @@ from raftudp.core.store.commands import Delete, Outcome, Put, PutWithTtl, RenewT
 from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys.revisions import STEP
 from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.limits import ADVANCES_KEPT
@@ -40,7 +41,7 @@ def earlier_writes(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def raise_level(client: InMemoryClient, level: int) -> None:
-    client.command(client.replicas.leader(), w.RaiseLevel(level))
+    client.command(client.replicas.leader(), admin_wire.RaiseLevel(level))
     client.replicas.run(ELECTION_US)
 
 
@@ -75,9 +76,9 @@ def recover(client: InMemoryClient, survivor: Node) -> None:
     """The steps of `raftudp recover`."""
     assert client.cluster is not None
     client.cluster = client.cluster._replace(epoch=client.cluster.epoch + 1)
-    client.command(survivor, w.RecoverEpoch(client.cluster))
+    client.command(survivor, admin_wire.RecoverEpoch(client.cluster))
     client.replicas.run(ELECTION_US)
-    client.command(survivor, w.OpenCluster(client.cluster))
+    client.command(survivor, admin_wire.OpenCluster(client.cluster))
 
 
 def recover_without_advance(client: InMemoryClient, survivor: Node) -> None:

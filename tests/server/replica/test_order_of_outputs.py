@@ -14,16 +14,14 @@ from raftudp.core.consensus.inputs import (
     PathMeasured,
     VoteSaving,
 )
-from raftudp.core.consensus.messages import (
-    AddressedMessage,
+from raftudp.core.consensus.messages import AddressedMessage, Message, RequestVoteResponse
+from raftudp.core.consensus.outputs import Outputs, ServerStatus
+from raftudp.core.consensus.replication_messages import (
     AppendEntries,
     EntryPiece,
     EntryPiecesReceived,
-    Message,
-    RequestVoteResponse,
     acceptance,
 )
-from raftudp.core.consensus.outputs import Outputs, ServerStatus
 from raftudp.core.consensus.server import Server
 from raftudp.core.consensus.trace import Action, TraceEvent
 from raftudp.core.consensus.vocabulary import (

@@ -9,10 +9,10 @@ from raftudp.core.store.commands import Put
 from raftudp.core.store.keys.records import NUMBERS
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.formats.encoding.records import decode_command
+from raftudp.formats.wire.admin_messages import RaiseLevel
 from raftudp.formats.wire.client_messages import (
     GetRequest,
     LeaderHint,
-    RaiseLevel,
     Read,
     ReadAnswer,
     RequestRefused,

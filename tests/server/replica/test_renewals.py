@@ -8,6 +8,7 @@ from raftudp.common.compat.levels import KEYSPACE
 from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys.leases import lease_name
 from raftudp.errors import DecodeError
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.codec import decode_request, encode_answer, encode_request
 from raftudp.limits import BODY_BYTES_MINIMUM, INTEGER_MAXIMUM, LEASE_TTL_MS_MAXIMUM
@@ -27,7 +28,7 @@ END_US = 10 * SECOND + LEASE_MARGIN_US
 
 @pytest.fixture(autouse=True)
 def lease(client: InMemoryClient, leader: Node) -> None:
-    client.command(leader, w.RaiseLevel(KEYSPACE))
+    client.command(leader, admin_wire.RaiseLevel(KEYSPACE))
     client.execute(GRANT, LEASED)
 
 

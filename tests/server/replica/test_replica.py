@@ -11,16 +11,14 @@ import pytest
 from raftudp.core.consensus.trace import Action
 from raftudp.core.store.commands import Call, Put
 from raftudp.core.store.user_machine import own_machine
+from raftudp.formats.wire.admin_messages import Admin, RemoveMember, StartMachine
 from raftudp.formats.wire.client_messages import (
-    Admin,
     GetRequest,
     GetResult,
     Read,
     ReadAnswer,
     RefusalReason,
-    RemoveMember,
     RequestRefused,
-    StartMachine,
     Status,
     StatusAnswer,
     WriteAnswer,

@@ -24,6 +24,7 @@ from raftudp.diagnosis.commands import NO_SITE
 from raftudp.diagnosis.restore_report import RestoreReport, restore_report
 from raftudp.feature_level import KEPT_LEASES, RESTORES
 from raftudp.formats.encoding.keyspace import encode_operation
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.codec import decode_answer, encode_answer
 from raftudp.limits import LOCK_PREFIX, TOKEN_RECORD_PREFIX
@@ -55,7 +56,7 @@ def cluster() -> InMemoryCluster:
 
 @pytest.fixture(autouse=True)
 def prepared(client: InMemoryClient, leader: Node) -> None:
-    client.command(leader, w.RaiseLevel(RESTORES))
+    client.command(leader, admin_wire.RaiseLevel(RESTORES))
     client.result(PutWithTtl(RESTORE_LOCK, b"owner", 600_000, 0, 1))
 
 
@@ -196,7 +197,7 @@ def test_a_watch_inside_kept_prefixes_continues(
     cluster: InMemoryCluster, client: InMemoryClient, leader: Node, source: Source
 ) -> None:
     """It also gets a deletion from just before the switch. A wider watch ends."""
-    client.command(leader, w.RaiseLevel(KEPT_LEASES))
+    client.command(leader, admin_wire.RaiseLevel(KEPT_LEASES))
     first = Place(client.result(Put(b"k/gone", b"")).revision)
     begin = beginning(source=source)._replace(keeping=Keeping(prefixes=(b"k/", b"k/a", b"r")))
     client.execute(begin, BLOCK, Delete(b"k/gone"), SWITCH, Put(b"k/next", b""))
@@ -239,7 +240,7 @@ def test_a_cluster_that_opens_for_a_restore_never_looks_empty() -> None:
     """Not for stale reads before the opening either. The log gives the command time to begin."""
     new = InMemoryCluster(3).create_cluster(is_open=False)
     client = InMemoryClient(new)
-    for action in (w.OpenForRestore(CLUSTER), w.OpenCluster(CLUSTER)):
+    for action in (admin_wire.OpenForRestore(CLUSTER), admin_wire.OpenCluster(CLUSTER)):
         for node in new.nodes.values():
             client.ask(node, get(b"a", stale=True), w.RequestRefused)
         client.command(new.leader(), action)
@@ -260,7 +261,7 @@ def test_a_replica_that_has_not_applied_the_opening_does_not_look_empty(
     new = InMemoryCluster(3).create_cluster(is_open=False)
     client, follower = InMemoryClient(new), new.follower()
     monkeypatch.setattr(follower.replica._committed._applier, "apply", lambda *_: None)
-    client.command(new.leader(), w.OpenForRestore(CLUSTER))
+    client.command(new.leader(), admin_wire.OpenForRestore(CLUSTER))
     while not follower.replica.latest_status.is_open:
         new.now_us = new.leader().replica.next_deadline()
         client.send(new.leader())
@@ -272,13 +273,15 @@ def test_opening_for_a_restore_leaves_an_open_cluster_alone(
     client: InMemoryClient, leader: Node
 ) -> None:
     """Each `restore` sends it, also before the confirmation."""
-    client.command(leader, w.OpenForRestore(CLUSTER))
+    client.command(leader, admin_wire.OpenForRestore(CLUSTER))
     assert client.result(Put(b"a", b"")).outcome is Outcome.DONE
 
 
 def test_any_name_of_a_file_fits_into_a_diagnosis() -> None:
     """A client would drop the whole answer."""
     figures = RestoreReport("ä" * 100 + "/mon\nday", 7, True, False).figures()
-    told = w.DiagnosisAnswer(1, (), "", tuple(w.Figure(*one) for one in figures.items()))
-    report = restore_report(only([decode_answer(encode_answer(told))], w.DiagnosisAnswer))
+    told = admin_wire.DiagnosisAnswer(
+        1, (), "", tuple(admin_wire.Figure(*one) for one in figures.items())
+    )
+    report = restore_report(only([decode_answer(encode_answer(told))], admin_wire.DiagnosisAnswer))
     assert report == ("..." + "ä" * 22 + "/mon?day", 7, True, False, False)

@@ -15,6 +15,7 @@ from raftudp.core.store.restores.commands import CancelRestore, RestoreBlock
 from raftudp.core.store.slices import RestoreSlice, SessionsSlice
 from raftudp.feature_level import BACKUP_LEVEL, RESTORES
 from raftudp.formats.encoding.snapshots import SnapshotDecoder
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.limits import MIB, VALUE_BYTES_MAXIMUM
 from raftudp.server.replica.guards.data_limit import UNLIMITED
@@ -33,7 +34,7 @@ class Scene:
         self.client = self.replicas.create_cluster().connect()
         self.leader, self.follower = self.replicas.leader(), self.replicas.follower()
         self.state = self.leader.replica._state_machine
-        self.client.command(self.leader, w.RaiseLevel(RESTORES))
+        self.client.command(self.leader, admin_wire.RaiseLevel(RESTORES))
 
     def execute(self, *operations: Operation) -> None:
         for operation in operations:

@@ -10,37 +10,39 @@ from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.core.store.commands import CompareAndSet, Delete, Outcome, Put
 from raftudp.core.store.keys.items import Item
 from raftudp.feature_level import LEVEL_SUPPORTED
-from raftudp.formats.wire.client_messages import (
-    PROTOCOL,
-    AddressRequest,
+from raftudp.formats.wire.admin_messages import (
     Admin,
     AdminAnswer,
-    Answer,
-    Ask,
     ChallengeRequest,
     CreateCluster,
     DiagnosisRequest,
+    OpenCluster,
+    RemoveMember,
+    Stop,
+    Transfer,
+)
+from raftudp.formats.wire.client_messages import (
+    PROTOCOL,
+    AddressRequest,
+    Answer,
+    Ask,
     GetRequest,
     Hello,
     HelloAnswer,
     LeaderHint,
-    OpenCluster,
     Part,
     Read,
     ReadAnswer,
     RefusalReason,
-    RemoveMember,
     Request,
     RequestRefused,
-    Stop,
-    Transfer,
     Write,
     WriteAnswer,
     WriteRefused,
 )
 from raftudp.formats.wire.codec import decode_answer, encode_answer, encode_request
-from raftudp.formats.wire.compat.messages import List, ListAnswer, PartsReceived
-from raftudp.formats.wire.compat.parts import PartReceiver
+from raftudp.formats.wire.compat.messages import List, ListAnswer
+from raftudp.formats.wire.compat.parts import PartReceiver, PartsReceived
 from raftudp.limits import CHALLENGES_MAXIMUM
 from raftudp.server.replica.admin.admin_requests import CHALLENGE_VALID_US
 from raftudp.server.replica.received import AnswerTo, Origin

@@ -10,10 +10,9 @@ import pytest
 
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.commands import Outcome, Put
+from raftudp.formats.wire.admin_messages import ChallengeAnswer, ChallengeRequest
 from raftudp.formats.wire.client_messages import (
     Answer,
-    ChallengeAnswer,
-    ChallengeRequest,
     GetRequest,
     Hello,
     HelloAnswer,

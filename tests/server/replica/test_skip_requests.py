@@ -8,6 +8,7 @@ import pytest
 
 from raftudp.core.store import sessions
 from raftudp.core.store.commands import Call, Outcome, Put
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from tests.core.store.test_own_machine import Words
 from tests.server.replica.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster
@@ -35,11 +36,11 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> InMemoryCluster:
     cluster = InMemoryCluster(3, machine=Once).create_cluster()
     for node in cluster.nodes.values():
         node.replica.budget.share = 64
-    InMemoryClient(cluster).command(cluster.leader(), w.StartMachine())
+    InMemoryClient(cluster).command(cluster.leader(), admin_wire.StartMachine())
     return cluster
 
 
-def skip(cluster: InMemoryCluster, action: w.AdminAction) -> w.RefusalReason | None:
+def skip(cluster: InMemoryCluster, action: admin_wire.AdminAction) -> w.RefusalReason | None:
     """Repeat the request, as a client does. Returns the final refusal."""
     for _ in range(20):
         reason = getattr(InMemoryClient(cluster).command(cluster.leader(), action), "reason", None)
@@ -63,10 +64,10 @@ def test_a_write_that_was_refused_needs_force(cluster: InMemoryCluster, value: b
         cluster.connect().execute(Call(b"long65000"))
     assert idle.result(Put(b"k", value)).outcome is Outcome.SESSION_EXPIRED
     lose_leader(cluster)
-    refusal = skip(cluster, w.SkipCommand(index))
+    refusal = skip(cluster, admin_wire.SkipCommand(index))
     assert cluster.leader().replica.keys_count == 0
     assert refusal is w.RefusalReason.CHANGES_KEYS
-    assert skip(cluster, w.ForceSkip(index)) is None
+    assert skip(cluster, admin_wire.ForceSkip(index)) is None
     assert cluster.leader().replica.keys_count == 1
 
 
@@ -78,8 +79,8 @@ def test_an_acknowledged_write_is_lost_only_by_force(cluster: InMemoryCluster) -
     index = busy.execute(Call(b"big"))[0].revision
     assert idle.result(Put(b"k", b"v")).outcome is Outcome.DONE
     lose_leader(cluster)
-    assert skip(cluster, w.SkipCommand(index)) is w.RefusalReason.CHANGES_KEYS
-    assert skip(cluster, w.ForceSkip(index)) is None
+    assert skip(cluster, admin_wire.SkipCommand(index)) is w.RefusalReason.CHANGES_KEYS
+    assert skip(cluster, admin_wire.ForceSkip(index)) is None
     assert cluster.leader().replica.keys_count == 0
 
 
@@ -95,7 +96,7 @@ def test_a_safe_skip_keeps_the_keys_and_reports_no_difference(
         cluster.run(3 * ELECTION_US)
         client.execute(operation)
     lose_leader(cluster)
-    assert skip(cluster, w.SkipCommand(index)) is None
+    assert skip(cluster, admin_wire.SkipCommand(index)) is None
     assert cluster.leader().replica.keys_count == 3
     assert cluster.leader().replica.machine_differs_at == 0
 
@@ -109,8 +110,8 @@ def test_a_check_without_memory_ends_no_replica(
     lose_leader(cluster)
     with monkeypatch.context() as patch:
         patch.setattr(sessions.Sessions, method, Mock(side_effect=MemoryError))
-        assert skip(cluster, w.SkipCommand(index)) is w.RefusalReason.CHANGES_KEYS
-    assert skip(cluster, w.ForceSkip(index)) is None
+        assert skip(cluster, admin_wire.SkipCommand(index)) is w.RefusalReason.CHANGES_KEYS
+    assert skip(cluster, admin_wire.ForceSkip(index)) is None
 
 
 def test_a_follower_sends_the_administrator_to_the_leader(
@@ -119,5 +120,5 @@ def test_a_follower_sends_the_administrator_to_the_leader(
     """With and without force, although it has stopped at the same command."""
     index = client.execute(Call(b"big"))[0].revision
     cluster.run(ELECTION_US)
-    for action in (w.SkipCommand(index), w.ForceSkip(index)):
+    for action in (admin_wire.SkipCommand(index), admin_wire.ForceSkip(index)):
         assert client.command(cluster.follower(), action).reason is w.RefusalReason.NOT_LEADER

@@ -15,8 +15,8 @@ from hypothesis import strategies as st
 
 from raftudp.core.congestion.runs import cut
 from raftudp.core.consensus.inputs import SnapshotArrived, SnapshotDamaged, SnapshotProduced
-from raftudp.core.consensus.messages import InstallSnapshot
 from raftudp.core.consensus.outputs import PieceReceived, PieceToSend
+from raftudp.core.consensus.replication_messages import InstallSnapshot
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, ServerId, SnapshotHead
 from raftudp.core.store import state_machine
 from raftudp.core.store.commands import Delete, Operation, Put

@@ -9,8 +9,9 @@ from unittest import mock
 import pytest
 
 from raftudp.core.consensus.inputs import Input, SnapshotArrived, SnapshotProduced
-from raftudp.core.consensus.messages import AddressedMessage, InstallSnapshot, TimeoutNow
+from raftudp.core.consensus.messages import AddressedMessage, TimeoutNow
 from raftudp.core.consensus.outputs import Outputs, PieceReceived, PieceToSend
+from raftudp.core.consensus.replication_messages import InstallSnapshot
 from raftudp.core.consensus.server import Server, ServerConfiguration
 from raftudp.core.consensus.state import NEVER
 from raftudp.core.consensus.vocabulary import Member, Membership, ServerId, SnapshotHead
@@ -18,7 +19,8 @@ from raftudp.core.store import state_machine
 from raftudp.core.store.commands import Put
 from raftudp.core.store.state_machine import FrozenState, ReplicatedState
 from raftudp.core.store.work import STEP_WORK
-from raftudp.formats.wire.client_messages import Backup, DigestRequest
+from raftudp.formats.wire.admin_messages import DigestRequest
+from raftudp.formats.wire.client_messages import Backup
 from raftudp.limits import KEY_BYTES_MAXIMUM, SNAPSHOT_BACKLOG_BYTES, VALUE_BYTES_MAXIMUM
 from raftudp.server.replica.scheduling.alarms import NOW
 from raftudp.server.replica.snapshots.compaction import Compaction

@@ -7,7 +7,7 @@ from structlog.testing import capture_logs
 from raftudp.common.compat.levels import KEYSPACE
 from raftudp.core.store.commands import CompareAndSet, Delete, Put, Transaction
 from raftudp.core.store.keys.commands import DeleteRange, PutKey, Txn
-from raftudp.formats.wire.client_messages import RaiseLevel
+from raftudp.formats.wire.admin_messages import RaiseLevel
 from raftudp.gateways.shared.access.tokens import record_key
 from raftudp.server.runtime.log.telemetry import LINES_PER_SECOND, Telemetry
 from tests.server.replica.in_memory_cluster import (

@@ -21,10 +21,10 @@ from raftudp.core.store.keys import ordered_records
 from raftudp.core.store.keys.commands import DeletePrefix
 from raftudp.core.store.keys.history import HistoryLimits
 from raftudp.core.store.keys.items import Item
+from raftudp.formats.wire.admin_messages import RaiseLevel
 from raftudp.formats.wire.client_messages import (
     LifetimeAnswer,
     LifetimeRequest,
-    RaiseLevel,
     RefusalReason,
     RequestRefused,
     WriteRefused,

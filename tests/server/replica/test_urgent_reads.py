@@ -16,6 +16,7 @@ from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys.leases import lease_name
 from raftudp.core.store.restores.commands import SwitchRestore
 from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.limits import TOKEN_MARK_PREFIX, TOKEN_RECORD_PREFIX
 from tests.server.replica.in_memory_cluster import ELECTION_US, InMemoryClient, only
@@ -31,7 +32,7 @@ class BusyLeader:
     def __init__(self, level: int = LEVEL_SUPPORTED) -> None:
         self.cluster = small_shares(level=level)
         self.leader = self.cluster.leader()
-        InMemoryClient(self.cluster).command(self.leader, w.RaiseLevel(level))
+        InMemoryClient(self.cluster).command(self.leader, admin_wire.RaiseLevel(level))
         self.writer, self.reader = self.cluster.connect(), self.cluster.connect()
         leased = k.Txn((), (k.PutKey(b"leased", b"", 7),))
         self.writer.execute(Put(TOKEN, b"old"), k.GrantLease(7, 10_000), leased)

@@ -14,28 +14,30 @@ from raftudp.core.congestion.runs import Run, Segments, cut_runs, split_segments
 from raftudp.core.consensus.messages import (
     AddressedMessage,
     DiscoveryMessage,
-    EntryPiece,
     RequestVote,
     TimeoutNow,
 )
+from raftudp.core.consensus.replication_messages import EntryPiece
 from raftudp.core.consensus.vocabulary import (
     ANY_INSTANCE,
     Cluster,
     MembershipPosition,
     ServerId,
 )
+from raftudp.formats.wire.admin_messages import (
+    AdminAnswer,
+    DiagnosisAnswer,
+    DiagnosisRequest,
+    Figure,
+    Heard,
+)
 from raftudp.formats.wire.batches import decrypt_batch, encrypt_requests
 from raftudp.formats.wire.client_messages import (
     PROBE,
     AddressAnswer,
     AddressRequest,
-    AdminAnswer,
     ArrivedParts,
-    DiagnosisAnswer,
-    DiagnosisRequest,
-    Figure,
     GetResult,
-    Heard,
     Hello,
     Part,
     PartsArrived,
@@ -43,7 +45,7 @@ from raftudp.formats.wire.client_messages import (
     Request,
 )
 from raftudp.formats.wire.codec import decode_answer, encode_message, encode_request
-from raftudp.formats.wire.compat.messages import PartsReceived
+from raftudp.formats.wire.compat.parts import PartsReceived
 from raftudp.formats.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
 from raftudp.server.replica.received import AnswerTo, Origin, ReceivedRequest
 from raftudp.server.runtime.transport.datagram_transport import DatagramTransport

@@ -31,20 +31,22 @@ from raftudp.core.consensus.vocabulary import (
     ServerId,
 )
 from raftudp.diagnosis.finding import Finding
-from raftudp.formats.wire.client_messages import (
+from raftudp.formats.wire.admin_messages import (
     Admin,
     AdminAction,
     AdminAnswer,
-    Answer,
     ChallengeAnswer,
     ChallengeRequest,
     CreateCluster,
+    Stop,
+)
+from raftudp.formats.wire.client_messages import (
+    Answer,
     Hello,
     HelloAnswer,
     Request,
     Status,
     StatusAnswer,
-    Stop,
 )
 from raftudp.formats.wire.codec import decode_answer, encode_request
 from raftudp.formats.wire.envelope import (

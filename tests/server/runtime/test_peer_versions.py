@@ -9,7 +9,7 @@ from raftudp.core.consensus.messages import Message, TimeoutNow
 from raftudp.formats.encoding import cbor
 from raftudp.formats.wire.client_messages import Answer, Part, Status
 from raftudp.formats.wire.codec import decode_request, encode_answer
-from raftudp.formats.wire.compat.messages import PACED
+from raftudp.formats.wire.compat.parts import PACED
 from raftudp.formats.wire.envelope import DatagramDecryptor, DatagramEncryptor, Kind
 from raftudp.server.replica.received import AnswerTo, Origin
 from raftudp.server.runtime.transport.peer_versions import (

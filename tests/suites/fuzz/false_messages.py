@@ -9,6 +9,14 @@ from random import Random
 from typing import Final
 
 from raftudp.core.consensus import messages as m
+from raftudp.core.consensus.replication_messages import (
+    AppendEntries,
+    AppendEntriesResponse,
+    EntryPiece,
+    EntryPiecesReceived,
+    InstallSnapshot,
+    PiecesReceived,
+)
 from raftudp.core.consensus.state import State
 from raftudp.core.consensus.vocabulary import (
     Cluster,
@@ -55,14 +63,14 @@ class FalseMessages:
             return self.entry_piece(state)
         return self.anything_but_append_entries(state)
 
-    def append_entries(self, state: State) -> m.AppendEntries:
+    def append_entries(self, state: State) -> AppendEntries:
         """A message that the codec accepts: the terms of its entries do not decrease, and are at
         most its own.
         """
         random, term = self._random, state.current_term
         terms = sorted(self._near(term) for _ in range(random.randint(2, 6)))
         entries = tuple(self._entry(entry_term) for entry_term in terms[1:-1])
-        return m.AppendEntries(
+        return AppendEntries(
             terms[-1],
             self._near(state.replication.round),
             min(self._near(state.log.last_index), INTEGER_MAXIMUM - len(entries)),
@@ -71,7 +79,7 @@ class FalseMessages:
             entries,
         )
 
-    def entry_piece(self, state: State) -> m.EntryPiece:
+    def entry_piece(self, state: State) -> EntryPiece:
         """One of the two pieces of an AppendEntries, in one of two sizes."""
         random = self._random
         previous_term, entry_term, term = sorted(self._near(state.current_term) for _ in range(3))
@@ -85,14 +93,14 @@ class FalseMessages:
         )
         size, number = random.randint(2, 3), random.randint(0, 1)
         data = bytes(4 - size if number else size)
-        return m.EntryPiece(*head, entry_term, 4, size, number, data)
+        return EntryPiece(*head, entry_term, 4, size, number, data)
 
     def anything_but_append_entries(self, state: State) -> m.Message:
         """A message of any other kind, with numbers close to those of this state."""
         random, near = self._random, self._near
         term, last, round_ = state.current_term, state.log.last_index, state.replication.round
         yes = random.random() < 0.6
-        response = m.AppendEntriesResponse(
+        response = AppendEntriesResponse(
             near(term),
             near(round_),
             yes,
@@ -106,7 +114,7 @@ class FalseMessages:
             [
                 response,
                 response,
-                m.EntryPiecesReceived(near(term), near(round_), near(last), 2, (0, 1)),
+                EntryPiecesReceived(near(term), near(round_), near(last), 2, (0, 1)),
                 m.RequestVote(near(term), near(last), near(term)),
                 m.RequestVoteResponse(near(term), yes),
                 m.RequestPreVote(near(term), near(state.election.ballot), near(last), near(term)),
@@ -152,8 +160,8 @@ class FalseMessages:
         missing = tuple(sorted(random.randint(0, 9) for _ in range(random.randint(0, 3))))
         term, round_ = near(state.current_term), near(state.replication.round)
         if yes:
-            return m.PiecesReceived(term, round_, near(1), near(1), missing)
-        return m.InstallSnapshot(
+            return PiecesReceived(term, round_, near(1), near(1), missing)
+        return InstallSnapshot(
             term, round_, near(state.commit_index), near(1), random.randint(0, 9), 0, b"x"
         )
 

@@ -13,9 +13,11 @@ from raftudp.core.store.keys.changes import KeyChange, Place
 from raftudp.core.store.keys.commands import Failure, GetRange, Page
 from raftudp.core.store.keys.items import Item
 from raftudp.formats.encoding.records import encode_command
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.codec import encode_answer, encode_request
 from raftudp.formats.wire.compat import messages as old_wire
+from raftudp.formats.wire.compat.parts import PACED, PartsReceived
 from raftudp.limits import INTEGER_MAXIMUM, PARTS_MAXIMUM, PARTS_MISSING_MAXIMUM
 from raftudp.server.replica.compat.changes import encode_changes
 
@@ -61,11 +63,11 @@ class FalseRequests:
                 ),
                 w.Status(number()),
                 w.AddressRequest(number(), "ss-1.example:6000"),
-                w.DiagnosisRequest(number()),
-                w.DigestRequest(number(), number()),
-                w.HistoryRequest(number(), number(), random.randrange(65)),
-                w.ChallengeRequest(number()),
-                w.Admin(number(), self._id(), self._action()),
+                admin_wire.DiagnosisRequest(number()),
+                admin_wire.DigestRequest(number(), number()),
+                admin_wire.HistoryRequest(number(), number(), random.randrange(65)),
+                admin_wire.ChallengeRequest(number()),
+                admin_wire.Admin(number(), self._id(), self._action()),
                 self._part(encode_request(w.Hello(number()))),
                 self._part(random.randbytes(6)),
                 self._parts_received(),
@@ -107,37 +109,39 @@ class FalseRequests:
                 w.BackupNoted(asked()),
                 w.SessionOpened(self._id(), number(), number(), None),
                 w.RequestRefused(self._several(asked), reason, hint),
-                w.ChallengeAnswer(asked(), self._id()),
-                w.AdminAnswer(asked()),
-                w.DiagnosisAnswer(
+                admin_wire.ChallengeAnswer(asked(), self._id()),
+                admin_wire.AdminAnswer(asked()),
+                admin_wire.DiagnosisAnswer(
                     asked(),
-                    (w.Heard("ss-1", number()),),
+                    (admin_wire.Heard("ss-1", number()),),
                     random.choice(["", "ss-1.example:6000"]),
-                    (w.Figure("pause_us", number()),),
+                    (admin_wire.Figure("pause_us", number()),),
                 ),
-                w.DigestAnswer(asked(), number(), random.random() < 0.5, self._id(), number()),
-                w.HistoryAnswer(
+                admin_wire.DigestAnswer(
+                    asked(), number(), random.random() < 0.5, self._id(), number()
+                ),
+                admin_wire.HistoryAnswer(
                     asked(),
                     number(),
                     number(),
-                    (w.LogEntry(number(), "command"),),
-                    (w.PastEvent(number(), "Follow", number(), "ss-1", ""),),
+                    (admin_wire.LogEntry(number(), "command"),),
+                    (admin_wire.PastEvent(number(), "Follow", number(), "ss-1", ""),),
                 ),
                 w.AddressAnswer(asked(), random.choice(["", "10.0.0.1:6000", "nonsense:1"])),
-                self._part(encode_answer(w.AdminAnswer(asked()))),
+                self._part(encode_answer(admin_wire.AdminAnswer(asked()))),
                 self._part(random.randbytes(6)),
                 self._parts_received(),
             ]
         )
 
-    def _action(self) -> w.AdminAction:
+    def _action(self) -> admin_wire.AdminAction:
         cluster = self._random.choice([self._cluster, self._cluster._replace(epoch=9)])
         return self._random.choice(
             [
-                w.Stop(),
-                w.Transfer(self._random.choice(["", "ss-0", "ss-1", "nobody"])),
-                w.CreateCluster(cluster, self.membership),
-                w.OpenCluster(cluster),
+                admin_wire.Stop(),
+                admin_wire.Transfer(self._random.choice(["", "ss-0", "ss-1", "nobody"])),
+                admin_wire.CreateCluster(cluster, self.membership),
+                admin_wire.OpenCluster(cluster),
             ]
         )
 
@@ -168,13 +172,13 @@ class FalseRequests:
         return w.Part(self._number(), number, count, self._random.choice([1, len(body), 9]), data)
 
     def _parts_arrived(self) -> w.PartsArrived:
-        transfer = old_wire.PACED + self._number(9)
+        transfer = PACED + self._number(9)
         return w.PartsArrived((w.ArrivedParts(transfer, self._random.randbytes(2)),))
 
-    def _parts_received(self) -> old_wire.PartsReceived:
+    def _parts_received(self) -> PartsReceived:
         missing = self._several(lambda: min(self._number(), PARTS_MAXIMUM - 1))
         below = min(self._number(), PARTS_MAXIMUM)
-        return old_wire.PartsReceived(self._number(), below, missing[:PARTS_MISSING_MAXIMUM])
+        return PartsReceived(self._number(), below, missing[:PARTS_MISSING_MAXIMUM])
 
     def _hint(self) -> w.LeaderHint:
         names = ["ss-0", "ss-2", "nobody"]

@@ -12,7 +12,7 @@ from raftudp.client.session.roster import AnswerSource
 from raftudp.core.consensus.vocabulary import Cluster, ServerId
 from raftudp.core.store.commands import Put
 from raftudp.errors import DecodeError
-from raftudp.formats.wire.client_messages import OpenCluster, Transfer
+from raftudp.formats.wire.admin_messages import OpenCluster, Transfer
 from raftudp.formats.wire.codec import encode_answer
 from tests.client.world import CLUSTER, MS, SECOND, World
 from tests.suites.fuzz.false_requests import FalseRequests

@@ -16,7 +16,8 @@ from raftudp.core.congestion.runs import split_segments
 from raftudp.core.consensus.messages import DiscoveryMessage
 from raftudp.core.consensus.vocabulary import ANY_INSTANCE, ServerId
 from raftudp.core.store.commands import Put
-from raftudp.formats.wire.client_messages import ChallengeAnswer, ChallengeRequest, WriteAnswer
+from raftudp.formats.wire.admin_messages import ChallengeAnswer, ChallengeRequest
+from raftudp.formats.wire.client_messages import WriteAnswer
 from raftudp.formats.wire.codec import decode_answer, encode_message, encode_request
 from raftudp.formats.wire.envelope import DatagramDecryptor, DatagramEncryptor, KeyRing, Kind
 from raftudp.limits import DATAGRAM_BYTES_MAXIMUM

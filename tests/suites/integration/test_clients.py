@@ -31,13 +31,13 @@ from raftudp.client.connection.session_thread import ResultQueue
 from raftudp.client.requests import ClientOperation, ConditionalChange, Get
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.core.store.commands import Delete
+from raftudp.formats.wire.admin_messages import Stop
 from raftudp.formats.wire.client_messages import (
     Answer,
     Hello,
     RefusalReason,
     Request,
     RequestRefused,
-    Stop,
     Write,
 )
 from raftudp.limits import MIB

@@ -9,7 +9,8 @@ import pytest
 
 from raftudp import Client, LocalCluster, NotDone
 from raftudp.client.session.request_transport import RequestTransport
-from raftudp.formats.wire.client_messages import ChallengeRequest, Write
+from raftudp.formats.wire.admin_messages import ChallengeRequest
+from raftudp.formats.wire.client_messages import Write
 from raftudp.formats.wire.keys import application_key_text
 from tests.suites.integration.replicas import TIMEOUT_S
 

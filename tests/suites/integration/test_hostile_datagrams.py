@@ -16,7 +16,8 @@ from typing import NamedTuple
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from raftudp.core.consensus.messages import AppendEntries, RequestVote
+from raftudp.core.consensus.messages import RequestVote
+from raftudp.core.consensus.replication_messages import AppendEntries
 from raftudp.core.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.formats.wire.client_messages import Hello, StatusAnswer
 from raftudp.formats.wire.codec import encode_message, encode_request

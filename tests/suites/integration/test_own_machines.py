@@ -12,7 +12,8 @@ import pytest
 
 from raftudp import LocalCluster, NotDone, RaftudpError
 from raftudp.client.session.request_transport import RequestTransport
-from raftudp.formats.wire.client_messages import ChallengeRequest, Write
+from raftudp.formats.wire.admin_messages import ChallengeRequest
+from raftudp.formats.wire.client_messages import Write
 from tests.suites.integration.commands import call
 from tests.suites.integration.replicas import wait_until
 from tests.suites.integration.up_process import run_up

@@ -12,8 +12,8 @@ import pytest
 
 from raftudp import Client
 from raftudp.client.inspection.explanation import gather
-from raftudp.diagnosis.commands import Places
 from raftudp.diagnosis.judgement import judge
+from raftudp.diagnosis.places import Places
 from tests.suites.integration.commands import COMMAND_TIMEOUT_S, places, raftudp, shell
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment, wait_until
 from tests.suites.integration.test_backups import on

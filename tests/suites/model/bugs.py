@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from raftudp.core.consensus import election, quorum, replication, transitions
 from raftudp.core.consensus.log import Log
-from raftudp.core.consensus.messages import AppendEntriesResponse, Message, acceptance
+from raftudp.core.consensus.messages import Message
 from raftudp.core.consensus.recovered import RecoveredState
+from raftudp.core.consensus.replication_messages import AppendEntriesResponse, acceptance
 from raftudp.core.consensus.role_state import Leadership
 from raftudp.core.consensus.state import State
 from raftudp.core.consensus.vocabulary import HardState, Index, Term

@@ -11,8 +11,6 @@ from raftudp.core.consensus import discovery, replication
 from raftudp.core.consensus.inputs import MemberRemovalRequested, ProcessPaused, ReadRequested
 from raftudp.core.consensus.messages import (
     AddressedMessage,
-    AppendEntries,
-    AppendEntriesResponse,
     Challenge,
     Message,
     RequestPreVote,
@@ -20,6 +18,7 @@ from raftudp.core.consensus.messages import (
     RequestVote,
     RequestVoteResponse,
 )
+from raftudp.core.consensus.replication_messages import AppendEntries, AppendEntriesResponse
 from raftudp.core.consensus.state import State
 from raftudp.core.consensus.vocabulary import ANY_INSTANCE, Index, Role, ServerId, Term
 from raftudp.simulation.checks.violations import Violation

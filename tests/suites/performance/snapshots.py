@@ -20,8 +20,8 @@ from collections.abc import Iterator
 from time import perf_counter, thread_time
 
 from raftudp.core.consensus.inputs import Input, SnapshotArrived
-from raftudp.core.consensus.messages import InstallSnapshot
 from raftudp.core.consensus.outputs import PieceReceived, PieceToSend
+from raftudp.core.consensus.replication_messages import InstallSnapshot
 from raftudp.core.consensus.vocabulary import (
     Entry,
     EntryKind,

@@ -18,7 +18,8 @@ from raftudp.core.store.keys.commands import Failure
 from raftudp.core.store.keys.executor import KeyspaceExecutor
 from raftudp.core.store.work import Stepwise
 from raftudp.formats.encoding import cbor
-from raftudp.formats.wire.client_messages import OpenCluster, StatusAnswer
+from raftudp.formats.wire.admin_messages import OpenCluster
+from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.formats.wire.codec import decode_message
 from raftudp.formats.wire.envelope import KeyRing
 from raftudp.server.replica.requests import keyspace_requests

@@ -20,7 +20,7 @@ import raftudp
 import raftudp_shell
 from raftudp.cli.main import main
 from raftudp.core.consensus.trace import Action
-from raftudp.formats.wire import codec
+from raftudp.formats.wire.all_decoders import ANSWERS, MESSAGES, REQUESTS
 from raftudp.server.runtime.log.telemetry import snake_case
 from raftudp.server.runtime.status import health
 from raftudp.simulation.planted_bugs.all_bugs import (
@@ -150,7 +150,7 @@ def log_events() -> Iterator[str]:
 
 def message_labels() -> Iterator[str]:
     """The labels of messages in metrics."""
-    for table in (codec.MESSAGES, codec.REQUESTS, codec.ANSWERS):
+    for table in (MESSAGES, REQUESTS, ANSWERS):
         yield from (health.message_label(kind) for kind, _ in table.values())
 
 

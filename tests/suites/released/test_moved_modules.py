@@ -15,7 +15,8 @@ import pickle, sys, raftudp
 exports = {name: getattr(raftudp, name) for name in raftudp.__all__ if name != "__version__"}
 from raftudp.administration.cluster_creation import CreatedCluster
 from raftudp.store.keys.records import KeyValue
-in_results = CreatedCluster, KeyValue
+from raftudp.wire.client_messages import Figure, Heard, LogEntry, PastEvent
+in_results = CreatedCluster, KeyValue, Figure, Heard, LogEntry, PastEvent
 objects = exports, in_results, raftudp.Item(b"k", b"v", 9), raftudp.Rejected("no")
 pickle.dump(objects, sys.stdout.buffer)
 """
@@ -28,9 +29,10 @@ assert item.revision == 9 and error.args == ("no",)
 """
 
 
-def test_pickles_find_each_exported_class() -> None:
+@pytest.mark.parametrize("release", ["0.8.0", "0.9.0"])
+def test_pickles_find_each_exported_class(release: str) -> None:
     """Also in a process that has not imported raftudp yet."""
-    pickled = subprocess.check_output([sys.executable, "-c", DUMP], cwd=released_source("0.8.0"))
+    pickled = subprocess.check_output([sys.executable, "-c", DUMP], cwd=released_source(release))
     subprocess.run([sys.executable, "-c", LOAD], input=pickled, check=True)
 
 

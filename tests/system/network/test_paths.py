@@ -11,7 +11,7 @@ import pytest
 from raftudp.core.congestion.path import NEVER
 from raftudp.formats.wire.client_messages import Part
 from raftudp.formats.wire.codec import decode_request, encode_request
-from raftudp.formats.wire.compat.messages import PartsReceived
+from raftudp.formats.wire.compat.parts import PartsReceived
 from raftudp.limits import BODY_BYTES_MINIMUM, DATAGRAM_BYTES_MINIMUM, PATHS_MAXIMUM
 from raftudp.system.network.paths import RAISE_INTERVAL_US, ROUNDS_PER_CALL_MAXIMUM, Paths
 from raftudp.system.network.udp import Datagram, SocketAddress, UdpSocket

@@ -1,14 +1,13 @@
 """The messages and magic numbers that only versions up to 0.6.0 use, and their decoders."""
 
-from collections.abc import Iterator
-from typing import Any, Final, NamedTuple, Self
+from typing import Any, Final, NamedTuple
 
 from raftudp.core.store.keys.changes import Place
 from raftudp.core.store.keys.commands import Failure, GetRange, Page
 from raftudp.core.store.keys.items import Item
 from raftudp.formats.encoding.fields import array, boolean, each, integer, key, stored_value
 from raftudp.formats.encoding.keyspace import bound, failure_from, fetch_from, page_from
-from raftudp.formats.wire.client_messages import ArrivedParts, PartsArrived
+from raftudp.formats.wire.compat.parts import PartsReceived
 from raftudp.formats.wire.field_checks import (
     DecoderRow,
     array_of,
@@ -198,40 +197,6 @@ class EventsRequest(NamedTuple):
     is_new: bool
     """A compaction stops only new watches."""
     wait_ms: int
-
-
-PACED: Final = 1 << 62
-"""Added to the number of a transfer by a sender that finds lost parts by itself, and wants
-`PartsArrived`. Versions up to 0.4 don't add it, and acknowledge all parts with `PartsReceived`.
-"""
-
-
-class PartsReceived(PartsArrived):
-    """The acknowledgement of versions up to 0.4, and of a probe up to version 0.6.0. To its
-    receiver it is a `PartsArrived` with the parts that have certainly arrived.
-
-    All parts below `received_below` have arrived, and the later ones seen so far except `missing`.
-    """
-
-    transfer: int
-    received_below: int
-    missing: tuple[int, ...]
-
-    def __new__(cls, transfer: int, received_below: int, missing: tuple[int, ...]) -> Self:
-        """These are the fields that are sent."""
-        end = received_below
-        if missing:
-            # The part after the last gap has arrived, unless the list of gaps was cut off.
-            end = max(missing) + 1 + (len(missing) < PARTS_MISSING_MAXIMUM)
-        arrived = ((1 << end) - 1) & ~sum(1 << number for number in dict.fromkeys(missing))
-        bits = arrived.to_bytes(-(-end // 8), "little")
-        self = super().__new__(cls, (ArrivedParts(transfer, bits),))
-        self.transfer, self.received_below, self.missing = transfer, received_below, missing
-        return self
-
-    def __iter__(self) -> Iterator[Any]:
-        """The fields for the encoder."""
-        return iter((self.transfer, self.received_below, self.missing))
 
 
 def _parts_received(fields: tuple[object, ...]) -> PartsReceived:

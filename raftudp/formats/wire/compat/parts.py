@@ -2,21 +2,52 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from itertools import chain, islice
-from typing import Final
+from typing import Any, Final, Self
 
 from raftudp.formats.wire import parts as current
-from raftudp.formats.wire.client_messages import PartsArrived
-from raftudp.formats.wire.compat.messages import PACED, PartsReceived
+from raftudp.formats.wire.client_messages import ArrivedParts, PartsArrived
 from raftudp.formats.wire.parts import PeerT, ranges_in
 from raftudp.limits import (
     PARTS_MISSING_MAXIMUM,
     TRANSFER_SILENCE_US,
 )
 
+PACED: Final = 1 << 62
+"""Added to the number of a transfer by a sender that finds lost parts by itself, and wants
+`PartsArrived`. Versions up to 0.4 don't add it, and acknowledge all parts with `PartsReceived`.
+"""
 FIRST_TRANSFER: Final = PACED
 """Lower numbers show an old sender."""
+
+
+class PartsReceived(PartsArrived):
+    """The acknowledgement of versions up to 0.4, and of a probe up to version 0.6.0. To its
+    receiver it is a `PartsArrived` with the parts that have certainly arrived.
+
+    All parts below `received_below` have arrived, and the later ones seen so far except `missing`.
+    """
+
+    transfer: int
+    received_below: int
+    missing: tuple[int, ...]
+
+    def __new__(cls, transfer: int, received_below: int, missing: tuple[int, ...]) -> Self:
+        """These are the fields that are sent."""
+        end = received_below
+        if missing:
+            # The part after the last gap has arrived, unless the list of gaps was cut off.
+            end = max(missing) + 1 + (len(missing) < PARTS_MISSING_MAXIMUM)
+        arrived = ((1 << end) - 1) & ~sum(1 << number for number in dict.fromkeys(missing))
+        bits = arrived.to_bytes(-(-end // 8), "little")
+        self = super().__new__(cls, (ArrivedParts(transfer, bits),))
+        self.transfer, self.received_below, self.missing = transfer, received_below, missing
+        return self
+
+    def __iter__(self) -> Iterator[Any]:
+        """The fields for the encoder."""
+        return iter((self.transfer, self.received_below, self.missing))
 
 
 class PartReceiver(current.PartReceiver):

@@ -12,8 +12,8 @@ from raftudp.client.async_client import AsyncClient
 from raftudp.client.inspection.explanation import ELECTION_S, completed
 from raftudp.client.inspection.json_fields import JsonObject
 from raftudp.common.clock import monotonic_us
-from raftudp.diagnosis.commands import Places
 from raftudp.diagnosis.evidence import Evidence
+from raftudp.diagnosis.places import Places
 from raftudp.errors import ClientError
 from raftudp.gateways.http.dashboard.recorder import Recorder
 from raftudp.gateways.http.dashboard.view import cluster_view

@@ -11,7 +11,8 @@ from typing import Final
 from raftudp.core.consensus.trace import Action, TraceEvent
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.diagnosis.evidence import Evidence
-from raftudp.formats.wire.client_messages import HistoryAnswer, PastEvent, StatusAnswer
+from raftudp.formats.wire.admin_messages import HistoryAnswer, PastEvent
+from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.limits import PAGE_COMMITS_MAXIMUM, PAGE_EVENTS_MAXIMUM
 from raftudp.server.runtime.log.log_messages import message_of, state_message
 from raftudp.server.runtime.log.telemetry import snake_case

@@ -34,7 +34,7 @@ from raftudp.core.store.restores.commands import PLACEHOLDER
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.formats.encoding.records import encode_command
-from raftudp.formats.wire.client_messages import (
+from raftudp.formats.wire.admin_messages import (
     AddMember,
     Admin,
     AdminAnswer,
@@ -43,19 +43,17 @@ from raftudp.formats.wire.client_messages import (
     CreateCluster,
     ForceLevel,
     ForceSkip,
-    LeaderHint,
     OpenCluster,
     OpenForRestore,
     RaiseLevel,
     RecoverEpoch,
-    RefusalReason,
     RemoveMember,
-    RequestRefused,
     SkipCommand,
     StartMachine,
     Stop,
     Transfer,
 )
+from raftudp.formats.wire.client_messages import LeaderHint, RefusalReason, RequestRefused
 from raftudp.limits import CHALLENGES_MAXIMUM, IDENTIFIER_BYTES
 from raftudp.server.replica.admin.machine_comparison import NO_CLIENT
 from raftudp.server.replica.expiry.ttl_expiry import leader_command

@@ -18,6 +18,7 @@ from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.formats.wire import client_messages as wire
 from raftudp.formats.wire.client_decoders import lease_names
 from raftudp.formats.wire.compat import messages as old
+from raftudp.formats.wire.compat.parts import PartsReceived
 from raftudp.limits import LOCK_PREFIX
 from raftudp.server.replica.compat import answers
 from raftudp.server.replica.compat.locks import OldLocks
@@ -31,8 +32,7 @@ from raftudp.server.replica.received import (
 from raftudp.server.replica.response_batcher import ResponseBatcher
 
 TRANSLATED: Final = frozenset(
-    {kind for kind, _ in old.REQUESTS.values()} - {old.PartsReceived}
-    | {wire.LeaseRequest, wire.Backup}
+    {kind for kind, _ in old.REQUESTS.values()} - {PartsReceived} | {wire.LeaseRequest, wire.Backup}
 )
 """A client of 0.7.0 sends their old forms too, until it knows the replica's version."""
 _PAGES: Final = frozenset({wire.RangePage, wire.WatchPage, wire.EventsAnswer})

@@ -17,6 +17,7 @@ from raftudp.core.store.keys.visibility import (
     application_may_change,
     deletable_intervals,
 )
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as messages
 from raftudp.formats.wire.client_messages import RefusalReason, Request, StatusAnswer
 from raftudp.server.replica.received import Origin, RequestReport
@@ -54,7 +55,7 @@ class ApplicationRights:
             case _ if _may_ask(request) or type(request) is messages.UnknownRequest:
                 return request
             case _:
-                named = request.action if isinstance(request, messages.Admin) else request
+                named = request.action if isinstance(request, admin_wire.Admin) else request
                 kind = _LOGGED_KINDS.get(type(named), type(named).__name__)
                 self._refuse(origin, kind, request.request)
                 return None
@@ -88,14 +89,14 @@ def _may_ask(request: Request | Run) -> bool:
             return (
                 _is_visible(key) or bool(APPLICATION_KEYS.of_range(key, end)) or b"\0" < end <= key
             )
-        case messages.Hello() | messages.Status() | messages.Ask() | messages.ChallengeRequest():
+        case messages.Hello() | messages.Status() | messages.Ask() | admin_wire.ChallengeRequest():
             return True
         case _ if isinstance(
             request,
             messages.RangePages | messages.KeyspaceRead | messages.RenewLeases | messages.Watch,
         ):
             return True  # the store hides the keys of raftudp from these
-        case messages.Admin(action=messages.RaiseLevel() | messages.StartMachine()):
+        case admin_wire.Admin(action=admin_wire.RaiseLevel() | admin_wire.StartMachine()):
             return True  # the first lock, transaction or call of a cluster needs these
         case _:
             return False

@@ -9,9 +9,9 @@ from raftudp.core.congestion.runs import Run
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.work import CHANGE_WORK, COMMAND_WORK, Stepwise, work_of
 from raftudp.errors import DecodeError
+from raftudp.formats.wire.admin_messages import HistoryRequest
 from raftudp.formats.wire.client_messages import (
     Backup,
-    HistoryRequest,
     MemberBackup,
     Part,
     PartsArrived,

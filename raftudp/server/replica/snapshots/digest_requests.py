@@ -18,7 +18,7 @@ from raftudp.core.store.slices import slice_work
 from raftudp.core.store.state_digest import StateDigest
 from raftudp.core.store.state_machine import FrozenState, ReplicatedState
 from raftudp.core.store.work import work_of
-from raftudp.formats.wire.client_messages import DigestAnswer, DigestRequest
+from raftudp.formats.wire.admin_messages import DigestAnswer, DigestRequest
 from raftudp.limits import DIGEST_TIMEOUT_US, DIGESTS_MAXIMUM
 
 

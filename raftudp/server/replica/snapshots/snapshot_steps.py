@@ -15,8 +15,8 @@ from typing import Any, Final
 from raftudp.core.congestion.ranges import Ranges
 from raftudp.core.congestion.runs import Run, only, piece_of, run_of
 from raftudp.core.consensus.inputs import Input, SnapshotArrived, SnapshotDamaged, SnapshotProduced
-from raftudp.core.consensus.messages import InstallSnapshot
 from raftudp.core.consensus.outputs import PieceReceived, PieceToSend
+from raftudp.core.consensus.replication_messages import InstallSnapshot
 from raftudp.core.consensus.vocabulary import Index, ServerId, SnapshotHead
 from raftudp.core.store.keys.range_reads import SEEK_WORK
 from raftudp.core.store.keys.slices import RecordsSlice

@@ -11,8 +11,9 @@ from typing import Final
 
 from raftudp.core.congestion.runs import message_of
 from raftudp.core.consensus.inputs import Input, LogCompacted
-from raftudp.core.consensus.messages import AddressedMessage, InstallSnapshot
+from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.core.consensus.outputs import Outputs, PieceToSend
+from raftudp.core.consensus.replication_messages import InstallSnapshot
 from raftudp.core.consensus.server import Server
 from raftudp.core.consensus.state import NEVER
 from raftudp.core.consensus.vocabulary import Cluster, ServerId, SnapshotHead

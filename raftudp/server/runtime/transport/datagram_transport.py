@@ -15,16 +15,13 @@ from raftudp.core.consensus.messages import AddressedMessage, DiscoveryMessage, 
 from raftudp.core.consensus.vocabulary import ANY_INSTANCE, Cluster, ServerId
 from raftudp.diagnosis.path_figures import DATAGRAM_BYTES
 from raftudp.errors import EncodeError
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer, DiagnosisRequest, Figure, Heard
 from raftudp.formats.wire.batches import decrypt_batch, encrypt_answers, encrypt_messages
 from raftudp.formats.wire.client_messages import (
     PROBE,
     AddressAnswer,
     AddressRequest,
     Answer,
-    DiagnosisAnswer,
-    DiagnosisRequest,
-    Figure,
-    Heard,
     Part,
     PartsArrived,
     Request,

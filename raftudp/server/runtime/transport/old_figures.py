@@ -6,7 +6,7 @@ from typing import Final
 
 from raftudp.diagnosis.level_figure import LOG_LEVEL, SUPPORTED_LEVEL
 from raftudp.diagnosis.path_figures import LOSSES
-from raftudp.formats.wire.client_messages import DiagnosisAnswer, Figure
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer, Figure
 
 _FIGURES_MAXIMUM: Final = 16
 _LEVELS: Final = "levels"

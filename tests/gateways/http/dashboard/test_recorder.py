@@ -7,7 +7,8 @@ import pytest
 from raftudp.core.consensus.vocabulary import NO_MEMBERSHIP
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.reports import ServerReport
-from raftudp.formats.wire.client_messages import HistoryAnswer, LeaderHint, PastEvent, StatusAnswer
+from raftudp.formats.wire.admin_messages import HistoryAnswer, PastEvent
+from raftudp.formats.wire.client_messages import LeaderHint, StatusAnswer
 from raftudp.gateways.http.dashboard import recorder as module
 from raftudp.gateways.http.dashboard.recorder import Recorder
 from raftudp.timeline.lanes import spans

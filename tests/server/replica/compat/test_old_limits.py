@@ -7,6 +7,7 @@ import pytest
 from raftudp.common.compat.levels import ONE_REVISION
 from raftudp.common.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
 from raftudp.core.store.commands import Outcome, Put
+from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.compat import messages as old_wire
 from tests.server.replica.in_memory_cluster import InMemoryCluster, only
@@ -23,7 +24,7 @@ def test_a_larger_command_is_appended_only_at_level_6(put: Put) -> None:
     last = client.ask(leader, w.Status(1), w.StatusAnswer).last_log_index
     assert only(client.execute(put), w.WriteRefused).reason is w.RefusalReason.NOT_READY
     assert client.ask(leader, w.Status(2), w.StatusAnswer).last_log_index == last
-    client.command(leader, w.RaiseLevel(ONE_REVISION))
+    client.command(leader, admin_wire.RaiseLevel(ONE_REVISION))
     assert client.result(put).outcome is Outcome.DONE
 
 

@@ -1,0 +1,27 @@
+"""Builds the requests that change servers or the cluster."""
+
+from typing import Final
+
+from raftudp.client.requests import Administer
+from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
+from raftudp.formats.wire.admin_messages import AddMember, RaiseLevel, RemoveMember, Stop, Transfer
+
+RAISE_LEVEL: Final = Administer(None, RaiseLevel(LEVEL_SUPPORTED))
+RAISE_TO_FLOOR: Final = Administer(None, RaiseLevel(FLOOR))
+
+
+def stop(address: str) -> Administer:
+    return Administer(address, Stop())
+
+
+def transfer(name: str | None) -> Administer:
+    return Administer(None, Transfer(name or ""))
+
+
+def remove_member(name: str) -> Administer:
+    return Administer(None, RemoveMember(name))
+
+
+def add_member(name: str) -> Administer:
+    """Build the request that allows a removed server to join again."""
+    return Administer(None, AddMember(name))

@@ -1,0 +1,38 @@
+"""The complete tables of messages, by type code.
+
+`codec` has only the common messages, and loads this module when it meets another one. So a client
+that only uses keys loads no messages of elections, of administration, or of old clients.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from raftudp.core.consensus.messages import Message
+from raftudp.formats.wire import (
+    admin_decoders,
+    client_decoders,
+    replication_decoders,
+    server_decoders,
+)
+from raftudp.formats.wire.client_messages import Answer, Request
+from raftudp.formats.wire.compat import messages as earlier
+from raftudp.formats.wire.envelope import Kind
+from raftudp.formats.wire.field_checks import DecoderRow, codes_in
+
+MESSAGES: Final[dict[int, DecoderRow[Message]]] = (
+    replication_decoders.MESSAGES | server_decoders.MESSAGES
+)
+REQUESTS: Final[dict[int, DecoderRow[Request]]] = (
+    client_decoders.REQUESTS | admin_decoders.REQUESTS | earlier.REQUESTS
+)
+ANSWERS: Final[dict[int, DecoderRow[Answer]]] = (
+    client_decoders.ANSWERS | admin_decoders.ANSWERS | earlier.ANSWERS
+)
+TABLES: Final[dict[Kind, Mapping[int, DecoderRow[Any]]]] = {
+    Kind.SERVER: MESSAGES,
+    Kind.REQUEST: REQUESTS,
+    Kind.ANSWER: ANSWERS,
+}
+CODES: Final = codes_in(MESSAGES, REQUESTS, ANSWERS)
