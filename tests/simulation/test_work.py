@@ -6,8 +6,9 @@ from collections import Counter
 
 import pytest
 
+from raftudp.core.store.commands import Put
 from raftudp.limits import DATAGRAMS_PER_WAKEUP
-from raftudp.simulation.schedules.crowd_schedules import snapshots_under_crowds
+from raftudp.simulation.schedules.crowd_schedules import CrowdedWorld, snapshots_under_crowds
 from raftudp.simulation.schedules.world_schedules import ScriptedWorld
 from raftudp.simulation.servers.process import DATAGRAM_US, RECEIVE_BUFFER_PACKETS, Process
 from raftudp.simulation.settings import SLOW_PROCESSORS, Settings
@@ -78,6 +79,19 @@ def test_snapshots_meet_commands_and_reads(seen: Counter[str]) -> None:
     """The schedule does what its name says."""
     snapshots_under_crowds(0)
     assert seen["snapshot waits for a command"] and seen["snapshot during a read"]
+
+
+def test_a_slice_with_many_sessions_is_loaded_in_one_step() -> None:
+    """It is more work than any step of a command, and counts in the same share."""
+    with CrowdedWorld(3, 0) as world:
+        world.create_cluster()
+        world.start_clients()
+        crowd = world.crowds[0]
+        for number in range(200):
+            crowd._start_process()
+            crowd.submit(Put(b"c0", b"%d" % number))
+            world.run_until(lambda: crowd.has_finished, step_us=1_000)
+        world.send_snapshot_under_load()
 
 
 def test_packets_wait_while_a_process_is_busy(monkeypatch: pytest.MonkeyPatch) -> None:

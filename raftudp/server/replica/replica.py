@@ -271,7 +271,9 @@ class Replica:
         self._inputs.extend(addressed_messages)
 
     def _load_snapshot(self) -> None:
-        self.budget.commands -= self._schedule.loading.run(self.budget.commands, self._now_us)
+        work = self._schedule.loading.run(self.budget.commands, self._now_us)
+        self.budget.commands -= work
+        self.budget.loading += work
 
     def _receive_from_clients(self, requests: Sequence[ReceivedRequest]) -> None:
         """Turn new and waiting requests into inputs for the core."""

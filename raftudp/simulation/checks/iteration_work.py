@@ -26,8 +26,10 @@ def check_iteration(server: str, budget: WorkBudget, datagrams: int) -> None:
         "reads": -budget.reads,
         "housekeeping": -budget.housekeeping,
     }
+    # A slice of a snapshot is loaded in one step, which is as large as the step that made it.
+    command_step = min(max(COMMAND_STEP_WORK, budget.loading), OTHER_STEP_WORK)
     for name, excess in excesses.items():
-        if excess > (COMMAND_STEP_WORK if name == "commands" else OTHER_STEP_WORK):
+        if excess > (command_step if name == "commands" else OTHER_STEP_WORK):
             raise Violation("budget", f"{server} exceeds the share for {name} by {excess} keys")
     last_steps = sum(max(0, each) for each in excesses.values())
     if budget.work > SHARES * budget.share + last_steps + DATAGRAM_WORK * datagrams:

@@ -103,9 +103,13 @@ class Crowd(SimulatedCaller):
 
     def read_very_long(self, server: str) -> None:
         """Keep a server busy with one read for many iterations."""
-        read = Question(TxnRequest(0, True, encode_operation(VERY_LONG_READ)), server)
+        self.submit(Question(TxnRequest(0, True, encode_operation(VERY_LONG_READ)), server))
+
+    def submit(self, *operations: ClientOperation) -> None:
+        """Send these requests at once."""
         now_us = self._schedule.now_us
-        self._open[self._session.submit(read, now_us, now_us + TIMEOUT_US)] = read
+        for operation in operations:
+            self._open[self._session.submit(operation, now_us, now_us + TIMEOUT_US)] = operation
         self._settle()
 
     def rush(self, kind: Rush, server: str | None = None) -> None:
@@ -128,11 +132,7 @@ class Crowd(SimulatedCaller):
             Rush.RENEWALS: [Question(renewal_of(LEASE_NAMES))] * (REQUESTS // 4),
             Rush.COMMANDS: self._commands(LONG_COMMANDS),
         }
-        now_us = self._schedule.now_us
-        for operation in (*self._commands(1), *requests[kind]):
-            handle = self._session.submit(operation, now_us, now_us + TIMEOUT_US)
-            self._open[handle] = operation
-        self._settle()
+        self.submit(*self._commands(1), *requests[kind])
 
     # ---- requests
 

@@ -43,6 +43,7 @@ class WorkBudget:
         "commands",
         "dropped",
         "housekeeping",
+        "loading",
         "longest_wait",
         "reads",
         "requests",
@@ -55,6 +56,8 @@ class WorkBudget:
         """To take requests in, and to propose their commands."""
         self.commands = share
         """To apply committed commands, or to load a snapshot."""
+        self.loading = 0
+        """The work that a snapshot has taken from `commands` in this iteration."""
         self.answers = share
         """To answer reads of single keys, and to send large answers."""
         self.reads = 0
@@ -72,6 +75,7 @@ class WorkBudget:
         """Fill the first three shares again. The others keep what they owe."""
         share, self._peak = self.share, max(self._peak, self.work)
         self.requests = self.commands = self.answers = share
+        self.loading = 0
         self.reads = 0 if self.reads >= 0 else max(self.reads, -share)
         self.housekeeping = 0 if self.housekeeping >= 0 else max(self.housekeeping, -share)
         self._granted = 3 * share + self.reads + self.housekeeping
