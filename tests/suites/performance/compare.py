@@ -91,6 +91,10 @@ def parse_options(words: Sequence[str]) -> argparse.Namespace:
     if options.output and not options.output.parent.is_dir():
         parser.error(f"--output: the folder {options.output.parent} does not exist")
     options.loads = [name for name in LOADS if name.startswith(tuple(options.loads or PUBLISHED))]
+    if options.save:
+        options.loads = [name for name in options.loads if name in PUBLISHED]
+        if not options.loads:
+            parser.error("--save: these loads have no row in report/sections.py")
     return options
 
 
@@ -166,7 +170,7 @@ def run(options: argparse.Namespace) -> list[str]:
                 for name, measured in results:
                     if options.output:
                         data.save(options.output, name, measured)
-                    elif options.save and name in PUBLISHED:
+                    elif options.save:
                         shown = {row.figure for row in ROWS if row.load == name}
                         data.save(data.FILE, name, measured.only(shown))
                     missing.remove(name)
