@@ -29,7 +29,7 @@ OTHER_OPTIONS: Final = frozenset(_OF_OTHERS.split())
 _NO_OPTIONS: Final = frozenset(
     {"NATIVE", "PARENT_PROCESS", "LEASE", "LOCK_TOKEN", "LOCK_GUARD", "IMAGE"}
 )
-_OF_KUBERNETES: Final = re.compile(r"(.*_)?(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT(_[0-9]+_.*)?)")
+_OF_KUBERNETES: Final = r"(.*_)?(SERVICE_HOST|SERVICE_PORT(_.*)?|PORT(_[0-9]+_.*)?)"
 """Kubernetes sets such variables for each Service. One of them may have the name `raftudp`."""
 _SIMILARITY_MINIMUM: Final = 0.75
 
@@ -38,7 +38,7 @@ def misspelt_settings(environment: Iterable[str]) -> list[str]:
     """A warning for each variable that is no setting and resembles one that is not set."""
     names = {name.removeprefix(_PREFIX) for name in environment if name.startswith(_PREFIX)}
     known = SETTINGS | OTHER_OPTIONS | _NO_OPTIONS
-    unknown = {name for name in names - known if not _OF_KUBERNETES.fullmatch(name)}
+    unknown = {name for name in names - known if not re.fullmatch(_OF_KUBERNETES, name)}
     candidates = sorted(SETTINGS - names)
     return [
         f"{_PREFIX}{name} is no setting, and is ignored; did you mean {_PREFIX}{setting}?"

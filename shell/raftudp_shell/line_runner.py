@@ -22,7 +22,6 @@ from raftudp_shell.arguments import (
 from raftudp_shell.command_lines import is_remark
 from raftudp_shell.command_results import CommandResult, ExitStatus, FailedCommand
 from raftudp_shell.context import CommandContext
-from raftudp_shell.operators import about_operator
 from raftudp_shell.output import Output
 from raftudp_shell.quoting import advice_for_spaces, check_quotes
 from raftudp_shell.replaced_cluster import places_after_restart, replacement
@@ -165,6 +164,8 @@ class Runner:
             advice = advice_for_spaces(root, error, line if isinstance(line, str) else None)
             message = f"{error}{unusual_characters(text) or advice}"
             if isinstance(line, str):  # the user's own shell has split all other lines
+                from raftudp_shell.operators import about_operator
+
                 program = self._context.in_terminal()
                 message = about_operator(root, line, program) or message
             failed = FailedCommand(message, ExitStatus.WRONG_USAGE, error.words, error.values)

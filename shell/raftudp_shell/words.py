@@ -11,16 +11,13 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 QUOTES: Final = ("'", '"')
-_SPACE = re.compile(r"[ \t\r\n]*")
+_SPACE = r"[ \t\r\n]*"
 _IN_QUOTES = r"""[^"\\]*(?:\\.[^"\\]*)*"""
 """Without possessive quantifiers, which match wrongly before Python 3.11.5."""
-_PLAIN_WORD = re.compile(r"(?:[^ \t\r\n\\]+|\\[ \t]?)*")
-_QUOTED_WORD = re.compile(rf"""(?:[^ \t\r\n'"\\]+|\\[^\r\n]?|'[^']*'|"{_IN_QUOTES}")*""", re.DOTALL)
+_PLAIN_WORD = r"(?:[^ \t\r\n\\]+|\\[ \t]?)*"
+_QUOTED_WORD = rf"""(?s)(?:[^ \t\r\n'"\\]+|\\[^\r\n]?|'[^']*'|"{_IN_QUOTES}")*"""
 _QUOTED = rf"""(?s)'([^']*)'|"({_IN_QUOTES})"|\\([ \t'"])|\\[^\r\n]?"""
-_REST: Final = {
-    "'": re.compile("[^']*'"),
-    '"': re.compile(f'{_IN_QUOTES}"', re.DOTALL),
-}
+_REST: Final = {"'": "[^']*'", '"': f'(?s){_IN_QUOTES}"'}
 """The end of a part in quotes."""
 _ESCAPED = r'\\(["\\])'
 _ESCAPED_SPACE = r"\\([ \t])"
@@ -79,7 +76,7 @@ def open_quote(line: str, quote: str = "") -> str:
     """
     end = 0
     if quote:
-        rest = _REST[quote].match(line)
+        rest = re.match(_REST[quote], line)
         if rest is None:
             return quote
         end = _end_of(_QUOTED_WORD, line, rest.end())
@@ -120,9 +117,9 @@ def _end_of_word(line: str, start: int) -> int:
     return _end_of(_QUOTED_WORD if is_quoted else _PLAIN_WORD, line, start)
 
 
-def _end_of(pattern: re.Pattern[str], line: str, start: int) -> int:
+def _end_of(pattern: str, line: str, start: int) -> int:
     """The end of a match of a pattern that always matches."""
-    match = pattern.match(line, start)
+    match = re.compile(pattern).match(line, start)
     assert match is not None
     return match.end()
 
