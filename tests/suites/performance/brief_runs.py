@@ -14,6 +14,7 @@ BRIEF_RUNS = {
     f"performance.compare pure-write-one {ONCE}": RATES,
     f"performance.compare release-steady release-watch {ONCE}": f"(?s)({RATES}.*){{2}}",
     f"performance.compare release-increments release-jobs {ONCE}": f"(?s)({RATES}.*){{2}}",
+    f"performance.compare start release-footprint {ONCE}": r"(?s)(get_ms +\| +\d.*){2}",
     "performance.fast_path --rounds=1": r"get: fast \d+",
     f"performance.gateway_watchers {ONCE}": r"watch every write: \d",
     f"performance.growth store --keys=100 {ONCE}": "100 keys, a second",

@@ -49,7 +49,7 @@ GROUPS = (
     *clients.GROUPS,
     failover.GROUP,
     *lossy_links.GROUPS,
-    footprint.GROUP,
+    *footprint.GROUPS,
     restores.GROUP,
     coordination.GROUP,
     *queues.GROUPS,

@@ -185,6 +185,12 @@ SECTIONS = (
         "Redis",
     ),
     Section(
+        "Start of a command",
+        "Both are whole processes of the same Python, with cached byte code.",
+        (Row("start", "`raftudp get` against `python -c pass`", "get_ms"),),
+        "Python",
+    ),
+    Section(
         "Compared with the previous release",
         "Each side has its own replicas, gateways and clients. Under the steady load, 48 clients"
         " write about 500 times a second at random moments, and three watch all keys.",
@@ -199,6 +205,7 @@ SECTIONS = (
             Row("release-threads-read-1MB", "reads of 1 MB from 2 threads"),
             Row("release-increments", "increments from 16 callers"),
             Row("release-jobs", "jobs of 8 workers"),
+            Row("release-footprint", "`raftudp get`, with its start", "get_ms"),
             Row("release-api-write-64", "64 writers through etcd's API"),
             Row("release-kubernetes", "Kubernetes updates"),
             Row("release-kubernetes", "processor time per Kubernetes update", "servers_us"),
