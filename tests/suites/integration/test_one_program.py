@@ -127,7 +127,7 @@ def test_a_read_loads_only_what_it_needs(up: None, program: str) -> None:
     assert not loaded & {"asyncio", "raftudp.version", "raftudp.core.consensus.server"}
     assert not loaded & {"dataclasses", "importlib.metadata", "json", "logging", "structlog"}
     assert not loaded & {f"raftudp.{name}" for name in NOT_FOR_KEYS}
-    assert sum(name.startswith("raftudp") for name in loaded) <= 150, "load a new one on first use"
+    assert sum(name.startswith("raftudp") for name in loaded) <= 149, "load a new one on first use"
 
 
 @pytest.mark.parametrize(
