@@ -40,7 +40,6 @@ from raftudp.server.replica.compat.translator import TRANSLATED
 from raftudp.server.replica.guards.application_rights import ApplicationRights
 from raftudp.server.replica.guards.availability import Availability, OnStore
 from raftudp.server.replica.received import Origin, ReceivedRequest, UnversionedOrigin
-from raftudp.server.replica.requests.group_commit import GroupCommit
 from raftudp.server.replica.requests.intake import Intake, intake_work
 from raftudp.server.replica.requests.lock_queues import LockQueues
 from raftudp.server.replica.requests.read_requests import Reads
@@ -81,9 +80,7 @@ class Dispatcher:
         self._lock_queues = lock_queues
         self._administration = administration
         self._self_report = self_report
-        self.intake = Intake(
-            budget, log_work, self._handle, self._accept_small_writes, GroupCommit(writes)
-        )
+        self.intake = Intake(budget, log_work, self._handle, self._accept_small_writes)
         self._has_writes = False
         """Whether a request of this iteration is a Write."""
         self.malformed = 0

@@ -67,14 +67,9 @@ class Intake:
     """
 
     def __init__(
-        self,
-        budget: WorkBudget,
-        log_work: LogWork,
-        handle: Handler,
-        accept: Acceptor,
-        group: GroupCommit,
+        self, budget: WorkBudget, log_work: LogWork, handle: Handler, accept: Acceptor
     ) -> None:
-        self._group = group
+        self._group = GroupCommit()
         self._accept_small_writes = accept
         self._budget = budget
         self._log_work = log_work
