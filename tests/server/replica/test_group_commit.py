@@ -75,7 +75,7 @@ def test_a_full_group_begins_the_round() -> None:
 def test_other_requests_do_not_wait() -> None:
     leader, hello = Leader(range(8), range(8)), write_of(1)._replace(request=Hello(1))
     assert leader.arrive(write_of(1), hello) == [hello]
-    assert leader.arrive(hello) == [hello]
+    assert [*leader.arrive(hello)] == [hello]
 
 
 def with_waiting_writes() -> tuple[InMemoryCluster, Node, list[InMemoryClient]]:

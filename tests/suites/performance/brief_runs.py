@@ -13,6 +13,7 @@ BRIEF_RUNS = {
     f"performance.compare threads-write-one asyncio-read-64B {ONCE}": RATES,
     f"performance.compare pure-write-one {ONCE}": RATES,
     f"performance.compare release-steady release-watch {ONCE}": f"(?s)({RATES}.*){{2}}",
+    f"performance.compare release-serial {ONCE}": RATES,
     f"performance.compare release-increments release-jobs {ONCE}": f"(?s)({RATES}.*){{2}}",
     f"performance.compare start release-footprint {ONCE}": r"(?s)(get_ms +\| +\d.*){2}",
     "performance.fast_path --rounds=1": r"get: fast \d+",

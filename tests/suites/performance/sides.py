@@ -1,4 +1,4 @@
-"""The systems that are compared: raftudp and etcd.
+"""The systems that are compared: raftudp, etcd and PySyncObj.
 
 Their processes have sessions of their own, so that the kernel shares the processors out in the
 same way for all. A system that is not installed reports why.
@@ -11,6 +11,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import time
 from abc import ABC, abstractmethod
 from base64 import b64encode
 from collections.abc import Sequence
@@ -282,3 +283,45 @@ def generator_options(side: Raftudp | Etcd, load: Load, seconds: float) -> list[
     processes = ",".join(map(str, side.processes()))
     what = [f"--kind={load.kind}", f"--keys={load.keys}", f"--value-bytes={load.value_bytes}"]
     return [*side.where, f"--processes={processes}", *what, *load.options(seconds)]
+
+
+class PySyncObj(Side):
+    """Three nodes of PySyncObj in memory, without encryption. The leader gets the commands."""
+
+    def start(self) -> None:
+        ports = free_ports(3)
+        addresses = [f"127.0.0.1:{port}" for port in ports]
+        for own in addresses:
+            others = [address for address in addresses if address != own]
+            self._processes.append(
+                subprocess.Popen(
+                    [sys.executable, "-m", "tests.suites.performance.pysyncobj_peer", own, *others],
+                    stdin=subprocess.PIPE,
+                    stdout=subprocess.PIPE,
+                    text=True,
+                    cwd=ROOT,
+                    env=clean_environment(),
+                    start_new_session=True,
+                )
+            )
+        deadline = time.monotonic() + START_S
+        while not any(self._tell(process, "leader") for process in self._processes):
+            if time.monotonic() > deadline:
+                raise AbsentError("PySyncObj elected no leader")
+            time.sleep(0.2)
+
+    @staticmethod
+    def _tell(process: subprocess.Popen[str], line: str) -> object:
+        assert process.stdin is not None and process.stdout is not None
+        process.stdin.write(f"{line}\n")
+        process.stdin.flush()
+        told = process.stdout.readline()
+        if not told:
+            raise AbsentError(f"PySyncObj's process ended at {line!r}")
+        return json.loads(told)
+
+    def measure(self, load: Load, seconds: float) -> Figure:
+        leader = next(each for each in self._processes if self._tell(each, "leader"))
+        told = self._tell(leader, f"run {load.outstanding} {seconds}")
+        assert isinstance(told, dict)
+        return Figure(**told)

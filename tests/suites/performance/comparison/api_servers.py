@@ -24,8 +24,9 @@ from tests.suites.programs.workloads import CONFIG_MAPS, new_object
 
 CALLERS = 48
 OBJECTS = 5_000
-LENGTH = 6
-"""A round is so many times as long as usual, because the API servers allow only a low rate."""
+LENGTH = 3
+"""A round is so many times as long as usual, because the API servers allow only a low rate. In
+longer rounds, the speed of a virtual machine changes between the two sides."""
 
 
 def new_data() -> dict[str, object]:

@@ -12,6 +12,7 @@ from tests.suites.performance.release import with_release
 from tests.suites.performance.sides import (
     Etcd,
     Load,
+    PySyncObj,
     Raftudp,
     figure_of,
     generator_options,
@@ -76,9 +77,14 @@ GROUPS = (
         | _programs(("threads", "asyncio"), "write-64B", "read-64B", "read-1MB", "write-1MB"),
     ),
     Group(
+        lambda _: pair_of(Raftudp(), PySyncObj(), package_version("PySyncObj")),
+        _generated("pysyncobj", "write-64B"),
+    ),
+    Group(
         with_release,
         {
             "release-steady": lambda side, seconds: side.run_program("steady_writers", 2 * seconds),
+            "release-serial": lambda side, seconds: side.run_program("serial_writer", seconds),
             "release-watch": lambda side, seconds: side.run_program("many_watches", seconds),
             "release-write-few": partial(_by_generator, Load("write", 8, 8)),
             "release-threads-read-1MB": partial(_by_program, "threads", LOADS["read-1MB"]),

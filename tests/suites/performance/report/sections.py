@@ -83,7 +83,7 @@ SECTIONS = (
         "Under Kubernetes",
         "48 callers patch 5,000 ConfigMaps of 2 kB through three real API servers. Each API"
         " server knows all three etcd gateways, or all three members of etcd. The API servers"
-        " share the processors with the store. Rounds are six times as long as usual.",
+        " share the processors with the store. Rounds are three times as long as usual.",
         (
             Row("kubernetes", "updates"),
             Row(
@@ -191,11 +191,20 @@ SECTIONS = (
         "Python",
     ),
     Section(
+        "Compared with PySyncObj",
+        "PySyncObj is a Raft library for Python. Both run without disks here. PySyncObj gets its"
+        " commands inside the leader's process. With its default settings it sends them on a"
+        " timer, which limits its rate.",
+        (Row("pysyncobj-write-64B", "64 writes at a time"),),
+        "PySyncObj",
+    ),
+    Section(
         "Compared with the previous release",
         "Each side has its own replicas, gateways and clients. Under the steady load, 48 clients"
         " write about 500 times a second at random moments, and three watch all keys.",
         (
             Row("release-write-one", "writes from one client"),
+            Row("release-serial", "one writer beside 50 clients that write 20 times a second"),
             Row("release-write-few", "writes from 8 clients"),
             Row("release-write-clients", "writes from 64 clients"),
             Row("release-steady", "processor time of a write under a steady load", "servers_us"),
