@@ -18,7 +18,7 @@ from raftudp.core.consensus.state import NEVER
 from raftudp.formats.wire.client_messages import Write
 from raftudp.server.replica.received import ReceivedRequest
 
-RECENT_ROUNDS: Final = 4
+RECENT_ROUNDS: Final = 8
 """A client of a round is busy if it was also in one of so many rounds before."""
 MISSING_CLIENTS: Final = 2
 """A round begins without so many of the busy clients. They may be slow, or wait for a lock."""
