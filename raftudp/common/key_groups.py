@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from typing import Final
 
 SEPARATORS: Final = b"/:"
@@ -19,3 +20,8 @@ def group_pattern(prefix: bytes, separators: bytes = SEPARATORS) -> re.Pattern[b
 def group_of(key: bytes, pattern: re.Pattern[bytes]) -> bytes:
     """The prefix under which a key is counted. A key without one stands alone."""
     return found[0] if (found := pattern.match(key)) else key
+
+
+def groups_of(keys: Iterable[bytes], pattern: re.Pattern[bytes]) -> list[bytes]:
+    """`group_of` for many keys, without a call for each."""
+    return [found[0] if (found := pattern.match(key)) else key for key in keys]

@@ -109,6 +109,7 @@ _PLAIN_KINDS: Final[dict[type, int]] = {
 _LENGTH_BYTES = 4
 _TTLS_START = bytes((0x84, _TTLS))
 """In CBOR: an array of four elements, and the first of them."""
+_KEYS_START, _LEASES_START = bytes((0x83, _KEYS)), bytes((0x83, _LEASES))
 _OUTCOMES_COUNT = len(Outcome)
 _FIRST_REVISION = (1).to_bytes(REVISION_BYTES)
 _FIRST_LONG = long_start(1)
@@ -376,11 +377,29 @@ class SnapshotDecoder:
 
 def times_to_live(read: Callable[[int], bytes]) -> Iterator[TtlsSlice]:
     """Only these slices of a stream that was checked before. Raises `DecodeError`."""
+    slices = _some_slices(read, lambda record: record.startswith(_TTLS_START))
+    return (one for one in slices if isinstance(one, TtlsSlice))
+
+
+def keys_and_leases(read: Callable[[int], bytes], are_wanted: Iterator[bool]) -> Iterator[Slice]:
+    """The same for the leases, and some slices of keys. `are_wanted` has an answer for each."""
+
+    def is_wanted(record: bytes) -> bool:
+        if record.startswith(_KEYS_START):
+            return next(are_wanted, True)
+        return record.startswith(_LEASES_START)
+
+    return _some_slices(read, is_wanted)
+
+
+def _some_slices(
+    read: Callable[[int], bytes], is_wanted: Callable[[bytes], bool]
+) -> Iterator[Slice]:
     decoder = SnapshotDecoder()
     while length := read(_LENGTH_BYTES):
         record = read(min(int.from_bytes(length), SNAPSHOT_RECORD_BYTES_MAXIMUM))
-        if decoder.head is None or record.startswith(_TTLS_START):
-            yield from (one for one in decoder.feed(length + record) if isinstance(one, TtlsSlice))
+        if decoder.head is None or is_wanted(record):
+            yield from decoder.feed(length + record)
 
 
 def _head_from(fields: tuple[object, ...]) -> SnapshotHead:

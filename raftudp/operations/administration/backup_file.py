@@ -10,10 +10,11 @@ from __future__ import annotations
 import codecs
 import json
 import zlib
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from hashlib import sha256
+from types import MappingProxyType
 from typing import BinaryIO, Final, NamedTuple, Protocol
 
 from raftudp.common.compat import backups
@@ -24,13 +25,16 @@ from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
 from raftudp.core.store.slices import LeasesSlice, MachineSlice, RevisionsSlice, Slice
 from raftudp.errors import BackupError, DecodeError
 from raftudp.feature_level import LEVEL_SUPPORTED
-from raftudp.formats.encoding.snapshots import SnapshotDecoder, times_to_live
+from raftudp.formats.encoding.snapshots import SnapshotDecoder, keys_and_leases, times_to_live
 from raftudp.limits import KEY_MEMORY_BYTES, KIB, RESERVED_PREFIX
 from raftudp.operations.administration.backup_places import BackupSource, Destination
+from raftudp.operations.administration.known_programs import Folders, FolderSearch, possible_signs
 from raftudp.version import __version__
 
 FORMAT: Final = backups.format_at(LEVEL_SUPPORTED)
 """The highest format that this version reads."""
+CLOCK_ERROR_MS: Final = 5_000
+"""If a backup is from further in the future, a clock is wrong, and its age is not known."""
 _NAME: Final = "raftudp_backup"
 FIRST_BYTES: Final = f'{{"{_NAME}":'.encode()
 """Every backup begins with these."""
@@ -127,6 +131,8 @@ class BackupFacts(NamedTuple):
     """For a snapshot of etcd. It has no `made_at`, `cluster`, `index` and `term`."""
     from_member: str = ""
     """The member from whose own copy it was made. Empty if a quorum confirmed the data."""
+    folders: Folders = MappingProxyType({})
+    """The installations of known programs."""
 
     @property
     def data_warnings(self) -> list[str]:
@@ -146,6 +152,14 @@ class BackupFacts(NamedTuple):
         """The size for messages, such as "3 keys, 120 bytes"."""
         return f"{self.keys} key{'' if self.keys == 1 else 's'}, {self.size_bytes} bytes"
 
+    def age_ms(self) -> int | None:
+        """The time since the backup was made; None if it is not known."""
+        with suppress(TypeError, ValueError):
+            age = datetime.now(UTC) - datetime.fromisoformat(self.made_at)
+            if (age_ms := int(1_000 * age.total_seconds())) >= -CLOCK_ERROR_MS:
+                return max(0, age_ms)
+        return None
+
 
 class CheckedBackup(Protocol):
     """A backup that was checked. Its methods raise BackupError if the file has changed since."""
@@ -160,6 +174,9 @@ class CheckedBackup(Protocol):
     def slices(self) -> Iterator[Slice]:
         """All that it has, in the order of a snapshot."""
 
+    def outline(self) -> Iterator[Slice]:
+        """Like `slices`, but of each record only the lease must be right. It may be faster."""
+
     def leased_keys(self) -> Iterator[bytes]:
         """The keys that have a time to live of their own, in order."""
 
@@ -168,7 +185,7 @@ class OwnBackup:
     """A `CheckedBackup` that raftudp has made."""
 
     def __init__(self, source: BackupSource, facts: BackupFacts | None = None) -> None:
-        """With the `facts` of its writer, it is not checked again."""
+        """With the `facts` of its writer or of `verify`, it is not checked again."""
         self._source = source
         self.facts: Final = facts or verify(source)
 
@@ -182,6 +199,13 @@ class OwnBackup:
         head = decoder.head
         if head is None or (head.opened, head.index) != (facts.cluster, facts.index):
             raise BackupError(f"{self} was replaced by another backup while it was read.")
+
+    outline = slices
+
+    def some_slices(self, are_wanted: Iterator[bool]) -> Iterator[Slice]:
+        """The leases, and the slices of keys that are wanted. The digest is not checked again."""
+        with self._opened() as file:
+            yield from keys_and_leases(file.read, are_wanted)
 
     def leased_keys(self) -> Iterator[bytes]:
         if self.facts.leased_keys:
@@ -281,11 +305,15 @@ class _Contents:
         self._machine_version = self._revision = 0
         self._leased_keys = self._dropped_keys = self._leases = self._data_bytes = 0
         self._machine_digest = sha256()
+        self._search = FolderSearch()
 
     def add(self, taken: Slice) -> None:
         if isinstance(taken, RecordsSlice):
             self._keys += len(taken.keys)
             self._data_bytes += page_bytes(*taken)
+            for at in possible_signs(taken.keys):
+                key = taken.keys[at]
+                self._search.see(key, key_value_of(key, taken.records[at]).value)
         elif isinstance(taken, TtlsSlice):
             self._leased_keys += len(taken.keys)
             self._dropped_keys += sum(key.startswith(RESERVED_PREFIX) for key in taken.keys)
@@ -327,17 +355,23 @@ class _Contents:
             self._machine_version,
             self._machine_digest.digest() if self._machine else b"",
             self._latest_token,
+            folders=self._search.folders(),
         )
 
 
-def verify(path: BackupSource) -> BackupFacts:
-    """Read and check all of a backup; raises BackupError if it is incomplete or damaged."""
+def verify(path: BackupSource, see: Callable[[Slice], None] | None = None) -> BackupFacts:
+    """Read and check all of a backup; raises BackupError if it is incomplete or damaged.
+
+    `see` gets each slice, so that the caller needs no pass of its own.
+    """
     contents = _Contents()
     try:
         with path.open("rb") as file:
             made_at, made_by, from_member = _read_line(path, file)
             for taken in _slices(path, file, contents.decoder):
                 contents.add(taken)
+                if see is not None:
+                    see(taken)
             facts = contents.facts(path, made_at, made_by, file.tell())
             return facts._replace(from_member=from_member)
     except OSError as error:

@@ -3,27 +3,38 @@
 from __future__ import annotations
 
 import fcntl
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from io import BufferedReader
 from pathlib import Path
 from typing import IO
 
 from raftudp.common.sqlite import NO_SQLITE, has_sqlite
+from raftudp.core.store.slices import Slice
 from raftudp.errors import BackupError
-from raftudp.operations.administration.backup_file import FIRST_BYTES, CheckedBackup, OwnBackup
+from raftudp.operations.administration.backup_file import (
+    FIRST_BYTES,
+    CheckedBackup,
+    OwnBackup,
+    verify,
+)
 from raftudp.operations.administration.backup_places import BackupSource, ReadOnce
 from raftudp.operations.administration.etcd_files.bolt import RECOGNISED_BYTES, is_bolt
 
 
 @contextmanager
-def open_backup(source: BackupSource) -> Iterator[CheckedBackup]:
-    """Read and check all of it. Raises BackupError if it is incomplete or damaged."""
+def open_backup(
+    source: BackupSource, see: Callable[[Slice], None] | None = None
+) -> Iterator[CheckedBackup]:
+    """Read and check all of it. Raises BackupError if it is incomplete or damaged.
+
+    `see` gets the slices of a backup of raftudp during the check.
+    """
     if isinstance(source, Path) and (db := etcd_file_in(source)) is not None:
         raise BackupError(f"{source} is a folder of etcd. Give this file:\n{db}")
     with ExitStack() as stack:
         if not _is_from_etcd(source):
-            yield OwnBackup(source)
+            yield OwnBackup(source, verify(source, see))
             return
         if not has_sqlite():
             raise BackupError(f"{source} can't be read: {NO_SQLITE}.")

@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from itertools import repeat
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from raftudp.client.requests import ConditionalChange
-from raftudp.common.key_groups import GROUPS_SHOWN, group_of, group_pattern
+from raftudp.common.key_groups import GROUPS_SHOWN, group_of, group_pattern, groups_of
 from raftudp.operations.administration.backup_file import shown_key
+
+if TYPE_CHECKING:
+    from raftudp.client.requests import ConditionalChange
 
 EXAMPLES: Final = 5
 """Single keys that are shown for each kind of change."""
@@ -44,10 +46,10 @@ class ChangeCount:
             self._groups = Counter({group_of(earlier, self._pattern): self.keys})
         self.keys += len(keys)
         self._first += keys[: EXAMPLES - len(self._first)]
-        self._groups.update(map(group_of, keys, repeat(self._pattern)))
+        self._groups.update(groups_of(keys, self._pattern))
         if len(self._groups) > 2 * _GROUPS_KEPT:
             last = group_of(keys[-1], self._pattern)  # the next keys may belong to it
-            largest = dict(self._groups.most_common(_GROUPS_KEPT))
+            largest = dict(self._groups.most_common()[:_GROUPS_KEPT])
             self._groups = Counter({**largest, last: self._groups[last]})
 
     def _group_below(self, folder: bytes) -> None:

@@ -144,7 +144,13 @@ class BackupComparison:
         self._living = _LeaseNames(_Pass(present).lease_names() if may_share_leases else iter(()))
         may_run_out = elapsed_ms and facts.leases
         self._lasting = _LeaseNames(_Pass(backup).lease_names(elapsed_ms)) if may_run_out else None
-        theirs = _Pass(backup)
+        self._compare_all(elapsed_ms)
+
+    def _compare_all(self, elapsed_ms: int) -> None:
+        present, backup, keeping = self._present, self._backup, self._keeping
+        # An empty cluster has no values to compare. `memory_bytes` may then include those that are
+        # left out, but it never exceeds that of the backup.
+        theirs = _Pass(backup, needs_values=bool(present.facts.keys or present.facts.leases))
         for old, new in _aligned(_Pass(present).sections(), theirs.sections()):
             self._compare(old, new)
         for name in () if keeping.leases is LeaseRule.NONE else theirs.lease_names(elapsed_ms):
@@ -350,8 +356,8 @@ class _LeaseNames:
 class _Pass:
     """Reads a backup once: first its keys, and then its leases."""
 
-    def __init__(self, backup: CheckedBackup) -> None:
-        self._slices = backup.slices()
+    def __init__(self, backup: CheckedBackup, *, needs_values: bool = True) -> None:
+        self._slices = backup.slices() if needs_values else backup.outline()
         self._all_leased = backup.leased_keys()
 
     def sections(self) -> Iterator[_Section]:

@@ -63,6 +63,8 @@ class EditedBackup:
             yield taken
         yield from self._new(waiting)
 
+    outline = slices
+
     def leased_keys(self) -> Iterator[bytes]:
         """As in the file, without the keys that are left out."""
         return (key for key in self._backup.leased_keys() if self._edits.get(key, b"") is not None)

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import re
-from bisect import bisect
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from bisect import bisect_left
+from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple, TypeAlias
 
-from raftudp.core.store.keys.records import key_value_of
-from raftudp.core.store.keys.slices import RecordsSlice
-from raftudp.operations.administration.backup_file import CheckedBackup
+from raftudp.core.store.keys.intervals import prefix_end
 
 
 class KnownProgram(NamedTuple):
@@ -98,100 +96,37 @@ _SIGNS: Final = [
     for program in PROGRAMS
     for key, value in program.signs
 ]
-_ANY_SIGN: Final = re.compile(b"|".join(key.pattern for _, key, _ in _SIGNS))
+_ANY_SIGN: Final = re.compile(
+    b"|".join(key.replace(b"(", b"(?:", 1) + b"$" for one in PROGRAMS for key, _ in one.signs),
+    re.MULTILINE,
+)
+"""For keys, one in each line. It has no groups, which would make it three times slower."""
 
 Folders: TypeAlias = Mapping[bytes, KnownProgram]
 
 
-def find_folders(data: CheckedBackup) -> Folders:
-    """The installations of known programs. Raises BackupError if the data can't be read."""
-    seen: dict[tuple[bytes, KnownProgram], set[bytes]] = {}
-    for keys, records in _records(data):
-        for key, record in zip(keys, records, strict=True):
-            if key.startswith(b"/") and _ANY_SIGN.search(key):
-                value = key_value_of(key, record).value
-                for program, of_key, of_value in _SIGNS:
-                    if (match := of_key.search(key)) and of_value.search(value):
-                        seen.setdefault((key[: match.start(1)], program), set()).add(of_key.pattern)
-    return {folder: one for (folder, one), signs in seen.items() if len(signs) >= one.signs_needed}
+def possible_signs(keys: Sequence[bytes]) -> list[int]:
+    """The positions of those sorted keys that may show a known program."""
+    start, end = bisect_left(keys, b"/"), bisect_left(keys, prefix_end(b"/"))
+    # Most slices have none. One search in all their keys shows that.
+    if not _ANY_SIGN.search(b"\n".join(keys[start:end])):
+        return []
+    return [at for at in range(start, end) if _ANY_SIGN.search(keys[at])]
 
 
-def prefixes_for(
-    folders: Folders, all_data: Sequence[CheckedBackup], kept: tuple[bytes, ...]
-) -> tuple[Folders, set[bytes]]:
-    """The widest prefixes that cover the programs' keys, and no other key unless it is `kept`.
+class FolderSearch:
+    """Finds the installations of known programs while a backup is checked."""
 
-    These are namespaces, folders or single keys. Also returns the keys that have no such prefix,
-    as `config` beside `config.bak`.
-    """
-    if not folders:
-        return {}, set()
-    widest = {folder: _widest(folder, program) for folder, program in folders.items()}
-    candidates = {*folders, *widest.values()}
-    own: dict[bytes, bytes] = {}
-    shared: set[bytes] = set()
-    for key in _keys_below(all_data, {*widest.values()}):
-        parents = _parents(key)
-        for folder in filter(folders.__contains__, parents):
-            if folders[folder].owns(key[len(folder) :]):
-                own[key] = folder
-        if key not in own and not key.startswith(kept):
-            shared.update(candidates.intersection(parents))
-    single = {key: folders[folder] for key, folder in own.items() if folder in shared}
-    inseparable = {
-        prefix
-        for key in _keys_below(all_data, single)
-        if key not in own and not key.startswith(kept)
-        for prefix in single
-        if key.startswith(prefix)
-    }
-    whole = {
-        folder if widest[folder] in shared else widest[folder]: program
-        for folder, program in folders.items()
-        if folder not in shared
-    }
-    return {key: one for key, one in single.items() if key not in inseparable} | whole, inseparable
+    def __init__(self) -> None:
+        self._seen: dict[tuple[bytes, KnownProgram], set[bytes]] = {}
 
+    def see(self, key: bytes, value: bytes) -> None:
+        """Look at a key that `possible_signs` has chosen."""
+        for program, of_key, of_value in _SIGNS:
+            if (match := of_key.search(key)) and of_value.search(value):
+                self._seen.setdefault((key[: match.start(1)], program), set()).add(of_key.pattern)
 
-def shortened(
-    prefixes: Folders, all_data: Sequence[CheckedBackup], kept: tuple[bytes, ...]
-) -> Folders:
-    """Fewer prefixes for the same keys: each is cut where it first differs from all other keys."""
-    ordered = sorted(prefixes)
-    # Of the other keys between two prefixes, only the first and the last one matter.
-    between: dict[int, tuple[bytes, bytes]] = {}
-    for key in _keys_below(all_data, [b"/"]):
-        at = bisect(ordered, key)
-        if not key.startswith((*ordered[max(0, at - 1) : at], *kept)):
-            first, last = between.get(at, (key, key))
-            between[at] = min(first, key), max(last, key)
-    others = sorted(key for pair in between.values() for key in pair)
-
-    def cut(prefix: bytes) -> bytes:
-        at = bisect(others, prefix)
-        for length in range(2, len(prefix)):
-            if not any(key.startswith(prefix[:length]) for key in others[max(0, at - 1) : at + 1]):
-                return prefix[:length]
-        return prefix
-
-    return {cut(prefix): program for prefix, program in prefixes.items()}
-
-
-def _widest(folder: bytes, program: KnownProgram) -> bytes:
-    above = _parents(folder)[1:-1]  # without the root and the folder itself
-    return above[-1] if above and program.has_namespace else folder
-
-
-def _parents(key: bytes) -> list[bytes]:
-    return [key[: slash.end()] for slash in re.finditer(b"/", key)]
-
-
-def _records(data: CheckedBackup) -> Iterator[RecordsSlice]:
-    return (one for one in data.slices() if isinstance(one, RecordsSlice))
-
-
-def _keys_below(all_data: Sequence[CheckedBackup], prefixes: Collection[bytes]) -> Iterator[bytes]:
-    if wanted := tuple(prefixes):
-        for data in all_data:
-            for keys, _ in _records(data):
-                yield from (key for key in keys if key.startswith(wanted))
+    def folders(self) -> Folders:
+        """What it has found."""
+        seen = self._seen.items()
+        return {folder: one for (folder, one), signs in seen if len(signs) >= one.signs_needed}

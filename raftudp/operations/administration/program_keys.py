@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from functools import cached_property
 from typing import NamedTuple
 
 from raftudp.core.store.keys.records import KeyValue, key_value_of, record_of
@@ -19,14 +18,8 @@ from raftudp.limits import RESTORE_KEPT_BYTES_MAXIMUM, RESTORE_KEPT_PREFIXES_MAX
 from raftudp.operations.administration.backup_file import CheckedBackup, shown_key
 from raftudp.operations.administration.change_counts import EXAMPLES
 from raftudp.operations.administration.edited_backup import EditedBackup, Edits, records_of
-from raftudp.operations.administration.known_programs import (
-    PROGRAMS,
-    Folders,
-    KnownProgram,
-    find_folders,
-    prefixes_for,
-    shortened,
-)
+from raftudp.operations.administration.known_programs import PROGRAMS, Folders, KnownProgram
+from raftudp.operations.administration.program_prefixes import prefixes_for, shortened
 
 
 class ProgramPlan(NamedTuple):
@@ -58,15 +51,11 @@ class ProgramKeys:
         """`chosen` has the values of --keep, and `included` those of --include."""
         self._backup, self._chosen, self._included = backup, chosen, included
 
-    @cached_property
-    def _saved_folders(self) -> Folders:
-        return find_folders(self._backup)
-
     def plan(self, source: Source, present: CheckedBackup) -> ProgramPlan:
         """The plan for a cluster with this data."""
-        running = find_folders(present)
+        running = present.facts.folders
         # A program that only etcd's snapshot has is moving here, and needs its keys.
-        found = running if source is Source.ETCD else {**self._saved_folders, **running}
+        found = running if source is Source.ETCD else {**self._backup.facts.folders, **running}
         still_guarded = {*_still_guarded(running, present)}
         # --include must not replace the guard of an earlier restore with old keys.
         renewed = {folder for folder in still_guarded if running[folder].option in self._included}
@@ -182,7 +171,7 @@ class ProgramKeys:
     def _lines_on_moves(self, found: Folders, prefixes: tuple[bytes, ...]) -> list[str]:
         moving = {
             program: shown_key(folder)
-            for folder, program in self._saved_folders.items()
+            for folder, program in self._backup.facts.folders.items()
             if folder not in found and not folder.startswith(prefixes)
         }
         return [

@@ -5,8 +5,7 @@ in `restore_steps`. After a failure it says in which state the cluster is.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, closing, suppress
-from datetime import UTC, datetime
+from contextlib import ExitStack, closing
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -69,7 +68,6 @@ from raftudp.operations.administration.restore_lock import (
 )
 from raftudp.operations.administration.restore_plan import (
     RestoreOptions,
-    RestorePlan,
     RestorePlanner,
 )
 from raftudp.operations.administration.restore_steps import (
@@ -87,8 +85,6 @@ from raftudp.system.marker.content import Marker
 
 BEGIN_TIMEOUT_S: Final = 10.0
 """How long to wait for silent members, without which a user's state machine can't be started."""
-CLOCK_ERROR_MS: Final = 5_000
-"""If a backup is from further in the future, a clock is wrong, and its age is not known."""
 _ID_BYTES: Final = 7
 _DEFAULT_LEASES: Final = 2 << 8 * _ID_BYTES
 _WITHOUT_KEEP: Final = _DEFAULT_LEASES << 1
@@ -173,7 +169,7 @@ def restore(
             if options.resumes:
                 options = _with_pending_options(options, client, settings.timeout_s)
             _require_able_servers(backup, expected, client, settings.progress)
-            planner = RestorePlanner(backup, options, partial(_age_ms, backup.facts))
+            planner = RestorePlanner(backup, options, backup.facts.age_ms)
             check = partial(_require_restorable, planner, expected, client)
             replace_lost = _replacing(loss, marker, planner, check) if loss else None
             closed = settings._replace(opener=RestoreRequests(client))
@@ -205,18 +201,13 @@ def restore(
         return run.run_dry() if is_dry else run.run()
 
 
-def default_plan(backup: CheckedBackup) -> RestorePlan:
-    """The plan of a restore without options, into a new cluster. Raises BackupError."""
-    return RestorePlanner(backup, RestoreOptions(), partial(_age_ms, backup.facts)).plan(b"", None)
-
-
 def _require_restorable(planner: RestorePlanner, servers: NamedAddresses, client: Client) -> None:
     """Raises BackupError with all reasons for which a new cluster would not get the backup."""
     reasons = []
     # Some servers may have started after the first check.
     for check in (
         partial(_require_able_servers, planner.backup, servers, client, say_nothing),
-        partial(planner.plan, b"", None),
+        planner.check_for_empty_cluster,
         partial(_require_machine, planner, servers, client),
     ):
         try:
@@ -361,15 +352,6 @@ def _require_able_servers(
         )
     if reasons:
         raise BackupError("No key was restored: " + "\nAlso, ".join(reasons))
-
-
-def _age_ms(facts: BackupFacts) -> int | None:
-    """The time since the backup was made; None if it is not known."""
-    with suppress(TypeError, ValueError):
-        age = datetime.now(UTC) - datetime.fromisoformat(facts.made_at)
-        if (age_ms := int(1_000 * age.total_seconds())) >= -CLOCK_ERROR_MS:
-            return max(0, age_ms)
-    return None
 
 
 class _ClusterCheck(AdministrativeCommand):

@@ -114,6 +114,11 @@ class RestorePlanner:
         notes += programs.notes
         return RestorePlan(keeping, elapsed_ms, changes, self._heading(source), notes, programs)
 
+    def check_for_empty_cluster(self) -> None:
+        """Raise the errors of that plan, without the cost of a comparison."""
+        facts = self.backup.facts
+        self._programs.plan(source_of(facts, b""), _NoData(facts, b""))
+
     def _leases(self, source: Source, age_ms: int | None, *, is_empty: bool) -> LeaseDecision:
         mode = self.options.lease_mode
         return decide_leases(mode, self.backup.facts, source, age_ms, is_empty=is_empty)
@@ -138,6 +143,8 @@ class _NoData:
 
     def slices(self) -> Iterator[Slice]:
         return iter(())
+
+    outline = slices
 
     def leased_keys(self) -> Iterator[bytes]:
         return iter(())

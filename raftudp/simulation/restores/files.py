@@ -50,6 +50,8 @@ class SimulatedBackup:
     def slices(self) -> Iterator[Slice]:
         return iter(self._slices)
 
+    outline = slices
+
     def leased_keys(self) -> Iterator[bytes]:
         return iter(sorted(self.contents.timed))
 

@@ -13,7 +13,7 @@ from raftudp.core.store.restores.commands import BeginRestore, Keeping, LeaseRul
 from raftudp.errors import BackupError, StoreFull
 from raftudp.feature_level import RESTORES
 from raftudp.limits import TOKEN_RECORD_PREFIX
-from raftudp.operations.administration.backup_file import OwnBackup
+from raftudp.operations.administration.backup_file import BackupFacts, OwnBackup
 from raftudp.operations.administration.comparison import BackupComparison
 from raftudp.operations.administration.omissions import LOCK_QUEUE
 from raftudp.system.marker.file_marker import FileMarker
@@ -43,7 +43,7 @@ def save(target: Target, file: Path) -> OwnBackup:
 @pytest.fixture
 def place(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """It has the backup `SAVED` of another cluster, which stays young, and a marker file."""
-    monkeypatch.setattr("raftudp.operations.administration.restore._age_ms", lambda _: 0)
+    monkeypatch.setattr(BackupFacts, "age_ms", lambda _: 0)
     other = cluster_with(SAVED)
     other.cluster = CLUSTER
     save(other, tmp_path / "backup")

@@ -15,7 +15,7 @@ from raftudp.core.store.keys.records import key_value_of
 from raftudp.core.store.restores.commands import LeaseRule, SwitchRestore
 from raftudp.errors import BackupError, NoAnswer
 from raftudp.formats.wire.admin_messages import RestoreAnswer
-from raftudp.operations.administration.backup_file import BackupWriter
+from raftudp.operations.administration.backup_file import BackupFacts, BackupWriter
 from raftudp.operations.administration.backup_places import NewFile
 from raftudp.system.marker.file_marker import FileMarker
 from tests.operations.administration import etcd_files
@@ -112,7 +112,7 @@ def test_inspect_shows_what_a_new_cluster_does_not_get(place: Path) -> None:
 def test_time_passes_during_the_question(place: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     save(place, LEASES)
     ages_ms, target = [0], cluster_with(IN_USE)
-    monkeypatch.setattr("raftudp.operations.administration.restore._age_ms", lambda _: ages_ms[-1])
+    monkeypatch.setattr(BackupFacts, "age_ms", lambda _: ages_ms[-1])
     done = run_restore(place, target, Asked(meanwhile=lambda: ages_ms.append(1_000 * HOUR_S)))
     assert [*target.held] == [b"day"] and done.keys == 1
 

@@ -8,7 +8,8 @@ A short record means: both revisions are the log index, the version is 1, and th
 
 import struct
 import zlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import repeat
 from typing import Final, NamedTuple
 
 from raftudp.limits import REVISION_BYTES, VALUE_BYTES_MAXIMUM
@@ -140,6 +141,17 @@ def leased_keys(keys: Sequence[bytes], records: Sequence[bytes]) -> list[tuple[b
         for key, record in zip(keys, records, strict=True)
         if record[0] & LONG_FLAG and record[_LEASE_AT:LONG_HEAD_BYTES] != _NO_LEASE
     ]
+
+
+def long_heads(
+    index: int,
+    created: Iterable[int],
+    modified: Iterable[int],
+    versions: Iterable[int],
+    leases: Iterable[int],
+) -> Iterator[bytes]:
+    """What comes before the values in long records with this log index."""
+    return map(_LONG_HEAD.pack, repeat(index | _LONG_BIT), modified, created, versions, leases)
 
 
 def count_long(records: Sequence[bytes]) -> int:

@@ -6,6 +6,7 @@ The package `protobuf` belongs to the extra `etcd`, and a restore must work with
 from __future__ import annotations
 
 import re
+import struct
 from functools import lru_cache
 from typing import Any, Final, TypeAlias
 
@@ -15,8 +16,8 @@ from raftudp.limits import LEASE_TTL_MS_MAXIMUM
 Fields: TypeAlias = list[Any]
 _NUMBER, _BYTES = 0, 2
 """The wire types of protobuf that etcd's records have."""
-_REVISION: Final = re.compile(rb"(.{8})_.{8}(t?)", re.DOTALL)
-"""The main revision, the number of the change in that revision, and the mark of a deletion."""
+_REVISION: Final = struct.Struct(">Qc8x")
+"""The main revision, `_`, and the number of the change in that revision. A deletion adds `t`."""
 _VARINT: Final = rb"([\x80-\xff]{0,8}[\x00-\x7f])"
 _AFTER_KEY: Final = re.compile(rb"\x10%b\x18%b\x20%b\x2a%b" % ((_VARINT,) * 4))
 """The fields between a key and its value: both revisions, the version and the value's size."""
@@ -30,9 +31,12 @@ _ALARMS: Final = {1: "NOSPACE", 2: "CORRUPT"}
 
 def revision_from(name: bytes) -> tuple[int, bool]:
     """The revision that a record is stored under, and whether the record is a deletion."""
-    if (found := _REVISION.fullmatch(name)) is None:
-        raise DecodeError(f"{name[:32].hex()} is not a revision")
-    return int.from_bytes(found[1]), found[2] == b"t"
+    is_deletion = len(name) != _REVISION.size
+    if not is_deletion or name[_REVISION.size :] == b"t":
+        revision, separator = _REVISION.unpack_from(name)
+        if separator == b"_":
+            return revision, is_deletion
+    raise DecodeError(f"{name[:32].hex()} is not a revision")
 
 
 def change_from(record: bytes) -> Fields:
@@ -54,14 +58,14 @@ def _usual_change(record: bytes) -> Fields | None:
     key_end = 2 + record[1]
     if (numbers := _AFTER_KEY.match(record, key_end)) is None:
         return None
-    created, modified, version, value_bytes = map(_number, numbers.groups())
+    created, modified, version, value_bytes = numbers.groups()
     value_at, lease = numbers.end(), 0
-    if (value_end := value_at + value_bytes) != len(record):
+    if (value_end := value_at + _number(value_bytes)) != len(record):
         if (rest := _AFTER_VALUE.fullmatch(record[value_end:])) is None:
             return None
         lease = _number(rest[1])
     key, value = record[2:key_end], record[value_at:value_end]
-    return [key, created, modified, version, value, lease, value_at]
+    return [key, _number(created), _number(modified), _number(version), value, lease, value_at]
 
 
 @lru_cache(maxsize=4_096)

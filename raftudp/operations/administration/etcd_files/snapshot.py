@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from hashlib import sha256
 from itertools import islice
-from operator import itemgetter
+from operator import add, itemgetter
 from typing import IO, Final, TypeAlias
 
 from raftudp.common.sizes import size_text
@@ -20,7 +20,7 @@ from raftudp.common.sqlite import replace_rows
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.keys.intervals import prefix_end
 from raftudp.core.store.keys.leases import lease_name
-from raftudp.core.store.keys.records import KeyValue, record_of
+from raftudp.core.store.keys.records import LONG_HEAD_BYTES, KeyValue, long_heads, record_of
 from raftudp.core.store.keys.slices import RecordsSlice
 from raftudp.core.store.slices import LeasesSlice
 from raftudp.errors import BackupError, DecodeError
@@ -42,6 +42,7 @@ from raftudp.limits import (
 from raftudp.operations.administration.backup_file import BackupFacts, EtcdFacts, shown_key
 from raftudp.operations.administration.etcd_files import records
 from raftudp.operations.administration.etcd_files.bolt import BoltFile
+from raftudp.operations.administration.known_programs import Folders, FolderSearch, possible_signs
 
 NAMES_MAXIMUM: Final = 20
 """So many keys are named for each reason to refuse them."""
@@ -51,6 +52,7 @@ _NO_CLUSTER: Final = Cluster(b"", 0, b"")
 _LOG_INDEX: Final = 1
 """Each record of the store has one. It is from before the restore, so it means nothing."""
 _SLICE_LEASES: Final = 2_048
+_KEYS_AT_A_TIME: Final = 512
 _ROW_BYTES: Final = 350
 """The memory of a row that waits for the index, without its key."""
 _SCHEMA: Final = f"""
@@ -61,9 +63,12 @@ _SCHEMA: Final = f"""
         key BLOB PRIMARY KEY, created, modified, version, lease, value_at, value_bytes, crc
     ) WITHOUT ROWID;
     CREATE TABLE leases (id INTEGER PRIMARY KEY, ttl_ms);
+    CREATE TABLE possible_signs (key BLOB PRIMARY KEY) WITHOUT ROWID;
 """
 _Row: TypeAlias = tuple[bytes, int, int, int, int, int, int, int]
 """A row of the table `keys`."""
+_VALUE_BYTES: Final = 6
+"""The position of that column in a row."""
 _REFUSED: Final = (
     (f"longer than {size_text(KEY_BYTES_MAXIMUM)}", f"length(key) > {KEY_BYTES_MAXIMUM}"),
     (
@@ -151,22 +156,37 @@ class EtcdSnapshot:
             yield from self._key_slices()
             yield from self._lease_slices()
 
+    def outline(self) -> Iterator[RecordsSlice | LeasesSlice]:
+        """Only the index is read."""
+        with _explaining(self._name):
+            rows = self._index.execute("SELECT key, lease FROM keys ORDER BY key")
+            while some := rows.fetchmany(_KEYS_AT_A_TIME):
+                keys, leases = zip(*some, strict=True)
+                empty = {
+                    lease: record_of(_LOG_INDEX, KeyValue(b"", b"", 1, 1, 1, lease))
+                    for lease in {*leases}
+                }
+                yield RecordsSlice(keys, [*map(empty.__getitem__, leases)])
+            yield from self._lease_slices()
+
     def _key_slices(self) -> Iterator[RecordsSlice]:
-        keys, stored, size_bytes = list[bytes](), list[bytes](), 0
-        rows = self._index.execute("SELECT * FROM keys ORDER BY key")
-        for key, created, modified, version, lease, value_at, value_bytes, crc in rows:
-            value = self._bolt.read(value_at, value_bytes)
-            if zlib.crc32(value) != crc:
-                raise DecodeError("it has changed while it was read")
-            record = record_of(_LOG_INDEX, KeyValue(key, value, created, modified, version, lease))
-            size_bytes += len(key) + len(record)
-            if size_bytes > SNAPSHOT_SLICE_BYTES and keys:
-                yield RecordsSlice(keys, stored)
-                keys, stored, size_bytes = [], [], len(key) + len(record)
-            keys.append(key)
-            stored.append(record)
-        if keys:
-            yield RecordsSlice(keys, stored)
+        rows, size_bytes = list[_Row](), 0
+        for row in self._index.execute("SELECT * FROM keys ORDER BY key"):
+            size_bytes += (row_bytes := len(row[0]) + LONG_HEAD_BYTES + row[_VALUE_BYTES])
+            if size_bytes > SNAPSHOT_SLICE_BYTES and rows:
+                yield self._slice_of(rows)
+                rows, size_bytes = [], row_bytes
+            rows.append(row)
+        if rows:
+            yield self._slice_of(rows)
+
+    def _slice_of(self, rows: list[_Row]) -> RecordsSlice:
+        keys, created, modified, versions, leases, offsets, sizes, crcs = zip(*rows, strict=True)
+        values = [*map(self._bolt.read, offsets, sizes)]
+        if (*map(zlib.crc32, values),) != crcs:
+            raise DecodeError("it has changed while it was read")
+        heads = long_heads(_LOG_INDEX, created, modified, versions, leases)
+        return RecordsSlice([*keys], [*map(add, heads, values)])
 
     def _lease_slices(self) -> Iterator[LeasesSlice]:
         granted_at = _LOG_INDEX.to_bytes(REVISION_BYTES)
@@ -226,7 +246,12 @@ class EtcdSnapshot:
         """
         deleted = sorted(key for key, row in latest.items() if row is None)
         self._index.executemany("DELETE FROM keys WHERE key = ?", zip(deleted))
-        replace_rows(self._index, "keys", sorted(filter(None, latest.values()), key=itemgetter(0)))
+        rows = sorted(filter(None, latest.values()), key=itemgetter(0))
+        replace_rows(self._index, "keys", rows)
+        for start in range(0, len(rows), _KEYS_AT_A_TIME):
+            keys = [row[0] for row in rows[start : start + _KEYS_AT_A_TIME]]
+            signs = [(keys[at],) for at in possible_signs(keys)]
+            replace_rows(self._index, "possible_signs", signs)
 
     def _facts(self, latest: int, changes: int, *, has_checksum: bool) -> BackupFacts:
         # A compaction may have removed the latest change, if that was a deletion.
@@ -273,7 +298,15 @@ class EtcdSnapshot:
             leases=leases,
             memory_bytes=int(data_bytes) + KEY_MEMORY_BYTES * (keys + leases),
             etcd=etcd,
+            folders=self._folders(),
         )
+
+    def _folders(self) -> Folders:
+        search = FolderSearch()
+        query = "SELECT key, value_at, value_bytes FROM keys WHERE key IN possible_signs"
+        for key, value_at, value_bytes in self._index.execute(query):
+            search.see(key, self._bolt.read(value_at, value_bytes))
+        return search.folders()
 
     def _value(self, bucket: bytes, name: bytes) -> bytes:
         """A short value; empty if there is none."""

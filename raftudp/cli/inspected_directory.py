@@ -1,0 +1,136 @@
+"""What `raftudp inspect` shows for a data directory."""
+
+from __future__ import annotations
+
+import json
+import sys
+from pathlib import Path
+from typing import Any
+
+import click
+
+from raftudp.cli.inspected_keys import refuse, show_keys
+from raftudp.common.program import FAILED, WRONG_SETTINGS
+from raftudp.errors import ConfigurationError
+from raftudp.system.disk.disk_log import SET_ASIDE
+from raftudp.system.disk.files import ReadOnlyFiles
+from raftudp.system.disk.inspection import (
+    Inspection,
+    SegmentFacts,
+    SnapshotFacts,
+    inspect,
+    read_items,
+)
+
+
+def inspect_directory(directory: Path, *, with_keys: bool, as_json: bool) -> None:
+    """Check all its files, and print facts about them."""
+    files = ReadOnlyFiles(directory)
+    is_set_aside = directory.resolve().name.startswith(SET_ASIDE)
+    try:
+        found = inspect(files, is_set_aside=is_set_aside)
+    except ConfigurationError as error:
+        refuse(f"{directory}: {error}", WRONG_SETTINGS)
+    except OSError as error:
+        refuse(
+            f"{directory} can't be read ({error.strerror}). Give a data directory or a backup.",
+            WRONG_SETTINGS,
+        )
+    if as_json:
+        for line in _objects(found):
+            click.echo(json.dumps(line))
+    else:
+        for text in _lines(found, directory if is_set_aside else None):
+            click.echo(text)
+    if with_keys:
+        show_keys(lambda: read_items(files, found), as_json=as_json)
+    if found.damage or any(each.damage for each in found.segments + found.snapshots):
+        sys.exit(FAILED)
+
+
+def _objects(found: Inspection) -> list[dict[str, Any]]:
+    """One object for the directory, then one for each segment and snapshot."""
+    log, hard_state = found.log, found.hard_state
+    cluster = None if log is None else log.log_state.cluster
+    voted_for = None if hard_state is None else hard_state.voted_for
+    directory = {
+        "kind": "directory",
+        "server": found.server,
+        "incarnation": None if found.identity is None else found.identity.instance_id.hex(),
+        "cluster_id": None if cluster is None else cluster.cluster_id.hex(),
+        "epoch": None if cluster is None else cluster.epoch,
+        "term": None if hard_state is None else hard_state.current_term,
+        "voted_for": None if voted_for is None else voted_for.name,
+        "snapshot_index": found.base_index,
+        "last_log_index": None if log is None else log.log_state.last_index,
+        "feature_level": found.level,
+        "at_a_start": "blank" if cluster is None or found.damage is not None else "resumes",
+        "damage": found.damage,
+        "set_aside": found.set_aside,
+    }
+    segments = [
+        {
+            "kind": "segment",
+            "name": each.name,
+            "size_bytes": each.size_bytes,
+            "records": each.records,
+            "first_index": each.first_index,
+            "last_index": each.last_index,
+            "last_term": each.last_term,
+            "is_torn": each.is_torn,
+            "is_unannounced": each.is_unannounced,
+            "damage": each.damage,
+        }
+        for each in found.segments
+    ]
+    snapshots = [{"kind": "snapshot", **each._asdict()} for each in found.snapshots]
+    return [directory, *segments, *snapshots]
+
+
+def _lines(found: Inspection, set_aside: Path | None) -> list[str]:
+    """The text for people, at most 80 columns wide except for damage. `set_aside`: the folder, if
+    its files were set aside.
+    """
+    facts = _objects(found)[0]
+    lines = [f"server       {found.server or 'none: no replica has used this directory'}"]
+    if facts["cluster_id"] is not None:
+        lines += [
+            f"instance     {facts['incarnation']}",
+            f"cluster      {facts['cluster_id']}, recovery epoch {facts['epoch']}",
+            f"term         {facts['term']}, voted for {facts['voted_for'] or 'nobody'}",
+            f"snapshot     up to {facts['snapshot_index']}",
+            f"log          up to {facts['last_log_index']}, feature level {found.level}",
+        ]
+    at_start = {
+        "blank": "starts empty, and gets the data from the other replicas",
+        "resumes": "continues with this data",
+    }
+    if set_aside is None:
+        lines.append(f"next start   {at_start[facts['at_a_start']]}")
+    else:
+        lines.append("next start   not used: this data was set aside. --keys shows what it has")
+    if found.damage is not None:
+        lines.append(f"damage       {found.damage}")
+    lines += [f"set aside    {folder}" for folder in found.set_aside]
+    if found.segments:
+        lines += ["", "SEGMENT             RECORDS      FIRST       LAST   TERM  STATE"]
+        lines += [_segment_line(each) for each in found.segments]
+    if found.snapshots:
+        lines += ["", "SNAPSHOT                            KEYS        BYTES   TERM  STATE"]
+        lines += [_snapshot_line(each) for each in found.snapshots]
+    return lines
+
+
+def _segment_line(each: SegmentFacts) -> str:
+    state = each.damage or ("last write incomplete" if each.is_torn else "complete")
+    if each.is_unannounced and each.damage is None:
+        state = "removed at next start"
+    numbers = [each.first_index, each.last_index, each.last_term]
+    first, last, term = ["-" if number is None else str(number) for number in numbers]
+    return f"{each.name:<18} {each.records:>8} {first:>10} {last:>10} {term:>6}  {state}"
+
+
+def _snapshot_line(each: SnapshotFacts) -> str:
+    term = "-" if each.term is None else str(each.term)
+    state = each.damage or "complete"
+    return f"{each.name:<30} {each.keys:>9} {each.size_bytes:>12} {term:>6}  {state}"

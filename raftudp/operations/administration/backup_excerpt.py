@@ -1,0 +1,80 @@
+"""The parts of a backup that a restore into a new cluster may leave out, for `raftudp inspect`.
+
+Only keys below `raftudp/`, keys with a lease, and keys of known programs have such rules. Most
+slices have none of them, and need not be decoded again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import repeat
+from typing import Final
+
+from raftudp.core.store.keys.records import leased_keys
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.core.store.slices import Slice
+from raftudp.limits import RESERVED_PREFIX
+from raftudp.operations.administration.backup_file import OwnBackup
+from raftudp.operations.administration.program_prefixes import widest_prefix
+
+RUN_KEYS: Final = 256
+"""Slices are noted together until they have so many keys. So the notes need little memory."""
+
+
+@dataclass(slots=True)
+class _SliceRun:
+    """Consecutive slices of keys."""
+
+    first_key: bytes = b""
+    last_key: bytes = b""
+    keys: int = 0
+    slices: int = 0
+    has_leases: bool = False
+
+
+class SliceNotes:
+    """Notes where the keys of a backup are, while it is checked."""
+
+    def __init__(self) -> None:
+        self._runs = [_SliceRun()]
+
+    def see(self, taken: Slice) -> None:
+        """Note the next slice."""
+        if not isinstance(taken, RecordsSlice):
+            return
+        if self._runs[-1].keys >= RUN_KEYS:
+            self._runs.append(_SliceRun())
+        run = self._runs[-1]
+        run.slices += 1
+        if taken.keys:
+            run.first_key = run.first_key if run.keys else taken.keys[0]
+            run.last_key = taken.keys[-1]
+            run.keys += len(taken.keys)
+            run.has_leases = run.has_leases or bool(leased_keys(*taken))
+
+    def are_needed(self, prefixes: set[bytes]) -> Iterator[bool]:
+        """For each slice of keys: whether it may have a key with a lease or one of the prefixes."""
+        for run in self._runs:
+            is_near = any(run.first_key[: len(one)] <= one <= run.last_key for one in prefixes)
+            yield from repeat(is_near or run.has_leases, run.slices)
+
+
+class BackupExcerpt:
+    """A `CheckedBackup` with these parts, and the facts of the whole."""
+
+    def __init__(self, backup: OwnBackup, notes: SliceNotes) -> None:
+        self._backup, self._notes = backup, notes
+        self.facts: Final = backup.facts
+
+    def __str__(self) -> str:
+        return str(self._backup)
+
+    def slices(self) -> Iterator[Slice]:
+        prefixes = {RESERVED_PREFIX, *(widest_prefix(*one) for one in self.facts.folders.items())}
+        return self._backup.some_slices(self._notes.are_needed(prefixes))
+
+    outline = slices
+
+    def leased_keys(self) -> Iterator[bytes]:
+        return (key for key in self._backup.leased_keys() if key.startswith(RESERVED_PREFIX))

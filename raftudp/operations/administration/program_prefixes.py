@@ -1,0 +1,93 @@
+"""Finds the prefixes with which replicas keep the keys of known programs, and no other keys."""
+
+from __future__ import annotations
+
+import re
+from bisect import bisect
+from collections.abc import Collection, Iterator, Sequence
+
+from raftudp.core.store.keys.slices import RecordsSlice
+from raftudp.operations.administration.backup_file import CheckedBackup
+from raftudp.operations.administration.known_programs import Folders, KnownProgram
+
+
+def prefixes_for(
+    folders: Folders, all_data: Sequence[CheckedBackup], kept: tuple[bytes, ...]
+) -> tuple[Folders, set[bytes]]:
+    """The widest prefixes that cover the programs' keys, and no other key unless it is `kept`.
+
+    These are namespaces, folders or single keys. Also returns the keys that have no such prefix,
+    as `config` beside `config.bak`.
+    """
+    if not folders:
+        return {}, set()
+    widest = {folder: widest_prefix(folder, program) for folder, program in folders.items()}
+    candidates = {*folders, *widest.values()}
+    own: dict[bytes, bytes] = {}
+    shared: set[bytes] = set()
+    for key in _keys_below(all_data, {*widest.values()}):
+        parents = _parents(key)
+        for folder in filter(folders.__contains__, parents):
+            if folders[folder].owns(key[len(folder) :]):
+                own[key] = folder
+        if key not in own and not key.startswith(kept):
+            shared.update(candidates.intersection(parents))
+    single = {key: folders[folder] for key, folder in own.items() if folder in shared}
+    inseparable = {
+        prefix
+        for key in _keys_below(all_data, single)
+        if key not in own and not key.startswith(kept)
+        for prefix in single
+        if key.startswith(prefix)
+    }
+    whole = {
+        folder if widest[folder] in shared else widest[folder]: program
+        for folder, program in folders.items()
+        if folder not in shared
+    }
+    return {key: one for key, one in single.items() if key not in inseparable} | whole, inseparable
+
+
+def shortened(
+    prefixes: Folders, all_data: Sequence[CheckedBackup], kept: tuple[bytes, ...]
+) -> Folders:
+    """Fewer prefixes for the same keys: each is cut where it first differs from all other keys."""
+    ordered = sorted(prefixes)
+    # Of the other keys between two prefixes, only the first and the last one matter.
+    between: dict[int, tuple[bytes, bytes]] = {}
+    for key in _keys_below(all_data, [b"/"]):
+        at = bisect(ordered, key)
+        if not key.startswith((*ordered[max(0, at - 1) : at], *kept)):
+            first, last = between.get(at, (key, key))
+            between[at] = min(first, key), max(last, key)
+    others = sorted(key for pair in between.values() for key in pair)
+
+    def cut(prefix: bytes) -> bytes:
+        at = bisect(others, prefix)
+        for length in range(2, len(prefix)):
+            if not any(key.startswith(prefix[:length]) for key in others[max(0, at - 1) : at + 1]):
+                return prefix[:length]
+        return prefix
+
+    return {cut(prefix): program for prefix, program in prefixes.items()}
+
+
+def widest_prefix(folder: bytes, program: KnownProgram) -> bytes:
+    """The folder, or its namespace."""
+    above = _parents(folder)[1:-1]  # without the root and the folder itself
+    return above[-1] if above and program.has_namespace else folder
+
+
+def _parents(key: bytes) -> list[bytes]:
+    return [key[: slash.end()] for slash in re.finditer(b"/", key)]
+
+
+def _records(data: CheckedBackup) -> Iterator[RecordsSlice]:
+    return (one for one in data.slices() if isinstance(one, RecordsSlice))
+
+
+def _keys_below(all_data: Sequence[CheckedBackup], prefixes: Collection[bytes]) -> Iterator[bytes]:
+    if wanted := tuple(prefixes):
+        for data in all_data:
+            for keys, _ in _records(data):
+                yield from (key for key in keys if key.startswith(wanted))
