@@ -7,6 +7,7 @@ from a backup of that data.
 from __future__ import annotations
 
 import asyncio
+import compileall
 import os
 import shutil
 import subprocess
@@ -34,6 +35,7 @@ from tests.suites.performance.measuring import (
     peak_bytes,
     resident_bytes,
 )
+from tests.suites.performance.release import released_source
 from tests.suites.performance.sides import TIMEOUT_S, Etcd, Raftudp
 from tests.suites.performance.stress.grpc_client import CallError, Connection, connect
 from tests.suites.performance.stress.trial import for_each
@@ -44,6 +46,8 @@ PAGE_KEYS = 5_000
 STRIDE = 1_000_003
 """A prime. Keys are not written in their order, because a real snapshot has them mixed too."""
 POLL_S = 0.02
+SHORT_POLL_S = 0.004
+"""For a command that ends within a second."""
 KEYS = 200_000
 
 
@@ -88,7 +92,7 @@ class Data:
             yield pb.TxnRequest(success=puts)
 
 
-def run(*commands: Sequence[str]) -> int:
+def run(*commands: Sequence[str], source: Path = ROOT, poll_s: float = POLL_S) -> int:
     """Run them at the same time. Returns the most memory of one. Raises AbsentError."""
     with ExitStack() as stack:
         log, processes, most_bytes = stack.enter_context(tempfile.TemporaryFile("w+")), [], 0
@@ -98,14 +102,14 @@ def run(*commands: Sequence[str]) -> int:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
-                cwd=ROOT,
+                cwd=source,
                 env=clean_environment(),
                 start_new_session=True,
             )
             processes.append(stack.enter_context(process))
             stack.callback(process.kill)
         # The figure of `wait4` would include the memory of this process, from before `exec`.
-        for _ in until_timeout(POLL_S, TIMEOUT_S):
+        for _ in until_timeout(poll_s, TIMEOUT_S):
             if not (running := [one.pid for one in processes if one.poll() is None]):
                 break
             most_bytes = max(most_bytes, *map(peak_bytes, running))
@@ -124,8 +128,8 @@ def begin() -> float:
 class Ours(Raftudp):
     """Its replicas start with the restore."""
 
-    def __init__(self, data: Data) -> None:
-        super().__init__(on_disk=True)
+    def __init__(self, data: Data, source: Path = ROOT) -> None:
+        super().__init__(on_disk=True, source=source)
         self._data, self._term = data, 0
 
     def start(self) -> None:
@@ -158,7 +162,7 @@ class Ours(Raftudp):
 
     def _command(self, *words: str) -> int:
         where = (f"--servers={self.cluster.servers}", f"--key-file={self.cluster.key_file}")
-        return run([sys.executable, "-m", "raftudp", *words, *where])
+        return run([sys.executable, "-m", "raftudp", *words, *where], source=self.source)
 
     def _when_serving(self, began_s: float, command_bytes: int = 0) -> Result:
         for _ in until_timeout(POLL_S, TIMEOUT_S):
@@ -299,19 +303,53 @@ def one_round(kind: type[Ours | Theirs], data: Data, snapshot: Path) -> Values:
         with Ours(data) as side:
             results["restore"] = side.restore(backup)
     backup.unlink()
-    for task, result in results.items():
-        values |= {f"{task}_{name}": value for name, value in result._asdict().items()}
-    return values
+    return values | values_of(results)
+
+
+def release_round(source: Path, data: Data, snapshot: Path) -> Values:
+    """The commands of the version in the folder `source`, without restart and catch-up."""
+    backup = snapshot.with_name("backup")
+    with Ours(data, source) as side:
+        results = {"move": side.restore(snapshot), "backup": side.back_up(backup)}
+    words, began_s = [sys.executable, "-m", "raftudp", "inspect", str(backup)], begin()
+    used = run(words, source=source, poll_s=SHORT_POLL_S)
+    results["inspect"] = Result(time.monotonic() - began_s, 0, used)
+    with Ours(data, source) as side:
+        results["restore"] = side.restore(backup)
+    backup.unlink()
+    return values_of(results)
+
+
+def values_of(results: dict[str, Result]) -> Values:
+    return {
+        f"{task}_{name}": value
+        for task, result in results.items()
+        for name, value in result._asdict().items()
+    }
+
+
+@contextmanager
+def etcd_snapshot(scale: float) -> Iterator[tuple[Data, Path]]:
+    data = Data(max(1, round(KEYS * scale)))
+    with Theirs(data, members=1) as member:
+        member.fill()
+        member.back_up(snapshot := member.directory / "snapshot")
+        member.stop()
+        yield data, snapshot
 
 
 @contextmanager
 def start(scale: float) -> Iterator[Pair]:
-    data = Data(max(1, round(KEYS * scale)))
-    with Theirs(data, members=1) as source:
-        source.fill()
-        source.back_up(snapshot := source.directory / "snapshot")
-        source.stop()
-        yield Pair(*(partial(one_round, kind, data, snapshot) for kind in (Ours, Theirs)))
+    with etcd_snapshot(scale) as prepared:
+        yield Pair(*(partial(one_round, kind, *prepared) for kind in (Ours, Theirs)))
+
+
+@contextmanager
+def start_with_release(scale: float) -> Iterator[Pair]:
+    with released_source() as release, etcd_snapshot(scale) as prepared:
+        compileall.compile_dir(release, quiet=1)  # otherwise the first restore would include that
+        yield Pair(*(partial(release_round, source, *prepared) for source in (ROOT, release)))
 
 
 GROUP = Group(start, {"restores": lambda side, _seconds: side()})
+RELEASE_GROUP = Group(start_with_release, {"release-restores": lambda side, _seconds: side()})
