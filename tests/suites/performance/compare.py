@@ -51,6 +51,7 @@ GROUPS = (
     *lossy_links.GROUPS,
     *footprint.GROUPS,
     restores.GROUP,
+    restores.RELEASE_GROUP,
     coordination.GROUP,
     *queues.GROUPS,
 )

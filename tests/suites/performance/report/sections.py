@@ -216,6 +216,8 @@ SECTIONS = (
             Row("release-jobs", "jobs of 8 workers"),
             Row("release-footprint", "`raftudp get`, with its start", "get_ms"),
             Row("release-api-write-64", "64 writers through etcd's API"),
+            Row("release-restores", "restore of etcd's snapshot", "move_time_s"),
+            Row("release-restores", "restore of its own backup", "restore_time_s"),
             Row("release-kubernetes", "Kubernetes updates"),
             Row("release-kubernetes", "processor time per Kubernetes update", "servers_us"),
         ),
