@@ -38,10 +38,12 @@ def test_a_round_waits_for_all_but_two_busy_clients_and_keeps_their_order() -> N
     leader, writes = Leader(range(8), range(8)), [write_of(n) for n in (99, 5, 4, 3, 2, 1, 0)]
     assert [leader.arrive(write) for write in writes] == [[]] * 6 + [writes]
     assert leader.group.due_us == NEVER
+    assert leader.arrive(*writes) == writes  # the earlier group does not come again
 
 
 def test_clients_that_take_turns_are_busy_too() -> None:
-    assert not Leader(range(4), range(4, 8), range(4)).arrive(write_of(4))
+    others = [[10 + number] for number in range(RECENT_ROUNDS - 1)]
+    assert not Leader(range(4), *others, range(4)).arrive(write_of(4))
 
 
 def test_a_serial_writer_does_not_wait_for_clients_that_write_now_and_then() -> None:
@@ -76,6 +78,15 @@ def test_other_requests_do_not_wait() -> None:
     leader, hello = Leader(range(8), range(8)), write_of(1)._replace(request=Hello(1))
     assert leader.arrive(write_of(1), hello) == [hello]
     assert [*leader.arrive(hello)] == [hello]
+    assert leader.arrive(hello, after_us=WAIT_US_MAXIMUM) == [write_of(1), hello]
+
+
+def test_other_requests_do_not_count_as_a_round() -> None:
+    leader = Leader(range(4))
+    for _ in range(RECENT_ROUNDS):
+        assert leader.arrive(write_of(1)._replace(request=Hello(1)))
+    assert leader.arrive(*map(write_of, range(4)))
+    assert not leader.arrive(write_of(4))
 
 
 def with_waiting_writes() -> tuple[InMemoryCluster, Node, list[InMemoryClient]]:
