@@ -196,6 +196,16 @@ def _elements_of(txn: Txn) -> list[tuple[Any, ...]]:
     return elements
 
 
+def has_deletion(txn: bytes) -> bool:
+    """Whether an encoded transaction has a `DeleteRange`. Its fields are not checked."""
+    try:
+        elements = cbor.decode(txn)
+    except DecodeError:
+        return False
+    start = (_KINDS.index(commands.DeleteRange),)
+    return type(elements) is tuple and start in [e[:1] for e in elements if type(e) is tuple]
+
+
 def decode_operation(kind: type[Any], data: bytes) -> KeyspaceOperation:
     """Decode and check the fields of an operation, or raise `DecodeError`."""
     if kind is Txn and decode_transaction is not None:

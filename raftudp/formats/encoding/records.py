@@ -82,7 +82,7 @@ from raftudp.formats.encoding.fields import (
     stored_value,
     text,
 )
-from raftudp.formats.encoding.keyspace import decode_operation, encode_operation
+from raftudp.formats.encoding.keyspace import decode_operation, encode_operation, has_deletion
 from raftudp.limits import (
     CALL_BYTES_MAXIMUM,
     COMMAND_BYTES_MAXIMUM,
@@ -136,6 +136,11 @@ _COMMAND_HEAD: Final = struct.Struct(f">{IDENTIFIER_BYTES}sqqqBH")
 _COMMAND_HEAD_BYTES: Final = _COMMAND_HEAD.size
 _pack_command = _COMMAND_HEAD.pack
 _unpack_command = _COMMAND_HEAD.unpack_from
+_PLAIN_WRITES: Final = frozenset({Put, keyspace.PlainPut, keyspace.Increment, CompareAndSet, Call})
+_UNLOCK_BYTES_MAXIMUM: Final = 1_024
+"""A lock of etcd's API is released by a transaction that has only its key. Longer transactions are
+not searched for a deletion.
+"""
 _EXPECTED_BYTES: Final = 4
 _MACHINE_VERSION_BYTES: Final = 4
 _RESTORE: Final = struct.Struct(">IIB")
@@ -187,6 +192,16 @@ def encode_command(command: Command) -> bytes:
     code = _OPERATION_CODES[type(operation)]
     head = (client_id, opened_at, sequence, first_incomplete, code, len(key))
     return b"".join((_pack_command(*head), key, rest))
+
+
+def is_plain_write(data: bytes) -> bool:
+    """Whether a command only writes data, and so hands over no lock. It is not checked."""
+    if len(data) < _COMMAND_HEAD_BYTES:
+        return False
+    kind = _OPERATION_TYPES.get(_unpack_command(data)[4])
+    if kind is keyspace.Txn:
+        return len(data) > _UNLOCK_BYTES_MAXIMUM or not has_deletion(data[_COMMAND_HEAD_BYTES:])
+    return kind in _PLAIN_WRITES
 
 
 def encode_put(

@@ -4,21 +4,29 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+import pytest
+
 from raftudp.core.consensus.state import NEVER
-from raftudp.core.store.commands import Put
+from raftudp.core.store.commands import Command, Operation, Put, PutWithTtl, Transaction
+from raftudp.core.store.keys.commands import DeleteRange, PutKey, RevokeLease, Txn
+from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.wire.client_messages import Hello, Write, WriteAnswer, WriteRefused
 from raftudp.server.replica.received import Origin, ReceivedRequest
 from raftudp.server.replica.requests.group_commit import (
+    BUSY_US,
     FULL_WRITES,
-    RECENT_ROUNDS,
     WAIT_US_MAXIMUM,
     GroupCommit,
 )
 from tests.server.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
 
+PUT = Put(b"k", b"v")
 
-def write_of(client: int) -> ReceivedRequest:
-    return ReceivedRequest(Origin(("10.0.0.9", client), client.to_bytes(16)), Write(b"", 1, (b"",)))
+
+def write_of(client: int, operation: Operation = PUT, cut: int | None = None) -> ReceivedRequest:
+    process = client.to_bytes(16)
+    command = encode_command(Command(process, 1, 1, 1, operation))[:cut]
+    return ReceivedRequest(Origin(("10.0.0.9", client), process), Write(b"", 1, (command,)))
 
 
 class Leader:
@@ -42,13 +50,36 @@ def test_a_round_waits_for_all_but_two_busy_clients_and_keeps_their_order() -> N
 
 
 def test_clients_that_take_turns_are_busy_too() -> None:
-    others = [[10 + number] for number in range(RECENT_ROUNDS - 1)]
+    others = [[10 + number] for number in range(20)]
     assert not Leader(range(4), *others, range(4)).arrive(write_of(4))
 
 
-def test_a_serial_writer_does_not_wait_for_clients_that_write_now_and_then() -> None:
-    others = [range(first, first + 10) for first in range(1, 10 * (RECENT_ROUNDS + 1), 10)]
-    assert Leader(*([0, *some] for some in others * 3)).arrive(write_of(0))
+@pytest.mark.parametrize("pause_us", [BUSY_US, BUSY_US + 1])
+def test_nobody_waits_for_clients_that_write_now_and_then(pause_us: int) -> None:
+    leader = Leader(range(8))
+    assert leader.arrive(*map(write_of, range(8)), after_us=pause_us)
+    assert bool(leader.arrive(write_of(0))) == (pause_us > BUSY_US)
+
+
+@pytest.mark.parametrize(
+    "operation",
+    [
+        PutWithTtl(b"lock", b"me", 10_000, 0, 1),
+        Transaction(((b"lock", b"me"),), (), (b"lock",)),
+        Txn((), (DeleteRange(b"lock/1"),)),
+        RevokeLease(1),
+    ],
+)
+def test_the_handover_of_a_lock_begins_the_round(operation: Operation) -> None:
+    plain = write_of(1, Txn((), (PutKey(b"k", b"v"),)))
+    leader, writes = Leader(range(8), range(8)), [plain, write_of(2, operation)]
+    assert [leader.arrive(write) for write in writes] == [[], writes]
+
+
+@pytest.mark.parametrize("cut", [0, 20, -1])
+def test_a_malformed_write_is_passed_on(cut: int) -> None:
+    leader, write = Leader(range(8), range(8)), write_of(1, Txn((), (DeleteRange(b"k"),)), cut)
+    assert (leader.arrive(write) or leader.arrive(after_us=WAIT_US_MAXIMUM)) == [write]
 
 
 def test_a_program_with_many_callers_does_not_wait() -> None:
@@ -82,10 +113,8 @@ def test_other_requests_do_not_wait() -> None:
 
 
 def test_other_requests_do_not_count_as_a_round() -> None:
-    leader = Leader(range(4))
-    for _ in range(RECENT_ROUNDS):
-        assert leader.arrive(write_of(1)._replace(request=Hello(1)))
-    assert leader.arrive(*map(write_of, range(4)))
+    leader = Leader(range(4), range(4))
+    assert leader.arrive(write_of(1)._replace(request=Hello(1)))
     assert not leader.arrive(write_of(4))
 
 

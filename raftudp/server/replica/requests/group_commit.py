@@ -2,7 +2,7 @@
 
 A round wakes each replica, syncs each disk, and then wakes the watches. That costs as much as tens
 of puts. A busy client sends its next write as soon as it has an answer, so it is worth the wait.
-Nobody waits for a client that writes only now and then.
+Nobody waits for a client that writes only now and then, and the handover of a lock never waits.
 
 A write that waits here is neither accepted nor refused. To all other code, it is still on the
 network. So no safety rule depends on this file.
@@ -15,13 +15,16 @@ from collections.abc import Sequence
 from typing import Final
 
 from raftudp.core.consensus.state import NEVER
+from raftudp.formats.encoding.records import is_plain_write
 from raftudp.formats.wire.client_messages import Write
 from raftudp.server.replica.received import ReceivedRequest
 
-RECENT_ROUNDS: Final = 8
-"""A client of a round is busy if it was also in one of so many rounds before."""
+BUSY_US: Final = 12_000
+"""A client is busy if its last two rounds were at most so far apart. A number of rounds would not
+do: waits make the rounds longer, and then more clients would count as busy.
+"""
 MISSING_CLIENTS: Final = 2
-"""A round begins without so many of the busy clients. They may be slow, or wait for a lock."""
+"""A round begins without so many of the busy clients. So it does not wait for the slowest ones."""
 FULL_WRITES: Final = 32
 """A larger group saves little, and would leave the followers idle."""
 WAIT_US_MAXIMUM: Final = 3_000
@@ -34,8 +37,8 @@ class GroupCommit:
         self._group: list[ReceivedRequest] = []
         self.due_us = NEVER
         """When `admit` must be called again."""
-        self._recent: deque[set[bytes]] = deque(maxlen=RECENT_ROUNDS)
-        """The clients of each of the latest rounds."""
+        self._recent: deque[tuple[int, set[bytes]]] = deque()
+        """The time and the clients of each of the latest rounds."""
         self._awaited: set[bytes] = set()
 
     def admit(self, requests: Sequence[ReceivedRequest], now_us: int) -> Sequence[ReceivedRequest]:
@@ -47,11 +50,27 @@ class GroupCommit:
             return requests
         earlier, group = self._group, self._group + writes
         clients = {one.origin.process for one in group}
-        is_incomplete = len(self._awaited - clients) > MISSING_CLIENTS and len(group) < FULL_WRITES
-        if is_incomplete and now_us < self.due_us:
+        if (
+            len(self._awaited - clients) > MISSING_CLIENTS
+            and len(group) < FULL_WRITES
+            and now_us < self.due_us
+            and all(map(_may_wait, requests))
+        ):
             self._group, self.due_us = group, min(self.due_us, now_us + WAIT_US_MAXIMUM)
             return [one for one in requests if type(one.request) is not Write]
-        self._awaited = clients.intersection(set().union(*self._recent))
-        self._recent.append(clients)
+        self._note_round(clients, now_us)
         self._group, self.due_us = [], NEVER
         return [*earlier, *requests]
+
+    def _note_round(self, clients: set[bytes], now_us: int) -> None:
+        recent = self._recent
+        while recent and now_us - recent[0][0] > BUSY_US:
+            recent.popleft()
+        self._awaited = clients & set().union(*[earlier for _, earlier in recent])
+        recent.append((now_us, clients))
+
+
+def _may_wait(received: ReceivedRequest) -> bool:
+    """False if it may hand over a lock. The next holder would wait too."""
+    request = received.request
+    return type(request) is not Write or all(map(is_plain_write, request.commands))
