@@ -120,7 +120,7 @@ class Pods:
             place = self.latest[name]
             if not twin.is_alive:
                 continue
-            stays = place.is_alive and not self.may_lose(twin)
+            stays = not self.may_lose(twin)
             self.latest[name] = twin if stays else place
             (place if stays else twin).crash()
         self.twins.clear()
