@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from pkgutil import iter_modules
 
 import raftudp
+from raftudp import client
+from raftudp.client import keys
 
 PROGRAM = """
 import sys
@@ -25,6 +28,17 @@ def test_a_client_loads_no_slow_module(silent_server: str) -> None:
     assert "raftudp.client.connection.link" in loaded
     assert not SLOW.intersection(loaded.split())
     assert not [name for name in ("msgspec", "client.typed", "client.queues") if name in loaded]
+
+
+def test_no_package_of_the_client_loads_its_own_modules() -> None:
+    """Python locks a module before its package. So two threads that load such a package and one of
+    its modules at the same time would wait for each other, and one would get an error.
+    """
+    packages = [one.name for one in iter_modules(client.__path__, "raftudp.client.") if one.ispkg]
+    program = f"import sys, {', '.join(packages)}; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    assert [name for name in loaded if name.rpartition(".")[0] in packages] == []
+    assert all(getattr(keys, name) for name in keys.__all__)
 
 
 def test_each_export_is_found() -> None:
