@@ -203,9 +203,11 @@ class OwnBackup:
     outline = slices
 
     def some_slices(self, are_wanted: Iterator[bool]) -> Iterator[Slice]:
-        """The leases, and the slices of keys that are wanted. The digest is not checked again."""
+        """The leases, and the slices of keys that are wanted. Only the size is checked again."""
         with self._opened() as file:
             yield from keys_and_leases(file.read, are_wanted)
+            if file.tell() != self.facts.size_bytes:
+                raise DecodeError("it has another size now")
 
     def leased_keys(self) -> Iterator[bytes]:
         if self.facts.leased_keys:

@@ -10,9 +10,10 @@ from click.testing import CliRunner
 
 from raftudp.cli.inspect import inspect_command
 from raftudp.core.store.commands import Put
+from raftudp.errors import BackupError
 from raftudp.formats.encoding.snapshots import SnapshotDecoder
 from raftudp.limits import TOKEN_RECORD_PREFIX
-from raftudp.operations.administration.backup_excerpt import RUN_KEYS
+from raftudp.operations.administration.backup_excerpt import RUN_KEYS, BackupExcerpt, SliceNotes
 from raftudp.operations.administration.backup_formats import open_backup
 from raftudp.operations.administration.etcd_files.snapshot import EtcdSnapshot
 from raftudp.operations.administration.restore_plan import RestoreOptions, RestorePlanner
@@ -75,3 +76,12 @@ def test_inspect_decodes_ordinary_keys_once(
     assert "1 key whose lease has ended: leased." in shown and "tokens me;" in shown
     assert "1 key of Patroni: /service/db/sync." in shown
     assert [decoded.count(b"%b/%04d" % (part, 2 * RUN_KEYS)) for part in parts] == [1] * 4
+
+
+def test_a_file_that_is_replaced_after_its_check_has_no_excerpt(tmp_path: Path) -> None:
+    save(tmp_path, patroni(b"old"))
+    notes = SliceNotes()
+    with open_backup(tmp_path / "backup", notes.see) as backup:
+        save(tmp_path, [])
+        with pytest.raises(BackupError, match="has changed while it was read"):
+            list(BackupExcerpt(backup, notes).slices())
