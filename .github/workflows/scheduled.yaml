@@ -19,7 +19,8 @@ jobs:
           - tox -e integration -- tests/suites/programs/test_soak.py
           - tox -e kubernetes -- tests/suites/programs/test_soak_of_kubernetes.py tests/suites/programs/test_move_of_kubernetes.py
           - tox -e fuzz
-          - tox -e benchmarks
+          # No package has etcd's load generator, which most other loads need.
+          - tox -e benchmarks -- threads asyncio http failover footprint start restores kubernetes pysyncobj kazoo rq release-write release-restores
           - tox -e wheels
     uses: ./.github/workflows/stage.yaml
     with:

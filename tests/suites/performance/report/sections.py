@@ -186,7 +186,8 @@ SECTIONS = (
     ),
     Section(
         "Start of a command",
-        "Both are whole processes of the same Python, with cached byte code.",
+        "Both are whole processes of the same Python, with cached byte code. No Python program can"
+        " be faster than the empty one, so only the ratio matters here.",
         (Row("start", "`raftudp get` against `python -c pass`", "get_ms"),),
         "Python",
     ),
