@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from random import Random
 
+from raftudp.core.store.commands import Delete, Put
 from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.simulation.network.transport import address_of
 from raftudp.simulation.schedules.world_schedules import ScriptedWorld
@@ -23,15 +24,16 @@ def crowds_read_from_the_leader(seed: int) -> None:
 
 
 def watches_resume_late(seed: int) -> None:
-    """Crowds resume watches from before the history. They do so several times, because a watched
-    key is rarely deleted at that moment.
+    """Crowds resume watches from before the history. One watched key exists only for a moment.
+    They resume several times, because only some watches begin before a deletion that is forgotten.
     """
     with CrowdedWorld(3, seed) as world:
         world.create_cluster()
         world.start_clients()
         world.start_bystander(world.schedule.now_us + SERVED_US)  # only its first write
         world.run_s(1)
-        for _ in range(5):
+        for number in range(5):
+            world.crowds[0].submit(Put(b"unused", b"%d" % number), Delete(b"unused"))
             world.run_s(1)
             world.rush_at_once(Rush.WATCHES)
         world.finish()
