@@ -62,7 +62,8 @@ interval (Student's t, on the logarithms). The first line that applies gives the
 
 By default, a load runs at least {rounds} rounds. It continues, two rounds at a time, until its rows
 have a verdict or its time is over. Each such test can err, so the confidence level is high. The
-interval covers only the noise within one run: another day or machine can give another ratio.
+interval covers only the noise within one run: another day or machine can give another ratio. Even
+two clusters of the same code, side by side, have differed by 7%.
 
 - Unless a table says otherwise, each store has three servers that sync to disk, with default
   settings. Only etcd's quota is raised. Packets have at most 1,500 bytes, as on Ethernet.
