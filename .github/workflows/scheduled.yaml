@@ -13,7 +13,7 @@ jobs:
       fail-fast: false
       matrix:
         arguments:
-          - tox -e py311,py312,py313,py314,py315 -- tests --ignore tests/suites/deployment --ignore tests/suites/typed -m 'not (slow or scheduled)'
+          - tox -e py311,py312,py313,py314,py315 -- tests --ignore tests/suites/deployment --ignore tests/suites/typed -m 'not (slow or release)'
           - tox -e scheduled
           - old-kubernetes
           - tox -e integration -- tests/suites/programs/test_soak.py

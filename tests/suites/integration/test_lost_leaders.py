@@ -9,7 +9,7 @@ import pytest
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster
 from tests.suites.integration.writers import Writers, check_nothing_lost
 
-REPETITIONS = [pytest.param(number, marks=pytest.mark.scheduled) for number in range(1, 10)]
+REPETITIONS = [pytest.param(number, marks=pytest.mark.release) for number in range(1, 10)]
 
 
 @pytest.mark.parametrize("number", [0, *REPETITIONS])

@@ -88,7 +88,7 @@ def check_something_happened(run: Run) -> None:
 
 @pytest.mark.parametrize(
     ("replicas", "duration_s"),
-    [(5, 34), (3, 28), pytest.param(5, 32, marks=pytest.mark.scheduled)],
+    [(5, 34), (3, 28), pytest.param(5, 32, marks=pytest.mark.release)],
     ids=["five", "three", "five-again"],
 )
 def test_histories_are_linearizable(

@@ -139,7 +139,7 @@ def test_a_restore_while_patroni_is_stopped(patroni: Patroni) -> None:
         ("advice-of-why", "former", True),
         ("new-machines", "empty", False),
         *(
-            pytest.param(*case, marks=pytest.mark.scheduled)
+            pytest.param(*case, marks=pytest.mark.release)
             for case in [
                 ("guide", "standby", True),
                 ("keep", "empty", True),

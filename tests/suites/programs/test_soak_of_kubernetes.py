@@ -30,7 +30,7 @@ FROZEN_S = 80
 """Longer than the lease of a leader."""
 
 
-@pytest.mark.scheduled
+@pytest.mark.release
 @pytest.mark.timeout(SECONDS + CALM_SECONDS + 3_600)
 def test_kubernetes_keeps_its_promises(tmp_path: Path) -> None:
     """Faults restart the processes, which hides leaks. So a phase without faults follows."""

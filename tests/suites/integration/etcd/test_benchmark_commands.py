@@ -35,7 +35,7 @@ def prints_figures(command: str) -> bool:
     return re.search(BRIEF_RUNS[command], done.stdout) is not None
 
 
-@pytest.mark.scheduled
+@pytest.mark.release
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("command", BRIEF_RUNS)
 def test_it_prints_its_figures(command: str) -> None:
