@@ -13,7 +13,7 @@ from raftudp.core.store.commands import Put
 from raftudp.core.store.keys.commands import Compare, DeleteRange, PutKey, Relation, Target, Txn
 from raftudp.errors import InvalidRequest
 from raftudp.limits import COMMAND_BYTES_MAXIMUM, KEY_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM
-from tests.gateways.http.memory_store import MemoryClient, MemoryStore
+from tests.in_memory_async_client import MemoryClient, MemoryStore
 
 
 def recording(store: MemoryStore) -> tuple[MemoryClient, list[type]]:

@@ -28,8 +28,8 @@ from tests.gateways.etcd import raw_http2 as raw
 from tests.gateways.etcd.raw_http2 import RawClient
 from tests.gateways.etcd.test_users import log_in
 from tests.gateways.etcd.test_users import users as users  # noqa: PLC0414  # the fixture
-from tests.gateways.http.memory_store import Pause, failing
 from tests.gateways.http.world import Served, World
+from tests.in_memory_async_client import Pause, failing
 
 Call = tuple[raw.Fields, bytes]
 GET: Call = raw.grpc_fields(), raw.READ

@@ -29,8 +29,8 @@ from raftudp.gateways.shared.access.tokens import new_token
 from raftudp.gateways.shared.settings import parse_networks
 from raftudp.limits import HTTP_SMALL_BYTES, MIB
 from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
-from tests.gateways.http.memory_store import failing
 from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
+from tests.in_memory_async_client import failing
 
 EMPTY = bytes(5)
 """A message without fields."""

@@ -21,8 +21,8 @@ from raftudp.limits import SYSTEM_PREFIX, USER_MARK_PREFIX
 from tests.core.store.test_restores import BEGIN, SWITCH, block
 from tests.gateways.etcd.raw_http2 import serve
 from tests.gateways.etcd.test_users import APP, INVALID, WRONG, basic, error_of_put, log_in, users
-from tests.gateways.http.memory_store import MemoryClient, failing, no_fault
 from tests.gateways.http.world import Served, World
+from tests.in_memory_async_client import MemoryClient, failing, no_fault
 
 __all__ = ["users"]
 

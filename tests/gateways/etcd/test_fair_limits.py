@@ -17,8 +17,8 @@ from tests.gateways.etcd import raw_http2 as raw
 from tests.gateways.etcd.raw_http2 import CREATE, WATCH, RawClient, message
 from tests.gateways.etcd.test_large_answers import ALL, Gateway
 from tests.gateways.etcd.test_locks import begin
-from tests.gateways.http.memory_store import Pause
 from tests.gateways.http.world import Served, World
+from tests.in_memory_async_client import Pause
 
 KEY = {"key": b"k000"}
 CANCEL = message(pb.WatchRequest(cancel_request={"watch_id": 0}))

@@ -35,8 +35,8 @@ from tests.gateways.etcd.raw_http2 import (
     put,
     reset,
 )
-from tests.gateways.http.memory_store import Pause
 from tests.gateways.http.world import Served, World
+from tests.in_memory_async_client import Pause
 
 PLAIN = pb.PutRequest(key=b"a", value=b"value" * 100).SerializeToString()
 PACKED = gzip.compress(PLAIN)

@@ -56,8 +56,8 @@ from tests.gateways.etcd.raw_http2 import (
     string,
     window_update,
 )
-from tests.gateways.http.memory_store import Pause
 from tests.gateways.http.world import Served, World
+from tests.in_memory_async_client import Pause
 
 FIELDS = grpc_fields()
 BLOCK = block(FIELDS)

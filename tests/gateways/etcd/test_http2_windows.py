@@ -33,8 +33,8 @@ from tests.gateways.etcd.raw_http2 import (
     put,
     reset,
 )
-from tests.gateways.http.memory_store import Pause
 from tests.gateways.http.world import Served, World
+from tests.in_memory_async_client import Pause
 
 VALUE = random.Random(0).randbytes(100_000)
 

@@ -25,8 +25,8 @@ from tests.gateways.etcd.raw_http2 import (
     reset,
     serve,
 )
-from tests.gateways.http.memory_store import Pause, failing, no_fault
 from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
+from tests.in_memory_async_client import Pause, failing, no_fault
 
 BY_NAME = {method.name.partition("/")[2]: method for method in METHODS if method.json_paths}
 

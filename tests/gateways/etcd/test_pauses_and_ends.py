@@ -19,8 +19,8 @@ from raftudp.limits import HTTP_IDLE_TIMEOUT_S, MIB
 from tests.gateways.etcd import raw_http2 as raw
 from tests.gateways.etcd.raw_http2 import RawClient
 from tests.gateways.etcd.test_locks import begin
-from tests.gateways.http.memory_store import Pause
 from tests.gateways.http.world import Served, World
+from tests.in_memory_async_client import Pause
 
 LIVE = b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n"
 

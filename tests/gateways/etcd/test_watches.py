@@ -25,8 +25,8 @@ from raftudp.gateways.shared.change_feed import Batch
 from raftudp.limits import MIB
 from tests.gateways.etcd.test_connections import Http2, framed
 from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
-from tests.gateways.http.memory_store import Pause, no_fault
 from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
+from tests.in_memory_async_client import Pause, no_fault
 
 NO_LEADER = (14, "etcdserver: no leader")
 

@@ -11,8 +11,8 @@ from raftudp.core.store.commands import Delete, Put
 from raftudp.errors import NotDone, OutcomeUnknown, StoreFull
 from raftudp.gateways.shared.quota import Reservation
 from raftudp.limits import HTTP_BUFFER_BYTES_MAXIMUM, HTTP_SMALL_BYTES, HTTP_TRANSFER_TIMEOUT_S
-from tests.gateways.http.memory_store import Pause, failing, no_fault
 from tests.gateways.http.world import Served, World
+from tests.in_memory_async_client import Pause, failing, no_fault
 
 NAMED = {"Idempotency-Key": "first"}
 

@@ -10,8 +10,8 @@ from raftudp.client.requests import Get
 from raftudp.core.store.commands import Put
 from raftudp.errors import NoAnswer, StoreFull
 from raftudp.limits import TRANSACTION_KEYS_MAXIMUM
-from tests.gateways.http.memory_store import Pause, failing, no_fault
 from tests.gateways.http.world import Served, World
+from tests.in_memory_async_client import Pause, failing, no_fault
 
 
 @pytest.mark.parametrize("path", ["/v1/keys/a%2F..%FF", "/v1/keys?key=a/..%FF"])

@@ -10,8 +10,8 @@ import pytest
 from raftudp.client.requests import Get, Release
 from raftudp.core.store.commands import Put, PutWithTtl, RenewTtl, Transaction
 from raftudp.errors import NoAnswer, NotDone, OutcomeUnknown
-from tests.gateways.http.memory_store import Pause, failing
 from tests.gateways.http.world import Served, World
+from tests.in_memory_async_client import Pause, failing
 
 KEY = b"raftudp/lock/job"
 LOST = OutcomeUnknown("no answer", "request")

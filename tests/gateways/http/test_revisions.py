@@ -11,8 +11,8 @@ from raftudp.client.session.range_reads import STARTS_MAXIMUM
 from raftudp.core.store.commands import Put
 from raftudp.errors import Compacted
 from raftudp.limits import KEY_BYTES_MAXIMUM
-from tests.gateways.http.memory_store import MemoryStore, no_fault
 from tests.gateways.http.world import Answer, Served, World
+from tests.in_memory_async_client import MemoryStore, no_fault
 
 
 def pages_of(http: Served, path: str, query: str | None, token: str = "") -> list[Answer]:

@@ -10,8 +10,8 @@ import pytest
 from raftudp.errors import ConfigurationError, NoAnswer, RaftudpError
 from raftudp.gateways.http import sign_in
 from raftudp.gateways.http.sign_in_link import request_link
-from tests.gateways.http.memory_store import failing, no_fault
 from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
+from tests.in_memory_async_client import failing, no_fault
 
 
 def test_unused_codes_have_a_limit(

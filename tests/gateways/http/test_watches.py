@@ -10,8 +10,8 @@ import pytest
 from raftudp.client.requests import ListKeys
 from raftudp.core.store.commands import Put
 from raftudp.errors import NoAnswer
-from tests.gateways.http.memory_store import Pause, failing, no_fault
 from tests.gateways.http.world import ADMINISTRATOR_TOKEN, Served, World
+from tests.in_memory_async_client import Pause, failing, no_fault
 
 
 def contents_of(events: list[dict[str, str]]) -> dict[str, str]:

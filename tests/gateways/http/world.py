@@ -29,7 +29,7 @@ from raftudp.gateways.shared.gateway import Gateway
 from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.gateways.shared.running import Api
 from raftudp.gateways.shared.settings import GatewaySettings
-from tests.gateways.http.memory_store import MemoryClient, MemoryStore
+from tests.in_memory_async_client import MemoryClient, MemoryStore
 
 ADMINISTRATOR_TOKEN = "a" * 16
 STEPS_MAXIMUM = 60_000

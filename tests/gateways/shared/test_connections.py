@@ -21,8 +21,8 @@ from raftudp.limits import (
     HTTP_SMALL_BYTES,
     HTTP_TRANSFER_TIMEOUT_S,
 )
-from tests.gateways.http.memory_store import Pause
 from tests.gateways.http.world import ADMINISTRATOR_TOKEN, NARROW_BYTES, Served, World
+from tests.in_memory_async_client import Pause
 
 CHUNKED = {"Content-Length": None, "Transfer-Encoding": "chunked"}
 HEAD = f"Host: localhost\r\nAuthorization: Bearer {ADMINISTRATOR_TOKEN}\r\n".encode()

@@ -6,8 +6,8 @@ import asyncio
 from collections import Counter
 
 from raftudp.gateways.shared.turns import ITERATION_WORK, PIECE_WORK, Share, Turns, pieces
-from tests.gateways.http.memory_store import Pause
 from tests.gateways.http.world import Served, World
+from tests.in_memory_async_client import Pause
 
 
 class Iterations:

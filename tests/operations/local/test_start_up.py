@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from raftudp.formats.wire.admin_messages import CreateCluster
-from tests.server.replica.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster
+from tests.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster
 
 
 @pytest.mark.parametrize("size", [1, 3])

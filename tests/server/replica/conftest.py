@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.server.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node
+from tests.in_memory_cluster import InMemoryClient, InMemoryCluster, Node
 
 
 @pytest.fixture

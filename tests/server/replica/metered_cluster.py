@@ -47,7 +47,7 @@ from raftudp.server.replica.received import Origin, ReceivedRequest
 from raftudp.server.replica.scheduling.budget import WorkBudget
 from raftudp.server.replica.snapshots.compaction import Compaction
 from tests.core.store.applying import opening
-from tests.server.replica.in_memory_cluster import CLUSTER, ELECTION_US, InMemoryCluster, Node
+from tests.in_memory_cluster import CLUSTER, ELECTION_US, InMemoryCluster, Node
 
 KEYS = 1_000_000
 VALUE = b"sixteen bytes..."

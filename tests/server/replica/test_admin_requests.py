@@ -32,7 +32,7 @@ from raftudp.formats.wire.client_messages import Answer, LeaderHint, RefusalReas
 from raftudp.server.replica.admin.admin_requests import CHALLENGE_VALID_US, Administration
 from raftudp.server.replica.received import Origin, RequestReport
 from raftudp.server.replica.response_batcher import ResponseBatcher
-from tests.server.replica.in_memory_cluster import only
+from tests.in_memory_cluster import only
 from tests.server.runtime.server_statuses import EPOCH, LEADER
 
 ORIGIN = Origin(("10.0.0.9", 1), b"p" * 16)

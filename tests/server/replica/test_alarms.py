@@ -12,7 +12,7 @@ from raftudp.core.store.keys.changes import Place
 from raftudp.formats.wire.client_messages import GetRequest, LockWait, Read, watch_of
 from raftudp.server.replica.scheduling.alarms import NOW, Alarm, Schedule
 from raftudp.simulation.checks.violations import Violation
-from tests.server.replica.in_memory_cluster import InMemoryClient, Node
+from tests.in_memory_cluster import InMemoryClient, Node
 
 
 def test_one_registration_gives_the_deadline_and_the_call() -> None:

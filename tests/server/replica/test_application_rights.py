@@ -21,7 +21,7 @@ from raftudp.formats.wire.compat.parts import PartsReceived
 from raftudp.limits import KEY_BYTES_MAXIMUM, SYSTEM_PREFIX
 from raftudp.operations.administration.restore_lock import LOCK
 from tests.formats.wire.old_parts import OldOutgoing
-from tests.server.replica.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster, Node
+from tests.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster, Node
 
 SECRET = SYSTEM_PREFIX + b"tokens/a"
 LAST_SECRET = SYSTEM_PREFIX.ljust(KEY_BYTES_MAXIMUM, b"\xff")

@@ -25,7 +25,7 @@ from raftudp.formats.wire.client_messages import (
 from raftudp.limits import VALUE_BYTES_MAXIMUM
 from raftudp.server.replica.snapshots import backup_requests
 from raftudp.server.replica.snapshots import backup_requests as module
-from tests.server.replica.in_memory_cluster import FilledCluster, Node, only
+from tests.in_memory_cluster import FilledCluster, Node, only
 
 BLOCK_BYTES = 200
 TIMEOUT_US = 3_000_000

@@ -30,7 +30,7 @@ from raftudp.server.replica.requests import intake, range_requests, write_reques
 from raftudp.server.replica.scheduling.alarms import NOW
 from raftudp.server.replica.scheduling.budget import WorkBudget
 from raftudp.server.replica.snapshots.compaction import Compaction
-from tests.server.replica.in_memory_cluster import (
+from tests.in_memory_cluster import (
     CLUSTER,
     ELECTION_US,
     InMemoryClient,

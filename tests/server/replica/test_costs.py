@@ -47,7 +47,7 @@ from raftudp.server.replica.compat.changes import decode_changes
 from raftudp.server.replica.expiry.ttl_expiry import leader_command
 from raftudp.server.replica.requests.intake import SMALL_COMMAND_BYTES
 from raftudp.server.replica.snapshots.compaction import Compaction
-from tests.server.replica.in_memory_cluster import BODY_BYTES, CLUSTER, Node
+from tests.in_memory_cluster import BODY_BYTES, CLUSTER, Node
 from tests.server.replica.metered_cluster import (
     KEYS,
     VALUE,

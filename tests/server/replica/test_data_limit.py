@@ -29,7 +29,7 @@ from raftudp.server.replica.guards.data_limit import DataLimit
 from raftudp.server.replica.received import ReceivedRequest
 from raftudp.server.runtime.log.data_warnings import DataWarnings, Fullness
 from tests.core.store.test_restores import state_with
-from tests.server.replica.in_memory_cluster import CLUSTER, InMemoryCluster
+from tests.in_memory_cluster import CLUSTER, InMemoryCluster
 
 LIMIT = 20_000
 VALUE = bytes(1_000)

@@ -11,7 +11,7 @@ from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.formats.wire.admin_messages import DigestAnswer, DigestRequest
 from raftudp.formats.wire.client_messages import Backup, BackupBlock
 from raftudp.server.replica.snapshots.digest_requests import Digests
-from tests.server.replica.in_memory_cluster import FilledCluster, Node
+from tests.in_memory_cluster import FilledCluster, Node
 
 
 class Scene(FilledCluster):

@@ -11,7 +11,7 @@ from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.wire.admin_messages import HistoryAnswer, HistoryRequest
 from raftudp.limits import INTEGER_MAXIMUM, SUMMARY_CHARACTERS, SYSTEM_PREFIX
 from raftudp.server.replica.entry_summaries import summarised
-from tests.server.replica.in_memory_cluster import InMemoryCluster
+from tests.in_memory_cluster import InMemoryCluster
 
 TOKEN = SYSTEM_PREFIX + b"token/secret"
 

@@ -7,7 +7,7 @@ from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.formats.wire.admin_messages import HistoryAnswer, HistoryRequest, LogEntry, PastEvent
 from raftudp.limits import EVENT_DETAIL_CHARACTERS, EVENTS_MAXIMUM, INTEGER_MAXIMUM
 from raftudp.server.replica.event_history import EventHistory
-from tests.server.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node
+from tests.in_memory_cluster import InMemoryClient, InMemoryCluster, Node
 
 OTHER = ServerId("ss-1", bytes(16))
 

@@ -18,7 +18,7 @@ from raftudp.server.replica.requests.group_commit import (
     WAIT_US_MAXIMUM,
     GroupCommit,
 )
-from tests.server.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
+from tests.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
 
 PUT = Put(b"k", b"v")
 

@@ -12,7 +12,7 @@ from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.limits import KIB, MIB
-from tests.server.replica.in_memory_cluster import InMemoryClient, InMemoryCluster
+from tests.in_memory_cluster import InMemoryClient, InMemoryCluster
 from tests.server.replica.test_budget import state_of
 
 SECOND = 1_000_000

@@ -22,7 +22,7 @@ from raftudp.server.replica.requests.watch_answers import find, search_of
 from raftudp.server.replica.scheduling.log_work import LogWork
 from tests.core.store.applying import SHORT_HISTORY, execute
 from tests.core.store.test_keyspace import enabled
-from tests.server.replica.in_memory_cluster import (
+from tests.in_memory_cluster import (
     CLUSTER,
     ELECTION_US,
     InMemoryClient,

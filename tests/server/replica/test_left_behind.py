@@ -7,7 +7,7 @@ from raftudp.core.store.keys.changes import Place
 from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
-from tests.server.replica.in_memory_cluster import ELECTION_US, InMemoryCluster
+from tests.in_memory_cluster import ELECTION_US, InMemoryCluster
 
 
 def test_it_serves_nobody_and_is_not_ready() -> None:

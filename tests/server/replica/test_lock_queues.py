@@ -28,7 +28,7 @@ from raftudp.server.replica.requests.lock_queues import (
 )
 from raftudp.server.replica.requests.watch_requests import TICK_US
 from tests.core.store.applying import SHORT_HISTORY
-from tests.server.replica.in_memory_cluster import (
+from tests.in_memory_cluster import (
     ELECTION_US,
     InMemoryClient,
     InMemoryCluster,

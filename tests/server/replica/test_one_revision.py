@@ -14,7 +14,7 @@ from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.limits import ADVANCES_KEPT
 from raftudp.server.replica.compat.changes import decode_changes
-from tests.server.replica.in_memory_cluster import (
+from tests.in_memory_cluster import (
     ELECTION_US,
     InMemoryClient,
     InMemoryCluster,

@@ -38,7 +38,7 @@ from raftudp.formats.encoding.records import decode_command
 from raftudp.server.replica.received import AnswerTo
 from raftudp.server.replica.replica import Instance, Replica
 from raftudp.server.replica.self_report import Identity
-from tests.server.replica.in_memory_cluster import BODY_BYTES, CLUSTER, Watcher
+from tests.in_memory_cluster import BODY_BYTES, CLUSTER, Watcher
 from tests.server.runtime.server_statuses import LEADER
 
 ME, OTHER = ServerId("a", b"a" * 16), ServerId("b", b"b" * 16)

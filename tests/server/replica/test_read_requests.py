@@ -30,7 +30,7 @@ from raftudp.server.replica.scheduling.budget import WorkBudget
 from raftudp.server.replica.scheduling.log_work import LogWork
 from raftudp.server.replica.scheduling.turns import WorkQueues
 from raftudp.server.replica.snapshots.backup_requests import Backups
-from tests.server.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node
+from tests.in_memory_cluster import InMemoryClient, InMemoryCluster, Node
 
 ORIGIN = Origin(("10.0.0.9", 1), b"p" * 16)
 NOBODY = LeaderHint("", "")

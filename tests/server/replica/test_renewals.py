@@ -18,7 +18,7 @@ from raftudp.server.replica.requests import read_requests
 from raftudp.server.replica.scheduling.log_work import LogWork
 from tests.core.store.applying import execute
 from tests.core.store.test_keyspace import enabled
-from tests.server.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
+from tests.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
 from tests.server.replica.test_keyspace_requests import GRANT, LEASED, SECOND, keys_count
 from tests.server.replica.test_ttl_expiry import proposals
 

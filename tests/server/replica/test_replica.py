@@ -27,7 +27,7 @@ from raftudp.formats.wire.client_messages import (
 from raftudp.formats.wire.compat.messages import WatchRequest
 from raftudp.server.replica.snapshots.compaction import Compaction
 from tests.core.store.test_own_machine import Words
-from tests.server.replica.in_memory_cluster import (
+from tests.in_memory_cluster import (
     ELECTION_US,
     InMemoryClient,
     InMemoryCluster,

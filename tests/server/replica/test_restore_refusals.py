@@ -32,7 +32,7 @@ from raftudp.server.replica.received import UnversionedOrigin
 from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.server.runtime.log.restore_log import PLACEHOLDER_UPDATES, RestoreLog
 from raftudp.server.runtime.log.telemetry import Telemetry
-from tests.server.replica.in_memory_cluster import (
+from tests.in_memory_cluster import (
     CLUSTER,
     ELECTION_US,
     InMemoryClient,

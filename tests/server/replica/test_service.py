@@ -52,7 +52,7 @@ from raftudp.server.replica.requests import write_requests as writes
 from raftudp.server.replica.response_batcher import ResponseBatcher
 from raftudp.server.replica.scheduling.budget import WorkBudget
 from tests.formats.wire.old_parts import OldIncoming, OldOutgoing
-from tests.server.replica.in_memory_cluster import (
+from tests.in_memory_cluster import (
     BODY_BYTES,
     CLUSTER,
     ELECTION_US,

@@ -29,7 +29,7 @@ from raftudp.formats.wire.codec import encode_request
 from raftudp.formats.wire.compat.messages import List
 from raftudp.server.replica.received import ReceivedRequest
 from tests.formats.wire.old_parts import OldOutgoing
-from tests.server.replica.in_memory_cluster import (
+from tests.in_memory_cluster import (
     CLUSTER,
     ELECTION_US,
     InMemoryClient,

@@ -11,7 +11,7 @@ from raftudp.core.store.commands import Call, Outcome, Put
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from tests.core.store.test_own_machine import Words
-from tests.server.replica.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster
+from tests.in_memory_cluster import ELECTION_US, InMemoryClient, InMemoryCluster
 
 
 class Once(Words):

@@ -15,7 +15,7 @@ from raftudp.server.replica.guards.data_limit import FAR_BYTES
 from raftudp.server.replica.received import EARLIER_ORIGINS, Origin
 from raftudp.server.replica.requests.write_requests import WriteRequests
 from raftudp.server.replica.response_batcher import ResponseBatcher
-from tests.server.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
+from tests.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
 
 CREATE = Txn((Compare(b"k", b"", Target.MOD, Relation.EQUAL, 0),), (PutKey(b"k", b"v"),))
 

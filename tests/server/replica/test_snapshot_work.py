@@ -27,7 +27,7 @@ from raftudp.server.replica.snapshots.compaction import Compaction
 from raftudp.server.replica.snapshots.snapshot_steps import OutgoingSnapshots
 from raftudp.server.replica.snapshots.snapshot_work import DISK_WAIT_US, RETRY_US, SnapshotWork
 from tests.core.store.applying import empty_machine, execute, machine_with_session
-from tests.server.replica.in_memory_cluster import InMemoryCluster
+from tests.in_memory_cluster import InMemoryCluster
 
 IDENTITY = ServerId("ss-0", b"i" * 16)
 MEMBERSHIP = Membership((Member("ss-0", "host:1", IDENTITY.instance_id),))

@@ -15,7 +15,7 @@ from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.wire import client_messages as w
 from tests.core.store.applying import opening
 from tests.core.store.test_restores import BEGIN, LOCK, SWITCH, block
-from tests.server.replica.in_memory_cluster import InMemoryClient, only
+from tests.in_memory_cluster import InMemoryClient, only
 from tests.server.replica.test_budget import iterate_until, state_of
 from tests.server.replica.test_urgent_reads import GET_TOKEN, TOKEN, BusyLeader
 

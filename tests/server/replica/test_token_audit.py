@@ -10,7 +10,7 @@ from raftudp.core.store.keys.commands import DeleteRange, PutKey, Txn
 from raftudp.formats.wire.admin_messages import RaiseLevel
 from raftudp.gateways.shared.access.tokens import record_key
 from raftudp.server.runtime.log.telemetry import LINES_PER_SECOND, Telemetry
-from tests.server.replica.in_memory_cluster import (
+from tests.in_memory_cluster import (
     ELECTION_US,
     InMemoryClient,
     InMemoryCluster,

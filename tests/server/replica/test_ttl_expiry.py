@@ -34,7 +34,7 @@ from raftudp.server.replica.expiry import ttl_expiry
 from raftudp.server.replica.scheduling.log_work import LogWork
 from tests.core.store.applying import execute
 from tests.core.store.test_keyspace import enabled
-from tests.server.replica.in_memory_cluster import (
+from tests.in_memory_cluster import (
     ELECTION_US,
     TIME_OF_DAY_US,
     InMemoryClient,

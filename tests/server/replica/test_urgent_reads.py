@@ -19,7 +19,7 @@ from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.limits import TOKEN_MARK_PREFIX, TOKEN_RECORD_PREFIX
-from tests.server.replica.in_memory_cluster import ELECTION_US, InMemoryClient, only
+from tests.in_memory_cluster import ELECTION_US, InMemoryClient, only
 from tests.server.replica.test_budget import KEYS, begin, set_all, small_shares, state_of
 
 TOKEN = TOKEN_RECORD_PREFIX + b"app"

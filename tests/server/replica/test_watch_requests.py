@@ -34,7 +34,7 @@ from raftudp.server.replica.received import Origin
 from raftudp.server.replica.requests import watch_answers
 from raftudp.server.replica.requests.watch_requests import TICK_US
 from tests.core.store.applying import SHORT_HISTORY
-from tests.server.replica.in_memory_cluster import (
+from tests.in_memory_cluster import (
     CLUSTER,
     ELECTION_US,
     InMemoryClient,

@@ -17,7 +17,7 @@ from raftudp.server.replica.received import Origin, ReceivedRequest
 from raftudp.server.replica.requests import write_requests
 from raftudp.server.replica.requests.write_requests import WriteRequests
 from tests.client.world import Counter
-from tests.server.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
+from tests.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
 
 CLIENT, PROCESS = b"c" * 16, b"p" * 16
 RECENT = "STRA\N{LATIN CAPITAL LETTER SHARP S}E"

@@ -51,7 +51,7 @@ from raftudp.server.replica.received import AnswerTo, Origin, ReceivedRequest
 from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.system.network.addresses import AddressBook
 from raftudp.system.network.udp import Datagram, Datagrams, SocketAddress, UdpSocket
-from tests.server.replica.in_memory_cluster import CLUSTER
+from tests.in_memory_cluster import CLUSTER
 
 ME, PEER = ServerId("me", b"m" * 16), ServerId("peer", b"p" * 16)
 STRANGER = ServerId("stranger", b"s" * 16)

@@ -8,7 +8,7 @@ from raftudp.core.consensus.outputs import ServerStatus
 from raftudp.core.consensus.trace import Action
 from raftudp.core.consensus.vocabulary import Member, Membership, Role
 from raftudp.server.runtime.stopping.graceful_shutdown import TRANSFER_INTERVAL_US, GracefulShutdown
-from tests.server.replica.in_memory_cluster import ELECTION_US, InMemoryCluster
+from tests.in_memory_cluster import ELECTION_US, InMemoryCluster
 from tests.server.runtime import server_statuses
 
 TIMEOUT_US = 5_000_000

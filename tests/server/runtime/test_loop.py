@@ -71,7 +71,7 @@ from raftudp.system.network.addresses import AddressBook, look_up_for
 from raftudp.system.network.udp import UdpSocket
 from tests.command_runner import CommandRunner
 from tests.core.store.applying import empty_machine
-from tests.server.replica.in_memory_cluster import CLUSTER
+from tests.in_memory_cluster import CLUSTER
 
 KEYS = KeyRing([b"k" * 32])
 ME = ServerId("ss-0", b"m" * 16)

@@ -20,7 +20,7 @@ from raftudp.server.runtime.transport.peer_versions import (
 )
 from raftudp.version import reported_version
 from tests.formats.wire.test_sizes import largest_status
-from tests.server.replica.in_memory_cluster import CLUSTER
+from tests.in_memory_cluster import CLUSTER
 from tests.server.runtime.test_datagram_transport import HOME, KEYS, ME, OTHER_CLUSTER, PEER, Place
 
 

@@ -28,7 +28,7 @@ from raftudp.server.runtime.log.telemetry import (
 from raftudp.server.runtime.status import health
 from raftudp.system.network.paths import PathChange
 from raftudp.system.network.udp import GsoRefusal
-from tests.server.replica.in_memory_cluster import InMemoryCluster
+from tests.in_memory_cluster import InMemoryCluster
 
 OTHER = ServerId("ss-1", b"\xab" * 16)
 ORIGIN = Origin(("10.0.0.9", 1), b"\x01" * 16)

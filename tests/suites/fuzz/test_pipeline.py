@@ -24,7 +24,7 @@ from raftudp.limits import DATAGRAM_BYTES_MAXIMUM
 from raftudp.server.runtime.transport.datagram_transport import DatagramTransport
 from raftudp.system.network.addresses import AddressBook
 from raftudp.system.network.udp import Datagram, Datagrams, UdpSocket
-from tests.server.replica.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster, Node
+from tests.in_memory_cluster import CLUSTER, InMemoryClient, InMemoryCluster, Node
 from tests.suites.fuzz.false_messages import FalseMessages
 from tests.suites.fuzz.false_requests import FalseRequests
 

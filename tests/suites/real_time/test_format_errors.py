@@ -26,7 +26,7 @@ from raftudp.server.replica.requests import keyspace_requests
 from raftudp.server.replica.response_batcher import ResponseBatcher
 from raftudp.server.runtime.log.telemetry import Telemetry
 from raftudp.system.network.addresses import AddressBook
-from tests.server.replica.in_memory_cluster import CLUSTER
+from tests.in_memory_cluster import CLUSTER
 from tests.server.runtime.test_loop import ME, WAIT_S, Running
 
 

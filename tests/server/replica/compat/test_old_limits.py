@@ -10,7 +10,7 @@ from raftudp.core.store.commands import Outcome, Put
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.compat import messages as old_wire
-from tests.server.replica.in_memory_cluster import InMemoryCluster, only
+from tests.in_memory_cluster import InMemoryCluster, only
 
 LONG = Put(b"b" * (KEY_BYTES_OLD + 1), b"")
 LARGE = Put(b"b", bytes(VALUE_BYTES_OLD + 1))

@@ -15,7 +15,7 @@ from raftudp.formats.wire.compat import messages as old
 from raftudp.server.replica.compat.answers import BY_TYPE
 from raftudp.server.replica.compat.translator import _current
 from raftudp.server.replica.received import UnversionedOrigin
-from tests.server.replica.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
+from tests.in_memory_cluster import InMemoryClient, InMemoryCluster, Node, only
 
 
 @pytest.mark.parametrize("fields", [(999, 7, b"x"), (26, 7, bytes(16), (99, "x"))])

@@ -21,7 +21,7 @@ from raftudp.client.locks import held_lock
 from raftudp.client.locks.presence import Presence
 from raftudp.client.locks.thread_keeper import LostEvent
 from raftudp.core.store.commands import RenewTtl
-from tests.gateways.http.memory_store import Pause
+from tests.in_memory_async_client import Pause
 from tests.suites.integration.replicas import wait_until
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 from tests.suites.real_time.client.test_hanging_calls import thread_paused

@@ -25,7 +25,7 @@ from raftudp.client.locks import held_lock, keeper, lock_attempt, presence
 from raftudp.client.requests import Question
 from raftudp.core.store.keys.commands import GrantLease
 from raftudp.formats.wire.client_messages import RENEWALS_MAXIMUM
-from tests.gateways.http.memory_store import MemoryClient, MemoryStore, failing, no_fault
+from tests.in_memory_async_client import MemoryClient, MemoryStore, failing, no_fault
 
 pytestmark = pytest.mark.timeout(120)
 TTL_S = 300

@@ -22,7 +22,7 @@ from raftudp.formats.wire.client_messages import Answer, Request
 from raftudp.formats.wire.codec import decode_request, encode_answer, encode_request
 from raftudp.limits import DATAGRAM_BYTES_LOOPBACK, KIB
 from raftudp.server.replica.received import Origin, ReceivedRequest
-from tests.server.replica.in_memory_cluster import CLUSTER, ELECTION_US, InMemoryCluster
+from tests.in_memory_cluster import CLUSTER, ELECTION_US, InMemoryCluster
 
 ADDRESS = "127.0.0.1:6000"
 """Only a name: nothing is sent to it."""
