@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from typing import Final
 
-FLOOR: Final = 8
+FLOOR: Final = 9
 """The highest level of the previous release. A leader raises its log to it."""
 SERVING_LEVEL: Final = 6
 """From this level on, a log has today's revisions and limits, and a replica serves clients. It does

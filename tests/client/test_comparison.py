@@ -83,7 +83,7 @@ def test_servers_that_can_not_be_compared() -> None:
     assert (found.equal, found.different) == (None, ())
     assert [server.error for server in found.servers] == [
         None,
-        "does not answer. Its version, 0.9.0, may be too old to be compared: update it",
+        "does not answer. Its version, 0.10.0, may be too old to be compared: update it",
         "is empty",
     ]
     progress = begin(FakeCluster(dismissed={"ss-2"}).status())

@@ -1,4 +1,4 @@
-"""A session at a cluster of 0.9.0 below the floor, and at replicas that are older."""
+"""A session at a cluster of 0.10.0 below the floor, and at replicas that are older."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ from tests.client.world import (
 PUT = Put(b"k", b"v")
 
 
-def below_the_floor(version: str = "0.9.0") -> World:
+def below_the_floor(version: str = "0.10.0") -> World:
     world = World(delay_us=(MS, MS))
     world.state.level = FLOOR - 1
     world.change(version=version)
@@ -55,7 +55,7 @@ def test_reads_and_writes_raise_no_level() -> None:
     assert not world.received(admin_wire.Admin)
 
 
-@pytest.mark.parametrize("version", ["0.6.0", "0.7.0", "0.8.0"])
+@pytest.mark.parametrize("version", ["0.6.0", "0.7.0", "0.8.0", "0.9.0"])
 def test_nothing_is_written_before_the_version_is_known(version: str) -> None:
     """The question for it is repeated."""
     world = below_the_floor(version)
@@ -79,12 +79,12 @@ def test_older_replicas_are_named_at_once(operation: ClientOperation) -> None:
     """Nothing is changed. The same session works after they were upgraded."""
     world = below_the_floor("0.6.0")
     for _ in range(3):
-        expect(world.ask(operation, SECOND // 2), NotDone, "runs 0.6.0", "Install 0.9.0")
+        expect(world.ask(operation, SECOND // 2), NotDone, "runs 0.6.0", "Install 0.10.0")
     assert not world.received(admin_wire.Admin) and world.state.machine.get(b"k") is None
     world.run_for(SECOND)
     for replica in world.replicas.values():
         replica.restart()
-        replica.version = "0.9.0"
+        replica.version = "0.10.0"
     assert not isinstance(world.ask(operation), ClientError)
 
 
@@ -93,14 +93,14 @@ def test_older_replicas_are_named_at_once(operation: ClientOperation) -> None:
 )
 def test_older_replicas_are_named_to_a_restore(action: admin_wire.AdminAction) -> None:
     """They can't decode its requests, so it would wait for its whole timeout."""
-    world = below_the_floor("0.8.0")
+    world = below_the_floor("0.9.0")
     world.change(script=for_kind(admin_wire.Admin, lambda _: []))
-    expect(world.ask(Administer(None, action), SECOND // 2), NotDone, "runs 0.8.0")
+    expect(world.ask(Administer(None, action), SECOND // 2), NotDone, "runs 0.9.0")
 
 
 def test_older_replicas_give_a_backup() -> None:
     """Also after the session has refused other calls."""
-    world = below_the_floor("0.8.0")
+    world = below_the_floor("0.9.0")
     world.change(
         script=for_kind(wire.Backup, lambda one: [wire.BackupBlock(one.request, 1, 1, 1, b"x")])
     )
@@ -115,21 +115,21 @@ def test_an_older_follower_fails_no_call(operation: ClientOperation, state: str)
     for seed in range(12):
         world = World(seed=seed)
         old = next(one for one in world.replicas.values() if one.name != one.hint.name)
-        status = old.status(0)._replace(version="0.8.0", state=state)
+        status = old.status(0)._replace(version="0.9.0", state=state)
         if state == CATCHING_UP:
             status = status._replace(leader=wire.LeaderHint("", ""))
-        old.version = "0.8.0"
+        old.version = "0.9.0"
         old.script = for_kind(wire.Status, lambda one, s=status: [s._replace(request=one.request)])
         expect(world.ask(Question(wire.Status(0), old.address)), wire.StatusAnswer)
         assert not isinstance(world.ask(operation), ClientError)
 
 
-@pytest.mark.parametrize("version", ["0.8.0", "0.9.0", "0.9.0+native", "0.10.0"])
+@pytest.mark.parametrize("version", ["0.9.0", "0.10.0", "0.10.0+native", "0.11.0"])
 def test_an_older_follower_stops_no_gateway(version: str) -> None:
     """Unless the leader counts on it."""
-    old = next(iter(World().replicas.values())).status(0)._replace(version="0.8.0")
+    old = next(iter(World().replicas.values())).status(0)._replace(version="0.9.0")
     leader = old._replace(role="leader", version=version)
-    assert (unusable_cluster([leader, old]) is None) == (version == "0.10.0")
+    assert (unusable_cluster([leader, old]) is None) == (version == "0.11.0")
 
 
 def test_an_empty_replica_does_not_know_the_level() -> None:

@@ -106,7 +106,7 @@ class Situation(FakeCluster):
             durability="disk" if "disk" in self.options else "memory",
             cluster=CLUSTER._replace(epoch=int(words.get("epoch", 1))),
             last_log_index=int(words.get("index", 4)),
-            version=words.get("version", "0.10.0"),
+            version=words.get("version", "0.11.0"),
             is_open="closed" not in self.options,
             is_dismissed="removed" in words,
             followers=tuple(

@@ -258,7 +258,7 @@ class FakeCluster:
             last_log_term=2,
             cluster=self.cluster,
             uptime_s=75,
-            version="0.9.0",
+            version="0.10.0",
             membership=self.membership,
             is_dismissed=name in self.dismissed,
             is_open=self.is_open,

@@ -47,7 +47,7 @@ def test_status_of_one_server(capsys: Captured) -> None:
         cluster         000102030405060708090a0b0c0d0e0f
         recovery epoch  1
         up              1m15s
-        version         0.9.0
+        version         0.10.0
         native module   not active
 
         MEMBER  ADDRESS         INSTANCE

@@ -7,8 +7,8 @@ version, which could not apply the command.
 The leader reports both when it opens a session. So a request is needed only for the cluster's first
 use of a state machine, or after an update.
 
-An `Increment` never raises the level, because the operator could then not go back to the previous
-release. It waits only for a question about the level, and fails if that is still too low.
+An `Increment` never raises the level, because a cluster of 0.10.0 could then not go back to 0.9.0.
+It waits only for a question about the level, and fails if that is still too low.
 """
 
 from __future__ import annotations

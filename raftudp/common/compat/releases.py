@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-PREVIOUS: Final = "0.9.0"
+PREVIOUS: Final = "0.10.0"
 RECENT_PROTOCOL: Final = 4
 """The lowest protocol that no release before the previous one says. A replica that says a lower one
 is asked for its version.

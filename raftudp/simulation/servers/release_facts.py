@@ -17,8 +17,8 @@ from raftudp.core.store.commands import (
 from raftudp.core.store.keys.commands import DECLARATIONS, KEYSPACE_OPERATIONS, AdvanceEpoch
 from raftudp.core.store.restores.commands import RESTORE_OPERATIONS
 
-PREVIOUS_CLIENT_NAME: Final = "p3"
-PREVIOUS_VERSION: Final = "0.9.0"
+PREVIOUS_CLIENT_NAME: Final = "p4"
+PREVIOUS_VERSION: Final = "0.10.0"
 PREVIOUS_FLOOR: Final = 8
 """Its leaders raise their logs to this level."""
 PART_BYTES: Final = 768
@@ -90,11 +90,11 @@ _FIELDS: Final = {
     "WriteAnswer": 2,
     "WriteRefused": 5,
 }
-"""The requests and answers of 0.9.0, with the number of their fields."""
+"""The requests and answers of 0.10.0, with the number of their fields."""
 
 
 def as_read(message: Any) -> Any:
-    """A request or answer without the fields that 0.9.0 ignores. None if it lacks the type."""
+    """A request or answer without the fields that 0.10.0 ignores. None if it lacks the type."""
     if isinstance(message, Run):
         return message
     count = _FIELDS.get(type(message).__name__)

@@ -13,11 +13,11 @@ from tests.shell.fakes import FakeCluster
 @pytest.mark.parametrize(
     ("others", "version", "state", "status"),
     [
-        ("0.8.0", "0.8.0", "ready", 503),
-        ("0.8.0+native", "0.10.0", "peers-too-old", 503),
-        ("0.9.0", "0.4.0", "ready", 503),
-        ("0.9.0", "0.10.0", "ready", 200),
-        ("0.10.0", "0.8.0", "returning", 200),
+        ("0.9.0", "0.9.0", "ready", 503),
+        ("0.9.0+native", "0.11.0", "peers-too-old", 503),
+        ("0.10.0", "0.4.0", "ready", 503),
+        ("0.10.0", "0.11.0", "ready", 200),
+        ("0.11.0", "0.9.0", "returning", 200),
     ],
 )
 def test_readiness(
@@ -33,4 +33,4 @@ def test_readiness(
     world.run(http.gateway._check_servers())
     answer = http("GET /readyz")
     assert (answer.status, b"too old" in answer.body) == (status, status == 503)
-    assert ("Install 0.9.0" in http.gateway.version_problem) == (status == 503)
+    assert ("Install 0.10.0" in http.gateway.version_problem) == (status == 503)

@@ -162,7 +162,7 @@ def test_an_old_server_is_not_shut_out(lost: Operator) -> None:
     """The administrator is told which version can recover this cluster."""
     lost["ss-1"].is_outdated = True
     before = lost.marker.read()
-    with pytest.raises(RecoveryError, match=r"ss-1 runs a version before 0\.9\.0"):
+    with pytest.raises(RecoveryError, match=r"ss-1 runs a version before 0\.10\.0"):
         lost.recover()
     assert lost.marker.read() == before and not lost.told
 

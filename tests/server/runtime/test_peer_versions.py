@@ -55,7 +55,7 @@ class Meeting:
         return [addressed.message for addressed in arrivals.addressed_messages]
 
 
-@pytest.mark.parametrize("version", [f"{PREVIOUS}+native", reported_version(), "0.10.0"])
+@pytest.mark.parametrize("version", [f"{PREVIOUS}+native", reported_version(), "0.100.0"])
 def test_messages_wait_for_the_version(version: str) -> None:
     """A lost question is repeated, but not for each message, and not after the answer."""
     meeting = Meeting()

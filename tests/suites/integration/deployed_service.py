@@ -25,8 +25,6 @@ import raftudp
 from raftudp import AsyncClient, Client
 
 CONCURRENCY = 3
-IS_OLD_CLIENT = raftudp.__version__ == "0.9.0"
-"""It has no `concurrency`. Its `update` drops unknown fields, so it only reads the settings."""
 LONG_S = 120
 """A busy machine must not cause a timeout, or end a claim."""
 
@@ -106,9 +104,8 @@ class Service:
             else:
                 client.queue("emails/", OldEmail).put(OldEmail("ada", subject))
             self.report("added", subject=subject, is_new=self.is_new)
-            if not IS_OLD_CLIENT:
-                settings.update("shop", self._counted)
-                self.report("changed", is_new=self.is_new)
+            settings.update("shop", self._counted)
+            self.report("changed", is_new=self.is_new)
         self.report("load ended")
 
     def _counted(self, settings: Any) -> Any:
@@ -118,7 +115,6 @@ class Service:
 
 
 def work_blocking(service: Service, client: Client) -> None:
-    options = {} if IS_OLD_CLIENT else {"concurrency": CONCURRENCY}
     old = client.queue("emails/", OldEmail, ttl=LONG_S)
     new = client.queue("emails-2/", Email, ttl=LONG_S)
 
@@ -126,12 +122,12 @@ def work_blocking(service: Service, client: Client) -> None:
         service.send(job.value)
 
     if not service.is_new:
-        old.work(send, **options)
+        old.work(send, concurrency=CONCURRENCY)
         return
-    thread = Thread(target=old.work, args=(send,), kwargs=options)
+    thread = Thread(target=old.work, args=(send,), kwargs={"concurrency": CONCURRENCY})
     thread.start()
     try:
-        new.work(send, **options)
+        new.work(send, concurrency=CONCURRENCY)
     finally:
         old.stop()
         thread.join()

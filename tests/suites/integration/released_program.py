@@ -99,6 +99,8 @@ def leave_data(client: Client) -> list[tuple[str, str, int]]:
         jobs.put(Mail("failed"))
         jobs.work(lambda _: 1 / 0, until_empty=True)
         jobs.put(Mail("waiting"))
+    if VERSION >= (0, 10):
+        client.increment("hourly", ttl=HOUR_S)
     return items(client)
 
 
@@ -112,6 +114,14 @@ def use_typed_data(client: Client) -> None:
         jobs.retry(job_id)
     jobs.work(lambda job: done.append(job.value.to), until_empty=True)
     assert sorted(done) == ["failed", "waiting"]
+
+
+def use_failure_and_expiring_counter(client: Client) -> None:
+    """Continue with those of `leave_data`. The counter's lease ends."""
+    (failure,) = client.queue("jobs/", Mail).failures()
+    assert "ZeroDivisionError" in failure.reason
+    assert client.increment("hourly") == 2 and client.lifetime("hourly") > HOUR_S / 2
+    client.revoke_lease(client.get("hourly").lease)
 
 
 def use_keys(client: Client) -> None:
@@ -270,6 +280,24 @@ def use_queues(client: Client) -> None:
     assert jobs.counts() == (0, 0, 0) and client.count("sent/") == 1
 
 
+def use_expiring_counters(client: Client) -> None:
+    with client.mirror("rate/") as mirror:
+        assert [client.increment("rate/ann", ttl=ttl) for ttl in (600, HOUR_S)] == [1, 2]
+        mirror.sync()
+        assert mirror["rate/ann"] == b"2" and client.lifetime("rate/ann") <= 600
+    client.revoke_lease(client.get("rate/ann").lease)
+
+
+def use_concurrent_jobs(client: Client) -> None:
+    jobs = client.queue("parallel/", Mail, attempts=1)
+    failing, *_ = [jobs.put(Mail("ann", copies)) for copies in range(4)]
+    jobs.work(lambda job: 1 / job.value.copies, concurrency=2, until_empty=True)
+    assert [(one.id, one.attempts) for one in jobs.failures()] == [(failing, 1)]
+    jobs.retry(failing)
+    jobs.work(lambda _: jobs.stop())
+    assert jobs.counts() == (0, 0, 0)
+
+
 def begin_restore(client: Client) -> None:
     """Send all but the switch. Repeat the block, so that a snapshot has the restore."""
     from raftudp.client.restore_requests import RestoreRequests
@@ -310,6 +338,8 @@ def use_all(client: Client) -> str:
         ((0, 7), use_existing_keys),
         ((0, 9), use_views),
         ((0, 9), use_queues),
+        ((0, 10), use_expiring_counters),
+        ((0, 10), use_concurrent_jobs),
         ((0, 1), fill_the_store),
     ):
         if since <= VERSION:

@@ -117,7 +117,7 @@ def test_no_job_overlaps_or_fails_and_no_field_is_lost(
         deployment.start(f"new-{style}")
         deployment.stop(f"old-{style}", CONCURRENCY)
     deployment.start("last")
-    deployment.stop("released", 1)
+    deployment.stop("released", CONCURRENCY)
 
     settings = client.view("settings/", Settings)
     settings.update("shop", lambda old: replace(old, timeout_s=0.5))

@@ -15,7 +15,6 @@ from tests.suites.released.sources import TOO_OLD
 
 pytestmark = pytest.mark.timeout(300)
 OLD = "ss-0"
-WITHOUT_THE_LEVEL = "0.7.0"
 
 
 @pytest.fixture
@@ -31,8 +30,8 @@ def cluster(release: str, tmp_path: Path) -> Iterator[RealCluster]:
         yield cluster
 
 
-@pytest.mark.parametrize("release", [WITHOUT_THE_LEVEL, TOO_OLD])
-def test_it_is_named_and_not_ready_until_it_is_upgraded(release: str, cluster: RealCluster) -> None:
+@pytest.mark.parametrize("release", ["0.7.0", TOO_OLD])
+def test_it_is_named_and_not_ready_until_it_is_upgraded(cluster: RealCluster) -> None:
     """Then it gets the data."""
     with cluster.client(timeout=TIMEOUT_S) as client:
 
@@ -46,13 +45,10 @@ def test_it_is_named_and_not_ready_until_it_is_upgraded(release: str, cluster: R
         def shell(*words: str) -> str:
             return python_of(NEW, cluster, "-m", "raftudp", *words, status=None)
 
-        if release == WITHOUT_THE_LEVEL:
-            wait_until(lambda: client.explain().cause == "member-outdated")
-            wait_until(lambda: f"Upgrade {OLD} before" in shell("why"))
-            wait_until(lambda: '"state": "outdated"' in shell("status", OLD, "--json"))
-            wait_until(lambda: f"Upgrade {OLD} before" in shell("level"))
-        else:
-            wait_until(lambda: f"ignores {OLD}, because it runs a version before" in shell("why"))
+        wait_until(lambda: client.explain().cause == "member-outdated")
+        wait_until(lambda: f"Upgrade {OLD} before" in shell("why"))
+        wait_until(lambda: '"state": "outdated"' in shell("status", OLD, "--json"))
+        wait_until(lambda: f"Upgrade {OLD} before" in shell("level"))
         cluster.kill(OLD)
         start(cluster, NEW, OLD)
         wait_for_voters(client, *cluster.names)

@@ -14,7 +14,13 @@ from raftudp.feature_level import FLOOR
 from raftudp.operations.administration.member_backup import MachineChoice, back_up_directory
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.commands import call
-from tests.suites.integration.released_program import HOUR_S, LARGE, items, use_typed_data
+from tests.suites.integration.released_program import (
+    HOUR_S,
+    LARGE,
+    items,
+    use_failure_and_expiring_counter,
+    use_typed_data,
+)
 from tests.suites.integration.released_version import NEW, cluster_of, python_of, run_program, start
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
 from tests.suites.released.sources import RELEASES
@@ -61,6 +67,8 @@ def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Pa
             assert items(client) == written
             assert client.put("new", "").revision > max(item[2] for item in written)
             assert "0.3.0" not in since or (client.lifetime("expiring") or 0) > HOUR_S / 2
+            if "0.10.0" in since:
+                use_failure_and_expiring_counter(client)
             assert client.leases() == ([7] if "0.5.0" in since else [])
             start(cluster, NEW, "ss-2")
             for name, now in wait_for_voters(client, *cluster.names).items():

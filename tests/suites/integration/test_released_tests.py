@@ -18,42 +18,29 @@ from tests.suites.integration.replicas import ROOT, clean_environment
 from tests.suites.released.sources import PREVIOUS, unpack
 
 FILES = {
-    "client": "calls drivers imports results wrong_arguments",
+    "client": "calls drivers imports results typed_updates typed_writes wrong_arguments",
     "shell": "*",
+    "suites/features": """
+        administration clients counters encryption fixtures introspection mirror_sync queues shell
+        subcommands typed_values up
+    """,
     "suites/real_time": "live_status shell_signals",
     "suites/real_time/client": """
-        abandoned_locks elected_workers event_loops hanging_calls lock_calls mirrors timeouts
+        abandoned_locks elected_workers event_loops hanging_calls lock_calls mirrors
+        shared_lock_objects timeouts
     """,
     "suites/integration": """
         blocks clients default_connection env_files expiring_keys forks gevent lease_calls manual
-        many_keys one_program queues reads shell_command shell_faults shell_revisions shell_terminal
-        subclasses typed_values watches
+        many_keys one_program pytest_plugin queue_command reads replaced_clusters shell_command
+        shell_faults shell_revisions shell_terminal subclasses watches
     """,
 }
 """By folder. The other files test internal parts or replicas, or mostly wait for timeouts."""
 FAKE_REPLICAS = "tests/client/world.py"
 """Today's file is used. The old one may speak a protocol that clients no longer support."""
-MOVED: dict[str, dict[str, str]] = {
-    "0.9.0": {'setattr(calls, "monotonic_us",': 'setattr(client, "_raftudp_now_s",'},
-}
+MOVED: dict[str, dict[str, str]] = {}
 """By release: replacements in the old tests, for internal names that were moved or deleted."""
-EXCEPTIONS: dict[str, dict[str, str]] = {
-    "0.9.0": {
-        **dict.fromkeys(
-            (
-                f"shell/test_quoting.py::test_the_advised_line_stores_what_was_meant[{beginning}"
-                for beginning in ('submit transaction "', 'put j "say', "put j '{")
-            ),
-            "expects a fault: a value was stored without its inner quotes",
-        ),
-        "suites/integration/test_blocks.py::test_a_decorator_refuses_what_it_cannot_cover": (
-            "expects a fault: a plain function that returned a generator raised after its writes"
-        ),
-        "suites/integration/test_queues.py::test_only_failures_are_logged": (
-            "expects a fault: a job that did not fit the type was put aside without its attempts"
-        ),
-    },
-}
+EXCEPTIONS: dict[str, dict[str, str]] = {}
 """By release: the tests that are not run (`client/test_x.py::test_y`), each with its reason."""
 RETRIES = 2
 """For all tests together. Nobody can repair a released test that fails by chance."""

@@ -11,7 +11,7 @@ import pytest
 
 from raftudp import Client, NotDone, OutcomeUnknown, Watch
 from raftudp.client import counting
-from raftudp.feature_level import COUNTERS, FLOOR
+from raftudp.feature_level import FLOOR
 from raftudp.operations.administration import backup_file
 from tests.suites.integration.cluster_status import wait_for_voters
 from tests.suites.integration.http_gateway.callers import Http
@@ -29,8 +29,10 @@ from tests.suites.integration.released_version import (
     stop,
 )
 from tests.suites.integration.replicas import (
+    STABLE_LEADER,
     TIMEOUT_S,
     RealCluster,
+    until_timeout,
     wait_until,
 )
 from tests.suites.integration.writers import Writers, check_nothing_lost
@@ -72,13 +74,31 @@ def use(cluster: RealCluster, client: Client, watch: Watch, lease: int) -> None:
         assert new.increment("uses") + 1 == client.increment("uses")
 
 
+def level_of(client: Client) -> int:
+    """A replica reports it only a moment after its start."""
+    return next(level for _ in until_timeout() if (level := client.feature_level().level))
+
+
+def restart_with_previous(cluster: RealCluster, client: Client) -> None:
+    """The cluster stays below the floor. One that the previous release creates has the floor."""
+    wait_for_voters(client, *cluster.names)
+    cluster.end()
+    start(cluster, PREVIOUS, *cluster.names)
+    wait_for_voters(client, *cluster.names)
+    assert level_of(client) < FLOOR
+
+
 @pytest.mark.parametrize("durability", ["memory", "disk"])
 def test_update_and_back(durability: str, tmp_path: Path) -> None:
     """Clients of both versions write meanwhile. Datagrams are lost, doubled and reordered. Each
-    version leads as a minority and as a majority, and a leader of each is killed.
+    version leads as a minority and as a majority, and a leader of each is killed. The cluster with
+    disks begins below the floor, and goes back after its level has risen.
     """
-    cluster = cluster_of(PREVIOUS, durability, tmp_path, drawn_faults=FAULTS)
+    creator = TOO_OLD if durability == "disk" else PREVIOUS
+    cluster = cluster_of(creator, durability, tmp_path, drawn_faults=FAULTS)
     with cluster, cluster.client(timeout=LONG_TIMEOUT_S) as client:
+        if creator == TOO_OLD:
+            restart_with_previous(cluster, client)
         wait_for_voters(client, *cluster.names)
         lease = client.grant_lease(600).id
         with (
@@ -87,6 +107,7 @@ def test_update_and_back(durability: str, tmp_path: Path) -> None:
             client.watch("large", timeout=LONG_TIMEOUT_S) as watch,
         ):
             watch.read()
+            use(cluster, client, watch, lease)
             for release in (NEW, PREVIOUS):
                 for name in cluster.names:
                     if name == "ss-1":
@@ -102,14 +123,15 @@ def test_update_and_back(durability: str, tmp_path: Path) -> None:
                     writers.wait_for_more(30, TIMEOUT_S)
                     assert client.compare().equal
                     check_all_understood(cluster)
+        assert level_of(client) == FLOOR
         check_all_done(client, writers)
         check_all_done(client, released.writers)
 
 
-def test_counters_use_their_command_once_the_level_is_raised(
+def test_only_a_new_leader_raises_the_level_to_the_floor(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The client keeps running. The data is that of the previous release."""
+    """New clients and followers work below it. Then a running client counts without reads."""
 
     def reads_for(number: int) -> int:
         reads.clear()
@@ -119,17 +141,20 @@ def test_counters_use_their_command_once_the_level_is_raised(
     reads, get = [], Client.get
     monkeypatch.setattr(Client, "get", lambda *a, **options: reads.append(a) or get(*a, **options))
     monkeypatch.setattr(counting, "ASK_LEVEL_AGAIN_S", 0)
-    cluster = cluster_of(PREVIOUS, "disk", tmp_path, 1)
+    cluster = cluster_of(TOO_OLD, "disk", tmp_path, options=STABLE_LEADER)
     with cluster, cluster.client(timeout=LONG_TIMEOUT_S) as client:
-        assert reads_for(1)
-        roll(cluster, client, NEW)
-        assert reads_for(2) and client.feature_level().level == FLOOR
-        with cluster.client(timeout=LONG_TIMEOUT_S) as operator:
-            operator.raise_feature_level()
-        assert not reads_for(3)
-        roll(cluster, client, NEW)
-        assert not reads_for(4) and client.lifetime("n")
-        assert client.feature_level().level == COUNTERS
+        restart_with_previous(cluster, client)
+        new = min({*cluster.names} - {cluster.leader(client)})
+        roll(cluster, client, NEW, new)
+        assert reads_for(1) and reads_for(2)
+        wait_until(lambda: client.get("n") in client.store(new).items)
+        assert level_of(client) < FLOOR
+        make_leader(cluster, client, new)
+        assert client.lifetime("n")  # a leader answers only after it has raised the level
+        assert not reads_for(3) and client.lifetime("n")
+        wait_until(lambda: level_of(client) == FLOOR)
+        assert client.compare().equal
+        check_all_understood(cluster)
 
 
 @contextmanager
@@ -178,7 +203,7 @@ def test_a_rollout_that_skips_a_release_stops(durability: str, tmp_path: Path) -
         assert client.compare().equal
         if durability == "disk":
             stop(cluster, "ss-2")
-            start(cluster, "0.7.0", "ss-2")  # it lacks the level of the directory
+            start(cluster, TOO_OLD, "ss-2")  # it lacks the level of the directory
             assert cluster.wait_until_ended("ss-2") == 2
             assert "run the version that wrote it, or a later one" in cluster.log("ss-2")
 

@@ -82,6 +82,7 @@ def draw(random: Random, machine: ReplicatedState) -> Any:
     newer = (
         k.PlainPut(key, value),
         k.GrantLease(lease, 1_000),
+        k.Increment(key, choice((1, -7, 9 * 10**17)), *choice(((0, 0), (lease, 1_000)))),
         *(draw_txn(random, 1) for _ in range(3)),
     )
     rare = (

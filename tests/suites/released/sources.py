@@ -16,6 +16,7 @@ COMMITS = {
     "0.7.0": "8415dc2a",
     "0.8.0": "c7c28925",
     "0.9.0": "8eacce50",
+    "0.10.0": "796795cf",
 }
 RELEASES = tuple(COMMITS)
 PREVIOUS = RELEASES[-1]
