@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import NamedTuple
+from typing import IO, NamedTuple
 
 from raftudp import native
 from raftudp.common.clock import monotonic_s
@@ -120,14 +120,7 @@ class ReplicaProcesses:
         if self.is_running(name):
             raise RaftudpError(f"{name} is already running, as process {self._processes[name].pid}")
         with replica.log_file.open("ab") as log:
-            self._processes[name] = subprocess.Popen(  # noqa: S603 (our own program)
-                self._command(replica),
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                env=_environment(),
-                start_new_session=True,  # only the shell handles Ctrl-C in the terminal
-            )
+            self._processes[name] = start_process(self._command(replica), log, _environment())
         self._killed.discard(name)
         self._partition.include(name, self._processes[name])
 
@@ -306,6 +299,20 @@ class ReplicaProcesses:
     def end_at_once(self) -> None:
         self._call(lambda: self._kill(list(self._processes)))
         self._thread.shutdown()
+
+
+def start_process(
+    command: Sequence[str], log: IO[bytes], environment: dict[str, str]
+) -> subprocess.Popen[bytes]:
+    """Start a replica without input, and with all output in `log`."""
+    return subprocess.Popen(  # noqa: S603 (our own program)
+        command,
+        stdin=subprocess.DEVNULL,
+        stdout=log,
+        stderr=log,
+        env=environment,
+        start_new_session=True,  # only the shell handles Ctrl-C in the terminal
+    )
 
 
 def import_path_options() -> tuple[str, ...]:

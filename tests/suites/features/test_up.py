@@ -9,6 +9,8 @@ import pytest
 from tests.suites.integration.http_gateway.callers import Http
 from tests.suites.integration.up_process import DEADLINE_S, files_left, run_up, started_up
 
+pytestmark = pytest.mark.usefixtures("real_commands")
+
 
 @pytest.mark.every_python
 def test_etcd_s_api_is_open_and_has_the_same_keys(tmp_path: Path) -> None:

@@ -15,6 +15,7 @@ import tempfile
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import asdict
 from datetime import datetime
 from functools import cache
@@ -27,8 +28,10 @@ from raftudp.client.requests import ClientOperation
 from raftudp.client.steps import AdminSteps
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.cluster_creation import create_cluster
+from raftudp.operations.local.partition import Partition
 from raftudp.server.runtime.stopping.parent_death_signal import PARENT_VARIABLE
 from raftudp.system.marker.file_marker import FileMarker
+from tests.suites.fork_server import LAUNCHER, StartedProcess
 from tests.suites.integration.relay import DrawnFaults, RelayConfiguration
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -90,19 +93,30 @@ def is_free(port: int, kind: socket.SocketKind = socket.SOCK_DGRAM) -> bool:
 class RealCluster:
     """Replicas `ss-0`, `ss-1`, ... as processes of `raftudp serve`.
 
+    This is the harness for tests with real processes. Beyond what users get from `LocalCluster`,
+    it has options for the replicas, other releases, further members, other hosts, and parsed logs.
     With `drawn_faults`, all messages pass a relay.
     """
 
     def __init__(
         self,
         directory: Path,
-        replicas: int,
+        replicas: int | Mapping[str, str],
         drawn_faults: DrawnFaults | None = None,
         options: Sequence[str] = (),
         disks: Mapping[str, Path] | None = None,
         host: str = "127.0.0.1",
+        *,
+        listen: Mapping[str, str] | None = None,
+        on_host: Callable[..., list[str]] | None = None,
     ) -> None:
-        """`disks`: the data directories of the replicas that have one. `host`: their address."""
+        """`replicas`: how many run on free ports of `host`, or the `HOST:PORT` of each by name.
+
+        `disks`: the data directories of the replicas that have one. `listen`: for those that listen
+        on another address than their own. `on_host(name, *words)`: the command that runs `words` on
+        the host of a replica, if this process can't reach it.
+        """
+        self._on_host = on_host
         self._host = host
         self.directory = directory
         self._disks = {} if disks is None else disks
@@ -111,15 +125,14 @@ class RealCluster:
         self.sources: dict[str, Path] = {}
         """The source folder of each replica that runs another version of raftudp."""
         self._options = options
-        self.names = [f"ss-{i}" for i in range(replicas)]
+        if isinstance(replicas, int):
+            replicas = self._free_addresses([f"ss-{number}" for number in range(replicas)])
+        self.addresses = dict(replicas)
+        self.names = list(replicas)
         """The first members. `add` starts further replicas."""
-        ports = free_ports(2 * replicas)
-        self._ports = dict(zip(self.names, ports, strict=False))
-        public = ports[replicas:] if drawn_faults is not None else ports
-        self.addresses = {
-            name: f"{host}:{port}" for name, port in zip(self.names, public, strict=False)
-        }
-        self.http = dict(zip(self.names, free_ports(replicas, socket.SOCK_STREAM), strict=True))
+        self._listen = (listen or {}) if drawn_faults is None else self._free_addresses(self.names)
+        http_ports = free_ports(len(replicas), socket.SOCK_STREAM)
+        self.http = dict(zip(self.names, http_ports, strict=True))
         """The HTTP port of each replica on the loopback address."""
         self.key_file = directory / "key"
         self.key_file.write_text(secrets.token_hex(32) + "\n")
@@ -127,9 +140,13 @@ class RealCluster:
         self.marker = FileMarker(self.marker_file)
         self._weather = drawn_faults
         self._relay: subprocess.Popen[bytes] | None = None
-        self._processes: dict[str, subprocess.Popen[bytes]] = {}
+        self._processes: dict[str, StartedProcess] = {}
         self.started_s: dict[str, float] = {}
         """The last start of each process in seconds since the epoch, as in the logs."""
+
+    def _free_addresses(self, names: Sequence[str]) -> dict[str, str]:
+        ports = free_ports(len(names))
+        return {name: f"{self._host}:{port}" for name, port in zip(names, ports, strict=True)}
 
     def __enter__(self) -> RealCluster:
         try:
@@ -137,15 +154,7 @@ class RealCluster:
                 self._start_relay(self._weather)
             for name in self.names:
                 self.start(name)
-            with self.client() as client:
-                self._create(client)
-                if self._relay is None:  # the creation needs only a majority
-                    wait_until(
-                        lambda: all(
-                            report.answer and report.answer.state == "ready"
-                            for report in client.status()
-                        )
-                    )
+            self._create()
         except BaseException:
             self.end()
             raise
@@ -154,20 +163,39 @@ class RealCluster:
     def __exit__(self, *_: object) -> None:
         self.end()
 
-    def _create(self, client: Client) -> None:
-        """The version of the first replica creates the cluster, and writes the marker."""
-        if (source := self.sources.get(self.names[0])) is None:
-            servers = list(self.addresses.items())
-            create_cluster(servers, self.marker, AdminSteps(client), CommandSettings(CREATION_S))
+    def _create(self) -> None:
+        if self._on_host is not None:
+            self._run_init()
             return
-        command = [sys.executable, "-m", "raftudp", "init", "--servers", self.servers]
+        with self.client() as client:
+            if self.sources.get(self.names[0]) is not None:
+                self._run_init()
+            else:
+                servers, settings = list(self.addresses.items()), CommandSettings(CREATION_S)
+                create_cluster(servers, self.marker, AdminSteps(client), settings)
+            if self._relay is None:  # the creation needs only a majority
+                wait_until(
+                    lambda: all(
+                        report.answer and report.answer.state == "ready"
+                        for report in client.status()
+                    )
+                )
+
+    def _command(self, name: str, *words: str) -> list[str]:
+        """`raftudp WORDS` on the host of this replica."""
+        command = [sys.executable, "-m", "raftudp", *words]
+        return command if self._on_host is None else self._on_host(name, *command)
+
+    def _run_init(self) -> None:
+        """The version of the first replica creates the cluster, and writes the marker."""
+        source = self.sources.get(self.names[0])
+        command = self._command(self.names[0], "init", "--servers", self.servers)
         command += ["--marker", str(self.marker_file), "--key-file", str(self.key_file)]
         # Its output must not get into the results that a benchmark prints.
         subprocess.check_output(command, cwd=source, env=clean_environment(), timeout=CREATION_S)
 
     def _start_relay(self, drawn_faults: DrawnFaults) -> None:
-        public = [int(address.rpartition(":")[2]) for address in self.addresses.values()]
-        ports = dict(zip(public, self._ports.values(), strict=True))
+        ports = {_port(self.addresses[name]): _port(self._listen[name]) for name in self.names}
         self._relay = subprocess.Popen(
             [
                 sys.executable,
@@ -198,9 +226,8 @@ class RealCluster:
     def add(self, name: str) -> None:
         """Start a replica that the others do not know yet. This is not possible with a relay."""
         assert self._relay is None, "the relay has ports for the first members only"
-        (port,), (http,) = free_ports(1), free_ports(1, socket.SOCK_STREAM)
-        self._ports[name], self.http[name] = port, http
-        self.addresses[name] = f"{self._host}:{port}"
+        self.addresses.update(self._free_addresses([name]))
+        (self.http[name],) = free_ports(1, socket.SOCK_STREAM)
         self.names.append(name)
         self.start(name)
 
@@ -211,24 +238,18 @@ class RealCluster:
         """
         disk = self._disks.get(name)
         options = [*self._options, *([] if disk is None else ["--data-directory", str(disk)])]
+        command = self._command(
+            name,
+            *("serve", "--name", name, "--listen", self._listen.get(name, self.addresses[name])),
+            *("--servers", servers or self.servers, "--marker", str(self.marker_file)),
+            *("--key-file", str(self.key_file), "--log-format", "json"),
+            *("--http", f"127.0.0.1:{self.http[name]}", *options),
+        )
+        environment = {**replica_environment(), **self.environment}
+        source = self.sources.get(name)  # `-m` looks in the working directory first
         self.started_s[name] = time.time()
         with (self.directory / f"{name}.log").open("ab") as log:
-            self._processes[name] = subprocess.Popen(
-                [
-                    *(sys.executable, "-m", "raftudp", "serve", "--name", name),
-                    *("--listen", f"{self._host}:{self._ports[name]}", "--servers"),
-                    *(servers or self.servers, "--marker", str(self.marker_file)),
-                    *("--key-file", str(self.key_file), "--log-format", "json"),
-                    *("--http", f"127.0.0.1:{self.http[name]}", *options),
-                ],
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                cwd=self.sources.get(name),  # where `-m` looks first
-                env={**replica_environment(), **self.environment},
-                # as with `raftudp up`: the kernel shares the processors out by session
-                start_new_session=True,
-            )
+            self._processes[name] = LAUNCHER.start(command, log, environment, source)
 
     def wait_until_started(self) -> None:
         """Wait until each running process has its address and its instance ID."""
@@ -245,6 +266,32 @@ class RealCluster:
         process.send_signal(signal.SIGKILL)
         process.wait()
 
+    def pause(self, name: str) -> None:
+        """Suspend the process until `resume`."""
+        self._processes[name].send_signal(signal.SIGSTOP)
+
+    def resume(self, name: str) -> None:
+        self._processes[name].send_signal(signal.SIGCONT)
+
+    @contextmanager
+    def cut_off(self, *names: str) -> Iterator[None]:
+        """Each of these replicas hears no other one. Clients still reach all of them."""
+        processes = dict(self._processes)
+        partition = Partition({name: _port(self.addresses[name]) for name in processes})
+        partition.change([[name] for name in names], processes)
+        try:
+            yield
+        finally:
+            partition.change([], processes)
+
+    def running(self) -> list[str]:
+        """The replicas that were started and not killed or stopped, including paused ones."""
+        return [name for name in self.names if name in self._processes]
+
+    def ended(self) -> list[str]:
+        """Those of them that have ended by themselves."""
+        return [name for name, process in self._processes.items() if process.poll() is not None]
+
     def terminate(self, *names: str) -> None:
         """Send SIGTERM to all of them at once."""
         for name in names:
@@ -256,7 +303,7 @@ class RealCluster:
         del self._processes[name]
         return status
 
-    def process(self, name: str) -> subprocess.Popen[bytes]:
+    def process(self, name: str) -> StartedProcess:
         """The running process of a replica."""
         return self._processes[name]
 
@@ -278,15 +325,34 @@ class RealCluster:
                     return answer.name
         raise AssertionError("no leader")
 
+    def last_elected(self) -> str:
+        """The running instance that has won the latest term, according to the logs.
+
+        It may have lost its followers since then.
+        """
+        for _ in until_timeout():
+            lives = {name: self.life(name, "become_leader") for name in self.running()}
+            if won := {line["term"]: name for name, lines in lives.items() for line in lines}:
+                return won[max(won)]
+        raise AssertionError("no leader")
+
+    def elections(self) -> dict[int, str]:
+        """The winner of each term, according to the logs."""
+        won: dict[int, str] = {}
+        for name in self.names:
+            for term in (line["term"] for line in self.lines(name, "become_leader")):
+                assert won.setdefault(term, name) == name, f"two leaders of term {term}"
+        return won
+
     def log(self, name: str) -> str:
         """The log of a replica, from all its processes."""
         return (self.directory / f"{name}.log").read_text()
 
-    def lines(self, name: str, event: str) -> list[dict[str, Any]]:
-        """The log lines with this event."""
+    def lines(self, name: str, *events: str) -> list[dict[str, Any]]:
+        """The log lines with one of these events."""
         logged = [line for line in self.log(name).splitlines(keepends=True) if line.startswith("{")]
         told = [json.loads(line) for line in logged if line.endswith("\n")]
-        return [line for line in told if line["event"] == event]
+        return [line for line in told if line["event"] in events]
 
     def life(self, name: str, event: str) -> list[dict[str, Any]]:
         """The log lines with this event, from the latest instance of the process that was started
@@ -317,6 +383,10 @@ class RealCluster:
             self._relay.kill()
             self._relay.communicate()
             self._relay = None
+
+
+def _port(address: str) -> int:
+    return int(address.rpartition(":")[2])
 
 
 def clean_environment() -> dict[str, str]:

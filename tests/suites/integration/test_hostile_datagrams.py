@@ -26,6 +26,8 @@ from raftudp.limits import DATAGRAM_BYTES_MAXIMUM
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, until_timeout
 from tests.suites.integration.writers import Writers, check_nothing_lost
 
+pytestmark = pytest.mark.usefixtures("real_commands")
+
 ROUNDS = 40
 EACH = 12
 """Datagrams of each kind in one round."""

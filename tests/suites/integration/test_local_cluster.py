@@ -14,6 +14,8 @@ from raftudp import ConfigurationError, LocalCluster, RaftudpError
 from tests.suites.integration.replicas import wait_until
 from tests.suites.integration.up_process import environment, replicas_of, wait_until_gone
 
+pytestmark = pytest.mark.usefixtures("real_commands")
+
 pytest_plugins = ["raftudp.testing"]
 
 PROGRAM = """

@@ -7,7 +7,6 @@ may be served afterwards.
 from __future__ import annotations
 
 import re
-import signal
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
@@ -162,7 +161,7 @@ def test_a_paused_leader_of_the_old_epoch(tmp_path: Path) -> None:
         survivor, victim = [name for name in cluster.names if name != straggler]
         held_by(client, survivor, before[straggler].commit_index)
         cluster.kill(victim)
-        cluster.process(straggler).send_signal(signal.SIGSTOP)
+        cluster.pause(straggler)
         pending = pool.submit(client.put, "pending", "1")
         with cluster.client_of(straggler, timeout=LONG_S) as early:
             asked = [pool.submit(early.get, "a"), pool.submit(early.put, "early", "1")]
@@ -180,7 +179,7 @@ def test_a_paused_leader_of_the_old_epoch(tmp_path: Path) -> None:
             wait_for_voters(client, survivor, victim, not_as=gone)
             client.put("a", "2")
             assert (client.epoch, epochs) == (2, [2])
-            cluster.process(straggler).send_signal(signal.SIGCONT)
+            cluster.resume(straggler)
             after = wait_for_voters(client, *cluster.names, not_as=gone)
             assert {one.cluster.epoch for one in after.values() if one.cluster} == {2}
             assert value_of(asked[0]) in {b"2", None}, "data of the old epoch was served"

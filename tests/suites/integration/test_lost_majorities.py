@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import signal
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -24,7 +23,7 @@ def test_an_addition_that_outlives_its_leader_is_done(tmp_path: Path) -> None:
         cluster.kill("ss-2")
         leader = cluster.leader(client)
         (other,) = {"ss-0", "ss-1"} - {leader}
-        cluster.process(other).send_signal(signal.SIGSTOP)
+        cluster.pause(other)
         with ThreadPoolExecutor(1) as pool:
             added = pool.submit(client.add_member, "ss-2", timeout=60.0)
             with cluster.client_of(leader) as observer:
@@ -32,7 +31,7 @@ def test_an_addition_that_outlives_its_leader_is_done(tmp_path: Path) -> None:
                     report = answers(observer).get(leader)
                     if report is not None and report.role != "leader":
                         break
-            cluster.process(other).send_signal(signal.SIGCONT)
+            cluster.resume(other)
             assert isinstance(added.result(), Administered)
         wait_until(
             lambda: (

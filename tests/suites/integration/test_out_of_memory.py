@@ -15,6 +15,8 @@ from raftudp import Client, NotDone
 from raftudp.diagnosis.stopped_machine import stopped_machine
 from raftudp.testing import LocalCluster
 
+pytestmark = pytest.mark.usefixtures("real_commands")
+
 PAD = """
 import os, sys
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -61,12 +60,12 @@ def test_a_put_after_a_recovery_gets_no_revision_of_a_lost_write(
     """So no transaction overwrites a value that it has never seen. The others are still missing."""
     survivor = next(name for name in cluster.names if name != cluster.leader(client))
     others = [name for name in cluster.names if name != survivor]
-    cluster.process(survivor).send_signal(signal.SIGSTOP)
+    cluster.pause(survivor)
     # Its socket still takes datagrams, so the first ones of these writes may not be lost.
     lost = [client.put("a", bytes(50_000)).revision for _ in range(300)]
     for name in others:
         cluster.kill(name)
-    cluster.process(survivor).send_signal(signal.SIGCONT)
+    cluster.resume(survivor)
     recover(cluster, survivor, *(f"--gone={name}" for name in others))
     with cluster.client(timeout=TIMEOUT_S) as fresh:
         assert all(item.revision < lost[-1] for item in fresh.list())

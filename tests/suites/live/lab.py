@@ -20,9 +20,13 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import asdict
+from pathlib import Path
+from typing import Any
 
 from tests.suites.integration.relay import DrawnFaults
-from tests.suites.integration.replicas import ROOT
+from tests.suites.integration.replicas import ROOT, RealCluster
+
+PORT = 6000
 
 SIOCETHTOOL = 0x8946
 ETHTOOL_STXCSUM = 0x17
@@ -76,6 +80,11 @@ class Lab:
     def command(self, host: str, *words: str) -> list[str]:
         """The command that runs `words` on a host, as the same process."""
         return ["ip", "netns", "exec", namespace_of(host), *words]
+
+    def cluster(self, hosts: list[str], directory: Path, **options: Any) -> RealCluster:
+        """One replica on each of these hosts, with the name of its host."""
+        addresses = {host: f"{self.addresses[host]}:{PORT}" for host in hosts}
+        return RealCluster(directory, addresses, on_host=self.command, **options)
 
     # ---- faults
 

@@ -12,8 +12,8 @@ from collections import Counter
 from collections.abc import Callable
 
 from tests.suites.integration.relay import DrawnFaults
+from tests.suites.integration.replicas import RealCluster
 from tests.suites.live.lab import Lab
-from tests.suites.live.replicas import LiveCluster
 
 HELD_S = (0.6, 2.2)
 """The duration of a fault."""
@@ -27,7 +27,7 @@ EMPTY_RETURN_SHARE = 0.5
 class Nemesis:
     """Causes faults in a cluster for a while."""
 
-    def __init__(self, lab: Lab, cluster: LiveCluster, clients: list[str], seed: int) -> None:
+    def __init__(self, lab: Lab, cluster: RealCluster, clients: list[str], seed: int) -> None:
         self._lab = lab
         self._cluster = cluster
         self._clients = clients
@@ -91,17 +91,19 @@ class Nemesis:
 
     def _kill(self) -> None:
         self.struck["kill"] += 1
-        leader = self._cluster.leader()
-        victim = leader if self._random.random() < 0.5 else self._random.choice(self._living())
+        leader = self._cluster.last_elected()
+        victim = (
+            leader if self._random.random() < 0.5 else self._random.choice(self._cluster.running())
+        )
         self._cluster.kill(victim)
         if self._random.random() < EMPTY_RETURN_SHARE:
             self._cluster.start(victim)
 
     def _pause(self) -> Callable[[], None]:
-        return self._pause_one(self._random.choice(self._living()))
+        return self._pause_one(self._random.choice(self._cluster.running()))
 
     def _pause_leader(self) -> Callable[[], None]:
-        return self._pause_one(self._cluster.leader())
+        return self._pause_one(self._cluster.last_elected())
 
     def _pause_one(self, victim: str) -> Callable[[], None]:
         self._cluster.pause(victim)
@@ -111,7 +113,7 @@ class Nemesis:
 
     def _cut_off(self) -> None:
         """Cut the link between one server and all others. Clients may still reach both sides."""
-        self._part([self._random.choice(self._living())], self._cluster.names)
+        self._part([self._random.choice(self._cluster.running())], self._cluster.names)
 
     def _split(self) -> None:
         """Split the cluster into two groups, with the leader in the smaller one and clients in
@@ -119,7 +121,7 @@ class Nemesis:
 
         Clients in the smaller group must not read old data from the deposed leader.
         """
-        leader = self._cluster.leader()
+        leader = self._cluster.last_elected()
         others = [name for name in self._cluster.names if name != leader]
         some = self._random.sample(self._clients, len(self._clients) // 2)
         with_leader = self._random.sample(others, len(self._cluster.names) // 2 - 1)
@@ -137,12 +139,12 @@ class Nemesis:
 
     def _deafen_leader(self) -> None:
         """The leader receives nothing from the servers, but they receive its messages."""
-        leader = self._cluster.leader()
+        leader = self._cluster.last_elected()
         self._lab.cut(leader, [name for name in self._cluster.names if name != leader])
 
     def _mute_leader(self) -> None:
         """No server receives messages of the leader, but it receives theirs."""
-        leader = self._cluster.leader()
+        leader = self._cluster.last_elected()
         for name in self._cluster.names:
             if name != leader:
                 self._lab.cut(name, [leader])
@@ -166,6 +168,3 @@ class Nemesis:
         for receivers, senders in ((one, other), (other, one)):
             for receiver in receivers:
                 self._lab.cut(receiver, senders)
-
-    def _living(self) -> list[str]:
-        return [name for name in self._cluster.names if name in self._cluster.alive]

@@ -12,12 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.suites.integration.replicas import until_timeout
+from tests.suites.integration.replicas import RealCluster
 from tests.suites.live.checking import check_linearizable
 from tests.suites.live.clients import ClientProcess, Plan
-from tests.suites.live.lab import Lab, namespace_of, why_not
+from tests.suites.live.lab import Lab, why_not
 from tests.suites.live.nemesis import Nemesis
-from tests.suites.live.replicas import LiveCluster
 
 CLIENT_HOSTS = ["c-0", "c-1"]
 THREADS = 4
@@ -40,8 +39,7 @@ class Run:
         names = [f"ss-{number}" for number in range(replicas)]
         with ExitStack() as stack:
             self.lab = lab = stack.enter_context(Lab([*names, *CLIENT_HOSTS]))
-            self.cluster = cluster = stack.enter_context(LiveCluster(lab, names, directory))
-            cluster.create_cluster(CLIENT_HOSTS[0])
+            self.cluster = cluster = stack.enter_context(lab.cluster(names, directory))
             clients = [
                 stack.enter_context(ClientProcess(lab, host, plan(cluster, number, seed)))
                 for number, host in enumerate(CLIENT_HOSTS)
@@ -62,7 +60,7 @@ class Run:
         )
 
 
-def plan(cluster: LiveCluster, number: int, seed: int) -> Plan:
+def plan(cluster: RealCluster, number: int, seed: int) -> Plan:
     """The plan for the clients on the host with this number."""
     return Plan(
         first_process=100 * number,
@@ -88,7 +86,11 @@ def check_something_happened(run: Run) -> None:
 
 @pytest.mark.parametrize(
     ("replicas", "duration_s"),
-    [(5, 34), (3, 28), pytest.param(5, 32, marks=pytest.mark.release)],
+    [
+        pytest.param(5, 34, marks=pytest.mark.release),
+        (3, 28),
+        pytest.param(5, 32, marks=pytest.mark.release),
+    ],
     ids=["five", "three", "five-again"],
 )
 def test_histories_are_linearizable(
@@ -111,32 +113,3 @@ def test_histories_are_linearizable(
     check_something_happened(run)
     with capsys.disabled():
         print(f"{states} configurations searched; history: {path}")
-
-
-def test_nothing_of_a_lab_is_left(tmp_path: Path) -> None:
-    """Namespaces, interfaces and processes are removed with the lab, also after an error."""
-    before = surroundings()
-    processes: list[int] = []
-
-    def fail_within() -> None:
-        with Lab(["a", "b"]) as lab, LiveCluster(lab, ["a", "b"], tmp_path) as cluster:
-            assert surroundings() != before
-            processes.extend(process.pid for process in cluster.processes())
-            raise RuntimeError("within")
-
-    with pytest.raises(RuntimeError, match="within"):
-        fail_within()
-    assert len(processes) == 2
-    assert not any(Path(f"/proc/{pid}").exists() for pid in processes)
-    for _ in until_timeout():
-        if surroundings() == before:
-            break
-    assert surroundings() == before
-
-
-def surroundings() -> tuple[list[str], list[str]]:
-    """The network namespaces and interfaces that this process has created."""
-    return (
-        sorted(path.name for path in Path("/run/netns").glob(namespace_of("*"))),
-        sorted(path.name for path in Path("/sys/class/net").glob(f"ru{os.getpid()}-*")),
-    )

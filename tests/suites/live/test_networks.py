@@ -8,9 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.suites.integration.replicas import ROOT, TIMEOUT_S, clean_environment
-from tests.suites.live.lab import run, why_not
-from tests.suites.live.replicas import PORT, LiveCluster
+from tests.suites.integration.replicas import ROOT, TIMEOUT_S, RealCluster, clean_environment
+from tests.suites.live.lab import PORT, run, why_not
 from tests.suites.live.routed_lab import RoutedLab
 
 WHY_NOT = why_not()
@@ -33,7 +32,7 @@ with Client(servers, key_file=key_file, timeout=60) as client:
 FETCH = "import sys, urllib.request; urllib.request.urlopen(sys.argv[1], timeout=10)"
 
 
-def use(cluster: LiveCluster, lab: RoutedLab, host: str, program: str, *words: str) -> int:
+def use(cluster: RealCluster, lab: RoutedLab, host: str, program: str, *words: str) -> int:
     """Run a small client on a host. Returns its exit status."""
     command = lab.command(host, sys.executable, "-c", program.format(bytes=VALUE_BYTES))
     return subprocess.run(
@@ -53,11 +52,8 @@ def test_a_cluster_works_where_there_is_ipv6_alone(tmp_path: Path) -> None:
     listen = {name: f"{host}:{PORT}" for name, host in wildcards.items()}
     with (
         RoutedLab(NAMES, has_ipv4=False, has_ipv6=True) as lab,
-        LiveCluster(
-            lab, NAMES, tmp_path, listen=listen, options=("--http", "[::]:8080")
-        ) as cluster,
+        lab.cluster(NAMES, tmp_path, listen=listen, options=("--http", "[::]:8080")) as cluster,
     ):
-        cluster.create_cluster("a")
         for name in NAMES:
             assert use(cluster, lab, "b", WRITE, cluster.addresses[name], name) == 0
             place = f"http://{lab.addresses[name]}:8080/livez"
@@ -74,8 +70,7 @@ def test_a_name_with_an_unreachable_address_is_reached_by_its_other_one(tmp_path
         lab.name_hosts(nowhere + [(lab.ipv4[name], f"{name}.example") for name in NAMES])
         addresses = {name: f"{name}.example:{PORT}" for name in NAMES}
         listen = dict.fromkeys(NAMES, f"[::]:{PORT}")
-        with LiveCluster(lab, NAMES, tmp_path, addresses=addresses, listen=listen) as cluster:
-            cluster.create_cluster("a")
+        with RealCluster(tmp_path, addresses, listen=listen, on_host=lab.command) as cluster:
             servers = ",".join(addresses.values())
             assert use(cluster, lab, "b", WRITE, servers, "key") == 0
 
@@ -87,8 +82,7 @@ def test_an_answer_passes_a_firewall_that_knows_the_request(tmp_path: Path) -> N
     with RoutedLab(hosts) as lab:
         run(*lab.command("a", "ip", "address", "add", f"{floating}/24", "dev", "eth0"))
         listen = dict.fromkeys(NAMES, f"[::]:{PORT}")
-        with LiveCluster(lab, NAMES, tmp_path, listen=listen) as cluster:
-            cluster.create_cluster("a")
+        with lab.cluster(NAMES, tmp_path, listen=listen) as cluster:
             firewall = ["-w", "-A", "INPUT", "-m", "conntrack", "--ctstate", "NEW", "-j", "DROP"]
             run(*lab.command("client", "iptables", *firewall))
             assert use(cluster, lab, "client", WRITE, f"{floating}:{PORT}", "key") == 0

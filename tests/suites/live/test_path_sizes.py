@@ -11,9 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.suites.integration.replicas import ROOT, clean_environment, until_timeout
+from tests.suites.integration.replicas import ROOT, RealCluster, clean_environment, until_timeout
 from tests.suites.live.lab import run, why_not
-from tests.suites.live.replicas import LiveCluster
 from tests.suites.live.routed_lab import MTU, RoutedLab
 
 WHY_NOT = why_not()
@@ -41,7 +40,7 @@ with Client(sys.argv[1], key_file=sys.argv[2], timeout=60) as client:
 
 
 @contextmanager
-def running_client(cluster: LiveCluster, lab: RoutedLab) -> Iterator[Callable[[], None]]:
+def running_client(cluster: RealCluster, lab: RoutedLab) -> Iterator[Callable[[], None]]:
     """A function that writes and reads a large value, and waits until all replicas have it."""
     words = [sys.executable, "-c", CLIENT, cluster.servers, str(cluster.key_file)]
     pipe, settings = subprocess.PIPE, clean_environment()
@@ -60,18 +59,17 @@ def running_client(cluster: LiveCluster, lab: RoutedLab) -> Iterator[Callable[[]
             process.kill()
 
 
-def logged_sizes(cluster: LiveCluster, name: str) -> dict[str, int]:
+def logged_sizes(cluster: RealCluster, name: str) -> dict[str, int]:
     """The latest size that this replica has logged for each peer."""
-    events = ("path_measured", "path_too_narrow")
-    lines = [line for line in cluster.lines(name) if line["event"] in events]
+    lines = cluster.lines(name, "path_measured", "path_too_narrow")
     return {line["peer"]: line["datagram_bytes"] for line in lines}
 
 
 def expect_full_packets(
-    cluster: LiveCluster, lab: RoutedLab, transfer: Callable[[], None], mtus: Mapping[str, int]
+    cluster: RealCluster, lab: RoutedLab, transfer: Callable[[], None], mtus: Mapping[str, int]
 ) -> None:
     """Soon a transfer has packets as large as the MTU towards each host, and no fragments."""
-    leader = cluster.leader()
+    leader = cluster.last_elected()
     paths = [("client", leader), *((leader, host) for host in HOSTS if host != leader)]
     headers_bytes = 48 if lab.addresses[leader].startswith("[") else 28
     sizes = {name: mtus[name] - headers_bytes for name in NAMES if name != leader}
@@ -99,7 +97,11 @@ def expect_full_packets(
 
 @pytest.mark.parametrize(
     ("has_ipv6", "drops_icmp", "narrowest"),
-    [(False, False, 1_400), (False, True, 1_150), (True, True, 1_280)],
+    [
+        (False, False, 1_400),
+        pytest.param(False, True, 1_150, marks=pytest.mark.release),
+        (True, True, 1_280),
+    ],
 )
 def test_each_path_gets_its_size_also_after_it_has_shrunk(
     tmp_path: Path, has_ipv6: bool, drops_icmp: bool, narrowest: int
@@ -114,8 +116,7 @@ def test_each_path_gets_its_size_also_after_it_has_shrunk(
         for host, mtu in mtus.items():
             lab.narrow(host, mtu)
         options = ("--election-timeout-ms", "1000-2000")  # shorter than it takes to notice
-        with LiveCluster(lab, NAMES, tmp_path, options=options) as cluster:
-            cluster.create_cluster("a")
+        with lab.cluster(NAMES, tmp_path, options=options) as cluster:
             with running_client(cluster, lab) as transfer:
                 expect_full_packets(cluster, lab, transfer, mtus)
                 assert [*map(lab.reassembled, HOSTS)] == [0, 0, 0, 0]
@@ -125,6 +126,6 @@ def test_each_path_gets_its_size_also_after_it_has_shrunk(
                 expect_full_packets(cluster, lab, transfer, dict.fromkeys(HOSTS, narrowest))
                 assert cluster.elections() == elections
             where = ("--servers", cluster.servers, "--key-file", str(cluster.key_file))
-            status = (sys.executable, "-m", "raftudp", "status", cluster.leader(), "--json")
+            status = (sys.executable, "-m", "raftudp", "status", cluster.last_elected(), "--json")
             told = json.loads(run(*lab.command("client", *status, *where)))
             assert told["datagram_bytes"] == narrowest - (48 if has_ipv6 else 28)

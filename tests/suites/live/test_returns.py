@@ -12,17 +12,15 @@ import statistics
 import time
 from collections import Counter
 from contextlib import ExitStack
-from datetime import datetime
 from pathlib import Path
 
 import pytest
 
 from tests.suites.integration.relay import DrawnFaults
-from tests.suites.integration.replicas import until_timeout
+from tests.suites.integration.replicas import RealCluster, time_s, until_timeout
 from tests.suites.live.checking import check_linearizable
 from tests.suites.live.clients import ClientProcess, Plan
 from tests.suites.live.lab import Lab, why_not
-from tests.suites.live.replicas import LiveCluster
 from tests.suites.live.watcher import Watcher
 
 NAMES = ["ss-0", "ss-1", "ss-2"]
@@ -35,6 +33,7 @@ OPERATIONS_MINIMUM = 1_000
 
 WHY_NOT = why_not()
 pytestmark = [
+    pytest.mark.release,
     pytest.mark.skipif(WHY_NOT is not None, reason=f"no live lab: {WHY_NOT}"),
     pytest.mark.timeout(600),
 ]
@@ -56,8 +55,7 @@ class Returns:
         """
         with ExitStack() as stack:
             lab = stack.enter_context(Lab([*NAMES, *CLIENT_HOSTS]))
-            self._cluster = cluster = stack.enter_context(LiveCluster(lab, NAMES, directory))
-            cluster.create_cluster(CLIENT_HOSTS[0])
+            self._cluster = cluster = stack.enter_context(lab.cluster(NAMES, directory))
             watcher = stack.enter_context(Watcher(lab, CLIENT_HOSTS[0], cluster))
             self._instance_ids = {name: watcher.wait_for_voter(name) for name in NAMES}
             clients = [
@@ -66,7 +64,7 @@ class Returns:
             ]
             lab.set_faults(DRIZZLE)
             for number in range(RETURNS):
-                leader = cluster.leader()
+                leader = cluster.last_elected()
                 victim = NAMES[number // 2 % 3] if number % 2 else leader
                 self.leaders_killed += victim == leader
                 self._return(victim, watcher)
@@ -85,17 +83,15 @@ class Returns:
         before = self._instance_ids[victim]
         instance_id = watcher.wait_for_voter(victim, not_as=before)
         self._instance_ids[victim] = instance_id
-        filled_s = self._filled_s(victim, instance_id)
+        filled_s = self._filled_s(victim)
         self.times_s.append(filled_s - cluster.started_s[victim])
-        self.own_times_s.append(filled_s - _time_s(cluster.life(victim)[0]))
+        self.own_times_s.append(filled_s - time_s(cluster.life(victim, "incarnation")[0]))
 
-    def _filled_s(self, victim: str, instance_id: str) -> float:
+    def _filled_s(self, victim: str) -> float:
         """When the replica logged that it is a member. Its status says so earlier."""
         for _ in until_timeout():
-            for line in self._cluster.life(victim):
-                if line["event"] == "membership_in_force":
-                    if line["slots"].get(victim) == instance_id[:8]:
-                        return _time_s(line)
+            if line := self._cluster.became_voter(victim):
+                return time_s(line)
         raise AssertionError(f"{victim} is a voter, but has not logged this")
 
     def __str__(self) -> str:
@@ -109,7 +105,7 @@ class Returns:
         )
 
 
-def plan(cluster: LiveCluster, number: int, seed: int) -> Plan:
+def plan(cluster: RealCluster, number: int, seed: int) -> Plan:
     """The plan for the clients on the host with this number."""
     return Plan(
         first_process=100 * number,
@@ -121,10 +117,6 @@ def plan(cluster: LiveCluster, number: int, seed: int) -> Plan:
         pause_ms=25.0,
         seed=seed,
     )
-
-
-def _time_s(line: dict[str, str]) -> float:
-    return datetime.fromisoformat(line["timestamp"]).timestamp()
 
 
 def test_thirty_returns(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -7,15 +7,20 @@ import subprocess
 import sys
 from typing import Any
 
-from tests.suites.integration.replicas import ROOT, TIMEOUT_S, clean_environment, until_timeout
+from tests.suites.integration.replicas import (
+    ROOT,
+    TIMEOUT_S,
+    RealCluster,
+    clean_environment,
+    until_timeout,
+)
 from tests.suites.live.lab import Lab
-from tests.suites.live.replicas import LiveCluster
 
 
 class Watcher:
     """A running `raftudp-shell --json` with pipes."""
 
-    def __init__(self, lab: Lab, host: str, cluster: LiveCluster) -> None:
+    def __init__(self, lab: Lab, host: str, cluster: RealCluster) -> None:
         self._count = len(cluster.names)
         shell = [
             *(sys.executable, "-m", "raftudp_shell", "--servers", cluster.servers, "--json"),

@@ -17,6 +17,7 @@ import pytest
 
 from raftudp import LocalCluster
 from raftudp.gateways.shared.access.token_file import create_token_file, read_token_file
+from tests.suites.fork_server import LAUNCHER, StartedProcess
 from tests.suites.integration.http_gateway.callers import TIMEOUT_S, cluster_options, until
 from tests.suites.integration.replicas import clean_environment, free_ports
 
@@ -40,19 +41,12 @@ def accepts(port: int) -> bool:
 @contextmanager
 def running(
     command: Sequence[object], log_file: Path, environment: Mapping[str, str] | None = None
-) -> Iterator[subprocess.Popen[bytes]]:
+) -> Iterator[StartedProcess]:
     """Run a program during a block. If the block fails, pytest shows the end of its output."""
+    variables = {**clean_environment(), **(environment or {})}
     with (
         log_file.open("ab") as log,
-        subprocess.Popen(
-            [*map(str, command)],
-            stdin=subprocess.DEVNULL,
-            stdout=log,
-            stderr=log,
-            cwd=log_file.parent,
-            env={**clean_environment(), **(environment or {})},
-            start_new_session=True,
-        ) as process,
+        LAUNCHER.start([*map(str, command)], log, variables, log_file.parent) as process,
     ):
         try:
             yield process
@@ -80,7 +74,7 @@ def log_of(cluster: LocalCluster, port: int) -> list[dict[str, object]]:
 @contextmanager
 def server_process(
     cluster: LocalCluster, port: int, *options: object, errors: Sequence[str] = ()
-) -> Iterator[subprocess.Popen[bytes]]:
+) -> Iterator[StartedProcess]:
     """`raftudp etcd`. It must log no other `errors` than these events."""
     administrator_token(cluster)
     command = [sys.executable, "-m", "raftudp", "etcd", "--listen", f"127.0.0.1:{port}"]

@@ -19,6 +19,7 @@ import pytest
 from raftudp import LocalCluster, RaftudpError
 from raftudp.simulation.checks.history import CompareArgument, History, OperationKind, Recorded
 from raftudp.simulation.checks.linearizability import SearchResult, check
+from tests.suites.fork_server import StartedProcess
 from tests.suites.integration.etcd.clients import Grpc
 from tests.suites.integration.etcd.servers import OPEN, etcdctl_command, server_process, tcp_ports
 from tests.suites.integration.http_gateway.callers import until
@@ -37,7 +38,7 @@ class Faults:
         self.ports = tcp_ports(2)
         self._servers = [self._start(port) for port in self.ports]
 
-    def _start(self, port: int) -> subprocess.Popen[bytes]:
+    def _start(self, port: int) -> StartedProcess:
         return self._stack.enter_context(server_process(self._cluster, port, *OPTIONS))
 
     def cause_all(self, progress: Callable[[], int], step: int) -> None:

@@ -13,6 +13,8 @@ from raftudp.gateways.etcd.protocol.messages import pb
 from tests.suites.integration.etcd.servers import OPEN, server_process, tcp_ports
 from tests.suites.performance.stress.grpc_client import Call, Connection, connect, encoded
 
+pytestmark = pytest.mark.usefixtures("real_commands")
+
 WATCHES, STREAMS, CONNECTIONS = 100_000, 4_000, 8
 
 

@@ -15,6 +15,8 @@ from tests.suites.integration.etcd.clients import Grpc, Json
 from tests.suites.integration.etcd.servers import OPEN, server_process, tcp_ports
 from tests.suites.performance.measuring import peak_bytes, reset_peak, resident_bytes
 
+pytestmark = pytest.mark.usefixtures("real_commands")
+
 COUNT, VALUE_BYTES = 6_000, 10_000
 SIZE_BYTES = COUNT * VALUE_BYTES
 ALL = {"key": b"k", "range_end": b"l"}

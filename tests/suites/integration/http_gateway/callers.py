@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import socket
 import ssl
 import subprocess
@@ -22,6 +23,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from raftudp import LocalCluster
 from raftudp.gateways.shared.access.token_file import create_token_file, read_token_file
+from tests.suites.fork_server import LAUNCHER, StartedProcess
 from tests.suites.integration.replicas import free_ports
 
 TIMEOUT_S = 60
@@ -137,9 +139,7 @@ def cluster_options(cluster: LocalCluster) -> list[str]:
 
 
 @contextmanager
-def gateway_process(
-    cluster: LocalCluster, *options: str
-) -> Iterator[tuple[Http, subprocess.Popen[bytes]]]:
+def gateway_process(cluster: LocalCluster, *options: str) -> Iterator[tuple[Http, StartedProcess]]:
     """`raftudp http`, with the administrator as its caller. It must stop without an error."""
     token_file = cluster.directory / "token"
     create_token_file(token_file)
@@ -147,7 +147,7 @@ def gateway_process(
     command = [sys.executable, "-m", "raftudp", "http", "--listen", f"127.0.0.1:{port}"]
     command += [*cluster_options(cluster), "--token-file", str(token_file), *options]
     log_file = cluster.directory / f"gateway-{port}.jsonl"
-    with log_file.open("wb") as log, subprocess.Popen(command, stdout=log, stderr=log) as process:
+    with log_file.open("wb") as log, LAUNCHER.start(command, log, os.environ) as process:
         try:
             until(lambda: process.poll() is not None or log_file.read_text())
             yield Http(port, read_token_file(token_file)[0]), process

@@ -15,6 +15,7 @@ from typing import NamedTuple
 import pytest
 
 from raftudp import Client, LocalCluster
+from tests.suites.fork_server import StartedProcess
 from tests.suites.integration.http_gateway.callers import (
     Http,
     gateway_process,
@@ -59,7 +60,7 @@ def configuration(directory: Path, port: int, gateways: list[int], read_timeout:
 
 
 @pytest.fixture(scope="module")
-def gateways(cluster: LocalCluster) -> Iterator[list[tuple[Http, subprocess.Popen[bytes]]]]:
+def gateways(cluster: LocalCluster) -> Iterator[list[tuple[Http, StartedProcess]]]:
     options = ("--allow-host", "store.example:8443", "--trusted-proxies", "127.0.0.2")
     with ExitStack() as stack:
         yield [stack.enter_context(gateway_process(cluster, *options)) for _ in range(2)]
@@ -68,7 +69,7 @@ def gateways(cluster: LocalCluster) -> Iterator[list[tuple[Http, subprocess.Pope
 @pytest.fixture
 def site(
     cluster: LocalCluster,
-    gateways: list[tuple[Http, subprocess.Popen[bytes]]],
+    gateways: list[tuple[Http, StartedProcess]],
     tmp_path: Path,
     request: pytest.FixtureRequest,
 ) -> Iterator[Site]:
@@ -125,7 +126,7 @@ def test_a_refused_upload_takes_no_gateway_out(site: Site) -> None:
 
 @pytest.mark.parametrize("site", ["3s"], indirect=True)
 def test_a_repeated_put_does_not_undo_a_newer_one(
-    site: Site, client: Client, gateways: list[tuple[Http, subprocess.Popen[bytes]]]
+    site: Site, client: Client, gateways: list[tuple[Http, StartedProcess]]
 ) -> None:
     """The first gateway stands still, and gets to the request later."""
     first, process = gateways[0]

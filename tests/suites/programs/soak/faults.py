@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import signal
-import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
 
+from tests.suites.fork_server import StartedProcess
 from tests.suites.programs.soak.installation import Installation, Server
 
 
@@ -43,13 +43,13 @@ def lose_disk(installation: Installation, victims: Victims) -> Iterator[object]:
 
 @contextmanager
 def cut_off_replica(installation: Installation, victims: Victims) -> Iterator[object]:
-    with installation.cut_off(victims.replica):
+    with installation.replicas.cut_off(victims.replica):
         yield victims.replica
 
 
 @contextmanager
 def cut_all_links(installation: Installation, _: Victims) -> Iterator[object]:
-    with installation.cut_off(*installation.members):
+    with installation.replicas.cut_off(*installation.members):
         yield installation.members
 
 
@@ -76,7 +76,7 @@ def pause_servers(_: Installation, victims: Victims) -> Iterator[object]:
 
 
 @contextmanager
-def paused(*processes: subprocess.Popen[bytes]) -> Iterator[None]:
+def paused(*processes: StartedProcess) -> Iterator[None]:
     for process in processes:
         process.send_signal(signal.SIGSTOP)
     try:

@@ -10,7 +10,6 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from raftudp import Client
-from raftudp.operations.local.partition import Partition
 from tests.suites.integration.cluster_status import answers, is_voter, leader_of
 from tests.suites.integration.etcd.servers import (
     OPEN,
@@ -132,26 +131,12 @@ class Installation:
         self.members.remove(name)
         self.wipe(name)
 
-    @contextmanager
-    def cut_off(self, *names: str) -> Iterator[None]:
-        """Each of these replicas hears no other one. Clients still reach all of them."""
-        ports = {name: int(self.replicas.addresses[name].split(":")[1]) for name in self.members}
-        processes = {name: self.replicas.process(name) for name in self.members}
-        partition = Partition(ports)
-        partition.change([[name] for name in names], processes)
-        try:
-            yield
-        finally:
-            partition.change([], processes)
-
     def wait_until_ready(self) -> str:
         """Wait until all members vote, and return the leader. No process may have crashed."""
-        processes = {name: self.replicas.process(name) for name in self.members}
         addresses = [self.replicas.addresses[name] for name in self.members]
 
         def leader() -> str | None:
-            for name, process in processes.items():
-                assert process.poll() is None, f"{name} has ended"
+            assert not self.replicas.ended(), f"{self.replicas.ended()} ended"
             seen = answers(client)
             is_ready = all(is_voter(seen, name) for name in self.members)
             return leader_of(seen).name if is_ready else None

@@ -1,0 +1,33 @@
+"""Replicas and gateways start from fork servers, also those of a `LocalCluster`."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+
+import pytest
+
+from raftudp.operations.local import replica_processes
+from tests.suites.fork_server import LAUNCHER
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _fork_servers() -> Iterator[None]:
+    # `killed_processes` saves the coverage of commands only.
+    LAUNCHER.may_fork = "COVERAGE_RUN" not in os.environ
+    yield
+    LAUNCHER.close()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _forked_local_clusters() -> Iterator[pytest.MonkeyPatch]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(replica_processes, "start_process", LAUNCHER.start)
+        yield patch
+
+
+@pytest.fixture(scope="module")
+def real_commands(_forked_local_clusters: pytest.MonkeyPatch) -> None:
+    """No forks in this file: it tests the start of a process, or measures its memory."""
+    _forked_local_clusters.undo()
+    _forked_local_clusters.setattr(LAUNCHER, "may_fork", False)
