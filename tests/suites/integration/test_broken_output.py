@@ -111,7 +111,9 @@ def test_a_reader_that_went_away_is_no_news(tmp_path: Path, line: str) -> None:
     assert files_left(tmp_path) == []
 
 
-@pytest.mark.parametrize("end", ["2>&-", "2>/dev/full", "<&- 2>&-"])
+@pytest.mark.parametrize(
+    "end", [pytest.param("2>&-", marks=pytest.mark.release), "2>/dev/full", "<&- 2>&-"]
+)
 @pytest.mark.parametrize(
     ("line", "status"), [("raftudp keygen", 0), (SIMULATE, 0), (UP, 0), (NOBODY, 1)]
 )

@@ -218,7 +218,9 @@ assert not modules, modules
 """
 
 
-@pytest.mark.parametrize("fork", FORKS)
+@pytest.mark.parametrize(
+    "fork", ["os.fork", "in C", pytest.param("in C, no native module", marks=pytest.mark.release)]
+)
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_a_program_that_forks(cluster: RealCluster, name: str, fork: str, tmp_path: Path) -> None:
     with cluster.client() as client:

@@ -121,6 +121,7 @@ def test_only_one_client_relies_on_a_lock(tmp_path: Path) -> None:
     assert len(set(holders_in(tmp_path))) > 1
 
 
+@pytest.mark.release
 def test_the_check_finds_two_holders() -> None:
     """A client that relies on a lock of which another one has a later token."""
     first, second = Event(1, "granted", 5, 0), Event(3, "granted", 6, 1)

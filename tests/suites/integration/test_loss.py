@@ -21,7 +21,14 @@ LONG_S = 180.0
 """If half of all datagrams are lost, some writes take very long."""
 
 
-@pytest.mark.parametrize("loss", [pytest.param(0.05, marks=pytest.mark.release), 0.2, 0.5])
+@pytest.mark.parametrize(
+    "loss",
+    [
+        pytest.param(0.05, marks=pytest.mark.release),
+        0.2,
+        pytest.param(0.5, marks=pytest.mark.release),
+    ],
+)
 def test_all_writes_end_exactly_once(loss: float, tmp_path: Path) -> None:
     """At any rate of loss, no acknowledged write may be lost or applied twice."""
     drawn_faults = DrawnFaults(loss=loss, doubling=0.1, delay_ms=5, seed=7)

@@ -106,7 +106,10 @@ def recover_by_script(cluster: RealCluster, survivor: str, *words: str) -> None:
     assert done.stdout == f"cluster {right_id} was recovered from {survivor}, in recovery epoch 2\n"
 
 
-@pytest.mark.parametrize("whose", ["two followers'", "the leader's and a follower's"])
+@pytest.mark.parametrize(
+    "whose",
+    [pytest.param("two followers'", marks=pytest.mark.release), "the leader's and a follower's"],
+)
 def test_two_of_three_replicas_lose_their_data(whose: str, tmp_path: Path) -> None:
     """Two of three replicas lose their data, and the command recovers the cluster.
 

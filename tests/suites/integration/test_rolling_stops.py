@@ -52,7 +52,9 @@ def first_known_voter_s(cluster: RealCluster, name: str) -> float:
     return min(known)
 
 
-@pytest.mark.parametrize("whose", ["two followers", "the leader and a follower"])
+@pytest.mark.parametrize(
+    "whose", [pytest.param("two followers", marks=pytest.mark.release), "the leader and a follower"]
+)
 def test_two_of_three_at_once(whose: str, tmp_path: Path) -> None:
     """Two of three replicas are stopped at once.
 

@@ -34,7 +34,7 @@ SAMPLE = key_of(KEYS - 1)[:-2]
 
 @pytest.mark.parametrize(
     ("loss", "datagram_bytes"),
-    [(0.0, 60_000), (0.05, 1_200)],
+    [pytest.param(0.0, 60_000, marks=pytest.mark.release), (0.05, 1_200)],
     ids=["loopback", "loss in small datagrams"],
 )
 def test_a_return_with_a_snapshot(

@@ -137,10 +137,10 @@ def test_a_restore_while_patroni_is_stopped(patroni: Patroni) -> None:
     ("way", "first", "mode"),
     [
         ("advice-of-why", "former", True),
-        ("new-machines", "empty", False),
         *(
             pytest.param(*case, marks=pytest.mark.release)
             for case in [
+                ("new-machines", "empty", False),
                 ("guide", "standby", True),
                 ("keep", "empty", True),
                 ("in-place", "former", False),

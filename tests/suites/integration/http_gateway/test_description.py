@@ -95,6 +95,7 @@ def test_each_route_and_metric_is_described(http: Http) -> None:
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.release
 def test_generated_requests(gateway: LocalGateway, tmp_path: Path) -> None:
     """schemathesis finds no failure and no answer that differs from the description. Watches and
     waiting locks would not end, so they have tests of their own.
