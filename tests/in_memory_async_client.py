@@ -1,4 +1,7 @@
-"""A real replica in memory, and a client whose requests a test can delay or lose."""
+"""The real client on an `InMemoryCluster`. A test can delay or lose its requests.
+
+The clock of the cluster stands still, so no key expires before `InMemoryCluster.run`.
+"""
 
 from __future__ import annotations
 
@@ -14,98 +17,37 @@ from raftudp.client.session.roster import AnswerSource
 from raftudp.common.clock import monotonic_us
 from raftudp.core.congestion.runs import Run
 from raftudp.core.consensus.vocabulary import Cluster
-from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.errors import ClientError, OutcomeUnknown
-from raftudp.feature_level import FLOOR
-from raftudp.formats.wire.admin_messages import OpenCluster, RaiseLevel, RecoverEpoch
 from raftudp.formats.wire.client_messages import Answer, Request
 from raftudp.formats.wire.codec import decode_request, encode_answer, encode_request
-from raftudp.limits import DATAGRAM_BYTES_LOOPBACK, KIB
 from raftudp.server.replica.received import Origin, ReceivedRequest
-from tests.in_memory_cluster import CLUSTER, ELECTION_US, InMemoryCluster
+from tests.in_memory_cluster import InMemoryCluster, Node
 
-ADDRESS = "127.0.0.1:6000"
-"""Only a name: nothing is sent to it."""
 Fault = Callable[[Any], Awaitable[None]]
 """Gets each request. It may wait, or raise ClientError."""
 
 
-class MemoryStore:
-    """A cluster with one replica. Its clock stands still, so no key expires before `run`."""
+class InMemoryLink(Link):
+    """A real session, whose datagrams go straight to the replicas."""
 
-    def __init__(self, *, is_upgraded: bool = False) -> None:
-        """An upgraded cluster was created by version 0.5.0."""
-        self._replicas = InMemoryCluster(1, body_bytes=DATAGRAM_BYTES_LOOPBACK - KIB)
-        replicas = self._replicas
-        create = replicas.create_upgraded_cluster if is_upgraded else replicas.create_cluster
-        self._writer = create().connect()
-        self._node = self._replicas.leader()
-        if is_upgraded:  # as the first leader of this version does
-            self._writer.command(self._node, RaiseLevel(FLOOR))
-        self.cluster = CLUSTER
-        self.links: dict[Origin, MemoryLink] = {}
-        self.listed: list[bytes] = []
-        """The keys that lists have returned."""
-
-    @property
-    def state(self) -> ReplicatedState:
-        return self._node.replica._state_machine
-
-    def value(self, key: bytes) -> bytes | None:
-        item = self.state.get(key)
-        return None if item is None else item.value
-
-    def ttl_s(self, key: bytes) -> float:
-        return self.state.ttls.get(key).ttl_ms / 1_000
-
-    def write(self, operation: Any) -> None:
-        """Execute a command at once."""
-        self._writer.execute(operation)
-        self.run(0)
-
-    def raise_level(self, level: int) -> None:
-        self._writer.command(self._node, RaiseLevel(level))
-        self.run(0)
-
-    def recover(self) -> None:
-        """Start the next recovery epoch."""
-        self.cluster = self.cluster._replace(epoch=self.cluster.epoch + 1, epoch_id=b"r" * 16)
-        self._writer.command(self._node, RecoverEpoch(self.cluster))
-        self.run(ELECTION_US)
-        self._writer.cluster = self.cluster
-        self._writer.command(self._node, OpenCluster(self.cluster))
-        self.run(0)
-        self._writer.open_session(self._node)
-
-    def receive(self, request: ReceivedRequest) -> None:
-        self._node.replica.handle([], [request], self._replicas.now_us)
-        self.run(0)
-
-    def run(self, duration_us: int) -> None:
-        """Let time pass, and deliver the answers."""
-        self._replicas.run(duration_us)
-        node = self._node
-        answers, node.answers = node.answers, []
-        for each in answers:
-            if link := self.links.get(each.origin):
-                link.deliver(
-                    AnswerSource(ADDRESS, node.identity, node.process, self.cluster), each.answer
-                )
-
-
-class MemoryLink(Link):
-    """A real session, whose datagrams go straight to the store."""
-
-    def __init__(self, store: MemoryStore, places: Any, wake: Callable[[], None]) -> None:
-        super().__init__([ADDRESS], None, places, wake, lambda _: None)
-        self._store, self._wake = store, wake
-        self._origin = Origin(("127.0.0.1", len(store.links) + 1), self._identity.instance_id)
+    def __init__(self, replicas: InMemoryCluster, places: Any, wake: Callable[[], None]) -> None:
+        self._node_names = {node.address: node.name for node in replicas.nodes.values()}
+        super().__init__([*self._node_names], None, places, wake, lambda _: None)
+        self._replicas, self._wake = replicas, wake
+        port = len(replicas.receivers) + 1
+        self._origin = Origin(("127.0.0.1", port), self._identity.instance_id)
         self._arrived: list[tuple[AnswerSource, bytes]] = []
-        store.links[self._origin] = self
+        replicas.receivers[self._origin] = self._deliver_answer
 
-    def deliver(self, source: AnswerSource, answer: Answer | bytes) -> None:
+    def _deliver_answer(self, node: Node, answer: Answer | bytes) -> None:
+        source = AnswerSource(node.address, node.identity, node.process, self._replicas.identity)
         self._arrived.append((source, answer if type(answer) is bytes else encode_answer(answer)))
         self._wake()
+
+    def _deliver_request(self, server: str, cluster: Cluster | None, request: Request) -> None:
+        replica = self._replicas.nodes[self._node_names[server]].replica
+        replica.handle([], [ReceivedRequest(self._origin, request, cluster)], self._replicas.now_us)
+        self._replicas.run(0)
 
     def receive(self, maximum: int = 0) -> int:
         time_us, arrived, self._arrived = monotonic_us(), self._arrived, []
@@ -114,16 +56,13 @@ class MemoryLink(Link):
         self.session.handle_timer(time_us)
         return time_us
 
-    def _send_request(
-        self, _server: str, cluster: Cluster | None, request: Request, _: int
-    ) -> None:
-        request = decode_request(encode_request(request))
-        self._store.receive(ReceivedRequest(self._origin, request, cluster))
+    def _send_request(self, server: str, cluster: Cluster | None, request: Request, _: int) -> None:
+        self._deliver_request(server, cluster, decode_request(encode_request(request)))
 
     def _send(self, outgoing: list[Outgoing], time_us: int) -> set[str]:
-        for _, body, cluster, request in outgoing:
+        for server, body, cluster, request in outgoing:
             received = request if isinstance(request, Run) else decode_request(body)
-            self._store.receive(ReceivedRequest(self._origin, received, cluster))
+            self._deliver_request(server, cluster, received)
         return set()
 
 
@@ -131,19 +70,21 @@ async def no_fault(_operation: Any) -> None:
     """The request goes on at once."""
 
 
-class MemoryClient(AsyncClient):
+class InMemoryAsyncClient(AsyncClient):
     """It sends no datagram."""
 
-    def __init__(self, store: MemoryStore, timeout_s: float) -> None:
-        self._store = store
-        super().__init__([ADDRESS], timeout=timeout_s)
+    def __init__(self, replicas: InMemoryCluster, timeout_s: float) -> None:
+        self.replicas = replicas
+        super().__init__([node.address for node in replicas.nodes.values()], timeout=timeout_s)
+        self.listed: list[bytes] = []
+        """The keys that lists have returned."""
         self.before: Fault = no_fault
-        """Runs on the way to the store."""
+        """Runs on the way to the replicas."""
         self.after: Fault = no_fault
         """Runs on the way back."""
 
     def _start(self) -> Link:
-        self._open_link = lambda wake: MemoryLink(self._store, self._places, wake)
+        self._open_link = lambda wake: InMemoryLink(self.replicas, self._places, wake)
         return super()._start()
 
     async def status(self, **_: Any) -> list[Any]:
@@ -154,7 +95,7 @@ class MemoryClient(AsyncClient):
             await self.before(operation)
             result = await super()._result_of(operation, timeout_s)
             if isinstance(result, Listing):
-                self._store.listed += [item.key for item in result.items]
+                self.listed += [item.key for item in result.items]
             await self.after(operation)
         except ClientError as error:
             return error

@@ -2,13 +2,23 @@
 waiting.
 
 Messages and answers are kept until they are delivered. Time jumps from deadline to deadline.
+
+    cluster = InMemoryCluster(3).create_cluster()
+    cluster.write(Put(b"a", b"1"))
+    cluster.cut_off.add(cluster.leader().name)
+    cluster.run(ELECTION_US)
+    assert cluster.value(b"a") == b"1"
+
+`cluster.connect()` returns a client that sends single requests of the protocol. For the real
+client, see `tests/in_memory_async_client.py`.
 """
 
 from __future__ import annotations
 
 import itertools
 import random
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import cached_property, partial
 from typing import TypeVar
 
 from raftudp.common.compat.levels import KEYSPACE
@@ -17,7 +27,7 @@ from raftudp.core.consensus.messages import AddressedMessage
 from raftudp.core.consensus.server import Server, ServerConfiguration
 from raftudp.core.consensus.trace import TraceEvent
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership, Role, ServerId
-from raftudp.core.store.commands import Command, Operation, Put
+from raftudp.core.store.commands import Command, Operation
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.user_machine.runner import MachineRunner
 from raftudp.errors import EncodeError
@@ -30,6 +40,8 @@ from raftudp.formats.wire.admin_messages import (
     ChallengeRequest,
     CreateCluster,
     OpenCluster,
+    RaiseLevel,
+    RecoverEpoch,
 )
 from raftudp.formats.wire.batches import join_runs
 from raftudp.formats.wire.client_messages import (
@@ -44,6 +56,7 @@ from raftudp.formats.wire.client_messages import (
     WriteResult,
 )
 from raftudp.formats.wire.codec import decode_message, encode_message
+from raftudp.limits import DATAGRAM_BYTES_LOOPBACK, KIB
 from raftudp.server.replica.guards.data_limit import UNLIMITED
 from raftudp.server.replica.received import (
     AnswerTo,
@@ -116,6 +129,7 @@ class Node:
     ) -> None:
         """`pod` counts the pods that ran under this name."""
         self.name, self.peers, self.pod = name, peers, pod
+        self.address = dict(peers)[name]
         self._machine, self._body_bytes = machine, body_bytes
         self.identity = ServerId("", bytes(16))
         self.process = name.encode().ljust(16, b"p")
@@ -152,6 +166,10 @@ class Node:
         runner = None if self._machine is None else MachineRunner(self._machine())
         return ReplicatedState(decode_command, machine=runner)
 
+    @property
+    def state(self) -> ReplicatedState:
+        return self.replica.state_machine
+
     def iterate(
         self, messages: Sequence[AddressedMessage], requests: Sequence[ReceivedRequest], now_us: int
     ) -> None:
@@ -160,7 +178,7 @@ class Node:
         self.check_announced(now_us)
 
     def check_announced(self, now_us: int) -> None:
-        check_announced(self.name, self.replica, self.replica._state_machine, now_us)
+        check_announced(self.name, self.replica, self.state, now_us)
 
     def take_identity(self, identity: ServerId) -> None:
         self.identity = identity
@@ -184,19 +202,17 @@ class InMemoryCluster:
         body_bytes: int = BODY_BYTES,
     ) -> None:
         self.now_us = 0
-        self._compaction = compaction
+        self.identity = CLUSTER
         peers = tuple((f"ss-{n}", f"127.0.0.1:{6000 + n}") for n in range(size))
-        self.nodes = {
-            name: Node(
-                name,
-                peers,
-                compaction=compaction,
-                data_bytes_maximum=data_bytes_maximum,
-                machine=machine,
-                body_bytes=body_bytes,
-            )
-            for name, _ in peers
-        }
+        self._new_node = partial(
+            Node,
+            peers=peers,
+            compaction=compaction,
+            data_bytes_maximum=data_bytes_maximum,
+            machine=machine,
+            body_bytes=body_bytes,
+        )
+        self.nodes = {name: self._new_node(name) for name, _ in peers}
         self.membership = Membership(
             tuple(
                 Member(name, where, self.nodes[name].identity.instance_id) for name, where in peers
@@ -204,13 +220,12 @@ class InMemoryCluster:
         )
         self.cut_off: set[str] = set()
         """Replicas that are cut off from the network."""
+        self.receivers: dict[Origin, Callable[[Node, Answer], None]] = {}
+        """`run` gives these clients their answers. The others take them from a node."""
 
     def restart(self, name: str) -> Node:
         """The pod is deleted with its data, and a new one starts under the same name."""
-        old = self.nodes[name]
-        self.nodes[name] = Node(
-            name, old.peers, pod=old.pod + 1, now_us=self.now_us, compaction=self._compaction
-        )
+        self.nodes[name] = self._new_node(name, pod=self.nodes[name].pod + 1, now_us=self.now_us)
         return self.nodes[name]
 
     def leader(self) -> Node:
@@ -245,16 +260,20 @@ class InMemoryCluster:
         """Let time pass."""
         end_us = self.now_us + duration_us
         self.deliver()
-        while True:
-            due_us = min(node.replica.next_deadline() for node in self.nodes.values())
-            if due_us > end_us:
-                self.now_us = end_us
-                return
+        while (due_us := min(one.replica.next_deadline() for one in self.nodes.values())) <= end_us:
             self.now_us = max(self.now_us, due_us)
             for node in self.nodes.values():
                 if node.replica.next_deadline() <= self.now_us:
                     node.iterate([], [], self.now_us)
             self.deliver()
+        self.now_us = end_us
+        for node in self.nodes.values() if self.receivers else ():
+            answers, node.answers = node.answers, []
+            for one in answers:
+                if receive := self.receivers.get(one.origin):
+                    receive(node, one.answer)
+                else:
+                    node.answers.append(one)
 
     def run_version(self, level: int) -> InMemoryCluster:
         """From now on the running replicas support only this feature level."""
@@ -289,6 +308,41 @@ class InMemoryCluster:
         client.open_session(self.leader())
         return client
 
+    @cached_property
+    def _writer(self) -> InMemoryClient:
+        return self.connect()
+
+    def write(self, operation: Operation) -> None:
+        """Execute a command at once."""
+        self._writer.execute(operation)
+        self.run(0)
+
+    def value(self, key: bytes) -> bytes | None:
+        """The value that the leader has."""
+        item = self.leader().state.get(key)
+        return None if item is None else item.value
+
+    def ttl_s(self, key: bytes) -> float:
+        return self.leader().state.ttls.get(key).ttl_ms / 1_000
+
+    def raise_level(self, level: int) -> None:
+        InMemoryClient(self).command(self.leader(), RaiseLevel(level))
+
+    def recover(self) -> None:
+        """Start the next recovery epoch, with the leader as the surviving replica."""
+        self.identity = self.identity._replace(epoch=self.identity.epoch + 1, epoch_id=b"r" * 16)
+        administrator, survivor = InMemoryClient(self), self.leader()
+        administrator.command(survivor, RecoverEpoch(self.identity))
+        self.run(ELECTION_US)
+        administrator.command(survivor, OpenCluster(self.identity))
+        self.run(0)
+        self._writer = self.connect()
+
+
+def one_replica() -> InMemoryCluster:
+    """The fastest cluster, with large datagrams: for tests of clients and gateways."""
+    return InMemoryCluster(1, body_bytes=DATAGRAM_BYTES_LOOPBACK - KIB).create_cluster()
+
 
 class InMemoryClient:
     """A client process."""
@@ -300,7 +354,7 @@ class InMemoryClient:
         self.replicas = cluster
         self.origin = Origin(("10.0.0.9", 50_000 + number), number.to_bytes(16))
         self.client_id = number.to_bytes(16, "little")
-        self.cluster: Cluster | None = CLUSTER
+        self.cluster: Cluster | None = cluster.identity
         """What its requests name."""
         self.opened_at = 0
         self.sequences = itertools.count(1)
@@ -366,17 +420,3 @@ class InMemoryClient:
     def result(self, operation: Operation) -> WriteResult:
         """Let the leader execute one operation."""
         return only(self.execute(operation), WriteAnswer).results[0]
-
-
-class FilledCluster:
-    """Three replicas with 20 keys, and a client."""
-
-    def __init__(self) -> None:
-        self.replicas = InMemoryCluster(3).create_cluster()
-        self.client, self.leader = self.replicas.connect(), self.replicas.leader()
-        self.put(20)
-
-    def put(self, count: int) -> None:
-        """Write several keys in one batch."""
-        answers = self.client.execute(*(Put(b"key-%02d" % n, bytes(9)) for n in range(count)))
-        assert sum(len(one.results) for one in answers if isinstance(one, WriteAnswer)) == count

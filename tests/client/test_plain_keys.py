@@ -13,11 +13,12 @@ from raftudp.core.store.commands import Put
 from raftudp.core.store.keys.commands import Compare, DeleteRange, PutKey, Relation, Target, Txn
 from raftudp.errors import InvalidRequest
 from raftudp.limits import COMMAND_BYTES_MAXIMUM, KEY_BYTES_MAXIMUM, TRANSACTION_KEYS_MAXIMUM
-from tests.in_memory_async_client import MemoryClient, MemoryStore
+from tests.in_memory_async_client import InMemoryAsyncClient
+from tests.in_memory_cluster import InMemoryCluster, one_replica
 
 
-def recording(store: MemoryStore) -> tuple[MemoryClient, list[type]]:
-    client, kinds = MemoryClient(store, 5), []
+def recording(store: InMemoryCluster) -> tuple[InMemoryAsyncClient, list[type]]:
+    client, kinds = InMemoryAsyncClient(store, 5), []
 
     async def record(operation: Any) -> None:
         kinds.append(type(operation))
@@ -28,7 +29,7 @@ def recording(store: MemoryStore) -> tuple[MemoryClient, list[type]]:
 
 def test_a_get_replaces_a_range_only_if_it_tells_the_same() -> None:
     """Also after a recovery, which makes revisions and log indexes differ."""
-    store = MemoryStore()
+    store = one_replica()
     store.write(Put(b"old", b"1"))
     store.write(Put(b"raftudp/locks/a", b"1"))
     store.recover()

@@ -22,7 +22,7 @@ from tests.core.store.test_restores import BEGIN, SWITCH, block
 from tests.gateways.etcd.raw_http2 import serve
 from tests.gateways.etcd.test_users import APP, INVALID, WRONG, basic, error_of_put, log_in, users
 from tests.gateways.http.world import Served, World
-from tests.in_memory_async_client import MemoryClient, failing, no_fault
+from tests.in_memory_async_client import InMemoryAsyncClient, failing, no_fault
 
 __all__ = ["users"]
 
@@ -35,7 +35,7 @@ RUNNING: list[None] = []
 @pytest.fixture(autouse=True)
 def count_requests_and_cache_none(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(authentication, "RECORD_AGE_US_MAXIMUM", 0)
-    result_of = MemoryClient._result_of
+    result_of = InMemoryAsyncClient._result_of
 
     async def counted(*arguments: Any) -> Any:
         RUNNING.append(None)
@@ -44,7 +44,7 @@ def count_requests_and_cache_none(monkeypatch: pytest.MonkeyPatch) -> None:
         finally:
             RUNNING.pop()
 
-    monkeypatch.setattr(MemoryClient, "_result_of", counted)
+    monkeypatch.setattr(InMemoryAsyncClient, "_result_of", counted)
 
 
 def settle(world: World) -> None:
@@ -240,7 +240,7 @@ def test_running_gateways_write_back_what_the_cluster_has_lost(world: World, use
     world.store.write(DeletePrefix(SYSTEM_PREFIX))
     world.store.recover()
     for each in gateways:
-        each.gateway.cluster = world.store.cluster
+        each.gateway.cluster = world.store.identity
     settle(world)
     rewrite(users, APP)
     assert writable(world, with_certificates(world), "limited") is REFUSED

@@ -48,7 +48,7 @@ def test_an_attempt_does_not_overtake_one_that_is_running(http: Served, world: W
     assert world.store.value(b"a") is None
     second = world.gateway().begin("PUT /v1/keys/a", b"1", NAMED)
     pause.resume()
-    assert second.answer()["revision"] == world.store.state.get(b"a").revision
+    assert second.answer()["revision"] == world.store.leader().state.get(b"a").revision
     assert len(world.lines("audit")) == 1
 
 

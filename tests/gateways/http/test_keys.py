@@ -63,9 +63,9 @@ def test_a_header_is_refused_if_it_is_not_honoured(
     http: Served, world: World, request_line: str, name: str, value: str
 ) -> None:
     """Nothing is changed."""
-    revision = world.store.state.last_applied
+    revision = world.store.leader().state.last_applied
     answer = http(request_line, {"put": {"a": "1"}}, {name: value})
-    assert (answer.status, world.store.state.last_applied) == (400, revision)
+    assert (answer.status, world.store.leader().state.last_applied) == (400, revision)
     assert name in answer["error"]
 
 

@@ -10,9 +10,11 @@ from raftudp.client.requests import ListKeys
 from raftudp.client.session.range_reads import STARTS_MAXIMUM
 from raftudp.core.store.commands import Put
 from raftudp.errors import Compacted
+from raftudp.feature_level import FLOOR
 from raftudp.limits import KEY_BYTES_MAXIMUM
 from tests.gateways.http.world import Answer, Served, World
-from tests.in_memory_async_client import MemoryStore, no_fault
+from tests.in_memory_async_client import no_fault
+from tests.in_memory_cluster import InMemoryCluster
 
 
 def pages_of(http: Served, path: str, query: str | None, token: str = "") -> list[Answer]:
@@ -93,7 +95,9 @@ def test_the_prefixes_of_a_page_show_one_moment(
     """Keys change between the reads of two prefixes. If that moment is lost, the page begins
     again.
     """
-    world.store = MemoryStore(is_upgraded=is_upgraded)
+    if is_upgraded:
+        world.store = InMemoryCluster(1).create_upgraded_cluster()
+        world.store.raise_level(FLOOR)  # as the first leader of this version does
     http = world.gateway()
 
     async def change(operation: Any) -> None:

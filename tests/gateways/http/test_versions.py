@@ -26,7 +26,7 @@ def test_readiness(
     """The old gateways must serve on. One old replica that can't join takes no gateway away."""
     changes = [{"version": others}] * 2 + [{"version": version, "state": state}]
     reports = [
-        report._replace(answer=report.answer._replace(cluster=world.store.cluster, **change))
+        report._replace(answer=report.answer._replace(cluster=world.store.identity, **change))
         for report, change in zip(FakeCluster().status(), changes, strict=True)
     ]
     http.client.status = AsyncMock(return_value=reports)

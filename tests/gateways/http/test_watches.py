@@ -25,7 +25,7 @@ def test_only_permitted_prefixes_are_read(http: Served, world: World) -> None:
     token = world.add_token("app", read=["app/", "settings/"])
     events = http.begin("GET /v1/watch", token=token).events(b"ready")
     assert [*contents_of(events)] == ["app/1", "settings/1"]
-    assert world.store.listed == [b"app/1", b"settings/1"]
+    assert http.client.listed == [b"app/1", b"settings/1"]
 
 
 def test_the_contents_are_those_of_one_moment(http: Served, world: World) -> None:
@@ -95,4 +95,4 @@ def test_the_contents_are_those_of_one_epoch(http: Served, world: World) -> None
     http.client.before = recover
     watch = http.begin("GET /v1/watch", token=world.add_token("app", read=["a/", "c/"]))
     assert [*contents_of(watch.events(b"ready"))] == ["a/1", "c/1"]
-    assert world.store.listed == [b"a/1", b"a/1", b"c/1"]
+    assert http.client.listed == [b"a/1", b"a/1", b"c/1"]

@@ -29,7 +29,8 @@ from raftudp.gateways.shared.gateway import Gateway
 from raftudp.gateways.shared.gateway_log import GatewayLog
 from raftudp.gateways.shared.running import Api
 from raftudp.gateways.shared.settings import GatewaySettings
-from tests.in_memory_async_client import MemoryClient, MemoryStore
+from tests.in_memory_async_client import InMemoryAsyncClient
+from tests.in_memory_cluster import one_replica
 
 ADMINISTRATOR_TOKEN = "a" * 16
 STEPS_MAXIMUM = 60_000
@@ -51,7 +52,7 @@ class World:
         self.skipped_s = 0.0
         clock = self.loop.time
         self.loop.time = lambda: clock() + self.skipped_s
-        self.store = MemoryStore()
+        self.store = one_replica()
         self.log_file = directory / "log"
         self.log = GatewayLog("json", "info", stack.enter_context(self.log_file.open("a")).fileno())
         self.loop.set_exception_handler(lambda _, told: self.log.error("http_failed", told=told))
@@ -118,7 +119,7 @@ class Served:
         self._token = token
 
     async def start(self, settings: GatewaySettings, api: Api) -> None:
-        self.client = MemoryClient(self._world.store, settings.timeout_s)
+        self.client = InMemoryAsyncClient(self._world.store, settings.timeout_s)
         await self.client.get("a", timeout=60)  # then it knows the cluster
         self.gateway = Gateway(settings, self.client, self._world.log)
         self.connections = api(self.gateway)

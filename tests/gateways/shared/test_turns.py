@@ -102,7 +102,7 @@ def test_a_renewal_does_not_wait_for_new_work(http: Served, world: World) -> Non
     for task in busy:
         task.cancel()
     world.until(lambda: not http.connections.tasks)
-    assert not world.store.listed
+    assert not http.client.listed
 
 
 def test_a_read_ends_with_its_connection(http: Served, world: World) -> None:

@@ -150,7 +150,7 @@ class MeteredCluster:
     # ---- what a store has at the start. It is put there directly, which is much faster.
 
     def _fill(self, node: Node) -> None:
-        state, source = node.replica._state_machine, million_keys()
+        state, source = node.state, million_keys()
         records, decode = state.store.records, state._decode
         records.blocks = [untracked(block.copy()) for block in source.blocks]
         records.lower_bounds = source.lower_bounds.copy()
@@ -166,11 +166,11 @@ class MeteredCluster:
     @property
     def store(self) -> KeyValueStore:
         """That of the leader."""
-        return self.leader.replica._state_machine.store
+        return self.leader.state.store
 
     @property
     def stores(self) -> list[KeyValueStore]:
-        return [node.replica._state_machine.store for node in self.cluster.nodes.values()]
+        return [node.state.store for node in self.cluster.nodes.values()]
 
     def add_keys(self, keys: Sequence[bytes], value: bytes = VALUE, lease: int = 0) -> None:
         """They must be in order, and above all keys so far."""

@@ -251,4 +251,4 @@ def test_commands_that_spare_the_protected_keys_reach_the_log(
 ) -> None:
     """They are not refused as a precaution."""
     application.send(leader, application.write(leader, {1: operation}))
-    assert leader.replica.state_machine.last_applied == application.opened_at + 1
+    assert leader.state.last_applied == application.opened_at + 1

@@ -25,7 +25,7 @@ from raftudp.formats.wire.client_messages import (
 from raftudp.limits import VALUE_BYTES_MAXIMUM
 from raftudp.server.replica.snapshots import backup_requests
 from raftudp.server.replica.snapshots import backup_requests as module
-from tests.in_memory_cluster import FilledCluster, Node, only
+from tests.in_memory_cluster import InMemoryCluster, Node, only
 
 BLOCK_BYTES = 200
 TIMEOUT_US = 3_000_000
@@ -43,8 +43,13 @@ def small_limits() -> Iterator[None]:
         yield
 
 
-class Scene(FilledCluster):
+class Scene:
     """A cluster with some keys, and a client."""
+
+    def __init__(self) -> None:
+        self.replicas = InMemoryCluster(3).create_cluster()
+        self.client, self.leader = self.replicas.connect(), self.replicas.leader()
+        self.put(20)
 
     def put(self, count: int, value: bytes = b"before") -> None:
         """One key in each iteration, so that a backup takes steps in between."""
@@ -168,7 +173,7 @@ def test_a_stalled_download_gives_way_only_to_a_new_restore() -> None:
 
 def test_a_backup_that_cannot_be_encoded_is_refused() -> None:
     scene = Scene()
-    scene.leader.replica.state_machine.store.put(b"a", bytes(VALUE_BYTES_MAXIMUM + 1), 9)
+    scene.leader.state.store.put(b"a", bytes(VALUE_BYTES_MAXIMUM + 1), 9)
     with mock.patch.object(scene.leader.watcher, "handle_format_fault") as log:
         scene.block(0)
         scene.replicas.run(1_000)

@@ -51,7 +51,7 @@ def small_shares(
 ) -> InMemoryCluster:
     cluster = InMemoryCluster(size, compaction, body_bytes=60_000)
     cluster.run_version(level).create_cluster()
-    InMemoryClient(cluster).command(cluster.leader(), admin_wire.RaiseLevel(KEYSPACE))
+    cluster.raise_level(KEYSPACE)
     for node in cluster.nodes.values():
         node.replica.budget.share = SHARE
         node.replica.service.log_work._work_maximum = UNAPPLIED_SHARES_MAXIMUM * SHARE
@@ -61,10 +61,6 @@ def small_shares(
 def set_all(value: bytes) -> Transaction:
     """A long command."""
     return Transaction((), tuple((key, value) for key in KEYS), ())
-
-
-def state_of(node: Node) -> ReplicatedState:
-    return node.replica._state_machine
 
 
 def iterate_until(cluster: InMemoryCluster, is_done: Callable[[], object]) -> None:
@@ -81,7 +77,7 @@ def iterate_until(cluster: InMemoryCluster, is_done: Callable[[], object]) -> No
 
 def begin(client: InMemoryClient, operation: Operation) -> int:
     """Let the leader make some of the changes of a command. Returns its index."""
-    state = state_of(client.replicas.leader())
+    state = client.replicas.leader().state
     client.execute(operation)
     iterate_until(client.replicas, lambda: state.is_half_applied)
     return state.last_applied + 1
@@ -140,7 +136,7 @@ def test_small_writes_come_between_long_commands() -> None:
     for number in range(10):
         busy.execute(set_all(b"%d" % number))
     assert leader.replica.load.waiting >= 8
-    work = state_of(leader).work_of(set_all(b""))
+    work = leader.state.work_of(set_all(b""))
     assert leader.replica.service.log_work.work < UNAPPLIED_SHARES_MAXIMUM * SHARE + work
     other.execute(Put(b"small", b""))
     cluster.run(ELECTION_US // 10)
@@ -244,7 +240,7 @@ def test_a_lock_that_is_free_only_inside_a_command_is_not_offered() -> None:
     client, leader, waiter = with_old_keys(cluster), cluster.leader(), InMemoryClient(cluster)
     assigns = [k.PutKey(key, b"new", 0, False, False) for key in reversed(KEYS)]
     begin(client, k.Txn((), (k.DeleteRange(KEYS[0], b""), *assigns), ()))
-    assert state_of(leader).get(KEYS[0]) is None
+    assert leader.state.get(KEYS[0]) is None
     assert not waiter.send(
         leader, old_wire.WatchRequest(old_wire.WAITS_FOR_LOCK, KEYS[0], 0, 5_000)
     )
@@ -262,7 +258,7 @@ def test_a_backup_and_a_digest_begin_between_commands() -> None:
     early, late = admin_wire.DigestRequest(1, index - 1), admin_wire.DigestRequest(2, index)
     administrator.send(leader, early, late)
     iterate_until(cluster, lambda: leader.replica.last_applied == index)
-    digest = state_of(leader).digest()
+    digest = leader.state.digest()
     cluster.run(1_000)
     assert not administrator.ask(leader, early, admin_wire.DigestAnswer).is_expected
     assert administrator.ask(leader, late, admin_wire.DigestAnswer).digest == digest
@@ -297,7 +293,7 @@ def test_a_digest_that_is_requested_just_before_a_command_ends(
     administrator, request = InMemoryClient(cluster), admin_wire.DigestRequest(1, index - 1)
     while leader.replica.last_applied < index:
         administrator.send(leader, request)
-    iterate_until(cluster, lambda: state_of(leader).get(b"other"))
+    iterate_until(cluster, lambda: leader.state.get(b"other"))
     assert not administrator.ask(leader, request, admin_wire.DigestAnswer).is_expected
 
 
@@ -342,11 +338,11 @@ def test_a_snapshot_begins_between_commands() -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(leader.replica._committed._applier, "apply", lambda *_: None)
         iterate_until(cluster, lambda: leader.replica._snapshots.awaits_pause)
-    state, old_store = state_of(follower), state_of(follower).store
+    state, old_store = follower.state, follower.state.store
     iterate_until(cluster, lambda: state.store is not old_store and not state.is_half_applied)
     assert {state.get(key).value for key in KEYS} in ({b"new"}, {b"2nd"})
     cluster.run(ELECTION_US)
-    assert state.digest() == state_of(leader).digest()
+    assert state.digest() == leader.state.digest()
 
 
 @pytest.mark.parametrize("activity", ["command", "read"])
@@ -354,7 +350,7 @@ def test_a_snapshot_replaces_the_store_in_the_middle_of_work(activity: str) -> N
     """Neither the rest of a command nor the rest of a read is done on the new store."""
     cluster = small_shares(3, Compaction(entries=4))
     client, follower, leader = with_old_keys(cluster), cluster.follower(), cluster.leader()
-    state, reader = state_of(follower), InMemoryClient(cluster)
+    state, reader = follower.state, InMemoryClient(cluster)
     if activity == "command":
         client.execute(set_all(b"new"))
         iterate_until(cluster, lambda: state.is_half_applied)
@@ -386,7 +382,7 @@ def test_a_snapshot_replaces_the_store_in_the_middle_of_work(activity: str) -> N
     cluster.nodes[follower.name], follower.replica.budget.share = follower, SHARE
     client.execute(Put(b"last", b""))
     cluster.run(ELECTION_US // 10)
-    assert state.digest() == state_of(leader).digest()
+    assert state.digest() == leader.state.digest()
     assert not reader.take(follower)
 
 
@@ -413,7 +409,7 @@ def test_small_requests_and_renewals_do_not_wait_behind_a_crowd() -> None:
     ]
     busy.send(leader, *writes)
     other.execute(Put(b"small", b""))
-    iterate_until(cluster, lambda: state_of(leader).get(b"small"))
+    iterate_until(cluster, lambda: leader.state.get(b"small"))
     assert len(leader.replica.service.intake) > 40
 
 
@@ -461,7 +457,7 @@ def test_a_write_that_waits_is_executed_once() -> None:
     answers = client.take(leader)
     assert {type(one) for one in answers} == {w.WriteAnswer}
     assert len(set(results_of(answers))) == 2
-    assert state_of(leader).get(KEYS[0]).revision == leader.replica.last_applied
+    assert leader.state.get(KEYS[0]).revision == leader.replica.last_applied
 
 
 def test_a_write_that_waits_is_dropped_if_it_is_not_repeated() -> None:
@@ -473,7 +469,7 @@ def test_a_write_that_waits_is_dropped_if_it_is_not_repeated() -> None:
     leader.iterate([], [], cluster.now_us)
     cluster.run(ELECTION_US // 10)
     assert [one.sequence for one in results_of(client.take(leader))] == [1]
-    assert (state_of(leader).get(KEYS[0]).value, leader.replica.load.dropped) == (b"other", 1)
+    assert (leader.state.get(KEYS[0]).value, leader.replica.load.dropped) == (b"other", 1)
 
 
 def test_a_write_that_was_refused_after_waiting_is_never_executed() -> None:
@@ -494,7 +490,7 @@ def test_a_write_that_was_refused_after_waiting_is_never_executed() -> None:
     administrator.command(cluster.leader(), admin_wire.Transfer(leader.name))
     cluster.run(ELECTION_US)
     assert cluster.leader() is leader and not leader.replica.load.waiting
-    assert getattr(state_of(leader).get(KEYS[0]), "value", None) != b"mine"
+    assert getattr(leader.state.get(KEYS[0]), "value", None) != b"mine"
 
 
 def test_a_full_queue_drops_a_write_without_a_refusal(monkeypatch: pytest.MonkeyPatch) -> None:

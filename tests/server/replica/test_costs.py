@@ -426,7 +426,7 @@ def add_sessions(cluster: MeteredCluster, full_count: int = 50) -> None:
     full = [FrozenSession(b"full %11d" % n, 1, 1, results) for n in range(full_count)]
     empty = [FrozenSession(b"none %11d" % n, 1, 1, ()) for n in range(9_000)]
     for node in cluster.cluster.nodes.values():
-        node.replica._state_machine._sessions.load(SessionsSlice((*full, *empty)))
+        node.state._sessions.load(SessionsSlice((*full, *empty)))
 
 
 @row(admin_wire.DigestRequest)
@@ -598,7 +598,7 @@ def test_sessions_that_push_out_full_ones(start: Start) -> None:
     cluster = start()
     add_sessions(cluster)
     assert all(one.opened_at for one in cluster.connect(1_200, are_applications=True))
-    assert cluster.leader.replica._state_machine._sessions.results_count == 0
+    assert cluster.leader.state._sessions.results_count == 0
 
 
 @row(c.Put, c.Delete)
@@ -775,7 +775,7 @@ def test_a_restore(start: Start) -> None:
 def begin_keeping_switch(cluster: MeteredCluster, *prefixes: bytes) -> Callable[[], list[Any]]:
     cluster.administer(admin_wire.RaiseLevel(LEVEL_SUPPORTED))
     keeping, sender = r.Keeping(r.LeaseRule.LIVE, prefixes), [cluster.administrator]
-    blocks, state = largest_blocks(), cluster.leader.replica._state_machine
+    blocks, state = largest_blocks(), cluster.leader.state
     for one in (
         r.BeginRestore(1, "", r.Source.SAME_CLUSTER, 0, 0, False, keeping=keeping),
         *blocks,
@@ -831,7 +831,7 @@ def test_a_huge_lease_expires(start: Start) -> None:
     """All its keys are deleted by one command."""
     cluster = with_huge_lease(start, 1_000)
     cluster.run_until(lambda: cluster.store.leases.get(1) is None)
-    state = cluster.leader.replica._state_machine
+    state = cluster.leader.state
     cluster.run_until(lambda: not state.is_half_applied)  # the lease ends with its first keys
     assert len(cluster.store) == KEYS + len(LARGE_KEYS)
 
@@ -991,7 +991,7 @@ def test_a_backup_of_many_results_of_calls(start: Start) -> None:
     """They are cut into slices when they are read."""
     cluster = with_machine(start, 1)
     results = CallResultsSlice(range(-6 * MANY, 0), [b"\0"] * (6 * MANY))
-    cluster.leader.replica._state_machine._sessions.load_call_results(results)
+    cluster.leader.state._sessions.load_call_results(results)
     cluster.ask([w.Backup(0, TOKEN, 0)])
     cluster.execute([c.Put(b"a", b"")])
     assert cluster.store.is_frozen

@@ -7,15 +7,26 @@ from unittest import mock
 import pytest
 
 from raftudp.core.store import state_machine
+from raftudp.core.store.commands import Put
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.formats.wire.admin_messages import DigestAnswer, DigestRequest
-from raftudp.formats.wire.client_messages import Backup, BackupBlock
+from raftudp.formats.wire.client_messages import Backup, BackupBlock, WriteAnswer
 from raftudp.server.replica.snapshots.digest_requests import Digests
-from tests.in_memory_cluster import FilledCluster, Node
+from tests.in_memory_cluster import InMemoryCluster, Node
 
 
-class Scene(FilledCluster):
+class Scene:
     """Three replicas with 20 keys, which take several steps to read."""
+
+    def __init__(self, cluster: InMemoryCluster) -> None:
+        self.replicas, self.client, self.leader = cluster, cluster.connect(), cluster.leader()
+        self.put(20)
+        cluster.run(1_000_000)
+
+    def put(self, count: int) -> None:
+        """Write several keys in one batch."""
+        answers = self.client.execute(*(Put(b"key-%02d" % n, bytes(9)) for n in range(count)))
+        assert sum(len(one.results) for one in answers if isinstance(one, WriteAnswer)) == count
 
     def ask(self, node: Node, index: int) -> DigestAnswer:
         return self.client.ask(node, DigestRequest(self.client.request(), index), DigestAnswer)
@@ -33,10 +44,8 @@ class Scene(FilledCluster):
 
 
 @pytest.fixture
-def scene() -> Scene:
-    scene = Scene()
-    scene.replicas.run(1_000_000)
-    return scene
+def scene(cluster: InMemoryCluster) -> Scene:
+    return Scene(cluster)
 
 
 @pytest.mark.parametrize("ahead", [0, 1, 7, 20])
@@ -52,13 +61,13 @@ def test_replicas_have_the_same_digest_at_one_index(scene: Scene, ahead: int) ->
         ((digest, keys),) = scene.digests(index)
     assert keys == 20
     assert scene.leader.replica.last_applied == index - ahead + 40
-    assert digest != scene.leader.replica._state_machine.digest()
+    assert digest != scene.leader.state.digest()
 
 
 def test_a_replica_that_differs_has_another_digest(scene: Scene) -> None:
     """One of its keys has another value."""
     node = scene.replicas.follower()
-    node.replica._state_machine.store.put(b"key-07", b"wrong", 9)
+    node.state.store.put(b"key-07", b"wrong", 9)
     index = scene.leader.replica.last_applied
     scene.ask_all(index)
     assert len(scene.digests(index)) == 2

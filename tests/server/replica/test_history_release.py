@@ -8,12 +8,10 @@ from raftudp.core.store.commands import Put, Transaction
 from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys.changes import Loss, Place
 from raftudp.feature_level import LEVEL_SUPPORTED
-from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.formats.wire.compat import messages as old_wire
 from raftudp.limits import KIB, MIB
-from tests.in_memory_cluster import InMemoryClient, InMemoryCluster
-from tests.server.replica.test_budget import state_of
+from tests.in_memory_cluster import InMemoryCluster
 
 SECOND = 1_000_000
 NEW = old_wire.NEW_CLIENT + 1
@@ -25,9 +23,9 @@ class Store:
     def __init__(self) -> None:
         self.cluster = InMemoryCluster(1, body_bytes=2 * MIB).create_cluster()
         self.leader = self.cluster.leader()
-        InMemoryClient(self.cluster).command(self.leader, admin_wire.RaiseLevel(LEVEL_SUPPORTED))
+        self.cluster.raise_level(LEVEL_SUPPORTED)
         self.writer, self.reader = self.cluster.connect(), self.cluster.connect()
-        self.keys = state_of(self.leader).store
+        self.keys = self.leader.state.store
         self.write(1)
 
     def write(self, rounds: int) -> None:

@@ -182,7 +182,7 @@ def test_a_watch_is_told_if_a_deletion_is_too_large_for_it(
     cluster: InMemoryCluster, client: InMemoryClient, leader: Node, count: int, key_bytes: int
 ) -> None:
     """The answer has the form that older clients take for lost changes."""
-    store, after = leader.replica._state_machine.store, leader.replica.last_applied
+    store, after = leader.state.store, leader.replica.last_applied
     for number in range(count):
         store.records.put((b"%d" % number).ljust(key_bytes), after.to_bytes(8))
     assert not client.send(leader, old_wire.WatchRequest(1, b"", after, 1_000))

@@ -30,7 +30,7 @@ def upgraded(level: int) -> InMemoryClient:
     cluster = InMemoryCluster(3).run_version(level).create_cluster()
     cluster.run_version(ONE_REVISION).run(ELECTION_US)
     client = cluster.connect()
-    assert client.replicas.leader().replica._state_machine.level == level
+    assert client.replicas.leader().state.level == level
     return client
 
 
@@ -91,9 +91,7 @@ def recover_without_advance(client: InMemoryClient, survivor: Node) -> None:
 
 def test_a_new_cluster_has_the_newest_level(cluster: InMemoryCluster) -> None:
     """No first use waits for a member that is missing."""
-    assert {node.replica._state_machine.level for node in cluster.nodes.values()} == {
-        LEVEL_SUPPORTED
-    }
+    assert {node.state.level for node in cluster.nodes.values()} == {LEVEL_SUPPORTED}
 
 
 def test_all_answers_name_the_revision_of_etcd(client: InMemoryClient, leader: Node) -> None:
@@ -248,7 +246,7 @@ def test_unconfirmed_writes_of_the_survivor_get_a_new_revision(level: int) -> No
 
     overwrite = Transaction(((b"a", lost),), ((b"a", b""),), ())
     assert client.result(overwrite).outcome is Outcome.DIFFERENT
-    store = survivor.replica._state_machine.store
+    store = survivor.state.store
     items = {item.key: item for item in store.items()}
     assert items.pop(b"confirmed").revision == confirmed
     assert {(item.revision, item.version) for item in items.values()} == {(store.revision, 1)}

@@ -117,7 +117,7 @@ def test_old_entries_come_in_a_snapshot() -> None:
     actions = [event.action for event in node.watcher.events]
     assert Action.SNAPSHOT_INSTALLED in actions
     assert client.get(node, b"39") == b"v" * 700
-    digests = {one.replica._state_machine.digest() for one in cluster.nodes.values()}
+    digests = {one.state.digest() for one in cluster.nodes.values()}
     assert len(digests) == 1
 
 

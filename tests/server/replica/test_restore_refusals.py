@@ -183,7 +183,7 @@ def test_no_watch_and_no_list_continues_across_the_switch(
         check(watcher.take(node))
     new = cluster.restart(cluster.follower().name)
     cluster.run(5 * ELECTION_US)
-    assert not new.replica.state_machine.switched_at
+    assert not new.state.switched_at
     for node in cluster.nodes.values():
         check(watcher.send(node, *watches))
         for keys in ((b"a", b""), (b"a", b"z"), (LOCK_PREFIX, b"")):
@@ -230,7 +230,7 @@ def test_each_step_is_logged_once(client: InMemoryClient, leader: Node) -> None:
         ):
             client.result(step)
             for _ in range(2):
-                log.update(leader.replica.state_machine)
+                log.update(leader.state)
     events = [line["event"].removeprefix("restore_") for line in lines]
     assert events == ["began", "finished", "began", "interrupted", "cancelled"]
     assert "--cancel" in lines[3]["what_to_do"]
@@ -250,7 +250,7 @@ def test_a_cluster_that_opens_for_a_restore_never_looks_empty() -> None:
         log = RestoreLog(Telemetry("ss-0"), NO_SITE)
         for _ in range(PLACEHOLDER_UPDATES + 1):
             assert not lines
-            log.update(new.leader().replica.state_machine)
+            log.update(new.leader().state)
     assert [line["event"] for line in lines] == ["restore_interrupted"]
 
 
@@ -265,7 +265,7 @@ def test_a_replica_that_has_not_applied_the_opening_does_not_look_empty(
     while not follower.replica.latest_status.is_open:
         new.now_us = new.leader().replica.next_deadline()
         client.send(new.leader())
-    assert follower.replica.state_machine.restore is None
+    assert follower.state.restore is None
     client.ask(follower, get(b"a", stale=True), w.RequestRefused)
 
 

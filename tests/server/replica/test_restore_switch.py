@@ -33,7 +33,7 @@ class Scene:
         self.replicas = InMemoryCluster(3, Compaction(entries=2), data_bytes_maximum, None, 60_000)
         self.client = self.replicas.create_cluster().connect()
         self.leader, self.follower = self.replicas.leader(), self.replicas.follower()
-        self.state = self.leader.replica._state_machine
+        self.state = self.leader.state
         self.client.command(self.leader, admin_wire.RaiseLevel(RESTORES))
 
     def execute(self, *operations: Operation) -> None:
@@ -108,7 +108,7 @@ def test_a_snapshot_during_a_restore_is_no_further_copy_of_the_data() -> None:
     scene.execute(*[large_block(number, 50_000) for number in range(100)])
     scene.leave_follower_behind()
     replica = scene.leader.replica
-    outgoing, store = replica._snapshots._outgoing, scene.follower.replica._state_machine.store
+    outgoing, store = replica._snapshots._outgoing, scene.follower.state.store
     tracemalloc.start()
     try:
         outgoing.begin(replica._server.snapshot_head(replica.last_applied))
@@ -120,7 +120,7 @@ def test_a_snapshot_during_a_restore_is_no_further_copy_of_the_data() -> None:
     finally:
         tracemalloc.stop()
     assert max(of_leader, of_follower) < 2 * MIB
-    loaded = scene.follower.replica._state_machine
+    loaded = scene.follower.state
     assert loaded.store is not store and loaded.digest() == scene.state.digest()
 
 

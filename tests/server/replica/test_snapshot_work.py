@@ -352,7 +352,7 @@ def test_a_follower_catches_up_when_the_invalid_key_is_gone(
     for number in range(30):
         client.execute(Put(b"%d" % number, b"v"))
     monkeypatch.setattr(leader.replica._observer, "handle_format_fault", mock.Mock())
-    store = leader.replica.state_machine.store
+    store = leader.state.store
     store.put(b"large", bytes(VALUE_BYTES_MAXIMUM + 1), store.changed_at)
     follower = cluster.restart(cluster.follower().name)
     cluster.run(3_000_000)

@@ -16,7 +16,7 @@ from raftudp.formats.wire import client_messages as w
 from tests.core.store.applying import opening
 from tests.core.store.test_restores import BEGIN, LOCK, SWITCH, block
 from tests.in_memory_cluster import InMemoryClient, only
-from tests.server.replica.test_budget import iterate_until, state_of
+from tests.server.replica.test_budget import iterate_until
 from tests.server.replica.test_urgent_reads import GET_TOKEN, TOKEN, BusyLeader
 
 RENEW = c.RenewTtl(LOCK, b"1 holder", 5_000)
@@ -28,7 +28,7 @@ class SwitchingLeader(BusyLeader):
 
     def __init__(self, rule: LeaseRule = LeaseRule.LIVE) -> None:
         super().__init__(KEPT_LEASES)
-        self.state = state_of(self.leader)
+        self.state = self.leader.state
         self.writer.execute(c.PutWithTtl(*RENEW, None, None), BEGIN._replace(keeping=Keeping(rule)))
         for number in range(10):
             self.writer.execute(block(number, *(b"%d-%04d" % (number, n) for n in range(4_000))))

@@ -61,7 +61,7 @@ def proposals(expiry: ttl_expiry.TtlExpiry, now_us: int) -> list[Input]:
 
 
 def stored(node: Node) -> Item | None:
-    return node.replica._state_machine.get(b"k")
+    return node.state.get(b"k")
 
 
 def test_a_key_expires_after_its_time_to_live(
@@ -164,7 +164,7 @@ def test_many_keys_are_read_and_expire_in_steps() -> None:
             client.result(LEASED._replace(key=b"%d" % number))
         cluster.cut_off.add(cluster.leader().name)
         cluster.run(ELECTION_US + LATEST_US)
-        assert not cluster.leader().replica._state_machine.ttls.records
+        assert not cluster.leader().state.ttls.records
     assert sum(steps) == 40
     assert 1 < max(steps) < 20
 

@@ -16,11 +16,10 @@ from raftudp.core.store.keys import commands as k
 from raftudp.core.store.keys.leases import lease_name
 from raftudp.core.store.restores.commands import SwitchRestore
 from raftudp.feature_level import LEVEL_SUPPORTED
-from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
 from raftudp.limits import TOKEN_MARK_PREFIX, TOKEN_RECORD_PREFIX
-from tests.in_memory_cluster import ELECTION_US, InMemoryClient, only
-from tests.server.replica.test_budget import KEYS, begin, set_all, small_shares, state_of
+from tests.in_memory_cluster import ELECTION_US, only
+from tests.server.replica.test_budget import KEYS, begin, set_all, small_shares
 
 TOKEN = TOKEN_RECORD_PREFIX + b"app"
 GET_TOKEN = w.Read(False, (w.GetRequest(1, TOKEN),))
@@ -32,12 +31,12 @@ class BusyLeader:
     def __init__(self, level: int = LEVEL_SUPPORTED) -> None:
         self.cluster = small_shares(level=level)
         self.leader = self.cluster.leader()
-        InMemoryClient(self.cluster).command(self.leader, admin_wire.RaiseLevel(level))
+        self.cluster.raise_level(level)
         self.writer, self.reader = self.cluster.connect(), self.cluster.connect()
         leased = k.Txn((), (k.PutKey(b"leased", b"", 7),))
         self.writer.execute(Put(TOKEN, b"old"), k.GrantLease(7, 10_000), leased)
         self.finish()
-        assert state_of(self.leader).level == level
+        assert self.leader.state.level == level
 
     def begin(self, *waiting: Operation) -> None:
         """Begin a long command. These are committed behind it."""
@@ -50,7 +49,7 @@ class BusyLeader:
         answers = self.reader.send(self.leader, request)
         for _ in range(6):
             self.leader.replica.handle([], [], self.cluster.now_us)
-        assert state_of(self.leader).is_half_applied
+        assert self.leader.state.is_half_applied
         return [*answers, *self.reader.take(self.leader)]
 
     def renew(self, *leases: int) -> tuple[int | None, ...]:

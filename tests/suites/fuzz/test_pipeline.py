@@ -179,4 +179,4 @@ def test_requests_leave_a_cluster_that_serves(which: str, seed: int) -> None:
     (written,) = client.send(leader, client.write(leader, {1: Put(b"k", b"v")}))
     assert isinstance(written, WriteAnswer)
     cluster.run(1_000_000)
-    assert len({node.replica._state_machine.digest() for node in cluster.nodes.values()}) == 1
+    assert len({node.state.digest() for node in cluster.nodes.values()}) == 1

@@ -25,18 +25,18 @@ from raftudp.client.locks import held_lock, keeper, lock_attempt, presence
 from raftudp.client.requests import Question
 from raftudp.core.store.keys.commands import GrantLease
 from raftudp.formats.wire.client_messages import RENEWALS_MAXIMUM
-from tests.in_memory_async_client import MemoryClient, MemoryStore, failing, no_fault
+from tests.in_memory_async_client import InMemoryAsyncClient, failing, no_fault
+from tests.in_memory_cluster import InMemoryCluster, one_replica
 
 pytestmark = pytest.mark.timeout(120)
 TTL_S = 300
 
 
-class Holder(MemoryClient):
+class Holder(InMemoryAsyncClient):
     """A client whose renewals a test can count and disturb."""
 
-    def __init__(self, store: MemoryStore) -> None:
-        super().__init__(store, 60.0)
-        self.store = store
+    def __init__(self, replicas: InMemoryCluster) -> None:
+        super().__init__(replicas, 60.0)
         self.now_us = 1
         self.renewals = 0
         self.is_cut_off = False
@@ -45,7 +45,7 @@ class Holder(MemoryClient):
     def _begin_for(self, operation: Any, timeout_s: float, receive: Any) -> Any:
         if not isinstance(operation, Question):
             # Faults need a task, and a cancelled task would lose an answer that has arrived.
-            kind = AsyncClient if self.before is self.after is no_fault else MemoryClient
+            kind = AsyncClient if self.before is self.after is no_fault else InMemoryAsyncClient
             return kind._begin_for(self, operation, timeout_s, receive)
         self.renewals += 1
         if self.is_cut_off:
@@ -63,7 +63,7 @@ class Holder(MemoryClient):
 
 def with_holder(test: Callable[[Holder], Awaitable[None]]) -> Callable[[], None]:
     async def main() -> None:
-        async with Holder(MemoryStore()) as client:
+        async with Holder(one_replica()) as client:
             with pytest.MonkeyPatch.context() as patch:
                 for module in (held_lock, keeper, leases, lock_attempt, presence):
                     patch.setattr(module, "boot_us", lambda: client.now_us)
@@ -84,7 +84,7 @@ async def test_the_plain_calls(client: Holder) -> None:
     assert (lease.ttl, lease.keys) == (TTL_S, ()) and await client.leases() == [lease.id]
     await client.put("b", "1", lease=lease)
     written = await client.put("a", "1", lease=lease.id)
-    client.store.run(2_000_000)
+    client.replicas.run(2_000_000)
     info = await client.lease_info(lease, keys=True)
     assert (info.keys, info.revision) == ((b"a", b"b"), written.revision)
     assert info.left_s < TTL_S == (await client.renew_lease(lease.id)).left_s
@@ -215,7 +215,7 @@ async def test_a_cancellation_at_any_moment_leaves_no_lease(client: Holder) -> N
 async def test_closing_the_client_revokes_its_leases(client: Holder) -> None:
     """Also after its tasks were cancelled, as `asyncio.run` does. Granted leases stay."""
     granted = await client.grant_lease(TTL_S)
-    async with client.lease(TTL_S) as lease, Holder(client.store) as other:
+    async with client.lease(TTL_S) as lease, Holder(client.replicas) as other:
         client._keeper._task.cancel()
         await client.pass_time(1)
         await client.close()
@@ -239,7 +239,7 @@ async def test_a_lease_can_have_a_chosen_id(client: Holder) -> None:
     for wrong in ("7", 2**63, True):
         with pytest.raises(InvalidRequest):
             client.lease(lease_id=wrong)
-    async with client.lease(TTL_S, lease_id=8), Holder(client.store) as other:
+    async with client.lease(TTL_S, lease_id=8), Holder(client.replicas) as other:
         await client.close()
         assert 8 not in await other.leases()
 
@@ -293,7 +293,7 @@ async def test_an_existing_lease_can_be_kept_alive(client: Holder) -> None:
             await client.pass_time(TTL_S // 3)
         assert lease.left_s == TTL_S
     assert lease.lost.is_set()
-    async with client.keep_lease_alive(granted.id) as lease, Holder(client.store) as other:
+    async with client.keep_lease_alive(granted.id) as lease, Holder(client.replicas) as other:
         await client.close()
         assert lease.lost.is_set() and await other.leases() == [granted.id]
 
