@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from unittest.mock import AsyncMock, Mock
+
 import pytest
 
-from raftudp.client import admin_calls, calls
+from raftudp import Client
+from raftudp.client import admin_calls, calls, counting
 from raftudp.client.inspection.levels import feature_level_of
 from raftudp.client.keys.watches import new_watch
 from raftudp.client.requests import (
@@ -17,6 +20,7 @@ from raftudp.client.requests import (
 )
 from raftudp.client.results import Fetched, Found, Listing, RangeKeys, ServerReport, Written
 from raftudp.core.store.commands import Put
+from raftudp.core.store.keys.commands import Increment
 from raftudp.diagnosis.versions import unusable_cluster
 from raftudp.errors import ClientError, NotDone
 from raftudp.feature_level import FLOOR
@@ -53,6 +57,28 @@ def test_reads_and_writes_raise_no_level() -> None:
     for operation in (PUT, calls.put("lock", "1", 5), Put(bytes(2_000), b"")):
         expect(world.ask(operation), Written)
     assert not world.received(admin_wire.Admin)
+
+
+def test_increment_raises_no_level(silent_server: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its command needs the floor. So it reads and compares until somebody raises the level."""
+    world = below_the_floor()
+    monkeypatch.setattr(counting, "ASK_LEVEL_AGAIN_S", 0)
+    monkeypatch.setattr(Client, "compare_and_set", swap := Mock(return_value=True))
+
+    def result_of(operation: ClientOperation, _timeout_s: float) -> object:
+        result = world.ask(operation)
+        assert not world.received(admin_wire.Admin) and world.state.machine.get(b"n") is None
+        return result
+
+    with Client(silent_server) as client:
+        client._result_of = AsyncMock(side_effect=result_of)
+        for swaps in (1, 2):
+            assert client.increment("n") == 1 and swap.call_count == swaps
+            for _ in range(2):  # the next call finds an open session, and the fast path
+                expect(world.ask(PUT), Written)
+    world.state.level = FLOOR
+    world.ask(Increment(b"n", 5))
+    assert world.state.machine.get(b"n").value == b"5"
 
 
 @pytest.mark.parametrize("version", ["0.6.0", "0.7.0", "0.8.0", "0.9.0"])
