@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftudp.core.store.slices import RevisionsSlice
-from raftudp.errors import BackupError, ClientError
-from raftudp.limits import IDENTIFIER_BYTES
+from raftudp.errors import BackupError
 from raftudp.operations.administration import restic
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.backup import BlockSource, back_up
@@ -33,7 +31,7 @@ def back_up_offsite(
 ) -> tuple[Path, BackupFacts]:
     """Return the local file and its facts. Raises BackupError.
 
-    The backup counts for the metrics, and older ones are deleted, only after it was fetched back.
+    Older backups are deleted only after this one was fetched back.
     """
     path = directory / f"raftudp-{datetime.now(UTC):%Y%m%dT%H%M%SZ}"
     advice = "Use a directory that is writable and has free space."
@@ -56,9 +54,6 @@ def back_up_offsite(
         raise BackupError(
             f"The backup {saved} was uploaded, but `restic dump latest` does not fetch it. {error}"
         ) from None
-    with suppress(ClientError):  # replicas of 0.9.0 don't read the job's report for their metric
-        token = settings.random_bytes(IDENTIFIER_BYTES)
-        source.report_backup(token, None, timeout=settings.timeout_s)
     if upload.keep:
         try:
             restic.delete_old(cluster_id, upload.keep)
