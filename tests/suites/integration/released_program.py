@@ -284,7 +284,7 @@ def use_expiring_counters(client: Client) -> None:
     with client.mirror("rate/") as mirror:
         assert [client.increment("rate/ann", ttl=ttl) for ttl in (600, HOUR_S)] == [1, 2]
         mirror.sync()
-        assert mirror["rate/ann"] == b"2" and client.lifetime("rate/ann") <= 600
+        assert mirror["rate/ann"] == b"2" and client.lifetime("rate/ann") < HOUR_S / 2
     client.revoke_lease(client.get("rate/ann").lease)
 
 

@@ -12,6 +12,7 @@ import re
 import shutil
 import subprocess
 import sys
+from collections.abc import Sequence
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -28,6 +29,14 @@ from tests.suites.released.sources import COMMITS, PREVIOUS, build_native_module
 NEW = "new"
 """Stands for this checkout in place of a release."""
 SOURCES = ROOT / ".pytest_cache" / "releases"
+
+
+def in_tiers(releases: Sequence[str], *at_each_push: str) -> list[Any]:
+    """The releases as parameters of a test. Those that are not named get the mark `release`."""
+    return [
+        pytest.param(one, marks=() if one in at_each_push else pytest.mark.release)
+        for one in releases
+    ]
 
 
 @cache

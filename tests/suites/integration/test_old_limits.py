@@ -14,7 +14,7 @@ from raftudp.common.compat.limits import KEY_BYTES_OLD, VALUE_BYTES_OLD
 from tests.suites.integration.released_version import released_source
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, clean_environment
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.release, pytest.mark.timeout(300)]
 OLD_CLIENT = """
 import asyncio, json, sys
 from itertools import islice

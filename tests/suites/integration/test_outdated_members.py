@@ -13,7 +13,7 @@ from tests.suites.integration.released_version import NEW, cluster_of, python_of
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
 from tests.suites.released.sources import TOO_OLD
 
-pytestmark = pytest.mark.timeout(300)
+pytestmark = [pytest.mark.release, pytest.mark.timeout(300)]
 OLD = "ss-0"
 
 

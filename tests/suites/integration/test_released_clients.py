@@ -14,6 +14,7 @@ from tests.suites.integration.released_version import (
     NEW,
     check_all_understood,
     cluster_of,
+    in_tiers,
     run_program,
 )
 from tests.suites.integration.replicas import (
@@ -84,13 +85,13 @@ def use_servers(release: str, cluster: RealCluster) -> None:
         assert http("GET /v1/status")["servers"] and etcd("Status").leader
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", in_tiers(RELEASES, RELEASES[0], PREVIOUS))
 def test_programs_keep_working(release: str, cluster: RealCluster) -> None:
     """With all that the client of their release offers."""
     assert run_program(release, cluster, "use_all") == release
 
 
-@pytest.mark.parametrize("release", RELEASES[RELEASES.index("0.5.0") :])
+@pytest.mark.parametrize("release", in_tiers(RELEASES[RELEASES.index("0.5.0") :], PREVIOUS))
 def test_servers_keep_working(release: str, cluster: RealCluster) -> None:
     """They are clients too, and may be upgraded last."""
     use_servers(release, cluster)

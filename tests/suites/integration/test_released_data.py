@@ -21,9 +21,16 @@ from tests.suites.integration.released_program import (
     use_failure_and_expiring_counter,
     use_typed_data,
 )
-from tests.suites.integration.released_version import NEW, cluster_of, python_of, run_program, start
+from tests.suites.integration.released_version import (
+    NEW,
+    cluster_of,
+    in_tiers,
+    python_of,
+    run_program,
+    start,
+)
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
-from tests.suites.released.sources import RELEASES
+from tests.suites.released.sources import PREVIOUS, RELEASES
 
 pytestmark = pytest.mark.timeout(300)
 RAFTUDP = ("-m", "raftudp")
@@ -48,7 +55,7 @@ def loaded(cluster: RealCluster, subcommand: str, *words: object) -> list[tuple[
         return [item[:2] for item in items(client)]
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", in_tiers(RELEASES, RELEASES[0], PREVIOUS))
 def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Path) -> None:
     """A majority is enough, and the last replica follows. All keep their data and identity."""
     since = RELEASES[: RELEASES.index(release) + 1]
@@ -86,6 +93,7 @@ def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Pa
         assert loaded(other, "import", export, "--yes") == pairs
 
 
+@pytest.mark.release
 def test_a_snapshot_with_a_pending_restore_opens(tmp_path: Path) -> None:
     """This version finishes the restore that 0.7.0 has begun."""
     cluster = cluster_of("0.7.0", "disk", tmp_path, 1)

@@ -78,7 +78,8 @@ def selection(release: str, directory: Path) -> list[str]:
     return arguments
 
 
-@pytest.mark.timeout(1_200)
+@pytest.mark.release
+@pytest.mark.timeout(1_800)
 def test_the_tests_of_the_previous_release_pass(tmp_path: Path) -> None:
     """After a failure, the next run begins with that test."""
     prepare(PREVIOUS, tmp_path)

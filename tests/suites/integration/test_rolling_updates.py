@@ -82,13 +82,14 @@ def level_of(client: Client) -> int:
 def restart_with_previous(cluster: RealCluster, client: Client) -> None:
     """The cluster stays below the floor. One that the previous release creates has the floor."""
     wait_for_voters(client, *cluster.names)
-    cluster.end()
+    for name in cluster.names:
+        cluster.kill(name)
     start(cluster, PREVIOUS, *cluster.names)
     wait_for_voters(client, *cluster.names)
     assert level_of(client) < FLOOR
 
 
-@pytest.mark.parametrize("durability", ["memory", "disk"])
+@pytest.mark.parametrize("durability", [pytest.param("memory", marks=pytest.mark.release), "disk"])
 def test_update_and_back(durability: str, tmp_path: Path) -> None:
     """Clients of both versions write meanwhile. Datagrams are lost, doubled and reordered. Each
     version leads as a minority and as a majority, and a leader of each is killed. The cluster with
@@ -128,6 +129,7 @@ def test_update_and_back(durability: str, tmp_path: Path) -> None:
         check_all_done(client, released.writers)
 
 
+@pytest.mark.release
 def test_only_a_new_leader_raises_the_level_to_the_floor(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -179,6 +181,7 @@ def check_new_commands(release: str, cluster: RealCluster) -> None:
     assert (b"counter", b"99") in [item[:2] for item in backup_file.items(file)]
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("durability", ["memory", "disk"])
 def test_a_rollout_that_skips_a_release_stops(durability: str, tmp_path: Path) -> None:
     """The others serve, and the replica can go back. The way through the previous release works,
@@ -208,6 +211,7 @@ def test_a_rollout_that_skips_a_release_stops(durability: str, tmp_path: Path) -
             assert "run the version that wrote it, or a later one" in cluster.log("ss-2")
 
 
+@pytest.mark.release
 def test_a_rollout_from_the_first_release_stops(tmp_path: Path) -> None:
     """That release knows no feature levels, and few of the questions."""
     cluster = cluster_of(RELEASES[0], "memory", tmp_path)

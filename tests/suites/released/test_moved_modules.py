@@ -8,7 +8,8 @@ from importlib import import_module
 
 import pytest
 
-from tests.suites.integration.released_version import released_source
+from tests.suites.integration.released_version import in_tiers, released_source
+from tests.suites.released.sources import RELEASES
 
 DUMP = """
 import pickle, sys, raftudp
@@ -29,7 +30,7 @@ assert item.revision == 9 and error.args == ("no",)
 """
 
 
-@pytest.mark.parametrize("release", ["0.8.0", "0.9.0"])
+@pytest.mark.parametrize("release", in_tiers(RELEASES[RELEASES.index("0.8.0") :], "0.8.0"))
 def test_pickles_find_each_exported_class(release: str) -> None:
     """Also in a process that has not imported raftudp yet."""
     pickled = subprocess.check_output([sys.executable, "-c", DUMP], cwd=released_source(release))
