@@ -12,7 +12,7 @@ from raftudp.simulation.clients import clients
 from raftudp.simulation.network.transport import ENVELOPE_BYTES
 from raftudp.simulation.servers import process
 
-QUICK = {"test_determinism.py", "test_command.py"}
+QUICK = {"test_determinism.py", "test_command.py", "test_exactly_once.py"}
 SLOW = {
     "test_links_between_replicas.py",
     "test_links_to_clients.py",

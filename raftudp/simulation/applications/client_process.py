@@ -22,6 +22,7 @@ from raftudp.client.results import Value
 from raftudp.common import clock
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.errors import ClientError
+from raftudp.simulation.applications.answer_faults import AnswerFaults
 from raftudp.simulation.applications.event_loop import SimulatedLoop
 from raftudp.simulation.clients.clients import CallerEnvironment, SimulatedCaller
 from raftudp.simulation.clients.coroutine_caller import TIMEOUT_S
@@ -37,10 +38,17 @@ class _SimulatedLink(SimulatedCaller):
     is_forked = False
     socket = SimpleNamespace(fileno=lambda: -1)
 
-    def __init__(self, name: str, environment: CallerEnvironment, wake: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        name: str,
+        environment: CallerEnvironment,
+        faults: AnswerFaults,
+        wake: Callable[[], None],
+    ) -> None:
         super().__init__(name, environment)
         self.session, self.servers = self._session, [*self._servers]
-        self._wake = wake
+        self._faults, self._wake = faults, wake
+        self._has_submitted = False
         self._arrived: list[object] = []
         self._completed: list[tuple[int, Value | ClientError]] = []
         self._is_closed = False
@@ -57,11 +65,16 @@ class _SimulatedLink(SimulatedCaller):
             self._arrived += packets
 
     def submit(self, operation: ClientOperation, time_us: int, deadline_us: int) -> int:
+        self._has_submitted = True
         return self.session.submit(operation, time_us, deadline_us)
 
     def turn(self) -> list[tuple[int, Value | ClientError]]:
         arrived, self._arrived, self._completed = self._arrived, [], []
-        super().receive(arrived)
+        opened = filter(None, map(self._open_packet, arrived))
+        super().receive([*filter(self._faults.lets_pass, opened)])
+        if self._has_submitted and (kept := self._faults.take_kept(self._process)):
+            self.receive(kept)
+        self._has_submitted = False
         return self._completed
 
     send_submitted = turn
@@ -105,11 +118,12 @@ class ClientProcess:
         name: str,
         environment: CallerEnvironment,
         callers: dict[str, SimulatedCaller],
+        faults: AnswerFaults,
         program: Callable[[ClientProcess], Coroutine[Any, Any, None]],
     ) -> None:
         """It adds its link to `callers`."""
         self.name, self.random = name, environment.random
-        self._environment, self._callers = environment, callers
+        self._environment, self._callers, self._faults = environment, callers, faults
         self._log = _LatestMessage()
         schedule = environment.schedule
         loop = SimulatedLoop(schedule, self._isolated)  # type: ignore[abstract]  # it has no I/O
@@ -152,7 +166,8 @@ class ClientProcess:
                 task.result()
 
     def _open_link(self, wake: Callable[[], None]) -> _SimulatedLink:
-        link = self._callers[self.name] = _SimulatedLink(self.name, self._environment, wake)
+        link = _SimulatedLink(self.name, self._environment, self._faults, wake)
+        self._callers[self.name] = link
         return link
 
     def _simulated_system(self) -> list[tuple[object, str, object]]:

@@ -9,6 +9,7 @@ from typing import Final
 QUEUE: Final = b"app/jobs/"
 WAITING: Final = QUEUE + b"waiting/"
 RUNNING: Final = QUEUE + b"running/"
+CLAIMS: Final = QUEUE + b"claims/"
 FAILED: Final = QUEUE + b"failed/"
 RESULTS: Final = b"app/results/"
 """`finish` writes a key with this prefix and the job's name."""

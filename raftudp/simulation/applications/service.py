@@ -14,6 +14,7 @@ from typing import Any, Final, TypeAlias
 from raftudp.client.queues.async_queue import AsyncJob, AsyncJobQueue
 from raftudp.client.queues.queue_keys import QueueKeys
 from raftudp.errors import ClientError, JobLost, NotDone
+from raftudp.simulation.applications.answer_faults import AnswerFaults
 from raftudp.simulation.applications.client_process import ClientProcess
 from raftudp.simulation.applications.records import (
     COUNTER,
@@ -39,10 +40,12 @@ ATTEMPTS: Final = 3
 TTLS_S: Final = (1, 3, 10)
 RETRY_DELAY_S: Final = 1
 BURST: Final = 6
+ADDITIONS_IN_A_ROW: Final = 30
 JOB_S_MAXIMUM: Final = 0.4
 INTERVAL_S_MAXIMUM: Final = 1.2
 """The longest pause between the puts of a producer, and between its additions."""
 FAULT_INTERVAL_US_MAXIMUM: Final = 4_000_000
+FAULTY_ANSWERS_SHARE: Final = 0.2
 _KINDS: Final = (*JobKind, *2 * (JobKind.FINISHES, JobKind.RETURNS))
 
 _Program: TypeAlias = Callable[[ClientProcess], Coroutine[Any, Any, None]]
@@ -85,11 +88,14 @@ class Service:
         self._is_producing = self._has_faults = False
         self._queues: dict[ClientProcess, AsyncJobQueue[str]] = {}
         self._jobs = 0
+        self._answer_faults = AnswerFaults(random, pods)
         self.records = Records()
         self.workers: dict[ClientProcess, int] = {}
         """With their concurrency."""
         self.holds_jobs = False
         """While this is set, no function of a job ends by itself."""
+        self.held_job = ""
+        """The same for the job with this ID."""
         self.running: dict[AsyncJob[str], ClientProcess] = {}
         """The jobs whose function runs now, in the order of their starts, with their workers."""
 
@@ -131,17 +137,25 @@ class Service:
     def _start(self, role: str, program: _Program) -> ClientProcess:
         name = f"{role}-{len(self._processes)}"
         environment = replace(self._new_environment(), runs_previous_release=False)
-        self._processes.append(ClientProcess(name, environment, self._callers, program))
-        return self._processes[-1]
+        process = ClientProcess(name, environment, self._callers, self._answer_faults, program)
+        self._processes.append(process)
+        return process
 
     def pause_workers(self, duration_us: int) -> None:
         """Let all workers stand still. 0 ends the pause."""
         for worker in self.workers:
             worker.pause(duration_us)
 
+    def disturb_answers(self) -> None:
+        """Answers are late, repeated and forgotten until `heal`. One more producer starts."""
+        self._answer_faults.share = FAULTY_ANSWERS_SHARE
+        self._producers.append(self._start("producer", partial(self._repeat, self._add_in_a_row)))
+
     def start_with_faults(self) -> None:
         """Like `start`. Workers are killed, stopped and paused at random times, until `heal`."""
         self.start(self._random.choice(TTLS_S))
+        if self._random.random() < 0.5:
+            self.disturb_answers()
         self._has_faults = True
         self._disturb_later()
 
@@ -163,6 +177,7 @@ class Service:
         the claims that it has forgotten.
         """
         self._has_faults = False
+        self._answer_faults.share = 0
         self.stop_producers()
 
     @property
@@ -216,7 +231,7 @@ class Service:
         self.running[job] = process
         try:
             await asyncio.sleep(process.random.uniform(0, JOB_S_MAXIMUM))
-            while self.holds_jobs:
+            while self.holds_jobs or job.id == self.held_job:
                 await asyncio.sleep(JOB_S_MAXIMUM)
         finally:
             del self.running[job]
@@ -238,14 +253,15 @@ class Service:
                     self._schedule.after(0, _report, Violation("overlap", f"{job} and {other}"))
 
     async def _produce(self, process: ClientProcess) -> None:
-        async def repeat(call: _Program) -> None:
-            while self._is_producing:
-                await call(process)
-                if self._is_of_lost_cluster(process):
-                    process.client.begin_anew()
-                await asyncio.sleep(process.random.uniform(0, INTERVAL_S_MAXIMUM))
+        calls = (self._put_jobs, self._add_twice)
+        await asyncio.gather(*(self._repeat(call, process) for call in calls))
 
-        await asyncio.gather(repeat(self._put_jobs), repeat(self._add_twice))
+    async def _repeat(self, call: _Program, process: ClientProcess) -> None:
+        while self._is_producing:
+            await call(process)
+            if self._is_of_lost_cluster(process):
+                process.client.begin_anew()
+            await asyncio.sleep(process.random.uniform(0, INTERVAL_S_MAXIMUM))
 
     async def _put_jobs(self, process: ClientProcess) -> None:
         """Some come in bursts, so that workers read several and claim one after the other."""
@@ -263,12 +279,19 @@ class Service:
         """The two calls begin at once, so they often conflict."""
         await asyncio.gather(self._add(process), self._add(process))
 
-    async def _add(self, process: ClientProcess) -> None:
+    async def _add_in_a_row(self, process: ClientProcess) -> None:
+        """Only a client with one request at a time uses the fast path."""
+        for _ in range(ADDITIONS_IN_A_ROW):
+            if self._is_producing:
+                await self._add(process, "increment")
+
+    async def _add(self, process: ClientProcess, method: str = "") -> None:
+        method = method or process.random.choice(("increment", "update"))
         client, additions = process.client, self.records.additions
         amount = len(additions) + 1
-        addition = additions[amount] = Addition(process.random.choice(("increment", "update")))
+        addition = additions[amount] = Addition(method)
         try:
-            if addition.method == "increment":
+            if method == "increment":
                 addition.result = await client.increment(COUNTER, amount)
             else:
                 item = await client.update(COUNTER, lambda old: b"%d" % (int(old or 0) + amount))

@@ -146,6 +146,15 @@ class _RecordingSession(FastPathSession):
         for handle, _ in self._completions[known:]:
             self.answered_by.setdefault(handle, source.cluster)
 
+    def take_outgoing(self, now_us: int) -> list[Outgoing]:
+        """Like `Link.send`, ask only the fast path while the session is quiet."""
+        if not self.is_quiet:
+            return super().take_outgoing(now_us)
+        if (request := self.take_request(now_us)) is None:
+            return []
+        server, cluster, message = request
+        return [Outgoing(server, self._encode(message), cluster, message)]
+
 
 class SimulatedCaller(ABC):
     """A process on the simulated network that sends requests to replicas through the real client

@@ -1,18 +1,33 @@
-"""Planted bugs in the job queue and in `update`."""
+"""Planted bugs in the job queue, in `increment` and in `update`."""
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any
 
-from raftudp.client import calls
+from raftudp.client import calls, counting
+from raftudp.client.client_base import ClientBase, keyspace_of
 from raftudp.client.queues.job_search import JobSearch
-from raftudp.client.queues.queue_keys import JobClaim, QueueKeys
-from raftudp.core.store.keys.commands import Compare
+from raftudp.client.queues.queue_keys import JobClaim, JobOffer, QueueKeys, _claim_of
+from raftudp.client.results import Executed
+from raftudp.client.session import fast_path
+from raftudp.client.session.writes import WriteSession
+from raftudp.core.store.keys.commands import Compare, Increment, Txn
+from raftudp.core.store.keys.counters import from_receipt
+from raftudp.errors import LeaseNotFound
+from raftudp.formats.wire.client_messages import Answer, Called, CalledBatch
 from raftudp.simulation.applications.records import COUNTER
 from raftudp.simulation.planted_bugs.planting import STUCK, bug, replaces
-from raftudp.simulation.schedules.service_schedules import failing_workers, restore_of_claims
+from raftudp.simulation.schedules.service_schedules import (
+    disturbed_answers,
+    failing_workers,
+    late_removal,
+    restore_of_claims,
+)
 
 _compare_and_set = calls.compare_and_set
+_executed = fast_path._executed
+_remove = QueueKeys.remove
 
 
 @bug("claim-outlives-its-job", [STUCK], script=restore_of_claims)
@@ -35,3 +50,32 @@ def _set(key: bytes, expected: calls.Expected, value: bytes, ttl: float | None =
     if key == COUNTER:
         return calls.transact(put={key: value})
     return _compare_and_set(key, expected, value, ttl)
+
+
+@bug("increment-takes-any-answer", ["counter"], script=disturbed_answers)
+@replaces(fast_path, "_executed")
+def _with_any_sequence(answer: Answer, writes: WriteSession, sequence: int) -> Executed | None:
+    """The fast path takes a late answer to an earlier command for that of its increment."""
+    first = answer.answers[0] if isinstance(answer, CalledBatch) else answer
+    return _executed(answer, writes, first.sequence if isinstance(first, Called) else sequence)
+
+
+@bug("forgotten-increment-repeated", ["counter"], script=disturbed_answers)
+@replaces(counting, "_by_command")
+async def _loop_after_failure(client: ClientBase, command: Increment, timeout_s: float) -> object:
+    """`increment` adds again if the replicas no longer have the result of its command."""
+    receipt = (await calls.run(client, command, Executed, timeout_s)).receipt
+    return None if receipt.failure else from_receipt(receipt.numbers[0])
+
+
+@bug("removal-ignores-the-claim", ["claim"], script=late_removal)
+@replaces(QueueKeys, "remove")
+async def _remove_and_claim(
+    queue: QueueKeys[Any], claim: JobClaim, offer: JobOffer | None, idle_lease: int | None
+) -> tuple[bool, JobClaim | None]:
+    """A worker that also takes the next job removes its job without a comparison."""
+    if offer is not None:
+        with suppress(LeaseNotFound):
+            txn = Txn((), (*queue._deletions(claim), offer.txn))
+            return True, _claim_of(offer, await keyspace_of(queue.client).execute(txn, None))
+    return await _remove(queue, claim, None, idle_lease)

@@ -1,17 +1,22 @@
-"""Schedules in which a restore or a recovery undoes the work of a queue and a counter."""
+"""Schedules for a queue and a counter: failing workers, late messages, restores and recoveries."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from raftudp.core.store.keys.commands import DeleteRange, Txn
 from raftudp.core.store.restores.commands import LeaseRule, Source
+from raftudp.formats.encoding.records import decode_command
 from raftudp.formats.wire.admin_messages import OpenForRestore
+from raftudp.formats.wire.client_messages import Write
 from raftudp.simulation.applications.client_process import ClientProcess
-from raftudp.simulation.applications.records import JobKind
+from raftudp.simulation.applications.records import CLAIMS, RUNNING, WAITING, JobKind
 from raftudp.simulation.applications.service import Ending
-from raftudp.simulation.checks.violations import Stuck
+from raftudp.simulation.checks.violations import Stuck, Violation
 from raftudp.simulation.environment.simulated_clock import MILLION
+from raftudp.simulation.network.network import HeldPacket
+from raftudp.simulation.network.transport import RequestPacket
 from raftudp.simulation.restores.commands import BackupCommand
 from raftudp.simulation.restores.files import SimulatedBackup
 from raftudp.simulation.schedules.restore_schedules import RestoreWorld
@@ -118,6 +123,63 @@ def failing_workers(seed: int) -> RunResult:
         world.leader.crash()
         world.run_s(2)
         return world.result()
+
+
+def disturbed_answers(seed: int) -> RunResult:
+    """Answers are late, repeated and forgotten."""
+    with ServiceWorld(seed, ttl_s=3) as world:
+        world.service.disturb_answers()
+        world.run_until(lambda: len(world.service.records.additions) >= 100, step_us=10_000)
+        world.service.heal()
+        return world.result()
+
+
+def late_removal(seed: int) -> RunResult:
+    """A worker removes its job and claims the next one. That request arrives when the worker's
+    lease has expired, and others have taken both jobs.
+    """
+    with ServiceWorld(seed, ttl_s=1) as world:
+        service = world.service
+        held: list[HeldPacket] = []
+
+        def hold(source: str, destination: str, packet: object) -> bool:
+            is_held = source == held[0].source if held else bool(_job_and_next(packet))
+            if is_held:
+                held.append(HeldPacket(source, destination, packet))
+            return is_held
+
+        with world.all_busy():
+            world.run_s(1)  # workers know their next job only if many wait
+        world.network.intercept = hold
+        world.run_until(lambda: bool(held), step_us=10_000)
+        service.stop_producers()
+        running, waiting = _job_and_next(held[0].packet)
+        job_id = running.removeprefix(RUNNING)
+        service.held_job, get = job_id.decode(), world.leader.state_machine.get
+        world.run_until(
+            lambda: not get(waiting) and any(job.id == service.held_job for job in service.running),
+            step_us=10_000,
+        )
+        claim = get(CLAIMS + job_id)
+        world.network.intercept = None
+        world.network.deliver_soon(held[:1])
+        world.run_s(1)
+        if not get(running) or get(CLAIMS + job_id) != claim:
+            raise Violation("claim", f"{held[0].source} has ended another worker's {claim}")
+        service.held_job = ""
+        return world.result()
+
+
+def _job_and_next(packet: object) -> tuple[bytes, ...]:
+    """The keys of both jobs, if the packet removes one and claims another."""
+    request = packet.request.request if isinstance(packet, RequestPacket) else None
+    for command in request.commands if isinstance(request, Write) else ():
+        if isinstance(txn := decode_command(command).operation, Txn):
+            deleted = sorted(part.key for part in txn.parts() if isinstance(part, DeleteRange))
+            jobs = tuple(key for key in deleted if key.startswith((RUNNING, WAITING)))
+            if len(jobs) == 2:
+                return jobs
+    return ()
 
 
 def restore_in_place(seed: int, leases: LeaseRule | None, *, is_idle: bool) -> RunResult:

@@ -1,0 +1,54 @@
+"""Late, repeated and forgotten answers, at the moments at which a client could mistake them.
+
+The network delays messages too. But its copies rarely arrive while the next request is the only
+pending one, and no run is long enough for a replica to forget a receipt.
+"""
+
+from __future__ import annotations
+
+from random import Random
+from typing import Final
+
+from raftudp.formats.wire.client_messages import Called, CalledBatch, ReadAnswer, WriteAnswer
+from raftudp.simulation.network.transport import AnswerPacket
+from raftudp.simulation.servers.pods import Pods
+
+KINDS: Final = ("late", "repeated", "forgotten")
+
+
+class AnswerFaults:
+    """Keeps some answers, until their client has begun another operation."""
+
+    def __init__(self, random: Random, pods: Pods) -> None:
+        self._random, self._pods = random, pods
+        self._kept: dict[bytes, list[AnswerPacket]] = {}
+        """By the client's process."""
+        self.share = 0.0
+        """The fraction of the answers that have a fault."""
+
+    def lets_pass(self, packet: AnswerPacket) -> bool:
+        """Whether the client gets this answer now. Otherwise it must repeat its request."""
+        answer = packet.answer
+        is_result = isinstance(answer, Called | CalledBatch | ReadAnswer | WriteAnswer)
+        if not (self.share and is_result and self._random.random() < self.share):
+            return True
+        kind = self._random.choice(KINDS)
+        self._kept.setdefault(packet.receiver, []).append(packet)
+        if kind == "forgotten":
+            for one in answer.answers if isinstance(answer, CalledBatch) else (answer,):
+                if isinstance(one, Called):
+                    self._forget_receipt(one)
+        return kind == "repeated"
+
+    def take_kept(self, process: bytes) -> list[AnswerPacket]:
+        """The answers that were kept for this client."""
+        return self._kept.pop(process, [])
+
+    def _forget_receipt(self, answer: Called) -> None:
+        """Replicas do this after many other commands, or when they load a snapshot."""
+        for process in self._pods.running():
+            machine = process.state_machine
+            if session := machine.copy_sessions(is_shallow=True).by_client.get(answer.client_id):
+                for sequence, _, index in session.sorted_results():
+                    if sequence == answer.sequence:
+                        machine.keyspace._receipts.pop(index, None)
