@@ -36,8 +36,6 @@ FILES = {
     """,
 }
 """By folder. The other files test internal parts or replicas, or mostly wait for timeouts."""
-FAKE_REPLICAS = "tests/client/world.py"
-"""Today's file is used. The old one may speak a protocol that clients no longer support."""
 MOVED: dict[str, dict[str, str]] = {}
 """By release: replacements in the old tests, for internal names that were moved or deleted."""
 EXCEPTIONS: dict[str, dict[str, str]] = {}
@@ -52,7 +50,6 @@ def prepare(release: str, directory: Path) -> None:
         shutil.copytree(ROOT / package, directory / package, ignore=shutil.ignore_patterns("docs"))
     unpack(release, directory, ":!raftudp", ":!shell")
     unpack(release, directory, "raftudp/docs")
-    shutil.copy(ROOT / FAKE_REPLICAS, directory / FAKE_REPLICAS)
     for old, new in MOVED.get(release, {}).items():
         users = [path for path in directory.glob("tests/**/*.py") if old in path.read_text()]
         assert users, f"no test has {old!r}"
