@@ -65,6 +65,8 @@ class Cluster:
     label = "app=rep"
     name = "ss"
     """Of the StatefulSet."""
+    service = "ss-service"
+    """The headless Service of the replicas."""
     chart = str(ROOT / "deploy/chart")
     values = f"image.repository={REGISTRY}/servidor,image.tag={TAG},resources.requests.cpu=30m"
     """For an installation of the chart. With small requests, many pods fit on a node."""
@@ -129,7 +131,7 @@ class Cluster:
         """Patterns for the names in the guides, and this cluster's names for them."""
         return {
             r"deploy/raftudp-shell": "c1",
-            r"raftudp-replicas": "ss-service",
+            r"raftudp-replicas": self.service,
             r"raftudp(?=-\d)|(?<=statefulset/)raftudp": "ss",
             r"app=raftudp(?!-)": self.label,
         }
@@ -147,6 +149,11 @@ class Cluster:
                 for name in ("servidor", "cliente")
             )
         )
+
+    def restrict_pods(self) -> None:
+        """Enforce the strictest Pod Security Standard in the namespace."""
+        standard = "pod-security.kubernetes.io/enforce=restricted"
+        self.kubectl("label", "namespace", self.namespace, standard)
 
     def in_client(self, *words: str) -> str:
         """The output of a command in the client's pod, also if it fails."""
@@ -180,6 +187,10 @@ class Cluster:
             lambda: subprocess.run(words, capture_output=True, text=True, check=False),
             lambda done: done.returncode != 1 or not SILENCE.search(done.stderr),
         )
+
+    def replicas(self, count: int = 3) -> list[str]:
+        """The names of the first replicas."""
+        return [f"{self.name}-{ordinal}" for ordinal in range(count)]
 
     def pods(self) -> dict[str, PodSeen]:
         """The replicas' pods by name, also those that are ending."""
@@ -215,7 +226,8 @@ class Cluster:
 
     def instance_ids(self) -> dict[str, str]:
         """The instance IDs of the three voters by name, once there are three."""
-        return {name: line["incarnation"] for name, line in self.wait_for_voters(*THREE).items()}
+        voters = self.wait_for_voters(*self.replicas())
+        return {name: line["incarnation"] for name, line in voters.items()}
 
     def wait_until_kept_by(self, name: str) -> None:
         """Wait until this replica has applied everything that is committed now."""

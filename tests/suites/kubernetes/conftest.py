@@ -25,13 +25,23 @@ from tests.suites.kubernetes.cluster import (
 )
 from tests.suites.kubernetes.user import paste
 from tests.suites.manual import block
+from tests.suites.released.sources import unpack, unpack_package
 
 BURIAL_INTERVAL_S = 1.0
 LONGEST_FIRST = (
     *("mistakes", "helm_changes", "volumes", "helm", "changes", "losses", "offsite_backups"),
-    *("operations", "upgrades", "tutorial", "faults", "move_from_etcd", "basics"),
+    *("operations", "upgrades", "helm_lifecycle", "tutorial", "faults", "move_from_etcd", "basics"),
 )
 """These files run first, so that all workers end at about the same time."""
+RELEASED_DOCKERFILE = f"""
+FROM {REGISTRY}/servidor:{TAG} AS servidor
+USER 0
+COPY . /released
+RUN python -m compileall -q /released
+ENV PYTHONPATH=/released
+USER 10001:10001
+"""
+"""A release on top of the present image. A build of its own would take minutes."""
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -115,6 +125,20 @@ def image_with(program: str, directory: Path) -> Iterator[None]:
     run("docker", "image", "rm", "--force", "--no-prune", place)
 
 
+@contextmanager
+def image_of(version: str, source: Path) -> Iterator[None]:
+    """A release's image in the registry, with the tag TAG-VERSION. `source` gets its chart too."""
+    place = f"{REGISTRY}/servidor:{TAG}-{version}"
+    source.mkdir(exist_ok=True)
+    unpack_package(version, source)
+    unpack(version, source, "deploy/chart")
+    (source / "Dockerfile").write_text(RELEASED_DOCKERFILE)
+    run("docker", "build", "--quiet", "--network=none", "--tag", place, str(source))
+    run("docker", "push", "--quiet", place)
+    yield
+    run("docker", "image", "rm", "--force", "--no-prune", place)
+
+
 @pytest.fixture(scope="module")
 def cluster(images: None) -> Iterator[Cluster]:
     """Three replicas in a cluster, and the client's pod. Their namespace is removed at the end.
@@ -122,8 +146,7 @@ def cluster(images: None) -> Iterator[Cluster]:
     It has the strictest Pod Security Standard, which Kubernetes enforces since 1.23.
     """
     with namespace(made=True) as cluster:
-        standard = "pod-security.kubernetes.io/enforce=restricted"
-        run("kubectl", "label", "namespace", cluster.namespace, standard)
+        cluster.restrict_pods()
         cluster.follow(block("guides/kubernetes/kubectl.md", "-f deploy/raftudp.yaml"))
         seconds = f"--timeout={TIMEOUT_S:.0f}s"
         cluster.kubectl("wait", "--for=condition=complete", "job/raftudp-founding", seconds)

@@ -24,7 +24,7 @@ for line in to_lines(work(Plan(**plan), last_timeout_s, lambda: print("begun", f
 
 
 class Load:
-    """A process in the pod `c1`, which ends with the block.
+    """A process in the client's pod, which ends with the block.
 
     The names of its keys begin with `path`, so no two tests use the same keys.
     """
@@ -37,10 +37,11 @@ class Load:
 
     def __enter__(self) -> Load:
         source = (Path(__file__).parent.parent / "live" / "recorder.py").read_text() + _MAIN
+        cluster = self._cluster
         plan = Plan(
             first_process=0,
             threads=4,
-            servers=[f"ss-{number}.ss-service:6000" for number in range(3)],
+            servers=[f"{name}.{cluster.service}:6000" for name in cluster.replicas()],
             key_file="/etc/raftudp/key/key",
             keys=[f"{self._path.name}-{number}" for number in range(4)],
             timeout_s=TIMEOUT_S,
@@ -49,7 +50,7 @@ class Load:
         )
         python = ("/opt/raftudp/bin/python", "-c", source, json.dumps((asdict(plan), TIMEOUT_S)))
         self._process = subprocess.Popen(
-            ["kubectl", "-n", self._cluster.namespace, "exec", "-i", "c1", "--", *python],
+            ["kubectl", "-n", cluster.namespace, "exec", "-i", cluster.client, "--", *python],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,

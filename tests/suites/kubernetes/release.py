@@ -20,6 +20,7 @@ class Release(Cluster):
         self.release = release
         self.name = release if "raftudp" in release else f"{release}-raftudp"
         self.client = f"{self.name}-0"
+        self.service = f"{self.name}-replicas"
         self.label = f"app={self.name}"
 
     def names(self) -> dict[str, str]:
@@ -53,9 +54,12 @@ class Release(Cluster):
         self.ready_pods(count)
         self.wait_for_voters(*self.replicas(count))
 
-    def replicas(self, count: int = 3) -> list[str]:
-        """The names of the first replicas."""
-        return [f"{self.name}-{ordinal}" for ordinal in range(count)]
+    def wait_for_version(self, version: str) -> None:
+        """Wait for the end of a rollout. Then all replicas must run this version."""
+        self.wait_for_rollout()
+        for line in self.wait_for_voters(*self.replicas()).values():
+            assert line["version"].startswith(version)
+        self.wait_for_ready_count(3)
 
     def key(self) -> str:
         """The text of the cluster key."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Callable
 
 import pexpect
@@ -15,8 +14,7 @@ from tests.suites.kubernetes.gateway import forwarded
 from tests.suites.kubernetes.user import changed
 from tests.suites.manual import block
 
-pytestmark = pytest.mark.timeout(1200)
-PROMPT = "raftudp> "
+pytestmark = [pytest.mark.release, pytest.mark.timeout(1200)]
 BASE = "python:3.15-slim"
 
 
@@ -34,53 +32,6 @@ def test_apply_alone_creates_a_cluster(cluster: Cluster) -> None:
     assert {line["cluster_id"] for line in seen.values()} == {marker["cluster_id"]}
     written, read = cluster.shell("submit write founded yes", "submit read founded")
     assert (written["outcome"], read["value"]) == ("done", "yes")
-
-
-def test_the_log_has_json_lines_without_data(cluster: Cluster) -> None:
-    """Each line has an event, a level and a time. None has a key or a value."""
-    cluster.shell("submit write never-told unspeakable")
-    for name in cluster.pods():
-        text = cluster.kubectl("logs", name)
-        lines = [json.loads(line) for line in text.splitlines()]
-        assert all({"event", "level", "timestamp", "server"} <= line.keys() for line in lines)
-        assert "started" in {line["event"] for line in lines}
-        assert "unspeakable" not in text
-        assert "never-told" not in text
-
-
-@pytest.mark.parametrize("program", ["raftudp-shell", "sh"])
-def test_a_session_at_a_terminal(cluster: Cluster, program: str) -> None:
-    """With the released name of the shell: sh, cd /usr/local/bin, ./cliente."""
-    words = ["-n", cluster.namespace, "exec", "c1", "-ti", "--", program]
-    with pexpect.spawn("kubectl", words, encoding="utf-8", timeout=TIMEOUT_S) as terminal:
-
-        def type_until(keys: str, pattern: str) -> None:
-            """Completion and `leader` wait only a second for the servers."""
-
-            def output() -> str:
-                terminal.sendline(keys)
-                terminal.expect("\n")
-                terminal.expect(PROMPT)
-                return str(terminal.before)
-
-            cluster.wait_for(pattern, output, lambda told: bool(re.search(pattern, told)))
-
-        if program == "sh":
-            terminal.expect(r"\$ ")
-            terminal.sendline("cd /usr/local/bin")
-            terminal.expect(r"\$ ")
-            terminal.sendline("./cliente")
-        terminal.expect(PROMPT)
-        terminal.sendline("submit write typed 'by hand'")
-        terminal.expect("done: typed")
-        terminal.expect(PROMPT)
-        type_until("lea\t", r"ss-\d is the leader, at ss-\d.ss-service")
-        type_until("submit read typ\t", "by hand")
-        terminal.sendline("exit")
-        if program == "sh":
-            terminal.expect(r"\$ ")
-            terminal.sendline("exit")
-        terminal.expect(pexpect.EOF)
 
 
 def test_curl_works_through_a_forwarded_port(cluster: Cluster) -> None:

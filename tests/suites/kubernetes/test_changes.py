@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
-from raftudp.diagnosis.failed_request import LEADER_MISSED_US
-from tests.suites.integration.replicas import time_s
 from tests.suites.kubernetes.cluster import THREE, TIMEOUT_S, Cluster
-from tests.suites.kubernetes.followed_logs import FollowedLogs
 from tests.suites.kubernetes.load import Load
 from tests.suites.manual import block
 
-pytestmark = pytest.mark.timeout(1200)
+pytestmark = [pytest.mark.release, pytest.mark.timeout(1200)]
 FIVE = (*THREE, "ss-3", "ss-4")
 ROLES = ["follower", "follower", "leader"]
 Tell = Callable[[str], None]
@@ -28,13 +24,6 @@ def client_restarts(cluster: Cluster) -> str:
     return cluster.kubectl("get", "pod", "c1", "-o", path)
 
 
-def early_log(cluster: Cluster, name: str) -> str:
-    """What a replica logged before it could know that another one is silent."""
-    lines = cluster.kubectl("logs", name).splitlines()
-    end_s = time_s(json.loads(lines[0])) + 0.8 * LEADER_MISSED_US / 1e6
-    return "\n".join(line for line in lines if time_s(json.loads(line)) < end_s)
-
-
 def wait_for_addresses(cluster: Cluster, addresses: set[str]) -> None:
     """Wait until all replicas vote, and have these addresses in their membership."""
 
@@ -43,36 +32,6 @@ def wait_for_addresses(cluster: Cluster, addresses: set[str]) -> None:
         return {member["address"] for line in lines for member in line["membership"]}
 
     cluster.wait_for(f"the addresses {addresses}", listed, lambda seen: seen == addresses)
-
-
-def test_a_deleted_pod_returns(cluster: Cluster, tmp_path: Path, tell: Tell) -> None:
-    """A follower, then the leader. Each gets its data back, and the others keep their instances.
-
-    Then a container is killed. One `raftudp logs` shows all of that.
-    """
-    with Load(cluster, tmp_path / "deleted") as load, FollowedLogs(cluster) as logs:
-        logs.wait_for(*(f"{name}  .* is ready" for name in THREE))
-        for choose in (cluster.follower, cluster.leader):
-            before, name = cluster.instance_ids(), choose()
-            cluster.delete(name)
-            after = cluster.instance_ids()
-            assert {n for n in THREE if before[n] != after[n]} == {name}
-            assert not re.search(r'"what_to_do": "[Ss]tart ss-', early_log(cluster, name))
-            logs.wait_for(
-                f"{name}  Kubernetes: The pod is deleted",
-                f"{name}  .* told to stop",
-                f"{name}  Kubernetes: A new pod",
-                f"{name}  Kubernetes: The pod is ready. Ready pods: 3 of 3",
-            )
-        killed = cluster.follower()
-        cluster.signal(killed, "KILL")
-        logs.wait_for(
-            f"{killed}  Kubernetes: The container ended with exit code 137",
-            f"{killed}  (?!Kubernetes).* is ready",
-        )
-        cluster.wait_for_voters(*THREE)
-        cluster.ready_pods()
-    tell(load.check())
 
 
 def test_two_deleted_at_once_stop_one_after_the_other(

@@ -20,7 +20,7 @@ from tests.suites.kubernetes.gateway import Gateway
 from tests.suites.kubernetes.user import changed, paste
 from tests.suites.manual import block
 
-pytestmark = pytest.mark.timeout(1200)
+pytestmark = [pytest.mark.release, pytest.mark.timeout(1200)]
 SHELL = ("raftudp-shell", "--timeout", "120")
 Compose: TypeAlias = Callable[..., str]
 

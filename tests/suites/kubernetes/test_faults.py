@@ -20,7 +20,7 @@ WRITES = 50
 STOP = ("raftudp-shell", "-c", "stop ss-1")
 OUTCOME_UNKNOWN = 3
 """The exit status if the replica stops and its answer is lost."""
-pytestmark = pytest.mark.timeout(1200)
+pytestmark = [pytest.mark.release, pytest.mark.timeout(1200)]
 
 
 @contextmanager

@@ -29,7 +29,7 @@ from tests.suites.kubernetes.release import WAIT, Release, needs_helm
 from tests.suites.kubernetes.user import changed, paste
 from tests.suites.manual import block
 
-pytestmark = [pytest.mark.timeout(1200), needs_helm]
+pytestmark = [pytest.mark.release, pytest.mark.timeout(1200), needs_helm]
 SECONDS = f"--timeout={TIMEOUT_S:.0f}s"
 MACHINE = ("--set", "machine.class=bank:Bank,machine.configMap=bank-1")
 
@@ -45,8 +45,7 @@ def applications() -> Iterator[Cluster]:
 def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdService]:
     """A namespace with the strictest Pod Security Standard, and the Secrets for etcd's API."""
     with namespace(made=True) as shared:
-        standard = "pod-security.kubernetes.io/enforce=restricted"
-        run("kubectl", "label", "namespace", shared.namespace, standard)
+        shared.restrict_pods()
         service = EtcdService(shared.namespace, "orders-raftudp", tmp_path_factory.mktemp("tls"))
         service.declare_users()
         service.renew()

@@ -14,7 +14,7 @@ from tests.suites.kubernetes.release import Release, needs_helm
 from tests.suites.kubernetes.user import changed
 from tests.suites.manual import block
 
-pytestmark = [pytest.mark.timeout(1200), needs_helm]
+pytestmark = [pytest.mark.release, pytest.mark.timeout(1200), needs_helm]
 NO_GATEWAY = ("--set", "gateway.enabled=false")
 
 

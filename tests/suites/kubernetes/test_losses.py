@@ -17,7 +17,7 @@ from tests.suites.kubernetes.gateway import forwarded
 from tests.suites.kubernetes.user import changed
 from tests.suites.manual import CodeBlock, block
 
-pytestmark = pytest.mark.timeout(1200)
+pytestmark = [pytest.mark.release, pytest.mark.timeout(1200)]
 FIVE = (*THREE, "ss-3", "ss-4")
 
 

@@ -24,7 +24,7 @@ from tests.suites.kubernetes.cluster import (
 from tests.suites.kubernetes.conftest import namespace
 from tests.suites.manual import block
 
-pytestmark = pytest.mark.timeout(1200)
+pytestmark = [pytest.mark.release, pytest.mark.timeout(1200)]
 PLACES = ("--registry", REGISTRY, "--no-build")
 JOBS = ("raftudp-key", "raftudp-founding", "raftudp-budget")
 COMPLETELY = ("--cascade=foreground", "--ignore-not-found")

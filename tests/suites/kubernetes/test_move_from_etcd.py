@@ -20,7 +20,7 @@ from tests.suites.manual import block
 needs_etcd = pytest.mark.skipif(
     not (shutil.which("etcd") and shutil.which("etcdctl")), reason="etcd is not installed"
 )
-pytestmark = [pytest.mark.timeout(1200), needs_helm, needs_etcd]
+pytestmark = [pytest.mark.release, pytest.mark.timeout(1200), needs_helm, needs_etcd]
 ETCD = f"""
 apiVersion: v1
 kind: Service

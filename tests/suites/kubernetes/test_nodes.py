@@ -15,7 +15,7 @@ from tests.suites.kubernetes.nodes import lost, nodes_of, ready_nodes
 from tests.suites.kubernetes.user import changed
 from tests.suites.manual import block
 
-pytestmark = pytest.mark.timeout(1200)
+pytestmark = [pytest.mark.release, pytest.mark.timeout(1200)]
 Tell = Callable[[str], None]
 
 

@@ -16,7 +16,7 @@ from tests.suites.kubernetes.conftest import image_with, namespace
 from tests.suites.kubernetes.release import Release, needs_helm
 from tests.suites.manual import block
 
-pytestmark = [pytest.mark.timeout(1200), needs_helm, needs_restic]
+pytestmark = [pytest.mark.release, pytest.mark.timeout(1200), needs_helm, needs_restic]
 LARGE = random.Random(1).randbytes(3 * STALL_BYTES)
 PUT_LARGE = (
     "import raftudp, random\nwith raftudp.Client(timeout=300) as client:\n"

@@ -12,7 +12,7 @@ from tests.suites.kubernetes.conftest import namespace
 from tests.suites.kubernetes.release import needs_helm
 from tests.suites.manual import block
 
-pytestmark = pytest.mark.timeout(1200)
+pytestmark = [pytest.mark.release, pytest.mark.timeout(1200)]
 
 
 @pytest.fixture

@@ -1,22 +1,32 @@
-"""The tutorial, in order. Before its last step, its cluster also serves some of the guides."""
+"""The deployment of the README and the tutorial: the script, the shell, logs and lost pods.
+
+The tests share one cluster, and the last one removes it.
+"""
 
 from __future__ import annotations
 
+import json
 import re
 import socket
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from pathlib import Path
 
+import pexpect
 import pytest
 
-from raftudp.operations.administration.backup_file import items
-from tests.suites.integration.replicas import free_ports
-from tests.suites.kubernetes.cluster import THREE, Cluster
+from raftudp.diagnosis.failed_request import LEADER_MISSED_US
+from tests.suites.integration.replicas import free_ports, time_s
+from tests.suites.kubernetes.cluster import THREE, TIMEOUT_S, Cluster
 from tests.suites.kubernetes.conftest import namespace
+from tests.suites.kubernetes.followed_logs import FollowedLogs
 from tests.suites.kubernetes.gateway import forwarded
+from tests.suites.kubernetes.load import Load
 from tests.suites.kubernetes.user import changed
 from tests.suites.manual import block
 
 pytestmark = pytest.mark.timeout(1200)
+PROMPT = "raftudp> "
+Tell = Callable[[str], None]
 
 
 @pytest.fixture(scope="module")
@@ -44,6 +54,53 @@ def test_the_key_survives_a_deleted_pod(cluster: Cluster) -> None:
     cluster.follow_until("colour = red", f"{shell} <<< 'get colour'")
 
 
+@pytest.mark.parametrize("program", ["raftudp-shell", "sh"])
+def test_a_session_at_a_terminal(cluster: Cluster, program: str) -> None:
+    """With the released name of the shell: sh, cd /usr/local/bin, ./cliente."""
+    words = ["-n", cluster.namespace, "exec", "c1", "-ti", "--", program]
+    with pexpect.spawn("kubectl", words, encoding="utf-8", timeout=TIMEOUT_S) as terminal:
+
+        def type_until(keys: str, pattern: str) -> None:
+            """Completion and `leader` wait only a second for the servers."""
+
+            def output() -> str:
+                terminal.sendline(keys)
+                terminal.expect("\n")
+                terminal.expect(PROMPT)
+                return str(terminal.before)
+
+            cluster.wait_for(pattern, output, lambda told: bool(re.search(pattern, told)))
+
+        if program == "sh":
+            terminal.expect(r"\$ ")
+            terminal.sendline("cd /usr/local/bin")
+            terminal.expect(r"\$ ")
+            terminal.sendline("./cliente")
+        terminal.expect(PROMPT)
+        terminal.sendline("submit write typed 'by hand'")
+        terminal.expect("done: typed")
+        terminal.expect(PROMPT)
+        type_until("lea\t", r"ss-\d is the leader, at ss-\d.ss-service")
+        type_until("submit read typ\t", "by hand")
+        terminal.sendline("exit")
+        if program == "sh":
+            terminal.expect(r"\$ ")
+            terminal.sendline("exit")
+        terminal.expect(pexpect.EOF)
+
+
+def test_the_log_has_json_lines_without_data(cluster: Cluster) -> None:
+    """Each line has an event, a level and a time. None has a key or a value."""
+    cluster.shell("submit write never-told unspeakable")
+    for name in cluster.pods():
+        text = cluster.kubectl("logs", name)
+        lines = [json.loads(line) for line in text.splitlines()]
+        assert all({"event", "level", "timestamp", "server"} <= line.keys() for line in lines)
+        assert "started" in {line["event"] for line in lines}
+        assert "unspeakable" not in text
+        assert "never-told" not in text
+
+
 def test_status_and_logs_show_all_replicas(cluster: Cluster) -> None:
     cluster.follow_until(" leader ", block("guides/kubernetes/monitor.md", "raftudp status"))
     told = cluster.follow(block("guides/kubernetes/monitor.md", "kubectl logs"))
@@ -69,18 +126,41 @@ def test_the_gateway_accepts_both_tokens(cluster: Cluster) -> None:
     )
 
 
-def test_a_backup_is_made_and_restored(cluster: Cluster) -> None:
-    """The pod's file system is read-only, so standard output and input are used."""
-    with pytest.raises(AssertionError, match="-- raftudp backup - > FILE"):
-        cluster.kubectl("exec", "c1", "--", "raftudp", "backup", "monday")
-    cluster.shell("submit write kept 1", "submit write removed 1")
-    assert "complete" in cluster.follow(block("guides/kubernetes/back-up.md", "> monday"))
-    cluster.shell("submit write kept 2", "submit delete removed")
-    cluster.follow(block("guides/kubernetes/back-up.md", "> before-restore"))
-    before = {item.key: item.value for item in items(cluster.home / "before-restore")}
-    assert before[b"kept"] == b"2"
-    kept, removed = cluster.shell("submit read kept", "submit read removed")
-    assert (kept["value"], removed["value"]) == ("1", "1")
+def early_log(cluster: Cluster, name: str) -> str:
+    """What a replica logged before it could know that another one is silent."""
+    lines = cluster.kubectl("logs", name).splitlines()
+    end_s = time_s(json.loads(lines[0])) + 0.8 * LEADER_MISSED_US / 1e6
+    return "\n".join(line for line in lines if time_s(json.loads(line)) < end_s)
+
+
+def test_a_deleted_pod_returns(cluster: Cluster, tmp_path: Path, tell: Tell) -> None:
+    """A follower, then the leader. Each gets its data back, and the others keep their instances.
+
+    Then a container is killed. One `raftudp logs` shows all of that.
+    """
+    with Load(cluster, tmp_path / "deleted") as load, FollowedLogs(cluster) as logs:
+        logs.wait_for(*(f"{name}  .* is ready" for name in THREE))
+        for choose in (cluster.follower, cluster.leader):
+            before, name = cluster.instance_ids(), choose()
+            cluster.delete(name)
+            after = cluster.instance_ids()
+            assert {n for n in THREE if before[n] != after[n]} == {name}
+            assert not re.search(r'"what_to_do": "[Ss]tart ss-', early_log(cluster, name))
+            logs.wait_for(
+                f"{name}  Kubernetes: The pod is deleted",
+                f"{name}  .* told to stop",
+                f"{name}  Kubernetes: A new pod",
+                f"{name}  Kubernetes: The pod is ready. Ready pods: 3 of 3",
+            )
+        killed = cluster.follower()
+        cluster.signal(killed, "KILL")
+        logs.wait_for(
+            f"{killed}  Kubernetes: The container ended with exit code 137",
+            f"{killed}  (?!Kubernetes).* is ready",
+        )
+        cluster.wait_for_voters(*THREE)
+        cluster.ready_pods()
+    tell(load.check())
 
 
 def test_the_last_step_removes_replicas_and_key(cluster: Cluster) -> None:

@@ -10,40 +10,23 @@ import pytest
 
 from raftudp import __version__
 from raftudp.feature_level import FLOOR
-from tests.suites.kubernetes.cluster import REGISTRY, TAG, run
-from tests.suites.kubernetes.conftest import namespace
+from tests.suites.kubernetes.cluster import TAG
+from tests.suites.kubernetes.conftest import image_of, namespace
 from tests.suites.kubernetes.gateway import forwarded
 from tests.suites.kubernetes.release import WAIT, Release, needs_helm
 from tests.suites.kubernetes.user import changed, paste
 from tests.suites.manual import block
-from tests.suites.released.sources import PREVIOUS, TOO_OLD, unpack, unpack_package
+from tests.suites.released.sources import PREVIOUS, TOO_OLD
 
-pytestmark = [pytest.mark.timeout(1200), needs_helm]
-DOCKERFILE = f"""
-FROM {REGISTRY}/servidor:{TAG} AS servidor
-USER 0
-COPY . /released
-RUN python -m compileall -q /released
-ENV PYTHONPATH=/released
-USER 10001:10001
-"""
-"""A release on top of the present image. A build of its own would take minutes."""
+pytestmark = [pytest.mark.release, pytest.mark.timeout(1200), needs_helm]
 
 
 @pytest.fixture(scope="module")
 def sources(images: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """A folder for each of two releases, with its chart. Their images are in the registry."""
     directory = tmp_path_factory.mktemp("releases")
-    places = {version: f"{REGISTRY}/servidor:{TAG}-{version}" for version in (TOO_OLD, PREVIOUS)}
-    for version, place in places.items():
-        (source := directory / version).mkdir()
-        unpack_package(version, source)
-        unpack(version, source, "deploy/chart")
-        (source / "Dockerfile").write_text(DOCKERFILE)
-        run("docker", "build", "--quiet", "--network=none", "--tag", place, str(source))
-        run("docker", "push", "--quiet", place)
-    yield directory
-    run("docker", "image", "rm", "--force", "--no-prune", *places.values())
+    with image_of(TOO_OLD, directory / TOO_OLD), image_of(PREVIOUS, directory / PREVIOUS):
+        yield directory
 
 
 @pytest.fixture(scope="module")
@@ -59,11 +42,8 @@ def release(sources: Path) -> Iterator[Release]:
 
 def check_runs(release: Release, version: str) -> None:
     """The rollout ends with this version, and the data is there."""
-    release.wait_for_rollout()
-    for line in release.wait_for_voters(*release.replicas()).values():
-        assert line["version"].startswith(version)
+    release.wait_for_version(version)
     assert release.shell("get kept")[0]["value"] == "yes"
-    release.wait_for_ready_count(3)
 
 
 def test_a_rollout_that_skips_a_release_stops_and_goes_back(release: Release) -> None:

@@ -23,7 +23,7 @@ from tests.suites.kubernetes.conftest import namespace
 from tests.suites.kubernetes.load import Load
 from tests.suites.manual import block
 
-pytestmark = pytest.mark.timeout(1200)
+pytestmark = [pytest.mark.release, pytest.mark.timeout(1200)]
 Tell = Callable[[str], None]
 OPTIONS = ("--registry", REGISTRY, "--tag", TAG, "--volumes")
 
@@ -142,22 +142,6 @@ def test_two_deleted_at_once_keep_their_identities(
     other = next(name for name in THREE if name != leader)
     with Load(durable, tmp_path / "two") as load:
         durable.delete(leader, other)
-    assert durable.instance_ids() == before
-    tell(load.check())
-
-
-def test_all_three_killed_at_once_come_back_with_the_data(
-    durable: Cluster, tmp_path: Path, tell: Tell
-) -> None:
-    """Under load.
-
-    Each continues as the same instance, without an administrator. Requests from that time are
-    answered later.
-    """
-    before, pods = durable.instance_ids(), durable.ready_pods()
-    with Load(durable, tmp_path / "three") as load:
-        durable.kill(*THREE)
-        durable.wait_until_replaced(pods, *THREE)
     assert durable.instance_ids() == before
     tell(load.check())
 

@@ -97,6 +97,7 @@ def test_consistent_lists_come_from_the_cache(kubernetes: Kubernetes) -> None:
     assert not lists("true")
 
 
+@pytest.mark.release
 def test_events_expire_and_old_revisions_are_compacted(kubernetes: Kubernetes) -> None:
     """Events have leases. A list at a compacted revision is refused, as with etcd."""
     earlier = kubernetes.complaints()
@@ -116,6 +117,7 @@ def test_events_expire_and_old_revisions_are_compacted(kubernetes: Kubernetes) -
     eventually(is_gone)
 
 
+@pytest.mark.release
 def test_a_running_api_server_serves_exactly_a_restored_backup(
     kubernetes: Kubernetes, tmp_path: Path
 ) -> None:
@@ -155,6 +157,7 @@ def test_a_running_api_server_serves_exactly_a_restored_backup(
     eventually(kubernetes.is_ready)
 
 
+@pytest.mark.release
 def test_the_restore_of_the_manual_keeps_leaders(
     kubernetes: Kubernetes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -181,6 +184,7 @@ def test_the_restore_of_the_manual_keeps_leaders(
     eventually(kubernetes.is_ready)
 
 
+@pytest.mark.release
 def test_the_compactor_survives_a_backup_without_its_key(
     kubernetes: Kubernetes, tmp_path: Path
 ) -> None:

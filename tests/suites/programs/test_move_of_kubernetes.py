@@ -191,6 +191,7 @@ def define_and_use_a_resource(kubernetes: Kubernetes) -> None:
     eventually(is_created)
 
 
+@pytest.mark.release
 @pytest.mark.timeout(1_800)
 def test_raftudp_replaces_the_etcd_of_a_running_kubernetes(tmp_path: Path) -> None:
     """Every object keeps its `resourceVersion`, and no pod restarts. Then objects change all the

@@ -20,6 +20,7 @@ from tests.suites.programs.soak.kubernetes.control_plane import (
 from tests.suites.programs.soak.levels import is_level
 from tests.suites.programs.soak.schedule import Schedule
 
+pytestmark = pytest.mark.release
 SEED = int(os.environ.get("RAFTUDP_TEST_SEED", "1"))
 SECONDS = int(os.environ.get("RAFTUDP_TEST_SECONDS", "0"))
 CALM_SECONDS = int(os.environ.get("RAFTUDP_TEST_CALM_SECONDS", "1200"))
@@ -30,7 +31,6 @@ FROZEN_S = 80
 """Longer than the lease of a leader."""
 
 
-@pytest.mark.release
 @pytest.mark.timeout(SECONDS + CALM_SECONDS + 3_600)
 def test_kubernetes_keeps_its_promises(tmp_path: Path) -> None:
     """Faults restart the processes, which hides leaks. So a phase without faults follows."""

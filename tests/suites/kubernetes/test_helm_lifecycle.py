@@ -1,0 +1,85 @@
+"""A cluster with Helm and volumes: the upgrade from the previous release, a crash and a restore.
+
+The tests change one cluster, one after the other.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from raftudp import __version__
+from raftudp.feature_level import FLOOR
+from raftudp.operations.administration.backup_file import items
+from tests.suites.kubernetes.cluster import TAG, TIMEOUT_S
+from tests.suites.kubernetes.conftest import image_of, namespace
+from tests.suites.kubernetes.gateway import forwarded
+from tests.suites.kubernetes.load import Load
+from tests.suites.kubernetes.release import WAIT, Release, needs_helm
+from tests.suites.manual import block
+from tests.suites.released.sources import PREVIOUS
+
+pytestmark = [pytest.mark.timeout(1200), needs_helm]
+
+
+@pytest.fixture(scope="module")
+def release(images: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Release]:
+    """The previous release, with its own chart. Commands run in the shell's pod."""
+    source = tmp_path_factory.mktemp("previous")
+    with image_of(PREVIOUS, source), namespace(made=True) as found:
+        found.restrict_pods()
+        release = Release(found.namespace, "store")
+        release.chart = str(source / "deploy/chart")
+        release.client = f"deploy/{release.name}-shell"
+        release.install("--set", f"image.tag={TAG}-{PREVIOUS},persistence.enabled=true", *WAIT)
+        release.wait_for_version(PREVIOUS)
+        yield release
+
+
+def test_an_upgrade_keeps_data_key_and_instances(release: Release) -> None:
+    """It does not raise the feature level, so the cluster can still go back."""
+    release.shell("put upgraded yes")
+    before = release.instance_ids(), release.key()
+    old_shell = release.kubectl("get", "pods", "-l", f"app={release.name}-shell", "-o", "name")
+    release.chart = Release.chart
+    release.follow(block("guides/kubernetes/upgrade.md", "helm upgrade"), tag=TAG)
+    # Until it is gone, kubectl may run commands in it.
+    release.wait_for_output("NotFound", "get", old_shell.strip())
+    release.kubectl("rollout", "status", release.client, f"--timeout={TIMEOUT_S:.0f}s")
+    release.wait_for_version(__version__)
+    assert (release.instance_ids(), release.key()) == before
+    assert release.shell("level")[0]["level"] == FLOOR
+    with forwarded(release, release.name) as gateway:
+        assert gateway.curl("keys/upgraded") == "yes"
+
+
+def test_all_three_killed_at_once_come_back_with_the_data(
+    release: Release, tmp_path: Path, tell: Callable[[str], None]
+) -> None:
+    """Under load.
+
+    Each continues as the same instance, without an administrator. Requests from that time are
+    answered later.
+    """
+    before, pods = release.instance_ids(), release.ready_pods()
+    with Load(release, tmp_path / "three") as load:
+        release.kill(*pods)
+        release.wait_until_replaced(pods, *pods)
+    assert release.instance_ids() == before
+    tell(load.check())
+
+
+def test_a_backup_is_made_and_restored(release: Release) -> None:
+    """The pod's file system is read-only, so standard output and input are used."""
+    with pytest.raises(AssertionError, match="-- raftudp backup - > FILE"):
+        release.kubectl("exec", release.client, "--", "raftudp", "backup", "monday")
+    release.shell("submit write kept 1", "submit write removed 1")
+    assert "complete" in release.follow(block("guides/kubernetes/back-up.md", "> monday"))
+    release.shell("submit write kept 2", "submit delete removed")
+    release.follow(block("guides/kubernetes/back-up.md", "> before-restore"))
+    before = {item.key: item.value for item in items(release.home / "before-restore")}
+    assert before[b"kept"] == b"2"
+    kept, removed = release.shell("submit read kept", "submit read removed")
+    assert (kept["value"], removed["value"]) == ("1", "1")
