@@ -1,7 +1,7 @@
 """Settings for all tests: no test fails because the machine is busy.
 
 A plain `tox` tries few examples of each property (`--hypothesis-profile few`), and leaves out tests
-marked `thorough` or `slow`. `tox -e thorough` runs these, and the usual number of examples.
+marked `thorough` or `release`. tests/README.md says what runs when.
 """
 
 from __future__ import annotations

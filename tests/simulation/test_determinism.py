@@ -45,7 +45,7 @@ def test_the_client_for_asyncio_gives_the_same_run_twice() -> None:
 
 
 @pytest.mark.thorough
-@pytest.mark.parametrize("hash_seed", ["1", "4242"])
+@pytest.mark.parametrize("hash_seed", ["1", pytest.param("4242", marks=pytest.mark.release)])
 def test_a_run_does_not_depend_on_the_hash_seed(hash_seed: str) -> None:
     """The command runs in a process of its own, as for a user."""
     done = subprocess.run(

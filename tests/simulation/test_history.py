@@ -25,6 +25,8 @@ from raftudp.simulation.checks.history import (
 )
 from tests.simulation.test_linearizability import A, B, delete, read, write
 
+pytestmark = pytest.mark.release
+
 READ, WRITE, DELETE, COMPARE = OperationKind
 DONE, NOT_DONE, UNKNOWN = KnownEffect
 

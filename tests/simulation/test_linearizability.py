@@ -23,6 +23,8 @@ from raftudp.simulation.checks.history import (
 )
 from raftudp.simulation.checks.linearizability import SearchResult, check, check_file, shrink
 
+pytestmark = pytest.mark.release
+
 READ, WRITE, DELETE, COMPARE = OperationKind
 DONE, NOT_DONE, UNKNOWN = KnownEffect
 KEY = b"k"

@@ -46,8 +46,8 @@ def catch_up(
     ("link", "megabytes", "limit_s", "sent_limit"),
     [
         (Uplink(30_000, 10 * MBIT), 3, 1.3 * 2.6, 1.22),
-        (Uplink(30_000, 10 * MBIT), 10, 1.3 * 8.4, 1.22),
-        (Uplink(150_000, 100 * MBIT), 40, 1.3 * 4.8, 1.2),
+        pytest.param(Uplink(30_000, 10 * MBIT), 10, 1.3 * 8.4, 1.22, marks=pytest.mark.release),
+        pytest.param(Uplink(150_000, 100 * MBIT), 40, 1.3 * 4.8, 1.2, marks=pytest.mark.release),
         (Uplink(150_000, 1_000 * MBIT), 20, 1.3 * 2, 1.2),
         (Uplink(30_000, 100 * MBIT, loss=0.01), 20, 2 * 1.9, 1.3),
     ],

@@ -115,8 +115,8 @@ def four_mb() -> LinkedCluster:
     ("rtt_ms", "mbit", "value_bytes"),
     [
         (30, 100, 2_000),
-        (150, 100, 2_000),
-        (30, 100, 20_000),
+        pytest.param(150, 100, 2_000, marks=pytest.mark.release),
+        pytest.param(30, 100, 20_000, marks=pytest.mark.release),
         (150, 100, 20_000),
         (30, 5, 20_000),
     ],

@@ -5,6 +5,8 @@ from __future__ import annotations
 from itertools import count, islice
 from random import Random
 
+import pytest
+
 from raftudp.simulation.environment.event_queue import EventQueue
 from raftudp.simulation.runner import Report
 from raftudp.simulation.servers.path_sizes import PathSizes
@@ -24,6 +26,7 @@ SITUATIONS = (
 )
 
 
+@pytest.mark.release
 def test_each_interruption_of_an_entry_occurs() -> None:
     """A fault that no longer meets its moment would let all runs pass."""
     settings = Settings(seconds=6, faults=FAULTS, is_exhaustive=False, uses_keyspace=False)

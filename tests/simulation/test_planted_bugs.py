@@ -29,6 +29,7 @@ class Victim:
 SPOILT = PlantedBug("spoilt", ("one vote",), (Patch(Victim, "answer", "spoilt"),))
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     "name",
     [

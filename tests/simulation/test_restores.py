@@ -8,8 +8,7 @@ import pytest
 
 from raftudp.core.store.restores.commands import Source
 from raftudp.simulation.planted_bugs import holder_bugs, restore_bugs
-from raftudp.simulation.planted_bugs.all_bugs import find_planted_bug
-from raftudp.simulation.planted_bugs.planting import Caught, PlantedBug, run_planted_bug
+from raftudp.simulation.planted_bugs.planting import PlantedBug
 from raftudp.simulation.runner import Report
 from raftudp.simulation.schedules.restore_schedules import (
     Victim,
@@ -28,6 +27,7 @@ SCHEDULES = {
 KINDS = [name for name in Counts._fields if name.startswith("restores_")]
 
 
+@pytest.mark.release
 def test_random_runs_finish_restores_of_each_kind() -> None:
     """Runs in which every restore fails would pass all checks, and prove nothing."""
     report = Report()
@@ -67,17 +67,3 @@ def test_a_kill_at_every_step_of_the_opening(victim: Victim) -> None:
 def test_schedules_pass_with_the_current_rules(schedule: Callable[[int], None]) -> None:
     """Otherwise their planted bugs would count as caught for another reason."""
     schedule(0)
-
-
-@pytest.mark.parametrize(
-    "name",
-    [
-        "closed-store-is-read",
-        "queue-place-comes-back",
-        "switch-loses-fencing-counter",
-        "switch-with-missing-block",
-    ],
-)
-def test_schedules_find_their_planted_bugs(name: str) -> None:
-    """`raftudp simulate --plant all` runs the others."""
-    assert isinstance(run_planted_bug(find_planted_bug(name), 0, 1), Caught)

@@ -33,6 +33,8 @@ from raftudp.simulation.planted_bugs.planting import planted
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, ScriptedCluster, opened
 from tests.core.consensus.one_server import head_of, identity, membership_of
 
+pytestmark = pytest.mark.release
+
 VACANT = membership.vacated(membership_of("abc"), identity("c"))
 SWAPPED = Membership(
     (*membership_of("ab").members, Member("c", "c:6000", identity("c", life=2).instance_id))

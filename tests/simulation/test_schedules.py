@@ -44,10 +44,6 @@ ALSO_FOUND_BY = {
     "conflict-kept": "figure_8",
 }
 """Bugs that `simulate --plant` finds by random runs, or by another script."""
-SCHEDULED_BUGS += [
-    find_planted_bug(name)._replace(script=SCHEDULES[script])
-    for name, script in ALSO_FOUND_BY.items()
-]
 
 
 @pytest.mark.parametrize("path", WITH_OUTPUT, ids=lambda path: path.stem)
@@ -82,20 +78,25 @@ def test_a_wrong_expectation_stops_a_script(
         Script().run(f"cluster a b\n{line}")
 
 
-@pytest.mark.thorough
 @pytest.mark.parametrize("name", SCHEDULES)
 @pytest.mark.parametrize(
-    "seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 10))]
+    "seed", [0, *(pytest.param(seed, marks=pytest.mark.release) for seed in range(1, 10))]
 )
 def test_schedules_pass_with_the_current_rules(name: str, seed: int) -> None:
     """The schedule ends as described and without a violation, with any seed."""
     SCHEDULES[name](seed)
 
 
-@pytest.mark.slow
+@pytest.mark.parametrize(("name", "script"), ALSO_FOUND_BY.items())
+def test_further_schedules_find_a_planted_bug(name: str, script: str) -> None:
+    bug = find_planted_bug(name)._replace(script=SCHEDULES[script])
+    assert isinstance(run_planted_bug(bug, 1, 1), Caught)
+
+
+@pytest.mark.release
 @pytest.mark.parametrize("bug", SCHEDULED_BUGS, ids=lambda bug: bug.name)
-def test_schedules_find_their_planted_bugs(bug: PlantedBug) -> None:
-    """An intended check stops the first run. `simulate --plant all` begins with another seed."""
+def test_schedules_find_their_planted_bugs_with_another_seed(bug: PlantedBug) -> None:
+    """An intended check stops the first run. `simulate --plant all` begins with seed 0."""
     assert isinstance(run_planted_bug(bug, 1, 1), Caught)
 
 

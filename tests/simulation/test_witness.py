@@ -20,6 +20,8 @@ from raftudp.simulation.models.witness import Model, check_history, check_watch
 from raftudp.simulation.schedules.scripted_cluster import CLUSTER, opened
 from raftudp.simulation.users.lockers import Resource
 
+pytestmark = pytest.mark.release
+
 CLIENT_ID = b"c" * 16
 REQUEST_ID = f"{CLIENT_ID[:CLIENT_ID_BYTES_SHOWN].hex()}-1"
 PUT = Put(b"k", b"v")

@@ -52,6 +52,7 @@ def seen(monkeypatch: pytest.MonkeyPatch) -> Counter[str]:
     return counts
 
 
+@pytest.mark.release
 def test_random_runs_interrupt_commands_and_reads(seen: Counter[str]) -> None:
     """Otherwise the safety checks would never see the code that continues them."""
     wanted = {
@@ -75,6 +76,7 @@ def test_random_runs_interrupt_commands_and_reads(seen: Counter[str]) -> None:
     assert wanted <= seen.keys()
 
 
+@pytest.mark.release
 def test_snapshots_meet_commands_and_reads(seen: Counter[str]) -> None:
     """The schedule does what its name says."""
     snapshots_under_crowds(0)

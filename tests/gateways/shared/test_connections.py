@@ -273,6 +273,7 @@ def test_a_length_with_very_many_digits(http: Served, world: World) -> None:
 BODY = b"a\nb\r\n\n\r\n\r\nGET /livez HTTP/1.1\n\n\r"
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("line_end", [b"\n", b"\r\n"])
 def test_lines_of_a_head_may_end_in_a_bare_lf(http: Served, line_end: bytes) -> None:
     """Section 2.2. Bodies stay as they are, however the bytes are divided."""

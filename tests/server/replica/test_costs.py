@@ -57,7 +57,7 @@ from tests.server.replica.metered_cluster import (
     million_keys,
 )
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.thorough
 
 CROWD = DATAGRAMS_PER_WAKEUP
 FEW = 3
@@ -117,7 +117,9 @@ def start(request: pytest.FixtureRequest) -> Iterator[Start]:
     assert cluster.seen >= set(ROWS[request.function.__name__])
 
 
-@pytest.fixture(params=["one caller", "crowd", "crowd in trouble"])
+@pytest.fixture(
+    params=["one caller", pytest.param("crowd", marks=pytest.mark.release), "crowd in trouble"]
+)
 def cluster(request: pytest.FixtureRequest, start: Start) -> MeteredCluster:
     """The last crowd has the application key, on a store near its limit, during a backup."""
     if request.param != "crowd in trouble":

@@ -35,7 +35,7 @@ def rendered(*options: str) -> list[dict[str, Any]]:
 
 def objects(text: str) -> list[dict[str, Any]]:
     """The objects in a file with several."""
-    return [one for one in yaml.safe_load_all(text) if one is not None]
+    return [one for one in yaml.load_all(text, yaml.CSafeLoader) if one is not None]
 
 
 def in_namespace(among: list[dict[str, Any]], namespace: str) -> list[dict[str, Any]]:

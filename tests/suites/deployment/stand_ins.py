@@ -4,28 +4,21 @@ from __future__ import annotations
 
 import os
 import subprocess
-import sys
-from ast import literal_eval
 from pathlib import Path
+from shlex import quote
 
 from tests.suites.deployment.manifests import ROOT
 
-# A script starts these dozens of times. They import nothing, which would take most of their time.
-_STAND_IN = """#!{python} -S
-import sys
-home, name, words = {home!r}, {name!r}, sys.argv[1:]
-text = sys.stdin.read() if "-" in words or "--config=-" in words or "-i" in words else ""
-if words[:1] == ["kustomize"]:
-    text = open(words[1] + "/kustomization.yaml").read()
-with open(home + "/calls", "a") as calls:
-    print(repr([name, *words]), file=calls)
-if text:
-    with open(home + "/texts", "a") as texts:
-        print(repr(text), file=texts)
-for beginning, (status, answer) in eval(open(home + "/answers").read()).items():
-    if " ".join([name, *words]).startswith(beginning):
-        print(answer, end="", file=sys.stderr if status else sys.stdout)
-        sys.exit(status)
+# A script starts these dozens of times, and sh starts ten times as fast as Python.
+_STAND_IN = r"""#!/bin/sh
+home=${0%/bin/*} call="${0##*/} $*"
+printf '%s\0' "$call" >>"$home/calls"
+keep_text() { text=$(cat && echo .) && printf '%s\0' "${text%.}" >>"$home/texts"; }
+for word; do
+  case $word in - | --config=- | -i) keep_text ;; esac
+done
+if [ "$1" = kustomize ]; then keep_text <"$2/kustomization.yaml"; fi
+. "$home/answers"
 """
 
 
@@ -38,7 +31,7 @@ class StandIns:
         (home / "bin").mkdir()
         for name in names:
             program = home / "bin" / name
-            program.write_text(_STAND_IN.format(python=sys.executable, home=str(home), name=name))
+            program.write_text(_STAND_IN)
             program.chmod(0o755)
 
     def answer(self, beginning: str, text: str = "", status: int = 0) -> None:
@@ -50,7 +43,11 @@ class StandIns:
 
     def run(self, script: str, *words: str) -> subprocess.CompletedProcess[str]:
         """Run a script of deploy/ with these programs."""
-        (self._home / "answers").write_text(repr(self._answers))
+        cases = [
+            f"{quote(beginning)}*) printf %s {quote(text)} >&{2 if status else 1}; exit {status} ;;"
+            for beginning, (status, text) in self._answers.items()
+        ]
+        (self._home / "answers").write_text("\n".join(["case $call in", *cases, "esac\n"]))
         for name in ("calls", "texts"):
             (self._home / name).write_text("")
         environment = {**os.environ, "PATH": f"{self._home / 'bin'}:{os.environ['PATH']}"}
@@ -67,13 +64,15 @@ class StandIns:
     @property
     def calls(self) -> list[str]:
         """The calls in the latest run, in order."""
-        lines = (self._home / "calls").read_text().splitlines()
-        return [" ".join(literal_eval(line)) for line in lines]
+        return self._recorded("calls")
 
     @property
     def texts(self) -> list[str]:
         """The texts that they got on standard input, or as values for manifests."""
-        return [literal_eval(line) for line in (self._home / "texts").read_text().splitlines()]
+        return self._recorded("texts")
+
+    def _recorded(self, name: str) -> list[str]:
+        return [one for one in (self._home / name).read_text().split("\0") if one]
 
     def called(self, beginning: str) -> bool:
         """Whether there was such a call."""

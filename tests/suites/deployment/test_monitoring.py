@@ -177,6 +177,7 @@ def check_with_promtool(
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.thorough
 @needs_promtool
 def test_each_alert_fires_for_its_cause_and_for_no_other(tmp_path: Path) -> None:
     """The replicas of a cluster without Kubernetes have no namespace."""

@@ -34,6 +34,7 @@ def test_the_code_follows_the_model(name: str) -> None:
     assert wanted <= set(actions)
 
 
+@pytest.mark.release
 def test_code_that_allows_more_than_the_model_is_noticed() -> None:
     bounds, _ = RUNS["resizing"]
     scripts = (script_of(random_run(bounds, seed), bounds) for seed in range(1, 50))

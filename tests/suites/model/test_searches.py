@@ -27,6 +27,7 @@ def test_all_properties_hold(name: str) -> None:
     assert wanted <= reached
 
 
+@pytest.mark.release
 @pytest.mark.parametrize("rule", NOT_NEEDED)
 def test_the_properties_hold_without_a_rule_that_has_another_purpose(rule: str) -> None:
     print(f"{search(NOT_NEEDED[rule], WITHOUT[rule]).states:,} states")
@@ -51,11 +52,13 @@ def test_each_counterexample_is_within_a_complete_search() -> None:
     assert not [r.name for r in NEEDED if not any(includes(one, r.bounds) for one in searched)]
 
 
+@pytest.mark.release
 def test_the_skipped_steps_lead_to_no_further_state() -> None:
     bounds, _ = SEARCHES["return"]
     assert search(bounds._replace(tries_all=True)) == search(bounds)
 
 
+@pytest.mark.release
 @pytest.mark.parametrize(
     ("name", "rule"), [("four", "OWN_TERM_FIRST"), ("long-logs", "LATER_TERM_WINS")]
 )
@@ -69,6 +72,7 @@ def test_an_edit_that_does_not_fit_the_model_is_an_error() -> None:
         search(Bounds(), [("no such text", "")])
 
 
+@pytest.mark.release
 def test_an_incomplete_search_is_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(spin, "MEMORY_MB_MAXIMUM", 10)
     with pytest.raises(SearchError, match="MEMLIM"):

@@ -23,6 +23,8 @@ from tests.suites.performance.report.rows import RATE, Compared
 from tests.suites.performance.report.sections import ROWS
 from tests.suites.performance.report.verdict import Verdict, student_t
 
+pytestmark = pytest.mark.release
+
 
 def measured(figure: str, ours: list[float], commit: str = "first") -> Measured:
     return Measured({figure: ours * 3}, {figure: [10, 20] * 3}, 1, commit, "a machine", ["etcd 3"])

@@ -30,6 +30,7 @@ assert item.revision == 9 and error.args == ("no",)
 """
 
 
+@pytest.mark.thorough
 @pytest.mark.parametrize("release", in_tiers(RELEASES[RELEASES.index("0.8.0") :], "0.8.0"))
 def test_pickles_find_each_exported_class(release: str) -> None:
     """Also in a process that has not imported raftudp yet."""

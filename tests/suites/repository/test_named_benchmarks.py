@@ -1,4 +1,4 @@
-"""Each benchmark that a page names has a short run in `tox -e scheduled`."""
+"""Each benchmark that a page names has a short run in `tox -e release-integration`."""
 
 from __future__ import annotations
 

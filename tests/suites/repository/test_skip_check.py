@@ -10,6 +10,8 @@ import pytest
 from tests.skip_check import VARIABLE
 from tests.suites.repository.test_style import ROOT
 
+pytestmark = pytest.mark.release
+
 TESTS = """
 import pytest
 @pytest.mark.skipif(True, reason="helm is not installed")

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import ast
+import gc
 import re
 import subprocess
 from collections.abc import Iterable, Iterator
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -33,8 +35,11 @@ TOP_LEVEL = {
 }
 
 
+@cache
 def tree_of(path: Path) -> ast.Module:
-    return ast.parse(path.read_text())
+    tree = ast.parse(path.read_text())
+    gc.freeze()  # otherwise each later garbage collection would scan all trees
+    return tree
 
 
 def nodes(paths: Iterable[Path]) -> Iterator[tuple[str, ast.AST]]:

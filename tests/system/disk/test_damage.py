@@ -109,9 +109,11 @@ def test_an_undamaged_directory_is_recovered() -> None:
     assert len(LOGS) > 2
 
 
-@pytest.mark.slow
+@pytest.mark.thorough
 @pytest.mark.parametrize("name", DAMAGED)
-@pytest.mark.parametrize("change", [0xFF, 0x01, 0x02], ids=hex)
+@pytest.mark.parametrize(
+    "change", [0xFF, *(pytest.param(bit, marks=pytest.mark.release) for bit in (1, 2))], ids=hex
+)
 def test_each_changed_byte_is_detected(name: str, change: int) -> None:
     """Either everything that was acknowledged is recovered, or nothing."""
     data = bytes(WHOLE.files[name].data)

@@ -576,7 +576,7 @@ def test_a_write_that_is_torn_within_the_head_of_a_record() -> None:
     assert torn > 10
 
 
-@pytest.mark.slow
+@pytest.mark.thorough
 def test_the_largest_entries_are_recovered() -> None:
     """One step may have more bytes than a record or a segment. A start writes them all again."""
     files, log = begun()
