@@ -51,10 +51,14 @@ jobs:
         stage: [standard, long, kubernetes]
     uses: ./.github/workflows/stage.yaml
     with:
-      arguments: ${{ matrix.stage }}
+      stage: ${{ matrix.stage }}
+
+  second-tier:
+    if: vars.IMAGE_REGISTRY != ''
+    uses: ./.github/workflows/scheduled.yaml
 
   publish:
-    needs: [build, test]
+    needs: [build, test, second-tier]
     runs-on: ubuntu-latest
     permissions:
       contents: write

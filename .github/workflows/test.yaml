@@ -18,4 +18,4 @@ jobs:
         stage: [standard, long, kubernetes]
     uses: ./.github/workflows/stage.yaml
     with:
-      arguments: ${{ matrix.stage }}
+      stage: ${{ matrix.stage }}

@@ -13,35 +13,33 @@ from tests.suites.repository.test_references import ROOT
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
 TOX = ConfigParser(interpolation=None)
 TOX.read(ROOT / "tox.ini")
-KUBERNETES_SOAK = "tests/suites/programs/test_soak_of_kubernetes.py"
-"""scheduled.yaml runs it."""
+SCRIPT = re.sub(r"(?m)^ *#.*", "", (ROOT / ".ci/run").read_text())
 
 
 def test_each_test_outside_of_the_default_folders_is_named() -> None:
     skipped = PROJECT["tool"]["pytest"]["ini_options"]["norecursedirs"]
-    script = re.sub(r"(?m)^ *#.*", "", (ROOT / ".ci/run").read_text())
-    commands = [TOX["common"]["integration"], TOX["testenv:model"]["commands"], script]
+    commands = [TOX["common"]["integration"], TOX["testenv:model"]["commands"], SCRIPT]
     named = [ROOT / path for path in re.findall(r"tests/suites/[\w/.]+", " ".join(commands))]
     files = [path for folder in skipped for path in (ROOT / "tests").glob(f"{folder}/**/test_*.py")]
     assert files
     assert [path for path in files if not any(map(path.is_relative_to, named))] == []
 
 
-@pytest.mark.parametrize(
-    ("mark", "paths"),
-    [
-        ("every_python", TOX["common"]["every_python"]),
-        ("scheduled", f"{TOX['common']['integration']} tests/suites/model {KUBERNETES_SOAK}"),
-    ],
-    ids=["every_python", "scheduled"],
-)
-def test_a_mark_is_only_where_its_environment_looks(mark: str, paths: str) -> None:
+def test_the_mark_every_python_is_only_where_its_environments_look() -> None:
     """The other environments leave these tests out."""
-    named = [ROOT / path for path in paths.split()]
+    named = [ROOT / path for path in TOX["common"]["every_python"].split()]
     files = (ROOT / "tests").rglob("test_*.py")
-    marked = [path for path in files if f"mark.{mark}" in path.read_text()]
+    marked = [path for path in files if re.search(r"mark\.every_python", path.read_text())]
     assert marked
     assert [path for path in marked if not any(map(path.is_relative_to, named))] == []
+
+
+@pytest.mark.parametrize(("tier", "workflow"), [("push", "test"), ("release", "scheduled")])
+def test_a_workflow_runs_each_stage(tier: str, workflow: str) -> None:
+    (stages,) = re.findall(rf"(?m)^{tier}=\((.+)\)", SCRIPT)
+    text = (ROOT / f".github/workflows/{workflow}.yaml").read_text()
+    (jobs,) = re.findall(r"stage: \[(.+)]", text)
+    assert sorted(jobs.split(", ")) == sorted(stages.split())
 
 
 def test_the_lowest_versions_are_those_of_the_package() -> None:
