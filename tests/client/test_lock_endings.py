@@ -8,6 +8,7 @@ from raftudp.client import calls
 from raftudp.client.locks.lock_progress import key_of
 from raftudp.client.requests import ClientOperation, Get, Release
 from raftudp.client.results import Swapped, Transacted
+from raftudp.client.session.lock_endings import LockEndings
 from raftudp.core.store.commands import Command, Delete, OpenSession, PutWithTtl, Transaction
 from raftudp.errors import ClientError, NotDone, OutcomeUnknown
 from raftudp.formats.encoding.records import encode_command
@@ -164,3 +165,23 @@ def test_a_release_can_end_with_its_timeout(*, is_closed: bool) -> None:
     assert world.session.is_ending_locks
     world.run_for(60 * SECOND)
     assert handle in world.completed and not world.session.is_ending_locks
+
+
+@pytest.mark.parametrize("is_recovered", [False, True])
+def test_a_planned_release_ends_with_its_epoch(is_recovered: bool) -> None:
+    """In the next one, its revision can be that of another client's lock."""
+    endings = LockEndings()
+    endings.add(1, ATTEMPT)
+    endings.take_answer(1, Swapped(True, 7, ""))
+    if is_recovered:
+        endings.epoch_changed()
+    assert endings.take_next() == ([] if is_recovered else [Transaction(((KEY, 7),), (), (KEY,))])
+
+
+@pytest.mark.parametrize("answer", [Swapped(False, 7, ""), NotDone("refused")])
+def test_an_attempt_that_has_failed_releases_nothing(answer: Swapped | NotDone) -> None:
+    """The revision in its answer can be that of the holder's write."""
+    endings = LockEndings()
+    endings.add(1, ATTEMPT)
+    endings.take_answer(1, answer)
+    assert not endings

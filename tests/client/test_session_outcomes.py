@@ -318,6 +318,27 @@ def test_a_large_write_that_was_not_sent_completely_is_not_done() -> None:
     expect(world.ask(Put(b"k", bytes(200_000)), SECOND), NotDone)
 
 
+def test_a_write_that_is_not_done_does_not_arrive_with_the_rest_of_its_message() -> None:
+    world = opened()
+    world.stop_all()
+    first = world.submit(Put(b"k", bytes(2_000)), 10 * MS)
+    others = [world.submit(Put(b"other", bytes(2_000))) for _ in range(30)]
+    expect(world.outcome(first), NotDone)
+    world.change(is_up=True)
+    for handle in others:
+        expect(world.outcome(handle), Written)
+    assert world.state.machine.get(b"k") is None
+
+
+def test_a_session_opens_after_an_opening_was_given_up() -> None:
+    world = World()
+    world["ss-0"].script = ignores(Write)
+    expect(world.ask(Put(b"k", b"1"), 10 * MS), NotDone)
+    world.run_for(5 * SECOND)
+    world["ss-0"].script = lambda _: None
+    expect(world.ask(Put(b"k", b"2")), Written)
+
+
 def test_a_recovery_makes_writes_under_way_unknown() -> None:
     """The old epoch may have executed them, so they never run in the new one."""
     world = opened()

@@ -1,0 +1,111 @@
+"""Each transaction of a queue can arrive late or twice. It then leaves other claims as they are."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Any
+
+import pytest
+
+from raftudp.client.queues.queue_keys import JobClaim, JobOffer, QueueKeys
+from tests.in_memory_async_client import InMemoryAsyncClient
+from tests.in_memory_cluster import one_replica
+
+
+class TwoJobs:
+    """A queue whose job `a` is claimed, and whose job `b` waits."""
+
+    def __init__(self, runner: asyncio.Runner) -> None:
+        self.run = runner.run
+        self.client = InMemoryAsyncClient(one_replica(), 60)
+        self.queue, self.queue_with_delay = (
+            QueueKeys(self.client, "q", str, attempts=3, retry_delay=delay, ttl=60)
+            for delay in (0, 60)
+        )
+        self.lease = self.run(self.client.grant_lease(60)).id
+        self.first, self.next = self.add(b"a"), self.add(b"b")
+        self.claim = self.run(self.queue.claim(self.first))
+
+    def add(self, name: bytes) -> JobOffer:
+        key = self.queue.waiting + name
+        revision = self.run(self.client.put(key, name)).revision
+        return self.queue.offer_waiting(key, name, revision, self.lease)
+
+    def offer_again(self) -> JobOffer:
+        (job,) = self.run(self.queue.read([b"q/running/a"]))
+        return self.queue.offer_again(job, self.lease)
+
+    def expire(self) -> None:
+        self.run(self.client.delete("q/claims/a"))
+
+    def contents(self) -> list[Any]:
+        return [*self.run(self.client.list("q/"))]
+
+    def keys(self) -> set[str]:
+        return {item.key.decode().removeprefix("q/") for item in self.contents()}
+
+
+@pytest.fixture
+def jobs() -> Iterator[TwoJobs]:
+    with asyncio.Runner() as runner:
+        yield (jobs := TwoJobs(runner))
+        runner.run(jobs.client.close())
+
+
+ENDINGS: dict[str, Callable[[TwoJobs, JobClaim], Awaitable[Any]]] = {
+    "remove": lambda jobs, claim: jobs.queue.remove(claim, None, None),
+    "take next": lambda jobs, claim: jobs.queue.remove(claim, jobs.next, None),
+    "become idle": lambda jobs, claim: jobs.queue.remove(claim, None, jobs.lease),
+    "put aside": lambda jobs, claim: jobs.queue.put_aside(claim, "why"),
+    "give back": lambda jobs, claim: jobs.queue.give_back(claim, 60),
+    "retry": lambda jobs, claim: jobs.queue.postpone(claim),
+    "retry later": lambda jobs, claim: jobs.queue_with_delay.postpone(claim),
+}
+
+
+@pytest.mark.parametrize("name", ENDINGS)
+def test_only_the_latest_claim_can_end_a_job(jobs: TwoJobs, name: str) -> None:
+    jobs.expire()
+    assert jobs.run(jobs.queue.is_untouched(jobs.claim, 60))
+    latest = jobs.run(jobs.queue.claim(jobs.offer_again()))
+    assert latest.attempt == 2 and not jobs.run(jobs.queue.is_untouched(jobs.claim, 60))
+    before, refused = jobs.contents(), (False, (False, None))
+    for lost in (jobs.claim, jobs.claim._replace(has_expired=True)):
+        assert jobs.run(ENDINGS[name](jobs, lost)) in refused
+        assert jobs.contents() == before
+    assert jobs.run(ENDINGS[name](jobs, latest)) not in refused
+    assert jobs.client.replicas.value(b"q/claims/a") != latest.token
+
+
+def test_a_repeated_request_finds_its_own_claim(jobs: TwoJobs) -> None:
+    assert jobs.run(jobs.queue.claim(jobs.first)).token == jobs.claim.token
+    for _ in range(2):
+        is_removed, following = jobs.run(jobs.queue.remove(jobs.claim, jobs.next, None))
+        assert is_removed and following.token == jobs.next.claim.token
+        assert jobs.keys() == {"claims/b", "running/b"}
+
+
+def test_a_job_is_removed_although_the_next_one_is_gone(jobs: TwoJobs) -> None:
+    jobs.run(jobs.client.delete("q/waiting/b"))
+    assert jobs.run(jobs.queue.remove(jobs.claim, jobs.next, None)) == (True, None)
+    assert not jobs.keys()
+
+
+def test_an_outdated_offer_claims_nothing(jobs: TwoJobs) -> None:
+    outdated = jobs.offer_again()
+    assert jobs.run(jobs.queue.claim(outdated)) is None  # the job has a claim
+    jobs.expire()
+    assert jobs.run(jobs.queue.claim(jobs.offer_again()))
+    jobs.expire()
+    assert jobs.run(jobs.queue.claim(outdated)) is None  # it has had another attempt
+
+
+def test_jobs_with_one_name_do_not_overwrite_each_other(jobs: TwoJobs) -> None:
+    second = jobs.add(b"a")
+    assert not jobs.run(jobs.queue.give_back(jobs.claim, 60))
+    jobs.expire()
+    assert jobs.run(jobs.queue.claim(second)) is None
+    assert jobs.run(jobs.queue.put_aside(jobs.claim._replace(has_expired=True), "why"))
+    assert not jobs.run(jobs.queue.retry("a", None))
+    assert jobs.keys() >= {"waiting/a", "failed/a"}

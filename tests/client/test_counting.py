@@ -1,0 +1,72 @@
+"""The loop of `increment` counts once, whatever happens between its read and its write."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from raftudp.core.store.commands import Put
+from raftudp.core.store.keys.commands import PutKey, RevokeLease, Txn
+from raftudp.errors import OutcomeUnknown, StoreFull
+from tests.in_memory_async_client import InMemoryAsyncClient, failing, no_fault
+from tests.in_memory_cluster import one_replica
+
+
+@pytest.fixture
+def run() -> Iterator[Any]:
+    with asyncio.Runner() as runner:
+        yield runner.run
+
+
+@pytest.fixture
+def client(run: Any) -> Iterator[InMemoryAsyncClient]:
+    client = InMemoryAsyncClient(one_replica(), 60)
+    client.get = client.get  # so it can't use the command
+    yield client
+    run(client.close())
+
+
+def is_write(operation: object) -> bool:
+    return isinstance(operation, Txn) and operation.may_write
+
+
+@pytest.mark.parametrize("ttl", [None, 60])
+def test_a_conflict_loses_no_count_and_leaves_no_lease(client: Any, run: Any, ttl: Any) -> None:
+    async def write_first(operation: object) -> None:
+        if is_write(operation):
+            client.before = no_fault
+            client.replicas.write(Put(b"n", b"10"))
+
+    client.before = write_first
+    assert run(client.increment("n", ttl=ttl)) == 11
+    assert client.replicas.value(b"n") == b"11" and not run(client.leases())
+
+
+def test_a_lease_that_ends_before_the_write_is_replaced(client: Any, run: Any) -> None:
+    async def revoke(operation: Any) -> None:
+        if is_write(operation):
+            client.before = no_fault
+            (put,) = (part for part in operation.parts() if isinstance(part, PutKey))
+            client.replicas.write(RevokeLease(put.lease))
+
+    client.before = revoke
+    assert run(client.increment("n", ttl=60)) == 1
+    assert [run(client.get("n")).lease] == [*run(client.leases())]
+
+
+@pytest.mark.parametrize("ttl", [None, 60])
+def test_an_unknown_write_is_neither_repeated_nor_undone(client: Any, run: Any, ttl: Any) -> None:
+    client.after = failing(OutcomeUnknown("lost", ""), is_write)
+    with pytest.raises(OutcomeUnknown):
+        run(client.increment("n", ttl=ttl))
+    assert client.replicas.value(b"n") == b"1"
+
+
+def test_a_refused_write_leaves_no_lease(client: Any, run: Any) -> None:
+    client.before = failing(StoreFull("full"), is_write)
+    with pytest.raises(StoreFull):
+        run(client.increment("n", ttl=60))
+    assert not run(client.leases())

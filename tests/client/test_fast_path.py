@@ -1,0 +1,114 @@
+"""The fast path accepts only the answer to its request, and passes all else to the session."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from raftudp.client.requests import ClientOperation, Get
+from raftudp.client.results import Written
+from raftudp.core.store.commands import CallStatus, Outcome, Put
+from raftudp.core.store.keys.commands import Failure, Increment, Receipt
+from raftudp.errors import OutcomeUnknown
+from raftudp.formats.encoding.keyspace import encode_result
+from raftudp.formats.wire.client_messages import (
+    Answer,
+    Called,
+    CalledBatch,
+    GetResult,
+    ReadAnswer,
+    WriteAnswer,
+    WriteResult,
+)
+from tests.client import world as worlds  # with the name `World`, conftest tries both sessions
+from tests.client.world import CLUSTER, RECOVERED, SECOND, expect, opened
+
+PUT, INCREMENT = Put(b"k", b"v"), Increment(b"n", 1)
+OWN, OTHER = b"client-id-000000", bytes(16)
+RESULT = WriteResult(2, Outcome.DONE, 9)
+WRITTEN = WriteAnswer(OWN, (RESULT,))
+CALLED = Called(OWN, 2, 9, CallStatus.DONE, encode_result(Receipt(Failure.NONE, 8, 9), ()))
+
+
+def sent(operation: ClientOperation) -> tuple[worlds.World, Any]:
+    """A world whose fast path waits for an answer, and the request. No replica gets it."""
+    world = opened()
+    world.submit(operation)
+    assert world.session.is_quiet
+    return world, world.session.take_request(world.now_us)[2]
+
+
+def accepts_only(world: worlds.World, right: Answer, *wrong: Answer) -> bool:
+    take, leader = world.session.take_usual_answer, world["ss-0"]
+    sender = (leader.identity, leader.process, CLUSTER)
+    for answer in wrong:
+        assert not take(sender, answer, world.now_us), answer
+    for other in ((leader.identity, OTHER, CLUSTER), (leader.identity, leader.process, RECOVERED)):
+        assert not take(other, right, world.now_us), other
+    return take(sender, right, world.now_us) and not take(sender, right, world.now_us)
+
+
+def test_a_put_takes_only_its_answer() -> None:
+    assert accepts_only(
+        sent(PUT)[0],
+        WRITTEN,
+        WriteAnswer(OTHER, (RESULT,)),
+        WriteAnswer(OWN, (RESULT._replace(sequence=1),)),
+        WriteAnswer(OWN, (RESULT._replace(outcome=Outcome.SESSION_EXPIRED),)),
+        ReadAnswer(9, (GetResult(2, None, 0),)),
+    )
+
+
+@pytest.mark.parametrize("right", [CALLED, CalledBatch((CALLED,))])
+def test_an_increment_takes_only_its_answer(right: Answer) -> None:
+    assert accepts_only(
+        sent(INCREMENT)[0],
+        right,
+        CALLED._replace(client_id=OTHER),
+        CALLED._replace(sequence=1),
+        CALLED._replace(status=CallStatus.FAILED),
+        CALLED._replace(data=b""),
+        WRITTEN,
+    )
+
+
+def test_a_get_takes_only_its_answer() -> None:
+    world, read = sent(Get(b"k"))
+    number = read.gets[0].request
+    assert accepts_only(
+        world,
+        ReadAnswer(9, (GetResult(number, None, 0),)),
+        ReadAnswer(9, (GetResult(number - 1, None, 0),)),
+        WriteAnswer(OWN, (RESULT._replace(sequence=number),)),
+    )
+
+
+@pytest.mark.parametrize("is_closed", [False, True])
+def test_a_write_without_a_caller_is_not_repeated(is_closed: bool) -> None:
+    world = opened()
+    handle = world.submit(PUT)
+    assert world.session.take_request(world.now_us)
+    if is_closed:
+        world.session.abandon("closed")
+    else:
+        world.session.cancel(handle)
+    expect(world.outcome(handle), OutcomeUnknown)
+    world.run_for(SECOND)
+    assert world.state.machine.get(PUT.key) is None
+
+
+def test_a_further_operation_ends_the_quiet() -> None:
+    """Otherwise the link would not send it."""
+    world, _ = sent(PUT)
+    for _ in range(2):
+        world.submit(PUT)
+        assert not world.session.is_quiet
+        world.session.take_outgoing(world.now_us)
+
+
+def test_a_write_needs_an_open_session() -> None:
+    world = worlds.World()
+    world.ask(Get(b"k"))
+    expect(world.ask(PUT), Written)
+    assert [command.sequence for command in world.state.applied] == [0, 1]
