@@ -1,14 +1,18 @@
-"""Each transaction of a queue can arrive late or twice. It then leaves other claims as they are."""
+"""Only the valid claim ends a job, also if a transaction of the queue arrives late or twice."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
+from unittest import mock
 
 import pytest
 
+from raftudp.client.queues.async_queue import AsyncJob
 from raftudp.client.queues.queue_keys import JobClaim, JobOffer, QueueKeys
+from raftudp.core.store.keys.commands import Failure, Receipt
+from raftudp.errors import InvalidRequest, JobLost, OutcomeUnknown
 from tests.in_memory_async_client import InMemoryAsyncClient
 from tests.in_memory_cluster import one_replica
 
@@ -35,6 +39,10 @@ class TwoJobs:
     def offer_again(self) -> JobOffer:
         (job,) = self.run(self.queue.read([b"q/running/a"]))
         return self.queue.offer_again(job, self.lease)
+
+    def job(self) -> AsyncJob[str]:
+        """What the function of a worker gets, while it believes that its lease lives."""
+        return AsyncJob(self.queue, self.claim, mock.Mock(left_s=60))
 
     def expire(self) -> None:
         self.run(self.client.delete("q/claims/a"))
@@ -109,3 +117,36 @@ def test_jobs_with_one_name_do_not_overwrite_each_other(jobs: TwoJobs) -> None:
     assert jobs.run(jobs.queue.put_aside(jobs.claim._replace(has_expired=True), "why"))
     assert not jobs.run(jobs.queue.retry("a", None))
     assert jobs.keys() >= {"waiting/a", "failed/a"}
+
+
+def test_a_job_is_finished_once(jobs: TwoJobs) -> None:
+    job = jobs.job()
+    assert jobs.run(job.finish())
+    with pytest.raises(InvalidRequest, match="finished already"):
+        jobs.run(job.finish())
+
+
+def test_a_job_whose_claim_was_deleted_is_not_finished(jobs: TwoJobs) -> None:
+    jobs.expire()
+    with pytest.raises(JobLost):
+        jobs.run(jobs.job().finish(put={"q/result": "1"}))
+    assert jobs.keys() == {"running/a", "waiting/b"}
+
+
+def test_a_finish_whose_receipt_is_forgotten_is_unknown(jobs: TwoJobs) -> None:
+    jobs.client.replicas.leader().state.keyspace.receipt_at = lambda _: Receipt(
+        Failure.FORGOTTEN, 0, 0
+    )
+    with pytest.raises(OutcomeUnknown):
+        jobs.run(jobs.job().finish())
+
+
+def test_a_job_whose_finish_is_refused_is_kept(jobs: TwoJobs, caplog: Any) -> None:
+    async def finish(job: AsyncJob[str]) -> None:
+        await job.finish(expect={"absent": "1"})
+
+    queue = jobs.client.queue("other", str, attempts=2, retry_delay=0)
+    jobs.run(queue.put("a"))
+    jobs.run(queue.work(finish, until_empty=True))
+    assert jobs.run(queue.counts()) == (0, 0, 1)
+    assert "put aside: its call of `finish` did not succeed" in caplog.text

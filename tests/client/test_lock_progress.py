@@ -126,6 +126,27 @@ def test_a_client_that_waits_tries_after_the_release_only() -> None:
     assert second.is_held and second.token > first.token
 
 
+def test_a_lock_with_a_longer_name_does_not_hide_a_release() -> None:
+    world = World()
+    first, second = held(world), progress(2)
+    step(world, second)
+    step(world, LockProgress(KEY + b"-1", b"me", TTL_MS, Random(1)))
+    world.ask(expect(first.release(0), Release))
+    step(world, LockProgress(KEY + b"-2", b"me", TTL_MS, Random(1)))
+    step(world, second)
+    world.run_for(SPREAD_US_MAXIMUM)
+    assert isinstance(step(world, second), PutWithTtl)
+
+
+def test_after_a_recovery_a_client_waits_from_a_revision_of_the_new_epoch() -> None:
+    lock = progress()
+    for cluster, revision in ((CLUSTER, 90), (RECOVERED, 7)):
+        assert isinstance(lock.next_request(0, cluster), PutWithTtl)
+        lock.receive(Swapped(False, revision, ""), 0, cluster)
+        assert lock.next_request(0, cluster)[:3] == (KEY, cluster, revision)
+        lock.receive(Changes((), revision, False, is_turn=True), 0, cluster)
+
+
 def test_a_release_never_ends_the_lock_of_another_client() -> None:
     """The key has another revision then."""
     world = World()

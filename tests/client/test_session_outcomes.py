@@ -16,7 +16,7 @@ from raftudp.client.results import Found, Written
 from raftudp.client.session.refusals import TEXTS
 from raftudp.client.session.roster import AnswerSource, Condition, Roster
 from raftudp.core.consensus.vocabulary import Cluster, ServerId
-from raftudp.core.store.commands import Outcome, Put
+from raftudp.core.store.commands import Outcome, Put, RenewTtl
 from raftudp.errors import (
     ClientError,
     InvalidRequest,
@@ -328,6 +328,30 @@ def test_a_write_that_is_not_done_does_not_arrive_with_the_rest_of_its_message()
     for handle in others:
         expect(world.outcome(handle), Written)
     assert world.state.machine.get(b"k") is None
+
+
+def test_a_write_that_ends_while_it_waits_for_a_leader_is_never_sent_again() -> None:
+    world = opened()
+    world.state.leader = None
+    earlier = world.submit(Put(b"earlier", b"1"))
+    expect(world.ask(Put(b"k", b"1"), 100 * MS), NotDone)
+    world.state.leader = "ss-1"
+    expect(world.outcome(earlier), Written)
+    assert world.state.machine.get(b"k") is None
+
+
+def test_a_write_is_sent_after_the_renewal_that_passes_it() -> None:
+    world = opened()
+    handle = world.submit(Put(b"k", b"1"))
+    world.submit(RenewTtl(b"first", b"1", 5_000))
+    expect(world.outcome(handle), Written)
+
+
+def test_a_result_for_another_session_completes_nothing() -> None:
+    world = opened()
+    answer = messages.WriteAnswer(bytes(16), (WriteResult(2, Outcome.DONE, 9),))
+    world["ss-0"].script = for_kind(Write, lambda _: [answer])
+    expect(world.ask(Put(b"k", b"1"), 100 * MS), OutcomeUnknown)
 
 
 def test_a_session_opens_after_an_opening_was_given_up() -> None:
