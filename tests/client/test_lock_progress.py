@@ -11,6 +11,7 @@ import pytest
 
 from raftudp import Client
 from raftudp.client import calls
+from raftudp.client.locks import held_lock
 from raftudp.client.locks.held_lock import Held
 from raftudp.client.locks.lock_attempt import ATTEMPT_S, CLOCK_TOLERANCE_S, LockAttempt, LockWanted
 from raftudp.client.locks.lock_progress import (
@@ -30,7 +31,7 @@ from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.commands import Delete, PutWithTtl, RenewTtl, Transaction
 from raftudp.core.store.keys.changes import KeyChange
 from raftudp.core.store.keys.items import Item
-from raftudp.errors import ChangesLost, ClientError, InvalidRequest, LockHeld, NoAnswer
+from raftudp.errors import ChangesLost, ClientError, InvalidRequest, LockHeld, LockLost, NoAnswer
 from raftudp.formats.wire.client_messages import LockWait
 from raftudp.limits import KEY_BYTES_MAXIMUM, OWNER_BYTES_MAXIMUM, TTL_MS_MINIMUM
 from tests.client.world import CLUSTER, RECOVERED, SECOND, World, expect
@@ -145,6 +146,30 @@ def test_after_a_recovery_a_client_waits_from_a_revision_of_the_new_epoch() -> N
         lock.receive(Swapped(False, revision, ""), 0, cluster)
         assert lock.next_request(0, cluster)[:3] == (KEY, cluster, revision)
         lock.receive(Changes((), revision, False, is_turn=True), 0, cluster)
+
+
+@pytest.mark.parametrize("ending", ["late renewal", "deletion", "release", "fork"])
+def test_each_ending_leaves_the_holder_no_time(
+    ending: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    world = World()
+    monkeypatch.setattr(held_lock, "boot_us", lambda: world.now_us)
+    lock = held(world)
+    holder = Held("nightly", lock)
+    holder.check()
+    if ending == "late renewal":
+        world.run_for(TTL_US)
+        assert not holder.left_s
+    elif ending == "deletion":
+        world.ask(Delete(KEY))
+    elif ending == "release":
+        holder.is_released = True
+    else:
+        monkeypatch.setattr(held_lock, "fork_count", lambda: -1)
+    step(world, lock)
+    assert lock.until_us > world.now_us and not holder.left_s
+    with pytest.raises(LockLost):
+        holder.check()
 
 
 def test_a_release_never_ends_the_lock_of_another_client() -> None:
