@@ -31,6 +31,7 @@ from raftudp import (
 )
 from raftudp.client.locks.leader_loop import RETRY_S
 from raftudp.client.queues.queue_keys import QueueKeys
+from raftudp.client.queues.worker import QueueWorker
 from raftudp.client.requests import ReadChanges
 from raftudp.core.store.keys.commands import Txn
 from tests.suites.features.both_clients import LONG_S
@@ -529,3 +530,23 @@ def test_lost_answers_cost_no_attempt(other: Client) -> None:
     ):
         drain(queue, lambda job: seen.append(job.value))
     assert seen == [*range(7)] and len(sent) == 7 and not other.list()
+
+
+def test_a_job_does_not_start_if_its_claim_is_answered_after_the_lease(other: Client) -> None:
+    """Another worker may have the job by then."""
+    queue, seen = other.queue("q/", int, ttl=LONG_S), []
+    attempt = QueueWorker._attempt
+
+    async def late(worker: Any, claim: Any, lease: Any) -> bool:
+        if claim.attempt == 1:
+            other.revoke_lease(lease.id)
+            lease._lose("it has expired")
+        return await attempt(worker, claim, lease)
+
+    queue.put(1)
+    with (
+        patch.object(QueueWorker, "_attempt", late),
+        patch.object(other, "_raftudp_sleep", AsyncMock()),
+    ):
+        drain(queue, lambda job: seen.append(job.attempt))
+    assert seen == [2]
