@@ -6,7 +6,8 @@ import pytest
 
 LONGEST = {
     *("test_released_tests.py", "test_soak.py", "test_histories.py"),
-    *("test_patroni.py", "test_rolling_updates.py"),
+    *("test_patroni.py", "test_rolling_updates.py", "test_host_guides.py"),
+    *("test_buttons.py", "test_keys.py", "test_manual_scripts.py"),
 }
 
 

@@ -97,7 +97,9 @@ def run_pytest(folder: Path, real: LocalCluster | None, *options: str) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-@pytest.mark.parametrize("place", ["conftest.py", "the test", "a later test"])
+@pytest.mark.parametrize(
+    "place", ["conftest.py", pytest.param("the test", marks=pytest.mark.release), "a later test"]
+)
 def test_the_real_cluster_stays_untouched(tmp_path: Path, place: str) -> None:
     """Wherever the plugin is named. The guide's service has a client, a mirror and a queue."""
     plugins = 'pytest_plugins = ["raftudp.testing"]'

@@ -118,6 +118,7 @@ def require_waiting(patroni: Patroni, name: str) -> None:
 
 
 @pytest.mark.timeout(900)
+@pytest.mark.release
 def test_a_restore_while_patroni_is_stopped(patroni: Patroni) -> None:
     installation = patroni.installation
     lease = installation.client.get(KEYS + "leader").lease

@@ -28,7 +28,11 @@ from tests.suites.integration.http_gateway.callers import TIMEOUT_S
 
 REQUESTS = 500
 PROBE = 9_999
-FIRST_SEED, LAST_SEED = map(int, os.environ.get("ETCD_SEEDS", "7-12").split("-"))
+if _GIVEN := os.environ.get("ETCD_SEEDS"):
+    _FIRST, _LAST = map(int, _GIVEN.split("-"))
+    SEEDS = [*range(_FIRST, _LAST + 1)]
+else:
+    SEEDS = [7, 8, *(pytest.param(seed, marks=pytest.mark.release) for seed in range(9, 13))]
 
 
 def with_revisions(fields: Any, translate: Callable[[int], int]) -> Any:
@@ -172,7 +176,7 @@ def etcd_port(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
         yield port
 
 
-@pytest.mark.parametrize("seed", range(FIRST_SEED, LAST_SEED + 1))
+@pytest.mark.parametrize("seed", SEEDS)
 def test_answers_errors_and_events_are_those_of_etcd(etcd_port: int, port: int, seed: int) -> None:
     """Odd seeds use gRPC, even ones JSON."""
     with ExitStack() as stack:

@@ -23,7 +23,7 @@ def resident_bytes(process_id: int) -> int:
     return pages * os.sysconf("SC_PAGE_SIZE")
 
 
-@pytest.mark.thorough
+@pytest.mark.release
 @pytest.mark.skipif(not Path("/proc/self/statm").exists(), reason="it reads Linux's /proc")
 def test_a_watch_takes_less_than_2_kb(cluster: LocalCluster) -> None:
     """With its part of thousands of streams. Each watch has a prefix of its own."""
