@@ -22,6 +22,11 @@ def is_previous(version: str) -> bool:
     return _release(version) == _release(PREVIOUS)
 
 
+def is_later(version: str, other: str) -> bool:
+    """Whether the first version belongs to a later release than the other."""
+    return _release(version) > _release(other)
+
+
 def is_too_old(version: str) -> bool:
     """Whether this version, from a replica's status, is older than the previous release. Up to
     0.3.0, a replica that was not installed reports `0+unknown`.

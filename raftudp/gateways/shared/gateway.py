@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from raftudp.client.async_client import AsyncClient
 from raftudp.client.client_base import begin_anew, keyspace_of
+from raftudp.common.compat.releases import is_later
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.diagnosis.versions import stopped_rollout, unusable_cluster
 from raftudp.formats.wire.client_messages import StatusAnswer
@@ -26,6 +27,7 @@ from raftudp.gateways.shared.watched_files import CHECK_INTERVAL_S, WatchedFiles
 from raftudp.limits import (
     HTTP_BUFFER_BYTES_MAXIMUM,
 )
+from raftudp.version import __version__
 
 MONITOR_INTERVAL_S: Final = 1.0
 RESTART_PAUSE_S: Final = 5.0
@@ -145,7 +147,9 @@ class Gateway:
         self.statuses = {one.server: one.answer for one in await self.client.status() if one.answer}
         answers = self.statuses.values()
         self.cluster = next((one.cluster for one in answers if one.role == "leader"), self.cluster)
-        problem = str(unusable_cluster(answers) or stopped_rollout(answers) or "")
+        # The members that are too old for a later release can still serve this gateway.
+        not_later = [one for one in answers if not is_later(one.version, __version__)]
+        problem = str(unusable_cluster(answers) or stopped_rollout(not_later) or "")
         if problem and problem != self.version_problem:
             self.log.warning("replicas_too_old", message=problem)
         self.version_problem = problem

@@ -18,6 +18,7 @@ from tests.shell.fakes import FakeCluster
         ("0.10.0", "0.4.0", "ready", 503),
         ("0.10.0", "0.11.0", "ready", 200),
         ("0.11.0", "0.9.0", "returning", 200),
+        ("0.11.0", "99.0.0", "peers-too-old", 200),
     ],
 )
 def test_readiness(

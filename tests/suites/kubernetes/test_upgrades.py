@@ -47,7 +47,7 @@ def check_runs(release: Release, version: str) -> None:
 
 
 def test_a_rollout_that_skips_a_release_stops_and_goes_back(release: Release) -> None:
-    """Helm refuses it. If it is forced, the other replicas and the old gateway continue."""
+    """Helm refuses it. If it is forced, the other replicas continue."""
     before, (*others, last) = release.ready_pods(), release.replicas()
     release.chart = Release.chart
     with pytest.raises(AssertionError, match=f"Upgrade to {PREVIOUS} first"):
@@ -65,12 +65,15 @@ def test_a_rollout_that_skips_a_release_stops_and_goes_back(release: Release) ->
             if container.get("started")
         }
 
-    expected = {(f"{TAG}-{TOO_OLD}", True), (TAG, False)}
+    continues = TOO_OLD not in ("0.9.0", "0.10.0")  # these gateways wait for the new replica too
+    expected = {(f"{TAG}-{TOO_OLD}", continues), (TAG, False)}
     release.wait_for("both gateways", started_gateways, lambda seen: seen == expected)
     assert release.pods()[last].is_ready is False
     release.roll_back()
     check_runs(release, TOO_OLD)
     assert all(release.pods()[name] == before[name] for name in others)
+    with forwarded(release, release.name) as gateway:
+        assert gateway.curl("keys/meanwhile") == "yes"
 
 
 def test_the_way_through_the_previous_release(release: Release, sources: Path) -> None:
