@@ -160,7 +160,7 @@ class Launcher:
             return None
         match [word for word in command if word != "-P"]:
             # Forks share the seed of `hash`. The replicas of a cluster must not: that would hide
-            # results that depend on the order of a set.
+            # results that depend on the order of a set. A replica that restarts keeps its seed.
             case [sys.executable, "-m", "raftudp", "serve", "--name", name, *_]:
                 key = ("serve", name)
             case [sys.executable, "-m", "raftudp", "http" | "etcd" as subcommand, *_]:

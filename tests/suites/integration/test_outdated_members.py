@@ -13,7 +13,7 @@ from tests.suites.integration.released_version import NEW, cluster_of, python_of
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
 from tests.suites.released.sources import TOO_OLD
 
-pytestmark = [pytest.mark.release, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 OLD = "ss-0"
 
 
@@ -30,7 +30,7 @@ def cluster(release: str, tmp_path: Path) -> Iterator[RealCluster]:
         yield cluster
 
 
-@pytest.mark.parametrize("release", ["0.7.0", TOO_OLD])
+@pytest.mark.parametrize("release", [pytest.param("0.7.0", marks=pytest.mark.release), TOO_OLD])
 def test_it_is_named_and_not_ready_until_it_is_upgraded(cluster: RealCluster) -> None:
     """Then it gets the data."""
     with cluster.client(timeout=TIMEOUT_S) as client:

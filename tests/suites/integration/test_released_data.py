@@ -93,7 +93,6 @@ def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Pa
         assert loaded(other, "import", export, "--yes") == pairs
 
 
-@pytest.mark.release
 def test_a_snapshot_with_a_pending_restore_opens(tmp_path: Path) -> None:
     """This version finishes the restore that 0.7.0 has begun."""
     cluster = cluster_of("0.7.0", "disk", tmp_path, 1)

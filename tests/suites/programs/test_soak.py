@@ -36,7 +36,7 @@ from tests.suites.programs.soak.python_queue import PythonQueue
 from tests.suites.programs.soak.schedule import Schedule
 from tests.suites.released.sources import PREVIOUS
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.usefixtures("real_commands")]
 
 SEED = int(os.environ.get("RAFTUDP_TEST_SEED", "1"))
 SECONDS = int(os.environ.get("RAFTUDP_TEST_SECONDS", "0"))

@@ -20,7 +20,7 @@ from tests.suites.programs.soak.kubernetes.control_plane import (
 from tests.suites.programs.soak.levels import is_level
 from tests.suites.programs.soak.schedule import Schedule
 
-pytestmark = pytest.mark.release
+pytestmark = [pytest.mark.release, pytest.mark.usefixtures("real_commands")]
 SEED = int(os.environ.get("RAFTUDP_TEST_SEED", "1"))
 SECONDS = int(os.environ.get("RAFTUDP_TEST_SECONDS", "0"))
 CALM_SECONDS = int(os.environ.get("RAFTUDP_TEST_CALM_SECONDS", "1200"))
