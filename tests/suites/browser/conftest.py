@@ -1,4 +1,4 @@
-"""One headless Chromium for all tests, and a new page for each."""
+"""One headless Chromium for each file, and a new page for each test."""
 
 from __future__ import annotations
 
@@ -18,8 +18,9 @@ OPTIONS = (
 TIMEOUT_MS = 60_000
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def browser() -> Iterator[Browser]:
+    """Until Playwright ends, its event loop makes `asyncio.run` fail in other files."""
     program = next(filter(None, map(shutil.which, PROGRAMS)), None)
     if program is None:
         pytest.skip("Chromium is not installed")
