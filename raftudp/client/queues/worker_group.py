@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import threading
 from collections.abc import Callable
 from typing import Final
@@ -12,6 +13,7 @@ from raftudp.errors import InvalidRequest
 from raftudp.formats.wire.forks import fork_count
 
 CONCURRENCY_MAXIMUM: Final = 10_000
+_LOG: Final = logging.getLogger(__name__)
 
 
 class WorkerGroup:
@@ -90,10 +92,13 @@ class QueueStop:
     def add(self, group: WorkerGroup) -> None:
         self._groups.add(group)
         if self._is_stopped:  # the signal may have come just before this call
+            _LOG.warning("this call of `work` runs no job, because `stop` was called before it")
             group.stop()
 
     def remove(self, group: WorkerGroup) -> None:
         self._groups.discard(group)
+        if not self._groups:
+            self._is_stopped = False
 
     def stop(self) -> None:
         self._is_stopped = True

@@ -207,6 +207,10 @@ def test_jobs_run_at_the_same_time_and_a_stop_lets_them_finish(
     early.stop()  # a signal can come just before the call
     done(drain(early, print))
     assert done(queue.counts()) == (2, 0, 0)
+    for stopped in (early, queue):  # as in a lifespan that runs twice
+        done(stopped.put(1))
+        done(drain(stopped, print))
+        assert done(queue.counts()) == (0, 0, 0)
 
 
 def test_a_closed_client_keeps_the_claim_of_a_running_job(
