@@ -34,7 +34,8 @@ class _SharedCluster:
         self.is_collecting = True
         self.is_configured = False
         self.directories: pytest.TempPathFactory | None = None
-        self.variables = pytest.MonkeyPatch()
+        self.has_variables = False
+        self._variables = pytest.MonkeyPatch()
         self._cluster: LocalCluster | None = None
         self._started = ExitStack()
         self._lock = threading.RLock()
@@ -55,12 +56,23 @@ class _SharedCluster:
     def connection(self) -> ConnectionSettings:
         return _connection_of(self.cluster())
 
+    def set_variables(self) -> None:
+        if not self.has_variables:
+            _use(self.cluster(), self._variables)
+            self.has_variables = True
+
+    def restore_variables(self) -> None:
+        self._variables.undo()
+        self.has_variables = False
+
     def empty_cluster(self) -> LocalCluster:
         """Repair and empty the cluster, or replace it. Then the mirrors are empty too."""
         with self._lock:
             if self._cluster is not None and not _reset(self._cluster):
                 self.stop()
             cluster = self.cluster()
+        if self.has_variables:  # a new cluster has other ports
+            _use(cluster, self._variables)
         self.tests += 1
         for mirror in [*pytest_run.mirrors.values()]:
             with suppress(RaftudpError):  # it is closed, or its client is
@@ -93,25 +105,31 @@ def pytest_configure(config: pytest.Config) -> None:
     shared = config.stash[_SHARED] = expect_run()
     shared.is_configured = True
     config.add_cleanup(shared.stop)
+    config.add_cleanup(shared.restore_variables)
     config.add_cleanup(lambda: pytest_run.runs.remove(shared))
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """Fixtures of a wider scope run first. One of them may create the program and its client."""
+    """The shared cluster's variables stay set until a test runs without its fixtures.
+
+    A fixture would set them too late: those of a wider scope run first, and may create a client.
+    """
     shared = item.config.stash[_SHARED]
     shared.is_collecting = False
     # This is the object of `tmp_path_factory`, which only a fixture could ask for.
     shared.directories = getattr(item.config, "_tmp_path_factory", None)
+    shared.restore_variables()
     if "raftudp_shared_cluster" in getattr(item, "fixturenames", ()):
         shared.tests += 1
-        _use(shared.cluster(), shared.variables)
+        shared.set_variables()
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_teardown(item: pytest.Item) -> Iterator[None]:
-    """The variables stay until all fixtures of the test have ended."""
+def pytest_fixture_setup(request: pytest.FixtureRequest) -> Iterator[None]:
+    """A fixture that begins on the shared cluster ends there, whichever test is its last."""
     yield
-    item.config.stash[_SHARED].variables.undo()
+    if (shared := request.config.stash[_SHARED]).has_variables:
+        request.addfinalizer(shared.set_variables)
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, overload
+from typing import Any, Final, Self, TypeVar, overload
 
 from raftudp.client import calls, methods
 from raftudp.client.calls import (
@@ -37,6 +37,8 @@ from raftudp.client.locks.lock_progress import Holder
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.locks.presence import PresenceJob
 from raftudp.client.locks.task_keeper import TaskKeeper
+from raftudp.client.queues.async_queue import AsyncJobQueue
+from raftudp.client.queues.queue_keys import QueueKeys
 from raftudp.client.requests import ClientOperation, Release, TimedQuestions
 from raftudp.client.results import (
     Administered,
@@ -56,6 +58,7 @@ from raftudp.client.results import (
 )
 from raftudp.client.session.client_session import Completion
 from raftudp.client.slots import Slots
+from raftudp.client.typed.async_view import AsyncTypedView
 from raftudp.client.watches.async_watches import AsyncMirror, AsyncWatch
 from raftudp.common.clock import monotonic_us
 from raftudp.core.consensus.vocabulary import Cluster
@@ -65,10 +68,6 @@ from raftudp.errors import ClientError
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
 from raftudp.formats.wire.forks import fork_count, keep_inherited
 from raftudp.limits import INTEGER_MAXIMUM, LONG_CALLS_AT_A_TIME
-
-if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
-    from raftudp.client.queues.async_queue import AsyncJobQueue
-    from raftudp.client.typed.async_view import AsyncTypedView
 
 TIMER_S_MINIMUM: Final = 0.001
 """Some event loops round to milliseconds. Shorter timers would end at once."""
@@ -472,8 +471,6 @@ class AsyncClient(ClientBase):
 
     def view(self, prefix: str | bytes, kind: object) -> AsyncTypedView[Any]:
         """The keys that begin with `prefix`, with values of the type `kind`. See `Client.view`."""
-        from raftudp.client.typed.async_view import AsyncTypedView
-
         return AsyncTypedView(self, prefix, kind)
 
     @overload
@@ -508,9 +505,6 @@ class AsyncClient(ClientBase):
         ttl: int = 10,
     ) -> AsyncJobQueue[Any]:
         """A queue of jobs of the type `kind`, in the keys below `prefix`. See `Client.queue`."""
-        from raftudp.client.queues.async_queue import AsyncJobQueue
-        from raftudp.client.queues.queue_keys import QueueKeys
-
         return AsyncJobQueue(
             QueueKeys(self, prefix, kind, attempts=attempts, retry_delay=retry_delay, ttl=ttl), kind
         )

@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, Any, Self, TypeVar, overload
+from typing import Any, Self, TypeVar, overload
 
 from raftudp.client import calls, methods
 from raftudp.client.calls import (
@@ -21,7 +21,20 @@ from raftudp.client.calls import (
     NoCondition,
 )
 from raftudp.client.coroutines import run_blocking
+from raftudp.client.inspection.comparison import Comparison
+from raftudp.client.keys import Keyspace, LeaseInfo
+from raftudp.client.keys.leases import Lease, existing_lease, new_lease
+from raftudp.client.keys.watches import new_watch
+from raftudp.client.locks import leader_loop
+from raftudp.client.locks.blocks import KeptBlock
+from raftudp.client.locks.held_lock import Held, Lock
+from raftudp.client.locks.keeper_job import KeeperJob
+from raftudp.client.locks.lock_progress import Holder
+from raftudp.client.locks.presence import PresenceJob
+from raftudp.client.locks.thread_keeper import ThreadKeeper
 from raftudp.client.low_level_methods import LowLevelMethods
+from raftudp.client.queues.job_queue import JobQueue
+from raftudp.client.queues.queue_keys import QueueKeys
 from raftudp.client.results import (
     Administered,
     Deleted,
@@ -37,25 +50,15 @@ from raftudp.client.results import (
     Transacted,
     Written,
 )
+from raftudp.client.typed.view import TypedView
+from raftudp.client.watches.mirror import Mirror
+from raftudp.client.watches.watch_iterator import Watch
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError
+from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
 from raftudp.limits import INTEGER_MAXIMUM
-
-if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
-    from raftudp.client.inspection.comparison import Comparison
-    from raftudp.client.keys import Keyspace, LeaseInfo
-    from raftudp.client.keys.leases import Lease
-    from raftudp.client.locks.held_lock import Held, Lock
-    from raftudp.client.locks.keeper_job import KeeperJob
-    from raftudp.client.locks.lock_progress import Holder
-    from raftudp.client.locks.thread_keeper import ThreadKeeper
-    from raftudp.client.queues.job_queue import JobQueue
-    from raftudp.client.typed.view import TypedView
-    from raftudp.client.watches.mirror import Mirror
-    from raftudp.client.watches.watch_iterator import Watch
-    from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
 
 T = TypeVar("T")
 
@@ -382,9 +385,6 @@ class Client(LowLevelMethods):
         With `after`, only later changes. It is the `position` of an earlier watch, or a revision
         of this cluster. `timeout` is how long to wait if no replica answers. See `Watch`.
         """
-        from raftudp.client.keys.watches import new_watch
-        from raftudp.client.watches.watch_iterator import Watch
-
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
         return Watch(self, self._thread, new_watch(prefix, after, exact=exact), timeout_s)
 
@@ -401,8 +401,6 @@ class Client(LowLevelMethods):
         Returns when it has the current contents; with `wait=False` at once, and it is empty until
         then. `on_change` gets the contents when they were read, and after changes. See `Mirror`.
         """
-        from raftudp.client.watches.mirror import Mirror
-
         return Mirror(lambda: self.watch(prefix, timeout=timeout), on_change, wait=wait)
 
     @overload
@@ -416,8 +414,6 @@ class Client(LowLevelMethods):
 
         `kind` is for example `str`, `dict` or a dataclass. Nothing is sent. See `TypedView`.
         """
-        from raftudp.client.typed.view import TypedView
-
         return TypedView(self, prefix, kind)
 
     @overload
@@ -457,9 +453,6 @@ class Client(LowLevelMethods):
         attempts. The job of a dead worker is free after `ttl` whole seconds. Nothing is sent.
         See `JobQueue`.
         """
-        from raftudp.client.queues.job_queue import JobQueue
-        from raftudp.client.queues.queue_keys import QueueKeys
-
         return JobQueue(
             QueueKeys(self, prefix, kind, attempts=attempts, retry_delay=retry_delay, ttl=ttl), kind
         )
@@ -475,8 +468,6 @@ class Client(LowLevelMethods):
         """Keep a key alive during a `with` block, and delete it at the end. If this client fails,
         the key expires. `timeout` is for the first write.
         """
-        from raftudp.client.locks.presence import PresenceJob
-
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
         return self._raftudp_block(lambda: (PresenceJob(key, value, ttl, timeout_s), None))
 
@@ -495,8 +486,6 @@ class Client(LowLevelMethods):
         SIGTERM: it stops the function and releases the lock. Then it calls the program's earlier
         handler and returns None, or raises SystemExit if there was no handler.
         """
-        from raftudp.client.locks import leader_loop
-
         return leader_loop.run_as_leader(self.lock(name, ttl=ttl, owner=owner), function)
 
     def lock(
@@ -522,8 +511,6 @@ class Client(LowLevelMethods):
         `hold`: for how many seconds the lock stays taken at least, counted from the beginning of
         the block, also if the block ends before or this client fails.
         """
-        from raftudp.client.locks.held_lock import Lock
-
         timeout_s, waits = calls.lock_timeout(timeout, self._timeout_s, wait=wait)
         return Lock(
             lambda: self._keeper,
@@ -591,8 +578,6 @@ class Client(LowLevelMethods):
 
         `lease_id` chooses the ID; 0 means a random one. Raises LeaseExists if it is taken.
         """
-        from raftudp.client.keys.leases import Lease, new_lease
-
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
         return self._raftudp_block(
             lambda: new_lease(Lease, ttl, lease_id, timeout_s, self._own_locks)
@@ -604,22 +589,16 @@ class Client(LowLevelMethods):
         """Renew an existing lease during a `with` block. It is not revoked at the end, or by
         `close`. Raises LeaseNotFound. `timeout` is for the first renewal.
         """
-        from raftudp.client.keys.leases import Lease, existing_lease
-
         timeout_s = calls.call_timeout(timeout, self._timeout_s)
         return self._raftudp_block(lambda: existing_lease(Lease, lease, timeout_s, self._own_locks))
 
     def _raftudp_block(
         self, new_job: Callable[[], tuple[KeeperJob, T]]
     ) -> AbstractContextManager[T]:
-        from raftudp.client.locks.blocks import KeptBlock
-
         return KeptBlock(lambda: self._keeper, new_job)
 
     @property
     def _keeper(self) -> ThreadKeeper:
-        from raftudp.client.locks.thread_keeper import ThreadKeeper
-
         thread, keeper = self._thread, self._raftudp_keeper
         if keeper is None or keeper.own_locks is not self._own_locks:  # a fork replaces them
             keeper = self._raftudp_keeper = ThreadKeeper(thread, self._own_locks)
@@ -755,8 +734,6 @@ class Client(LowLevelMethods):
     @property
     def _raftudp_keys(self) -> Keyspace:
         # It is not kept: in a cycle of references, a dropped client would not end its thread.
-        from raftudp.client.keys import Keyspace
-
         return Keyspace(
             self._result_of, self._timeout_s, self._cluster, results_of=self._results_of
         )

@@ -11,10 +11,13 @@ from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from math import inf
+from pathlib import Path
 from random import SystemRandom
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from raftudp.client import calls
+from raftudp.client.contention import CallLines
+from raftudp.client.inspection.directory import Directory
 from raftudp.client.locks.own_locks import OwnLocks
 from raftudp.client.not_copied import NotCopied
 from raftudp.client.requests import ClientOperation, TimedQuestions
@@ -22,15 +25,13 @@ from raftudp.client.results import Deleted, Items, Swapped, Value, Written
 from raftudp.common.clock import monotonic_s
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.keys.items import Item
+from raftudp.diagnosis.environment import places_of
 from raftudp.errors import ClientError
 
-if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
-    from pathlib import Path
-
+if TYPE_CHECKING:
     from raftudp.client.connection.followed_up import FollowedUp
     from raftudp.client.connection.link import Link
     from raftudp.client.connection.pytest_run import FollowedRun
-    from raftudp.client.contention import CallLines
     from raftudp.client.keys import Keyspace
     from raftudp.common.connection import ConnectionSettings
 
@@ -86,8 +87,6 @@ class ClientBase(NotCopied):
         of this user's running `raftudp up`. In tests with `raftudp.testing`, it uses their cluster.
         """
         from raftudp.client.connection.link import Link
-        from raftudp.client.inspection.directory import Directory
-        from raftudp.diagnosis.environment import places_of
 
         self._timeout_s = calls.timeout_of(timeout)
         if servers is None:
@@ -101,9 +100,7 @@ class ClientBase(NotCopied):
 
     @property
     def _raftudp_lines(self) -> CallLines:
-        """The calls of `update` that wait for their turn. Most programs don't load their module."""
-        from raftudp.client.contention import CallLines
-
+        """The calls of `update` that wait for their turn."""
         lines: CallLines = vars(self).setdefault("_raftudp_own_lines", CallLines())
         return lines
 
@@ -113,7 +110,7 @@ class ClientBase(NotCopied):
         """Find the cluster of a client without servers. Returns the key to use with it."""
         from raftudp.common.connection import find_connection, is_found_up
 
-        if is_test := "_pytest" in sys.modules:
+        if is_test := "pytest" in sys.modules:
             from raftudp.client.connection.pytest_run import FollowedRun, connection_at_import
 
             if shared := connection_at_import():
@@ -137,7 +134,6 @@ class ClientBase(NotCopied):
         """Continue with another cluster on this machine."""
         from raftudp.client.connection.link import Link
         from raftudp.client.connection.server_addresses import parse_servers
-        from raftudp.client.inspection.directory import Directory
 
         self._places = self._places._replace(key_file=up.key_file, marker=up.marker)
         self._open_link = partial(Link, up.servers, None, self._places, **self._open_link.keywords)

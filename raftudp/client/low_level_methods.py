@@ -4,19 +4,23 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from hashlib import sha256
 from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from raftudp.client import calls
+from raftudp.client import calls, many_keys
 from raftudp.client.blocking_base import BlockingBase
 from raftudp.client.calls import run
 from raftudp.client.coroutines import run_blocking
+from raftudp.client.locks.lock_progress import key_of
 from raftudp.client.requests import ConditionalChange
 from raftudp.client.results import Administered, Executed, Fetched, Found, Replied, Swapped
+from raftudp.client.steps import AdminSteps
 from raftudp.core.consensus.vocabulary import Cluster, Membership
 from raftudp.core.store.commands import RESTORED, PutWithTtl, RestoreMachine
 from raftudp.core.store.keys.commands import AdvanceRevision, FinishRestore, GrantLease, KeepLease
 from raftudp.core.store.keys.items import Item
+from raftudp.core.store.slices import MachineSlice
 from raftudp.errors import ClientError
 from raftudp.limits import (
     KIB,
@@ -26,10 +30,6 @@ from raftudp.limits import (
     TOKEN_MINIMUM_MAXIMUM,
     TTL_MS_MINIMUM,
 )
-
-if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
-    from raftudp.client.steps import AdminSteps
-    from raftudp.core.store.slices import MachineSlice
 
 RESTORED_BYTES_AT_A_TIME: Final = 512 * KIB
 
@@ -81,8 +81,6 @@ class LowLevelMethods(BlockingBase):
         """Make many changes. Yields each, in any order, with None if it is done, or with the
         current item if another client has changed the key. `timeout` is for each request.
         """
-        from raftudp.client import many_keys
-
         return many_keys.change_all(self, changes, timeout=timeout)
 
     def restore_machine(self, saved: MachineSlice, expected: bytes, *, timeout: float) -> bool:
@@ -90,8 +88,6 @@ class LowLevelMethods(BlockingBase):
         state lacks the SHA-256 `expected`; with an empty one, if commands have changed the state.
         `timeout` is for each piece. Raises NotDone if the state can't be loaded.
         """
-        from hashlib import sha256  # it would slow down the start of all clients
-
         name, version, data = saved
         data += sha256(data).digest()
         count = -(-len(data) // RESTORED_BYTES_AT_A_TIME)
@@ -106,8 +102,6 @@ class LowLevelMethods(BlockingBase):
 
     def raise_token(self, latest: int, *, timeout: float) -> None:
         """Give out only fencing tokens above this one from now on."""
-        from raftudp.client.locks.lock_progress import key_of
-
         key = key_of(f"restore {os.urandom(8).hex()}")  # a lock that nobody else can want
         minimum = min(latest + 1, TOKEN_MINIMUM_MAXIMUM)
         run_blocking(
@@ -155,8 +149,6 @@ class LowLevelMethods(BlockingBase):
 
 
 def _steps(client: BlockingBase) -> AdminSteps:
-    from raftudp.client.steps import AdminSteps
-
     return AdminSteps(client)
 
 

@@ -9,9 +9,9 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Se
 from contextlib import suppress
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import Any, Final, TypeVar
 
-from raftudp.client import calls
+from raftudp.client import admin_calls, calls, counting
 from raftudp.client.calls import (
     DIAGNOSIS_TIMEOUT_S,
     STATUS_TIMEOUT_S,
@@ -22,7 +22,13 @@ from raftudp.client.calls import (
     run,
 )
 from raftudp.client.client_base import ClientBase, awaited, keyspace_of
+from raftudp.client.contention import CONFLICT, Conflict, ContendedCall
 from raftudp.client.coroutines import StoppedIteration, run_blocking
+from raftudp.client.inspection.comparison import PAUSE_S, Comparison, ComparisonProgress
+from raftudp.client.inspection.levels import feature_level_of
+from raftudp.client.keys import LeaseInfo
+from raftudp.client.locks.lock_progress import Holder, holder_of, key_of
+from raftudp.client.overrides import call_override
 from raftudp.client.requests import Get, ListKeys, Question, TimedQuestions, check_limits
 from raftudp.client.results import (
     Administered,
@@ -47,17 +53,18 @@ from raftudp.common.clock import monotonic_s, monotonic_us
 from raftudp.core.store.commands import Delete, Transaction
 from raftudp.core.store.keys.commands import DeletePrefix
 from raftudp.core.store.keys.items import Item
+from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.reports import Explanation
 from raftudp.errors import ClientError, InvalidRequest
 from raftudp.feature_level import FLOOR
+from raftudp.formats.wire.admin_messages import (
+    DiagnosisAnswer,
+    DiagnosisRequest,
+    HistoryAnswer,
+    HistoryRequest,
+)
 from raftudp.formats.wire.client_messages import LifetimeAnswer, Request, Status
 from raftudp.limits import INTEGER_MAXIMUM
-
-if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
-    from raftudp.client.inspection.comparison import Comparison
-    from raftudp.client.keys import LeaseInfo
-    from raftudp.client.locks.lock_progress import Holder
-    from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
 
 T = TypeVar("T")
 LIFETIMES_AT_A_TIME: Final = 64
@@ -100,7 +107,6 @@ async def _replace_for(
     """
     check_limits(calls.put(key, value, ttl))
     call = keyspace_of(client).call
-    from raftudp.client.contention import CONFLICT, Conflict, ContendedCall
 
     async def attempt(left: ContendedCall) -> Written | Conflict:
         item = (await call(Get(in_bytes(key)), Found, left.seconds())).item
@@ -224,14 +230,10 @@ async def increment(
     ttl: float | None = None,
     timeout: float | None,
 ) -> int:
-    from raftudp.client import counting
-
     return await counting.increment(client, key, by, ttl, timeout)
 
 
 async def count(client: ClientBase, prefix: str | bytes, *, timeout: float | None) -> int:
-    from raftudp.client import counting
-
     return await counting.count(client, in_bytes(prefix), timeout)
 
 
@@ -255,8 +257,6 @@ async def update(
     timeout: float | None,
 ) -> Item | None:
     """Read and write until no other client has come between the two."""
-    from raftudp.client.contention import CONFLICT, Conflict, ContendedCall
-
     options = {"keep_lease": True} if keep_lease else {}
 
     async def attempt(left: ContendedCall) -> Item | Conflict | None:
@@ -361,8 +361,6 @@ def _revision(revision: object) -> int:
 
 async def holder(client: ClientBase, name: str, *, timeout: float | None) -> Holder | None:
     """Read the key of a lock."""
-    from raftudp.client.locks.lock_progress import holder_of, key_of
-
     return holder_of(await awaited(client.get(key_of(name), timeout=timeout)))
 
 
@@ -412,7 +410,6 @@ async def status(client: ClientBase, *, timeout: float | None) -> list[ServerRep
 
 async def _reports(client: ClientBase, timeout: float | None) -> list[ServerReport]:
     """The result of `status`, which a subclass may override."""
-    from raftudp.client.overrides import call_override
 
     def fits(result: object) -> bool:
         return isinstance(result, list | tuple) and any(hasattr(one, "answer") for one in result)
@@ -427,7 +424,6 @@ async def _answers(
     servers: list[str],
 ) -> Mapping[str, T]:
     """The result of `ask_diagnosis` or `ask_history`, which a subclass may override."""
-    from raftudp.client.overrides import call_override
 
     def fits(result: object) -> bool:
         return isinstance(result, Mapping) and {*map(type, result.values())} <= {kind}
@@ -465,9 +461,8 @@ def _has_answer(reports: Sequence[ServerReport], server: str | None) -> bool:
 
 async def explain(client: ClientBase, *, timeout: float | None) -> Explanation:
     """Ask all servers, and judge their answers."""
+    # It loads `ssl`, which gevent must patch first.
     from raftudp.client.inspection import explanation
-    from raftudp.diagnosis.evidence import Evidence
-    from raftudp.formats.wire.admin_messages import DiagnosisAnswer, HistoryAnswer
 
     deadline = monotonic_s() + explanation.ELECTION_S
     while True:
@@ -497,9 +492,6 @@ async def feature_level(client: ClientBase, *, timeout: float | None) -> Feature
 
 
 async def _levels(client: ClientBase, reports: list[ServerReport]) -> FeatureLevel:
-    from raftudp.client.inspection.levels import feature_level_of
-    from raftudp.formats.wire.admin_messages import DiagnosisAnswer
-
     answering = [report.server for report in reports if report.answer is not None]
     return feature_level_of(
         reports, await _answers(client, ask_diagnosis, DiagnosisAnswer, answering)
@@ -508,8 +500,6 @@ async def _levels(client: ClientBase, reports: list[ServerReport]) -> FeatureLev
 
 async def raise_feature_level(client: ClientBase, *, timeout: float | None) -> Administered:
     """Ask the leader for the level that `feature_level` calls the newest."""
-    from raftudp.client import admin_calls
-
     timeout_s = calls.call_timeout(timeout, client._timeout_s)
     reports = await status(client, timeout=min(STATUS_TIMEOUT_S, timeout_s / 4))
     found = await _levels(client, reports)
@@ -521,8 +511,6 @@ async def ask_diagnosis(
     client: ClientBase, servers: Iterable[str], *, timeout: float = DIAGNOSIS_TIMEOUT_S
 ) -> Mapping[str, DiagnosisAnswer]:
     """Ask these servers about their machines."""
-    from raftudp.formats.wire.admin_messages import DiagnosisAnswer, DiagnosisRequest
-
     questions = _to_each(servers, DiagnosisRequest(0), timeout)
     return calls.answers(await client._ask_servers(questions), DiagnosisAnswer)
 
@@ -537,8 +525,6 @@ async def ask_history(
     timeout: float = DIAGNOSIS_TIMEOUT_S,
 ) -> Mapping[str, HistoryAnswer]:
     """Ask these servers for their events and entries."""
-    from raftudp.formats.wire.admin_messages import HistoryAnswer, HistoryRequest
-
     request = HistoryRequest(0, last_index, entries_maximum, bool(with_summaries))
     questions = _to_each(servers, request, timeout)
     return calls.answers(await client._ask_servers(questions), HistoryAnswer)
@@ -546,8 +532,6 @@ async def ask_history(
 
 async def compare(client: ClientBase, *, timeout: float | None) -> Comparison:
     """Ask for digests until all servers have one of the same index."""
-    from raftudp.client.inspection.comparison import PAUSE_S, ComparisonProgress
-
     timeout_us = int(calls.call_timeout(timeout, client._timeout_s) * 1_000_000)
     progress = ComparisonProgress(
         await _reports(client, STATUS_TIMEOUT_S), monotonic_us(), timeout_us
@@ -578,8 +562,6 @@ async def store(
 
 
 async def stop(client: ClientBase, server: str, *, timeout: float | None) -> Administered:
-    from raftudp.client import admin_calls
-
     address, timeout = await _find(client, server, timeout, is_change=True)
     stopped = await run(client, admin_calls.stop(address), Administered, timeout)
     client._directory.expect_silence(address)
@@ -587,20 +569,14 @@ async def stop(client: ClientBase, server: str, *, timeout: float | None) -> Adm
 
 
 async def transfer(client: ClientBase, name: str | None, *, timeout: float | None) -> Administered:
-    from raftudp.client import admin_calls
-
     return await run(client, admin_calls.transfer(name), Administered, timeout)
 
 
 async def remove_member(client: ClientBase, name: str, *, timeout: float | None) -> Administered:
-    from raftudp.client import admin_calls
-
     return await run(client, admin_calls.remove_member(name), Administered, timeout)
 
 
 async def add_member(client: ClientBase, name: str, *, timeout: float | None) -> Administered:
-    from raftudp.client import admin_calls
-
     return await run(client, admin_calls.add_member(name), Administered, timeout)
 
 

@@ -1,7 +1,7 @@
 """All requests to a session, and the limits that are checked before anything is sent."""
 
 from collections import Counter
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeAlias, assert_never
+from typing import Final, NamedTuple, Protocol, TypeAlias, assert_never
 
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.commands import (
@@ -41,6 +41,7 @@ from raftudp.core.store.restores.commands import (
 )
 from raftudp.errors import InvalidRequest
 from raftudp.formats.encoding.records import encode_command
+from raftudp.formats.wire.admin_messages import AddMember, AdminAction, RemoveMember, Transfer
 from raftudp.formats.wire.client_messages import LifetimeRequest, Request
 from raftudp.limits import (
     CALL_BYTES_MAXIMUM,
@@ -57,9 +58,6 @@ from raftudp.limits import (
     TTL_MS_MINIMUM,
     VALUE_BYTES_MAXIMUM,
 )
-
-if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
-    from raftudp.formats.wire.admin_messages import AdminAction
 
 WriteOperation: TypeAlias = (
     Put
@@ -493,8 +491,6 @@ def check_ttl(ttl_ms: int) -> None:
 
 
 def _check_action(action: "AdminAction") -> None:
-    from raftudp.formats.wire.admin_messages import AddMember, RemoveMember, Transfer
-
     if isinstance(action, Transfer):
         _check_name(action.target)
     elif isinstance(action, RemoveMember | AddMember):

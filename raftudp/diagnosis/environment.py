@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Mapping
+from pathlib import Path
 
 from raftudp.common.user_files import absolute_path
 from raftudp.diagnosis.places import CLIENT_POD, Places
@@ -50,8 +51,6 @@ def _absolute(path: str | None) -> str | None:
 
 def programs_directory() -> str | None:
     """The directory of `raftudp` in a virtual environment. A new terminal does not search it."""
-    from pathlib import Path
-
     directory = Path(sys.prefix) / "bin"
     is_environment = sys.prefix != sys.base_prefix
     return str(directory) if is_environment and (directory / "raftudp").exists() else None

@@ -1,4 +1,4 @@
-"""What a client knows when a request fails. Every client loads this, so it imports little."""
+"""What a client knows when a request fails."""
 
 from collections.abc import Mapping, Sequence
 from enum import Enum
@@ -93,11 +93,9 @@ class FailedRequest(NamedTuple):
         """The hosts that can't be resolved, each with its reason."""
         return ", ".join(f"{at.rpartition(':')[0]} ({why})" for at, why in self.unresolved.items())
 
-    def error(self, found: Diagnosis | None) -> NoAnswer:
+    def error(self, found: Diagnosis) -> NoAnswer:
         """The error that carries this finding."""
         reason = _REASONS[self.condition]
-        if found is None:
-            return NoAnswer(f"the request failed ({reason})", reason)
         text = f"{found}{_BEGIN_ANEW if self.condition is Condition.OTHER_CLUSTER else ''}"
         is_name = self.is_directed and found.cause == "name-not-resolved"
         error = NameNotResolved(text, self.unresolved_hosts) if is_name else NoAnswer(text, reason)

@@ -36,6 +36,7 @@ from raftudp.diagnosis.stopped_machine import stopped_machine
 from raftudp.formats.wire import replica_states
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.system.marker.content import MarkerContent, MarkerState
+from raftudp.version import parse_reported_version
 
 SAFE_MEMBERS: Final = 3
 """With fewer members, any failure stops the cluster."""
@@ -336,8 +337,6 @@ def _no_leader(evidence: Evidence, voters: Voters) -> Finding:
 
 def _with_leader(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding | None]:
     """The findings about a cluster with a leader and a majority, the most important first."""
-    from raftudp.version import parse_reported_version  # noqa: PLC0415  # errors don't need it
-
     answers, members = evidence.answers, Names(evidence.members)
     if not leader.is_open:
         yield _not_open(evidence, leader)

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 from itertools import combinations_with_replacement, product
 
 import pytest
 
-from raftudp.client.session.roster import Roster
 from raftudp.diagnosis.evidence import Evidence, LocalProcesses
 from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.plans import InitAfterLoss, Recover, SkipIndex, Wipe
@@ -99,33 +96,6 @@ def test_a_name_that_runs_twice() -> None:
     found = explanation_of(evidence, judge(evidence))
     assert [server.name for server in found.servers] == ["ss-0", "ss-1", "ss-2", "ss-1"]
     assert found.cause == "member-down"
-
-
-FIRST_ERROR = """
-import sys
-before = set(sys.modules)
-import raftudp.client.connection.link
-from raftudp import Client
-from raftudp.client.session.roster import Roster
-print(*set(sys.modules) - before)
-assert Roster(("a:1",)).explain(0).finding.cause == "no-answer"
-print(*set(sys.modules) - before)
-"""
-
-
-def test_a_client_loads_the_judgement_with_its_first_error() -> None:
-    """Its other requests wait meanwhile, so no slow module is loaded with it."""
-    output = subprocess.check_output([sys.executable, "-c", FIRST_ERROR], text=True)
-    at_start, after_error = ({*line.split()} for line in output.splitlines())
-    assert {"raftudp.diagnosis.advice", "raftudp.diagnosis.evidence"} <= after_error - at_start
-    assert not {"ssl", "importlib.metadata"} & after_error
-
-
-def test_an_error_if_the_judgement_can_not_be_loaded(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The program may have too many open files. The request still fails with its reason."""
-    monkeypatch.setitem(sys.modules, "raftudp.diagnosis.judgement", None)
-    error = Roster(("a:1",)).explain(0)
-    assert (error.reason, error.finding) == ("silent", None)
 
 
 @pytest.mark.parametrize(

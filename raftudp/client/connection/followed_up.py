@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import sys
 import threading
 import time
@@ -70,8 +71,6 @@ def _created_ns(up: ConnectionSettings) -> int:
 
 
 def _warn() -> None:
-    import logging
-
     logging.getLogger(__name__).warning(
         "`raftudp up` was started again. Continuing with its new cluster, which does not have the"
         " keys and revisions of the old one."

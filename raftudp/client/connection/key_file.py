@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 from typing import Final
 
@@ -66,8 +67,6 @@ class ClientKeys:
         try:
             self.ring = key_ring(None, self._path)
         except ConfigurationError as error:
-            import logging
-
             logging.getLogger(__name__).warning(
                 "the changed keys are not used, the old ones still are: %s", error
             )

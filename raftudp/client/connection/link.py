@@ -6,10 +6,12 @@ was submitted, or when a deadline has passed.
 
 from __future__ import annotations
 
+import encodings.idna  # noqa: F401  # or the resolver's thread would import it
+import logging
 import os
 from collections.abc import Callable, Sequence
 from random import Random
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftudp.client.connection.key_file import ClientKeys
 from raftudp.client.connection.server_addresses import ServerAddresses, parse_servers
@@ -54,10 +56,8 @@ from raftudp.limits import (
     LARGE_DATAGRAM_BYTES,
 )
 from raftudp.system.network.addresses import look_up_for, start_thread
+from raftudp.system.network.paths import Paths
 from raftudp.system.network.udp import Datagram, SocketAddress, UdpSocket
-
-if TYPE_CHECKING:
-    from raftudp.system.network.paths import Paths
 
 HELD_MAXIMUM: Final = 64
 """Requests that are kept until their server's name is resolved for the first time."""
@@ -84,8 +84,6 @@ def _tell(on_recovery: Callable[[int], None], epoch: int) -> None:
     try:
         on_recovery(epoch)
     except Exception:
-        import logging
-
         logging.getLogger(__name__).exception(
             "on_recovery, which was told of epoch %d, failed", epoch
         )
@@ -188,8 +186,6 @@ class Link:
         """Start to measure the path for large datagrams."""
         # Only a client that sends large datagrams measures its paths, and loads that module.
         if self._paths is None:
-            from raftudp.system.network.paths import Paths
-
             self._paths = Paths(self.socket, DATAGRAM_BYTES_LOOPBACK, self._encrypt_probe)
         self._paths.note_sent(address, size_bytes)
 

@@ -6,18 +6,14 @@ come too late for a client at the top of a module, which would then use the real
 
 from __future__ import annotations
 
-import sys
 import threading
 from collections.abc import Callable
-from importlib import import_module
-from types import FrameType
 from typing import Final, Protocol
 from weakref import WeakValueDictionary
 
+from raftudp.client.connection.compat.named_plugin import load_if_named
 from raftudp.common.connection import ConnectionSettings
 from raftudp.formats.wire.forks import fork_count
-
-PLUGIN: Final = "raftudp.testing"
 
 
 class PytestRun(Protocol):
@@ -48,26 +44,9 @@ mirrors: Final[WeakValueDictionary[int, Syncable]] = WeakValueDictionary()
 
 def connection_at_import() -> ConnectionSettings | None:
     """The shared cluster, if pytest is importing the tests and they use the plugin."""
-    if not runs and _is_plugin_named():
-        import_module(PLUGIN).expect_run()
+    if not runs:
+        load_if_named()
     return runs[-1].connection() if runs and runs[-1].is_for_new_clients else None
-
-
-def _is_plugin_named() -> bool:
-    """Whether pytest is importing a module with the plugin in its `pytest_plugins`.
-
-    That line follows the imports that create the client, and pytest reads it only after the whole
-    module has run. So only the module's constants can tell.
-    """
-    is_named = False
-    frame: FrameType | None = sys._getframe()
-    while frame is not None:
-        code = frame.f_code
-        is_named |= "pytest_plugins" in code.co_names and PLUGIN in repr(code.co_consts)
-        if is_named and frame.f_globals.get("__name__", "").startswith("_pytest."):
-            return True
-        frame = frame.f_back
-    return False
 
 
 class FollowedRun:

@@ -7,6 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from raftudp.client.connection.server_addresses import parse_servers
 from raftudp.client.requests import Question, TimedQuestions
 from raftudp.client.results import ServerReport, Value
+from raftudp.diagnosis.advice import SILENT_ADVICE
 from raftudp.diagnosis.reports import failure_report
 from raftudp.errors import ClientError, InvalidRequest, NoAnswer, NotDone
 from raftudp.formats.wire.client_messages import Status, StatusAnswer
@@ -95,8 +96,6 @@ class Directory:
         if self._addresses:
             known = ", ".join(sorted(self._addresses))
             raise InvalidRequest(f"there is no server {server!r}. Known servers: {known}")
-        from raftudp.diagnosis.advice import SILENT_ADVICE
-
         text = (
             f"the address of {server!r} is not known, because no server answered (asked"
             f" {', '.join(self.servers)}); {SILENT_ADVICE}"

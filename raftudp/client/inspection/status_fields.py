@@ -9,6 +9,7 @@ from raftudp.diagnosis.path_figures import datagram_bytes, follower_losses
 from raftudp.diagnosis.restore_report import restore_report
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 from raftudp.formats.wire.client_messages import Follower, StatusAnswer
+from raftudp.version import parse_reported_version
 
 
 def status_fields(report: ServerReport, diagnosis: DiagnosisAnswer | None) -> JsonObject:
@@ -21,8 +22,6 @@ def status_fields(report: ServerReport, diagnosis: DiagnosisAnswer | None) -> Js
 
 
 def _status(answer: StatusAnswer, diagnosis: DiagnosisAnswer | None) -> JsonObject:
-    from raftudp.version import parse_reported_version
-
     cluster = answer.cluster
     version, is_native = parse_reported_version(answer.version)
     fields: JsonObject = {

@@ -10,6 +10,7 @@ for `Client`, and `task_keeper` for `AsyncClient`.
 
 from __future__ import annotations
 
+import logging
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable
@@ -143,8 +144,6 @@ class Keeper(ABC):
         except StopIteration:
             self._finish(job)
         except Exception as bug:  # it must not end the other jobs
-            import logging
-
             text = "a lock, lease or key is not renewed any more"
             job.log(partial(logging.getLogger(__name__).error, text, exc_info=bug))
             job.error = bug

@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from itertools import count
 from random import Random
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from raftudp.client.requests import (
     Administer,
@@ -34,6 +34,8 @@ from raftudp.client.requests import (
 )
 from raftudp.client.results import Replied, Value
 from raftudp.client.session.address_requests import AddressRequests
+from raftudp.client.session.administrative_requests import PendingAction
+from raftudp.client.session.change_requests import PendingChanges, WatchedServers
 from raftudp.client.session.leadership import LeaderSearch
 from raftudp.client.session.lock_endings import ENDING_US, LockEndings, wants_lock
 from raftudp.client.session.member_discovery import MemberDiscovery
@@ -41,6 +43,7 @@ from raftudp.client.session.monotonic_reads import REVISION_FIELDS
 from raftudp.client.session.old_replicas import OldReplicas
 from raftudp.client.session.pending import PendingRequest, PendingRequests, Submission
 from raftudp.client.session.questions import GetBatches, PendingGet, PendingQuestion
+from raftudp.client.session.range_reads import start_read
 from raftudp.client.session.read_ahead import ReadAhead
 from raftudp.client.session.request_table import Scope, scope_of
 from raftudp.client.session.request_transport import Outgoing, RequestTransport
@@ -75,9 +78,6 @@ from raftudp.formats.wire.client_messages import (
 )
 from raftudp.formats.wire.codec import decode_answer, encode_request
 from raftudp.limits import CLIENT_ID_BYTES_SHOWN, IDENTIFIER_BYTES
-
-if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
-    from raftudp.client.session.change_requests import WatchedServers
 
 Completion: TypeAlias = tuple[int, Value | ClientError]
 """The handle that `submit` returned for an operation that has ended, and its outcome."""
@@ -184,21 +184,15 @@ class Session:
                 return
         match operation:
             case ListKeys() | ReadRange():
-                from raftudp.client.session.range_reads import start_read
-
                 start_read(submission, operation, self._deadlines)
             case Question():
                 PendingQuestion(submission, operation)
             case AskMachine(query, stale):
                 PendingQuestion(submission, Question(Ask(0, stale, query)))
             case ReadChanges():
-                from raftudp.client.session.change_requests import PendingChanges, WatchedServers
-
                 self._watched = self._watched or WatchedServers(self._requests, self._random)
                 PendingChanges(submission, operation, self._watched, self._deadlines)
             case Administer():
-                from raftudp.client.session.administrative_requests import PendingAction
-
                 PendingAction(submission, operation, self._client_name)
             case Release(_, cluster) if cluster not in (None, self.roster.cluster):
                 self._complete(handle, NotDone(RECOVERED))

@@ -14,10 +14,11 @@ It waits only for a question about the level, and fails if that is still too low
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from raftudp.client.requests import Question
 from raftudp.client.results import Value
+from raftudp.client.session.administrative_requests import FeatureChange
 from raftudp.client.session.pending import PendingRequests, Submission
 from raftudp.client.session.questions import PendingQuestion
 from raftudp.client.session.roster import AnswerSource
@@ -25,10 +26,8 @@ from raftudp.core.store.commands import Call, Operation, RestoreMachine, level_o
 from raftudp.core.store.keys.commands import Increment
 from raftudp.core.store.restores.commands import BeginRestore
 from raftudp.errors import ClientError, NoAnswer, NotDone
+from raftudp.formats.wire.admin_messages import RaiseLevel, StartMachine
 from raftudp.formats.wire.client_messages import Hello, HelloAnswer, SessionOpened
-
-if TYPE_CHECKING:  # loaded on first use: raftudp/client/README.md#start-up-time
-    from raftudp.client.session.administrative_requests import FeatureChange
 
 LEVEL_TOO_LOW: Final = "not done: the feature level of the cluster is too low for this command"
 """The error of a write that does not raise the level."""
@@ -70,8 +69,6 @@ class FeatureGate:
 
     def _ask(self, level: int | None, submitted_us: int) -> FeatureRequest:
         """Ask for this level, or with None for the state machine, unless that is pending."""
-        from raftudp.client.session.administrative_requests import FeatureChange
-        from raftudp.formats.wire.admin_messages import RaiseLevel, StartMachine
 
         def on_end(request: FeatureChange, value: Value | ClientError) -> None:
             if not isinstance(value, ClientError):

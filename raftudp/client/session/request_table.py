@@ -9,6 +9,7 @@ from functools import cache
 from typing import Final, NamedTuple
 
 from raftudp.core.congestion.runs import Run
+from raftudp.formats.wire import admin_messages as admin
 from raftudp.formats.wire import client_messages as wire
 
 
@@ -71,9 +72,7 @@ _WITHOUT_ROW: Final = (Run, wire.Part, wire.PartsArrived, wire.WriteRefused, wir
 
 @cache
 def admin_requests() -> dict[type[wire.Request], RequestKind]:
-    """The rest of the table. A client that only uses keys does not load these messages."""
-    from raftudp.formats.wire import admin_messages as admin
-
+    """The rest of the table."""
     return {
         admin.DigestRequest: RequestKind((admin.DigestAnswer,), Receiver.ANY, Scope.MEMBER),
         admin.HistoryRequest: RequestKind((admin.HistoryAnswer,), Receiver.ANY, Scope.MEMBER),

@@ -6,8 +6,9 @@ from collections.abc import Callable, Iterator
 from functools import cached_property
 from itertools import count
 from random import Random
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
+from raftudp.client.session.pulled_parts import PulledParts
 from raftudp.client.session.request_table import Scope, scope_of
 from raftudp.client.session.timers import Timer, Timers
 from raftudp.core.congestion.path import NEVER
@@ -19,9 +20,6 @@ from raftudp.formats.wire.compat.parts import FIRST_TRANSFER, PartReceiver, Unac
 from raftudp.formats.wire.part_sender import OutgoingParts, PartSender
 from raftudp.formats.wire.parts import first_part
 from raftudp.limits import TRANSFER_BYTES_PER_PEER_MAXIMUM, TRANSFER_SILENCE_US
-
-if TYPE_CHECKING:
-    from raftudp.client.session.pulled_parts import PulledParts
 
 
 class Outgoing(NamedTuple):
@@ -260,6 +258,4 @@ class RequestTransport:
 
     @cached_property
     def _pulled(self) -> PulledParts:
-        from raftudp.client.session.pulled_parts import PulledParts
-
         return PulledParts(self._receiver, self._unacknowledged, self._timers, self._random)

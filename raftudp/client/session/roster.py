@@ -5,6 +5,7 @@ from typing import Final, NamedTuple
 
 from raftudp.core.consensus.vocabulary import Cluster, Membership, ServerId
 from raftudp.diagnosis.failed_request import Condition, FailedRequest
+from raftudp.diagnosis.judgement import judge
 from raftudp.diagnosis.places import NOWHERE, Places
 from raftudp.errors import NoAnswer
 from raftudp.formats.wire.client_messages import HelloAnswer, LeaderHint, RefusalReason
@@ -362,12 +363,7 @@ class Roster:
             is_directed,
             leaderless_us,
         )
-        try:
-            from raftudp.diagnosis.judgement import judge
-        except (ImportError, OSError):  # the program is ending, or has too many open files
-            error = failed.error(None)
-        else:
-            error = failed.error(judge(failed))
+        error = failed.error(judge(failed))
         # A cluster that is not open may be the successor of a lost one, which the session will
         # follow. Or it is one replica with a wrong data directory, while the others are down.
         error._is_final = failed.condition is Condition.OTHER_CLUSTER and any(

@@ -1,8 +1,4 @@
-"""The complete tables of messages, by type code.
-
-`codec` has only the common messages, and loads this module when it meets another one. So a client
-that only uses keys loads no messages of elections, of administration, or of old clients.
-"""
+"""The complete tables of messages, by type code."""
 
 from __future__ import annotations
 

@@ -3,18 +3,19 @@
 Encoding is one call of cbor2, because NamedTuples are tuples. Decoding checks the number, types and
 ranges of the fields: any bytes give a valid message or a `DecodeError`. If the native module is
 active, it encodes and decodes the most frequent messages.
-
-The tables here have the messages that every process loads. `all_decoders` has the others too.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TypeVar, cast
 
+from raftudp.core.consensus.messages import Message
 from raftudp.errors import DecodeError, EncodeError
 from raftudp.formats.encoding import cbor
 from raftudp.formats.encoding.fields import integer
+from raftudp.formats.wire.admin_decoders import fields_of
+from raftudp.formats.wire.all_decoders import CODES, TABLES
 from raftudp.formats.wire.client_decoders import ANSWERS, REQUESTS
 from raftudp.formats.wire.client_messages import Answer, Request, UnknownRequest
 from raftudp.formats.wire.envelope import Kind
@@ -22,17 +23,9 @@ from raftudp.formats.wire.field_checks import DecoderRow, codes_in
 from raftudp.formats.wire.native_codec import CODEC, GROWN
 from raftudp.formats.wire.replication_decoders import MESSAGES
 
-if TYPE_CHECKING:
-    from raftudp.core.consensus.messages import Message
-
 T = TypeVar("T")
 
 _CODES = codes_in(MESSAGES, REQUESTS, ANSWERS)
-_TABLES: dict[Kind, Mapping[int, DecoderRow[Any]]] = {
-    Kind.SERVER: MESSAGES,
-    Kind.REQUEST: REQUESTS,
-    Kind.ANSWER: ANSWERS,
-}
 
 
 def encode_message(message: Message) -> bytes:
@@ -53,8 +46,6 @@ def encode_request(request: Request) -> bytes:
         return encoded
     if type(request) in _CODES:
         return cbor.encode((_CODES[type(request)], *request))
-    from raftudp.formats.wire.admin_decoders import fields_of
-
     return cbor.encode((code_of(type(request)), *fields_of(request)))
 
 
@@ -85,17 +76,13 @@ def decode_answer(data: bytes) -> Answer:
 def decode_body(kind: Kind, data: bytes) -> object:
     """Decode the body of a datagram. None if it is not valid."""
     try:
-        return _decode(kind, data, _TABLES[kind])
+        return _decode(kind, data, TABLES[kind])
     except DecodeError:
         return None
 
 
 def code_of(message_class: type) -> int:
     """The type code of a class of messages."""
-    if message_class in _CODES:
-        return _CODES[message_class]
-    from raftudp.formats.wire.all_decoders import CODES
-
     if message_class not in CODES:
         raise EncodeError(f"{message_class.__name__} has no type code")
     return CODES[message_class]
@@ -109,8 +96,6 @@ def _decode(kind: Kind, data: bytes, table: Mapping[int, DecoderRow[T]]) -> T:
     if type(value) is not tuple or not value or type(value[0]) is not int:
         raise DecodeError("not an array with a message type")
     if value[0] not in table:
-        from raftudp.formats.wire.all_decoders import CODES, TABLES
-
         if kind is Kind.REQUEST and len(value) > 1 and value[0] not in CODES.values():
             return cast("T", UnknownRequest(integer(value[1])))
         table = TABLES[kind]

@@ -10,7 +10,6 @@ from __future__ import annotations
 import mmap
 import os
 import sys
-from _thread import get_ident
 from contextlib import suppress
 from typing import Final
 
@@ -53,22 +52,3 @@ def keep_inherited(owner: object) -> None:
     A daemon closes all files after its fork, so their numbers may belong to other files by now.
     """
     _INHERITED.append(owner)
-
-
-def _drop_unfinished_imports() -> None:
-    """Let a child import again what another thread of its parent was importing at the fork.
-
-    Clients import code at the first call that needs it. Python leaves such a module locked and half
-    run in the child, where the same call would wait for ever. It has no public way to undo that.
-    The parent can't wait for the import instead: the fork has taken the lock of `logging` by then,
-    which the import may need.
-    """
-    locks = getattr(sys.modules["_frozen_importlib"], "_module_locks", {})
-    for name, reference in list(locks.items()):
-        if getattr(reference(), "owner", None) != get_ident():
-            locks.pop(name, None)
-            if getattr(getattr(sys.modules.get(name), "__spec__", None), "_initializing", False):
-                del sys.modules[name]
-
-
-os.register_at_fork(after_in_child=_drop_unfinished_imports)

@@ -182,39 +182,28 @@ asyncio.run(main())
 asyncio.run(lock.__aexit__(None, None, None))
 """,
 }
-DURING_IMPORTS = """
-import os, signal, sys, threading, traceback
-from raftudp import Client
+FIRST_CALLS = """
+import contextlib, os, sys, threading
+from raftudp import Client, NoAnswer
 
-def use():
-    name = str(os.getpid())
+def report(event, arguments):
+    if event == "import" and threading.active_count() > 1:
+        print(threading.current_thread().name, "imports", arguments[0], file=sys.stderr)
+
+sys.addaudithook(report)
+name = str(os.getpid())
+servers = os.environ["RAFTUDP_SERVERS"].replace("127.0.0.1", "localhost")
+with Client(servers, key_file=os.environ["RAFTUDP_KEY_FILE"], timeout=30) as client:
     with client.lock(name), client.lease(60), client.watch(name), client.mirror(name):
-        client.view(name, int).put("a", 1)
-        client.queue(name, int).counts()
-
-def fork():
-    if not (child := os.fork()):
-        signal.alarm(30)
-        try:
-            use()
-        except BaseException:
-            traceback.print_exc()
-        os._exit(0)
-    assert os.waitpid(child, 0)[1] == 0
-
-def fork_in_another_thread(frame, event, _):
-    # At the end of these modules, they and all that import them are locked and unfinished.
-    if event == "return" and frame.f_code.co_name == "<module>":
-        if (name := frame.f_globals["__name__"]) in modules:
-            modules.remove(name)
-            (thread := threading.Thread(target=fork)).start()
-            thread.join()
-
-modules = {"logging", "msgspec", "raftudp.client.locks.held_lock", "raftudp.client.watches.mirror"}
-with Client(timeout=30) as client:
-    sys.setprofile(fork_in_another_thread)
-    use()
-assert not modules, modules
+        client.put(name + "large", bytes(200_000))
+        client.list(name)
+        client.increment(name + "count")
+        client.view(name, int).update("count", lambda count: count + 1)
+        (queue := client.queue(name + "/", int)).put(1)
+        queue.work(lambda job: None, until_empty=True)
+    client.compare()
+    with contextlib.suppress(NoAnswer):
+        client.get(name, timeout=0.000001)
 """
 
 
@@ -236,9 +225,10 @@ def test_a_program_that_forks(cluster: RealCluster, name: str, fork: str, tmp_pa
     assert (ended.returncode, ended.stderr) == (0, ""), ended.stderr
 
 
-def test_a_fork_while_another_thread_imports_for_its_first_call(cluster: RealCluster) -> None:
+def test_nothing_is_imported_once_a_client_has_a_thread(cluster: RealCluster) -> None:
+    """Neither by its threads nor by calls. A fork would leave the module locked in the child."""
     variables = {"RAFTUDP_SERVERS": cluster.servers, "RAFTUDP_KEY_FILE": str(cluster.key_file)}
-    command = [sys.executable, "-Wignore", "-c", DURING_IMPORTS]
+    command = [sys.executable, "-Wignore", "-c", FIRST_CALLS]
     environment = clean_environment() | variables
     ended = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert (ended.returncode, ended.stderr) == (0, ""), ended.stderr

@@ -105,7 +105,7 @@ def test_the_real_cluster_stays_untouched(tmp_path: Path, place: str) -> None:
     plugins = 'pytest_plugins = ["raftudp.testing"]'
     write_project(tmp_path, "webshop.py", "test_webshop.py")
     if place == "conftest.py":
-        write_project(tmp_path, place)
+        write_project(tmp_path, place, "pytest.ini")
     elif place == "the test":
         (tmp_path / "test_more.py").write_text(MORE_TESTS.format(plugins=plugins))
     else:
@@ -165,3 +165,96 @@ def test_the_fixtures_can_be_imported(tmp_path: Path) -> None:
         "def test_it(raftudp_client): raftudp_client.put('a', '1')"
     )
     run_pytest(tmp_path, None)
+
+
+CLEAN_UP = """
+import pytest
+from raftudp import Client
+
+@pytest.fixture(scope="module")
+def cleaned():
+    yield
+    with Client() as client:
+        client.delete_prefix("")
+
+def test_first(cleaned, raftudp_client): pass
+"""
+WITHOUT_FIXTURES = """
+@pytest.fixture
+def empty_cluster(): pass
+
+def test_last():
+    with Client() as client:
+        assert client.get("real")
+"""
+FASTAPI = """
+import time
+import pytest
+from fastapi.testclient import TestClient
+import locked, service
+
+@pytest.mark.parametrize("to", ["ada", "bob"])
+def test_it(to):
+    with TestClient(service.app) as web:
+        assert web.get("/").json()["sent"] == 0
+        assert web.post("/emails", params={"to": to}).is_success
+        assert any(web.get("/").json()["sent"] or time.sleep(0.1) for _ in range(300))
+    with TestClient(locked.app) as web:
+        assert web.get("/report").is_success
+"""
+DJANGO_SITE = """
+from django.http import HttpResponse
+from django.urls import path
+import webshop
+
+webshop.client.put("at import", "1")
+SECRET_KEY = ROOT_URLCONF = "shop_site"
+urlpatterns = [path("<item>", lambda request, item: HttpResponse(webshop.order(item)[0]))]
+"""
+DJANGO = """
+from django.test import SimpleTestCase
+import webshop
+
+def test_function(client):
+    assert client.post("/tea").status_code == 200
+    assert webshop.orders.counts().waiting == 1
+
+class Orders(SimpleTestCase):
+    def test_method(self):
+        test_function(self.client)
+"""
+COMPUTED_PLUGINS = """
+import webshop
+from plugins import PLUGINS
+
+webshop.client.put("at import", "1")
+pytest_plugins = PLUGINS
+"""
+PROJECTS = {
+    "skipped last": {"test_it.py": CLEAN_UP + "@pytest.mark.skip\ndef test_last(): pass"},
+    "last without fixtures": {"test_it.py": CLEAN_UP + WITHOUT_FIXTURES},
+    "computed plugins": {
+        "conftest.py": COMPUTED_PLUGINS,
+        "plugins.py": "PLUGINS = ['raftudp.testing']",
+        "test_it.py": CLEAN_UP,
+    },
+    "django": {"shop_site.py": DJANGO_SITE, "test_it.py": DJANGO},
+    "fastapi": {
+        "service.py": block("guides/python/asyncio.md", "# service.py").text,
+        "locked.py": block("reference/locks.md", "FastAPI()").text,
+        "test_it.py": FASTAPI,
+    },
+}
+
+
+@pytest.mark.parametrize("name", PROJECTS)
+def test_a_project_with_the_set_up_of_the_guide(tmp_path: Path, name: str) -> None:
+    """Its tests pass, and write nothing to the real cluster."""
+    write_project(tmp_path, "webshop.py", "conftest.py", "pytest.ini")
+    for file, text in PROJECTS[name].items():
+        (tmp_path / file).write_text(text)
+    with LocalCluster(1) as real, real.client() as client:
+        client.put("real", "1")
+        before = client.list()
+        run_pytest(tmp_path, real, *(["--ds=shop_site"] if name == "django" else []))
+        assert (after := client.list()) == before and after.revision == before.revision

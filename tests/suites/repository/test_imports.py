@@ -20,7 +20,7 @@ GROUPS = ("core", "formats", "gateways", "operations", "server", "system")
 LOADED_BY_NAME = {
     "raftudp": "the exported names, which it also imports for type checkers",
     "raftudp.cli.main": "a subcommand",
-    "raftudp.client.connection.pytest_run": "the plugin that a user's test names",
+    "raftudp.client.connection.compat.named_plugin": "the plugin that a user's test names",
     "raftudp.common.compat.moved_modules": "a module that a user names by its old path",
     "raftudp.common.sqlite": "sqlite3",
     "raftudp.common.start": "the program that its caller names",

@@ -1,0 +1,1 @@
+"""Set-ups that the manuals of earlier releases described."""

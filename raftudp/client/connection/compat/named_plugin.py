@@ -1,0 +1,25 @@
+"""Finds `pytest_plugins = ["raftudp.testing"]`, the set-up of releases up to 0.10.0."""
+
+import sys
+from importlib import import_module
+from types import FrameType
+from typing import Final
+
+PLUGIN: Final = "raftudp.testing"
+
+
+def load_if_named() -> None:
+    """Load the plugin if pytest is importing a module that has it in its `pytest_plugins`.
+
+    That line follows the imports that create the client, and pytest reads it only after the whole
+    module has run. So only the module's constants can tell.
+    """
+    is_named = False
+    frame: FrameType | None = sys._getframe()
+    while frame is not None:
+        code = frame.f_code
+        is_named |= "pytest_plugins" in code.co_names and PLUGIN in repr(code.co_consts)
+        if is_named and frame.f_globals.get("__name__", "").startswith("_pytest."):
+            import_module(PLUGIN).expect_run()
+            return
+        frame = frame.f_back
