@@ -29,6 +29,7 @@ from raftudp.cli.administration import (
 from raftudp.cli.work_display import WorkDisplay
 from raftudp.common.program import examples, json_option, key_file_option, timeout_option
 from raftudp.common.sizes import size_text
+from raftudp.common.stop_signals import StopSignals
 from raftudp.errors import BackupError
 from raftudp.limits import (
     KEY_BYTES_MAXIMUM,
@@ -317,9 +318,10 @@ def _cancel(
 @contextmanager
 def _signals_as_interrupts() -> Iterator[None]:
     """SIGTERM and SIGHUP act like Ctrl-C, unless they are ignored, as under `nohup`."""
+    interrupt = StopSignals().handler(lambda: signal.default_int_handler(signal.SIGINT, None))
     earlier = {
-        number: signal.signal(number, signal.default_int_handler)
-        for number in (signal.SIGTERM, signal.SIGHUP)
+        number: signal.signal(number, interrupt)
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
         if signal.getsignal(number) is not signal.SIG_IGN
     }
     try:

@@ -33,6 +33,7 @@ from typing import Final, NamedTuple, NoReturn
 from raftudp.cli.command_processes import CommandProcesses, adopt_orphans
 from raftudp.common.clock import boot_us
 from raftudp.common.program import option
+from raftudp.common.stop_signals import StopSignals
 from raftudp.server.runtime.stopping.parent_death_signal import kill_after
 from raftudp.system.kubernetes.config_map_names import METAVAR
 
@@ -119,6 +120,7 @@ class Supervisor:
         self.is_asked_to_end = False
         """Whether a signal was passed on that asks the command to end."""
         self._has_started = False
+        self._early_stops = StopSignals()
         self._until_us = 0
         """The end of the lock or lease that the supervisor knows."""
         adopt_orphans()
@@ -158,7 +160,9 @@ class Supervisor:
         or lease that it has just got.
         """
         if not self._has_started:
-            sys.exit(SIGNALLED + number)
+            if self._early_stops.accept():
+                sys.exit(SIGNALLED + number)
+            return
         self.is_asked_to_end |= number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
         self._tell(_Kind.SIGNAL, number)
 
@@ -217,6 +221,7 @@ class _Supervision:
         self.is_stopping = False
         self.writers: list[Thread] = []
         self._is_refused = False
+        self._stops = {int(number): StopSignals() for number in (signal.SIGTERM, signal.SIGINT)}
         self._merged_until_us: dict[int, int] = {}
         self._ended, writer = os.pipe()
         """Readable when a child has ended."""
@@ -267,7 +272,8 @@ class _Supervision:
                 self._until_us = number
             case _Kind.SIGNAL:
                 if self._processes is not None and not self._has_come_from_terminal(number):
-                    self._processes.send(number)
+                    if number not in self._stops or self._stops[number].accept():
+                        self._processes.send(number)
 
     def _has_come_from_terminal(self, number: int) -> bool:
         """Whether the kernel sent this signal to this process too, because of a key. Then the

@@ -13,6 +13,8 @@ from functools import cache
 from types import FrameType
 from typing import NoReturn
 
+from raftudp.common.stop_signals import StopSignals
+
 _SIGNALS = (signal.SIGTERM, signal.SIGHUP)
 _WAKE_SIGNAL = signal.SIGURG
 """Nothing else sends it to these programs."""
@@ -27,7 +29,8 @@ class Ended(BaseException):
 def ending_by_signals() -> Iterator[None]:
     """In this block, SIGTERM and SIGHUP raise `Ended` in the main thread."""
     _wake_main_thread_after_signals()
-    before = {number: signal.signal(number, _end) for number in _SIGNALS}
+    end = StopSignals().handler(_end)
+    before = {number: signal.signal(number, end) for number in _SIGNALS}
     try:
         yield
     finally:
@@ -73,7 +76,7 @@ def postponed() -> Iterator[None]:
             signal.raise_signal(each)
 
 
-def _end(_number: int, _frame: FrameType | None) -> NoReturn:
+def _end() -> NoReturn:
     raise Ended
 
 

@@ -84,19 +84,24 @@ class _AsyncTermination(SigtermHandler):
         self.tasks: dict[asyncio.Task[Any], Callable[[], object]] = {}
         """Each with the function that stops it."""
         self.passed_on = asyncio.Event()
+        self._has_signal = False
         self._loop = asyncio.get_running_loop()
 
     def install(self) -> bool:
         """Install the handler, and return whether that was possible. Also False after
         `loop.add_signal_handler`. The loop calls that handler in any case.
         """
-        is_of_asyncio = getattr(self._earlier, "__module__", "") == "asyncio.unix_events"
+        is_of_asyncio = str(getattr(self._earlier, "__module__", "")).startswith("asyncio.")
         is_of_uvloop = getattr(self._earlier, "__self__", None) is self._loop
         return not (is_of_asyncio or is_of_uvloop) and super().install()
 
     def _stop(self) -> None:
-        self.remove()  # a second signal does not wait
-        self._loop.call_soon_threadsafe(self._cancel)
+        if self._has_signal:  # a second stop does not wait
+            signal.signal(signal.SIGTERM, self._earlier)
+            signal.raise_signal(signal.SIGTERM)
+        else:
+            self._has_signal = True
+            self._loop.call_soon_threadsafe(self._cancel)
 
     def _cancel(self) -> None:
         self.is_requested = True
@@ -126,6 +131,8 @@ async def until_terminated(
         termination = _AsyncTermination()
         if not termination.install():
             return await start()
+    if termination.is_requested:  # the program stops already
+        return await start()
     task = asyncio.create_task(start())
     termination.tasks[task] = stop or task.cancel
     try:

@@ -9,8 +9,9 @@ from collections.abc import Callable, Coroutine, Generator
 from functools import cached_property, partial
 from math import inf
 from typing import Any, TypeVar
+from weakref import ref
 
-from raftudp.client.locks.held_lock import AsyncHeld, LockJob, LockObject
+from raftudp.client.locks.held_lock import AsyncHeld, LockJob, LockObject, LockUser
 from raftudp.client.locks.keeper_job import GIVEN_UP_S, JobSteps, Pause
 from raftudp.client.locks.task_keeper import TaskKeeper
 
@@ -65,6 +66,11 @@ def _awaited(function: FunctionT) -> FunctionT:
     return function
 
 
+def _has_ended(coroutine: Callable[[], Any]) -> bool:
+    """Also true after a cancellation before its start, which runs none of its code."""
+    return (alive := coroutine()) is None or inspect.getcoroutinestate(alive) == inspect.CORO_CLOSED
+
+
 def _current_task() -> object:
     try:
         return asyncio.current_task()
@@ -86,7 +92,10 @@ class AsyncLock(LockObject[TaskKeeper, AsyncHeld]):
     ) -> Coroutine[Any, Any, bool]:
         """Get the lock without a block. See `Lock.acquire`."""
         # An `async def` would not know its caller if `wait_for` or `gather` ran it in another task.
-        return self._acquire(partial(self._enter, self._note_acquire()), blocking, timeout)
+        call = self._note_acquire()
+        started = self._acquire(call, partial(self._enter, self._current()), blocking, timeout)
+        call.has_ended = partial(_has_ended, ref(started))
+        return started
 
     @_awaited
     def release(self) -> Coroutine[Any, Any, None]:
@@ -108,10 +117,10 @@ class AsyncLock(LockObject[TaskKeeper, AsyncHeld]):
         return _Optional(partial(job.keeper.leave, job, job.end_s))
 
     async def __aenter__(self) -> AsyncHeld:
-        return await self._enter(self._current(), None)
+        return await self._enter(self._current(), self._user(), None)
 
-    async def _enter(self, caller: object, timeout: float | None) -> AsyncHeld:
-        who, job = self._user(), self._new_job(AsyncHeld, timeout)
+    async def _enter(self, caller: object, who: LockUser, timeout: float | None) -> AsyncHeld:
+        job = self._new_job(AsyncHeld, timeout)
         job.caller = caller
         try:
             self._add(who, job)

@@ -5,10 +5,11 @@ from __future__ import annotations
 import sys
 import threading
 from collections.abc import Awaitable, Callable, Mapping
+from contextvars import ContextVar
 from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Final, Generic, TypeAlias, TypeVar
-from weakref import WeakSet
+from weakref import ref
 
 from raftudp.client.calls import lock_timeout
 from raftudp.client.coroutines import run_blocking
@@ -41,9 +42,8 @@ IN_USE: Final = (
 )
 NOT_ENTERED: Final = "this thread or task did not enter this lock, and no other one holds it"
 NOT_ACQUIRED: Final = (
-    "nothing was released, because `acquire` has failed for this thread or task. Call `release`"
-    " only after `acquire` has returned True. To release in another thread, don't share the lock"
-    " object"
+    "nothing was released, because the caller's own `acquire` has raised an error. Call `release`"
+    " only after `acquire` has returned True"
 )
 FORKED_HOLDER: Final = (
     "the lock {!r} belongs to the parent process. A forked process can't see whether it is still"
@@ -58,7 +58,9 @@ _FAILED_LOCK: Final = "_raftudp_failed_lock"
 HeldT = TypeVar("HeldT", "Held", "AsyncHeld")
 KeeperT = TypeVar("KeeperT", bound=Keeper)
 LockUser: TypeAlias = tuple[int, object]
-"""A `fork_count` with a thread or task. After a fork, the same thread is another user."""
+"""A `fork_count` with the thread or task of a block, or with a call of `acquire`."""
+_LATEST_ACQUIRE: Final[ContextVar[AcquireCall | None]] = ContextVar("acquire", default=None)
+"""It is not kept by thread, because a thread of a pool has many callers."""
 
 
 class NothingToRelease(ClientError, RuntimeError):
@@ -267,6 +269,15 @@ class LockJob(KeeperJob, Generic[KeeperT, HeldT]):
             yield AskCluster(request, self.end_s, is_cancellable=False)
 
 
+class AcquireCall:
+    """A call of `acquire`. If it raises an error, its caller can't release the holder's lock."""
+
+    def __init__(self, holder: KeeperJob | None) -> None:
+        self.holder = ref(holder) if holder else None
+        """The job that had the lock instead. None after the call has returned."""
+        self.has_ended: Callable[[], bool] = lambda: True
+
+
 class LockObject(NotCopied, Generic[KeeperT, HeldT]):
     """The blocks that use one lock object. Each thread or task can have one."""
 
@@ -291,13 +302,8 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         self._keeper = keeper
         """Returns the keeper of this process. The object may have been created in its parent."""
         self._jobs: dict[LockUser | None, LockJob[KeeperT, HeldT]] = {}
-        """By the thread or task that entered the block."""
         self._inside: dict[int, LockUser] = {}
         """The one whose block runs, by `fork_count`: a forked process has no other threads."""
-        self._without_lock: WeakSet[object] = WeakSet()
-        """Threads or tasks whose `acquire` waits or has failed. Any other one may release the lock
-        for its holder, as with `threading.Lock`.
-        """
 
     @property
     def is_client_closed(self) -> bool:
@@ -315,12 +321,8 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
     @property
     def held(self) -> HeldT:
         """After `acquire`: what a `with` block gets. Raises ClientError before that."""
-        job, caller = self._running_job, self._current()
-        if (
-            job is None
-            or job.held is None
-            or (caller in self._without_lock and job.caller is not caller)
-        ):
+        job = self._running_job
+        if job is None or job.held is None or (self._failed_call() and not self._is_holder()):
             raise NotHeld("this lock object is not held: call `acquire` first")
         return job.held
 
@@ -340,25 +342,37 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
             wanted = wanted._replace(timeout_s=timeout_s, waits=waits)
         return LockJob(keeper, wanted, kind)
 
-    def _note_acquire(self) -> object:
-        """Called before `acquire` begins, because it can fail at any step. Returns the caller."""
-        job, caller = self._running_job, self._current()
-        if caller is not None and (job is None or job.caller is not caller):
-            self._without_lock.add(caller)
-        return caller
+    def _note_acquire(self) -> AcquireCall:
+        """Called before `acquire` begins, because it can fail at any step."""
+        _LATEST_ACQUIRE.set(call := AcquireCall(self._running_job))
+        return call
+
+    def _failed_call(self) -> AcquireCall | None:
+        """The caller's latest `acquire`, if it has raised while the present holder had the lock."""
+        call, job = _LATEST_ACQUIRE.get(), self._running_job
+        if call and job and call.holder and call.holder() is job and call.has_ended():
+            return call
+        return None
+
+    def _is_holder(self) -> bool:
+        return (job := self._running_job) is not None and job.caller is self._current()
 
     async def _acquire(
         self,
-        enter: Callable[[float | None], Awaitable[object]],
+        call: AcquireCall,
+        enter: Callable[[LockUser, float | None], Awaitable[object]],
         blocking: bool,
         timeout: float | None,
     ) -> bool:
         try:
-            return await self._try(enter, blocking, timeout)
+            is_taken = await self._try(partial(enter, (fork_count(), call)), blocking, timeout)
         except BaseException as error:
+            call.holder = ref(job) if (job := self._running_job) else None
             # It may be raised again in another thread or task, which then calls `release`.
             vars(error)[_FAILED_LOCK] = id(self)
             raise
+        call.holder = None
+        return is_taken
 
     async def _try(
         self,
@@ -371,11 +385,8 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         timeout = (inf if timeout == -1 else timeout) if blocking else 0
         # Other callers don't look at the result, and would go on without the lock.
         may_fail = timeout not in (None, inf)
-        if self._user() in self._jobs:
-            if may_fail:
-                return False
-            self._without_lock.add(self._current())
-            raise ClientError(IN_USE)
+        if timeout == 0 and self.locked():
+            return False
         try:
             await enter(timeout)
         except LockHeld:
@@ -386,21 +397,15 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
 
     def _may_release(self) -> bool:
         """False, or an error, if this call of `release` belongs to an `acquire` that has failed."""
-        job, caller, error = self._running_job, self._current(), sys.exception()
-        is_holder = job is not None and job.caller is caller
-        has_its_error = self._is_from_acquire(error)
-        has_failed = caller in self._without_lock
-        if not has_failed and (is_holder or not has_its_error):
-            return True
-        if is_holder:  # its next call belongs to the `acquire` that has succeeded
-            self._without_lock.discard(caller)
-        if error is None:
+        call, error = self._failed_call(), sys.exception()
+        if self._is_holder():
+            if call is None or not self._is_from_acquire(error):
+                return True
+            call.holder = None  # its next call belongs to the `acquire` that has succeeded
+        if call and error is None:
             raise NothingToRelease(NOT_ACQUIRED)
-        if not (has_failed and has_its_error):  # a new error would hide this one
-            import logging
-
-            logging.getLogger(__name__).warning(NOT_ACQUIRED)
-        return False
+        # A new error would hide the one that is being handled.
+        return not (call or self._is_from_acquire(error))
 
     def _is_from_acquire(self, error: BaseException | None) -> bool:
         """`asyncio.wait_for` raises TimeoutError from the cancellation."""
@@ -419,8 +424,6 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
         if self._inside.setdefault(fork_count(), who) != who:
             raise LockHeld(STILL_INSIDE)
         assert job.held is not None, "the job has begun"
-        if job.caller is not None:
-            self._without_lock.discard(job.caller)
         return job.held
 
     def _find(self, who: LockUser) -> tuple[LockUser, LockJob[KeeperT, HeldT]]:
@@ -467,25 +470,24 @@ class Lock(LockObject[ThreadKeeper, Held]):
         waits without a limit. Without arguments, it waits for the lock's timeout as `with` does,
         and then raises `LockHeld`. If no server answers in time, it raises `NotDone`.
         """
-        self._note_acquire()
-        return run_blocking(self._acquire, self._enter, blocking, timeout)
+        return run_blocking(self._acquire, self._note_acquire(), self._enter, blocking, timeout)
 
     def release(self) -> None:
         """Release the lock after `acquire`. Raises `LockLost` if it was lost before.
 
-        If `acquire` has failed in this thread, nothing is released.
+        Any thread may release it, except a caller whose own `acquire` has raised an error.
         """
         if self._may_release():
             self.__exit__(None, None)
 
-    async def _enter(self, timeout: float | None) -> Held:
-        return self._enter_blocking(timeout)
+    async def _enter(self, who: LockUser, timeout: float | None) -> Held:
+        return self._enter_blocking(who, timeout)
 
     def __enter__(self) -> Held:
-        return self._enter_blocking(None)
+        return self._enter_blocking(self._user(), None)
 
-    def _enter_blocking(self, timeout: float | None) -> Held:
-        who, job = self._user(), self._new_job(Held, timeout)
+    def _enter_blocking(self, who: LockUser, timeout: float | None) -> Held:
+        job = self._new_job(Held, timeout)
         job.caller = self._current()
         try:
             self._add(who, job)

@@ -17,6 +17,7 @@ from contextlib import suppress
 from types import FrameType
 from typing import Final, Protocol
 
+from raftudp.common.stop_signals import StopSignals
 from raftudp.formats.wire.forks import fork_count
 
 EARLIER_HANDLER_S: Final = 5.0
@@ -42,6 +43,7 @@ class SigtermHandler(ABC):
         """Whether SIGTERM has arrived."""
         self._earlier = signal.getsignal(signal.SIGTERM)
         self._was_passed_on = False
+        self._signals = StopSignals()
         self._fork_count = fork_count()
 
     def install(self) -> bool:
@@ -55,15 +57,23 @@ class SigtermHandler(ABC):
     def remove(self) -> None:
         """Put the earlier handler back, unless the program has set another one since."""
         earlier = self._earlier
+        if earlier is signal.SIG_DFL and self._signals.is_recent:
+            earlier = self._while_exiting
         if signal.getsignal(signal.SIGTERM) is self:
             signal.signal(signal.SIGTERM, earlier)
+
+    def _while_exiting(self, number: int, _frame: FrameType | None) -> None:
+        """A copy of the signal must not cut off the program's `finally` blocks."""
+        if not self._signals.is_recent or self._fork_count != fork_count():
+            signal.signal(number, signal.SIG_DFL)
+            signal.raise_signal(number)
 
     def __call__(self, _number: int, _frame: FrameType | None) -> None:
         """Handle the signal."""
         if self._fork_count != fork_count():  # a child, for example of multiprocessing, has no lock
             self.remove()
             signal.raise_signal(signal.SIGTERM)
-        else:
+        elif self._signals.accept():
             self._stop()
 
     @abstractmethod
@@ -123,4 +133,5 @@ class Termination(SigtermHandler):
                 self._ended.get(timeout=EARLIER_HANDLER_S)
                 return
             if signal.getsignal(signal.SIGTERM) is self:  # handlers run in the main thread only
+                self._signals = StopSignals()  # this one is no copy
                 signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)

@@ -19,8 +19,8 @@ from raftudp.client.queues.worker import QueueWorker
 from raftudp.client.queues.worker_group import QueueStop, WorkerGroup
 from raftudp.errors import ClientError
 
-THREAD_POLL_S: Final = 0.02
-"""How often a cancellation that waits for a thread is tried again."""
+CANCEL_POLL_S: Final = 0.02
+"""How often a cancellation that waits for a request about a claim is tried again."""
 EXPIRED_POLL_S: Final = 0.2
 EXPIRED_TIMEOUT_S: Final = 1.0
 """For the question whether another worker has claimed a job whose claim has expired."""
@@ -94,7 +94,7 @@ class AsyncWork(Generic[T]):
             self.group.interrupt("`work` was cancelled")
             try:
                 await self._cancel_workers()
-            finally:  # a second cancellation waits for no thread
+            finally:  # a second cancellation waits for no request
                 await cancel_and_wait(asyncio.gather(*self._workers, return_exceptions=True))
             raise
         errors = [task.exception() for task in self._workers if not task.cancelled()]
@@ -102,22 +102,12 @@ class AsyncWork(Generic[T]):
             raise error
 
     async def _cancel_workers(self) -> None:
-        """Cancel each worker as soon as that ends its function, and wait for all."""
+        """Cancel each worker as soon as it can be cancelled, and wait for all."""
         while running := [task for task in self._workers if not task.done()]:
             for task in running:
                 if not task.cancelling() and self._workers[task].can_be_cancelled:
                     task.cancel()
-            await asyncio.wait(running, timeout=THREAD_POLL_S)
-
-
-def _waits_for_thread(task: asyncio.Future[object]) -> bool:
-    """Whether a task is in `asyncio.to_thread`. A cancellation would not end that thread."""
-    awaited: object = task.get_coro() if isinstance(task, asyncio.Task) else None
-    while inspect.iscoroutine(awaited):
-        if awaited.cr_code is asyncio.threads.to_thread.__code__:
-            return True
-        awaited = awaited.cr_await
-    return False
+            await asyncio.wait(running, timeout=CANCEL_POLL_S)
 
 
 def _has_returned(task: asyncio.Future[object]) -> bool:
@@ -139,7 +129,7 @@ class _Worker(QueueWorker[AsyncLease, T]):
         """A claim must be made and ended first, or its job would lose an attempt or run again."""
         if self._task is None:
             return self not in self._group.claimants
-        return not (self._task.done() or _waits_for_thread(self._task))
+        return not self._task.done()
 
     def _is_stop(self, error: BaseException, /) -> bool:
         # `sys.exit` in the function ends the event loop, and `asyncio.run` then cancels the worker.

@@ -21,6 +21,7 @@ from raftudp.client.queues.job_state import JobState
 from raftudp.client.queues.queue_keys import JobClaim, QueueKeys
 from raftudp.client.queues.worker import QueueWorker
 from raftudp.client.queues.worker_group import QueueStop, WorkerGroup
+from raftudp.common.stop_signals import StopSignals
 
 NOT_RUN: Final = (
     "`work` needs a plain function without `yield`. For an `async def` function, use `AsyncClient`"
@@ -120,15 +121,26 @@ class BlockingWork(Generic[T]):
             _start(run_all)
             ended.get()
         except (KeyboardInterrupt, SystemExit):  # Python can't interrupt another thread
+            signals = StopSignals()
+            signals.accept()
             self.group.stop()
             if self.group.claimants:
                 _LOG.warning("waiting for the running jobs. Press Ctrl-C to leave them")
-                ended.get()
+                _wait_until_next_stop(ended, signals)
             raise
         finally:
             self.group.stop()
         if errors:
             raise errors[0]
+
+
+def _wait_until_next_stop(ended: queue.SimpleQueue[None], signals: StopSignals) -> None:
+    while True:
+        try:
+            return ended.get()
+        except KeyboardInterrupt:
+            if signals.accept():
+                raise
 
 
 def _exit_child(error: BaseException) -> NoReturn:

@@ -23,6 +23,7 @@ from raftudp.common.allocator import reuse_large_blocks
 from raftudp.common.clock import monotonic_us, time_of_day_us
 from raftudp.common.program import FAILED
 from raftudp.common.start import start_again
+from raftudp.common.stop_signals import StopSignals
 from raftudp.core.consensus.server import Server, ServerConfiguration
 from raftudp.core.consensus.vocabulary import ServerId
 from raftudp.core.state_machines.numbers import machine_number
@@ -265,7 +266,7 @@ def _handle_signals(
     # A container runtime may send SIGTERM again, so a second one changes nothing. SIGINT is a
     # person's Ctrl-C: a second one stops at once.
     signal.signal(signal.SIGTERM, lambda *_: loop.request_stop(is_urgent=False))
-    signal.signal(signal.SIGINT, lambda *_: loop.request_stop())
+    signal.signal(signal.SIGINT, StopSignals().handler(loop.request_stop))
     signal.signal(signal.SIGHUP, lambda *_: loop.request_periodic_tasks())
     # Elsewhere the signal has other causes. It must not end a pod that has the last copy, or end a
     # service with the exit status 0, after which systemd does not start it again.

@@ -358,21 +358,13 @@ def test_a_cancelled_worker_returns_its_job(cluster: RealCluster, other: Client)
 
 @pytest.mark.every_python
 @pytest.mark.parametrize("end", ["cancel", "close"])
-@pytest.mark.parametrize("checks", [False, True])
-def test_a_job_in_a_thread_keeps_its_claim(
-    cluster: RealCluster, other: Client, end: str, checks: bool
+def test_a_job_that_waits_for_a_thread_is_cancelled(
+    cluster: RealCluster, other: Client, end: str
 ) -> None:
-    def step(job: Any) -> None:
-        wait_until(lambda: job._group.interruption)
-        time.sleep(0.1)
-        claims.append(other.count("q/claims/"))
-        if checks:
-            job.check()
-
     async def main() -> None:
         async def run(job: Any) -> None:
             started.set()
-            await asyncio.to_thread(step, job)
+            await asyncio.to_thread(has_returned.wait, TIMEOUT_S)
 
         started = asyncio.Event()
         async with AsyncClient(cluster.servers, key_file=cluster.key_file) as client:
@@ -380,11 +372,12 @@ def test_a_job_in_a_thread_keeps_its_claim(
             await started.wait()
             await client.close() if end == "close" else worker.cancel()
             await asyncio.wait([worker])
+            has_returned.set()
 
-    claims: list[int] = []
+    has_returned = threading.Event()
     other.put("q/waiting/a", "1")
     asyncio.run(main())
-    assert claims == [1] and other.list_names() == ([b"q/waiting/a"] if checks else [])
+    assert other.list_names() == [b"q/waiting/a"]
 
 
 IDLE_WORKER = """
@@ -554,3 +547,51 @@ def test_a_job_does_not_start_if_its_claim_is_answered_after_the_lease(other: Cl
     ):
         drain(queue, lambda job: seen.append(job.attempt))
     assert seen == [2]
+
+
+SIGNALLED_WORKER = """
+import asyncio, signal, sys
+from raftudp import AsyncClient, Client
+from raftudp.common import stop_signals
+
+def run(job):
+    signal.raise_signal(signal.SIGTERM)
+    signal.raise_signal(signal.SIGTERM)
+    print("finished", flush=True)
+
+async def run_async(job):
+    run(job)
+
+async def main():
+    async with AsyncClient(servers, key_file=key_file) as client:
+        await client.queue("q/", int, ttl=600).work(run_async)
+
+servers, key_file, style, same_stop_s = sys.argv[1:]
+stop_signals.SAME_STOP_S = float(same_stop_s)
+try:
+    if style == "asyncio":
+        asyncio.run(main())
+    else:
+        with Client(servers, key_file=key_file) as client:
+            client.queue("q/", int, ttl=600).work(run)
+finally:
+    signal.raise_signal(signal.SIGTERM)
+    print("cleaned")
+"""
+
+
+@pytest.mark.parametrize("style", ["blocking", "asyncio"])
+@pytest.mark.parametrize(
+    ("same_stop_s", "status", "lines"), [("600", 0, "finished cleaned"), ("0", -signal.SIGTERM, "")]
+)
+def test_only_a_later_signal_cuts_off_a_job(
+    cluster: RealCluster, other: Client, style: str, same_stop_s: str, status: int, lines: str
+) -> None:
+    other.put("q/waiting/a", "1")
+    command = [sys.executable, "-c", SIGNALLED_WORKER, cluster.servers, str(cluster.key_file)]
+    ended = subprocess.run(
+        [*command, style, same_stop_s], capture_output=True, text=True, check=False, timeout=60
+    )
+    for lease in other.leases():
+        other.revoke_lease(lease)
+    assert (ended.returncode, ended.stdout.split()) == (status, lines.split()), ended.stderr

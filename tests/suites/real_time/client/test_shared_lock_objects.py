@@ -11,7 +11,7 @@ from unittest import mock
 
 import pytest
 
-from raftudp import AsyncClient, AsyncLock, Client, ClientError, InvalidRequest, Lock, LockHeld
+from raftudp import AsyncClient, AsyncLock, Client, InvalidRequest, Lock, LockHeld
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 from tests.suites.real_time.client.test_abandoned_locks import TTL_S, taken, wait_until_free
 
@@ -27,12 +27,12 @@ def fail_and_release(lock: Lock, *arguments: object) -> None:
 
 @pytest.mark.parametrize(
     ("arguments", "error"),
-    [((), LockHeld), ((False,), RuntimeError), ((False, 1), InvalidRequest)],
+    [((), LockHeld), ((False, 1), InvalidRequest)],
 )
 def test_a_thread_without_the_lock_releases_nothing(
     servers: ScriptedServers, arguments: tuple[object, ...], error: type[Exception]
 ) -> None:
-    """The error of `acquire` stays visible. If it has only returned False, `release` raises."""
+    """The error of `acquire` stays visible."""
     with Client(servers.addresses, key=KEY) as client, ThreadPoolExecutor(1) as pool:
         lock = client.lock("n", ttl=TTL_S, wait=False)
         assert not lock.locked() and lock.acquire()
@@ -48,18 +48,18 @@ def test_a_thread_without_the_lock_releases_nothing(
 
 def test_a_thread_without_the_lock_gets_no_token(servers: ScriptedServers) -> None:
     with Client(servers.addresses, key=KEY) as client, ThreadPoolExecutor(1) as pool:
-        lock = client.lock("n", ttl=TTL_S)
+        lock = client.lock("n", ttl=TTL_S, wait=False)
         with lock:
             assert pool.submit(hasattr, lock, "held").result()
-            assert not pool.submit(lock.acquire, False).result()
+            assert isinstance(pool.submit(lock.acquire).exception(), LockHeld)
             assert not pool.submit(hasattr, lock, "held").result()
 
 
 def test_a_second_acquire_of_the_holder_releases_nothing(servers: ScriptedServers) -> None:
     with Client(servers.addresses, key=KEY) as client:
-        lock = client.lock("n", ttl=TTL_S)
+        lock = client.lock("n", ttl=TTL_S, wait=False)
         lock.acquire()
-        with pytest.raises(ClientError, match="already held"):
+        with pytest.raises(LockHeld):
             fail_and_release(lock)
         assert taken(servers) and not lock.acquire(blocking=False)
         lock.release()
@@ -79,6 +79,35 @@ def test_another_thread_can_release(servers: ScriptedServers) -> None:
         assert not taken(servers)
         with pytest.raises(RuntimeError):
             lock.release()
+
+
+@pytest.mark.parametrize("blocking", [False, True])
+def test_a_pool_thread_that_has_polled_can_release(
+    servers: ScriptedServers, blocking: bool
+) -> None:
+    with Client(servers.addresses, key=KEY) as client, ThreadPoolExecutor(1) as pool:
+        lock = client.lock("n", ttl=TTL_S, wait=False)
+        with lock, suppress(LockHeld):
+            assert not pool.submit(lock.acquire, blocking).result()
+        assert lock.acquire(blocking)
+        pool.submit(lock.release).result()
+        assert not taken(servers)
+
+
+def test_a_second_task_on_the_same_pool_thread_waits(servers: ScriptedServers) -> None:
+    async def run(lock: Lock) -> None:
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+        await asyncio.to_thread(lock.acquire)
+        second = asyncio.create_task(asyncio.to_thread(lock.acquire))
+        await asyncio.wait([second], timeout=0.1)
+        assert not second.done()
+        lock.release()
+        assert await second
+        await asyncio.to_thread(lock.release)
+
+    with Client(servers.addresses, key=KEY) as client:
+        asyncio.run(run(client.lock("n", ttl=TTL_S)))
+        assert not taken(servers)
 
 
 def test_a_lock_can_guard_a_condition(servers: ScriptedServers) -> None:
