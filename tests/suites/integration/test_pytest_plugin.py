@@ -83,6 +83,8 @@ def test_the_end():
 def write_project(folder: Path, *names: str) -> None:
     for name in names:
         (folder / name).write_text(block(PAGE, f"# {name}\n").text)
+    if "conftest.py" in names:
+        (folder / "pytest.ini").write_text(block(PAGE, "# pytest.ini").text)
 
 
 def run_pytest(folder: Path, real: LocalCluster | None, *options: str) -> None:
@@ -105,7 +107,7 @@ def test_the_real_cluster_stays_untouched(tmp_path: Path, place: str) -> None:
     plugins = 'pytest_plugins = ["raftudp.testing"]'
     write_project(tmp_path, "webshop.py", "test_webshop.py")
     if place == "conftest.py":
-        write_project(tmp_path, place, "pytest.ini")
+        write_project(tmp_path, place)
     elif place == "the test":
         (tmp_path / "test_more.py").write_text(MORE_TESTS.format(plugins=plugins))
     else:
@@ -250,7 +252,7 @@ PROJECTS = {
 @pytest.mark.parametrize("name", PROJECTS)
 def test_a_project_with_the_set_up_of_the_guide(tmp_path: Path, name: str) -> None:
     """Its tests pass, and write nothing to the real cluster."""
-    write_project(tmp_path, "webshop.py", "conftest.py", "pytest.ini")
+    write_project(tmp_path, "webshop.py", "conftest.py")
     for file, text in PROJECTS[name].items():
         (tmp_path / file).write_text(text)
     with LocalCluster(1) as real, real.client() as client:
