@@ -17,6 +17,7 @@ from raftudp.common.compat.moved_modules import MovedModules
 if TYPE_CHECKING:
     from raftudp.client.async_client import AsyncClient
     from raftudp.client.blocking_client import Client
+    from raftudp.client.deletion import DELETE, Deletion
     from raftudp.client.inspection.comparison import Comparison, ServerDigest
     from raftudp.client.keys.leases import AsyncLease, Lease
     from raftudp.client.keys.types import LeaseInfo
@@ -90,6 +91,7 @@ if TYPE_CHECKING:
 sys.meta_path.append(MovedModules())
 
 __all__ = [
+    "DELETE",
     "Administered",
     "AsyncClient",
     "AsyncHeld",
@@ -113,6 +115,7 @@ __all__ = [
     "ConditionalChange",
     "ConfigurationError",
     "Deleted",
+    "Deletion",
     "DiagnosisAnswer",
     "Dump",
     "Explanation",
@@ -176,6 +179,7 @@ _HOMES = (
     "raftudp.errors",
     "raftudp.core.state_machines.protocol",
     "raftudp.client.blocking_client",
+    "raftudp.client.deletion",
     "raftudp.client.results",
     "raftudp.client.requests",
     "raftudp.core.consensus.vocabulary",

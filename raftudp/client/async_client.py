@@ -23,6 +23,7 @@ from raftudp.client.calls import (
 )
 from raftudp.client.client_base import ClientBase, follow_up
 from raftudp.client.connection.link import Link
+from raftudp.client.deletion import Deletion
 from raftudp.client.inspection.comparison import Comparison
 from raftudp.client.keys import Keyspace, LeaseInfo
 from raftudp.client.keys.keyspace import ResultReceiver
@@ -364,7 +365,7 @@ class AsyncClient(ClientBase):
     async def update(
         self,
         key: str | bytes,
-        function: Callable[[bytes | None], str | bytes | None],
+        function: Callable[[bytes | None], str | bytes | Deletion | None],
         *,
         keep_lease: bool = False,
         timeout: float | None = None,

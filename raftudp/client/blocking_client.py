@@ -21,6 +21,7 @@ from raftudp.client.calls import (
     NoCondition,
 )
 from raftudp.client.coroutines import run_blocking
+from raftudp.client.deletion import Deletion
 from raftudp.client.inspection.comparison import Comparison
 from raftudp.client.keys import Keyspace, LeaseInfo
 from raftudp.client.keys.leases import Lease, existing_lease, new_lease
@@ -276,12 +277,14 @@ class Client(LowLevelMethods):
     def update(
         self,
         key: str | bytes,
-        function: Callable[[bytes | None], str | bytes | None],
+        function: Callable[[bytes | None], str | bytes | Deletion | None],
         *,
         keep_lease: bool = False,
         timeout: float | None = None,
     ) -> Item | None:
-        """Replace the value by `function(value)`. None means that the key is absent.
+        """Replace the value by `function(value)`. The function gets None if the key is absent.
+
+        It returns `raftudp.DELETE` to delete the key. None deletes it too, with a FutureWarning.
 
         If another client changes the key at the same time, `function` is called again with the new
         value. Returns the key as `get` does.

@@ -24,6 +24,7 @@ from raftudp.client.calls import (
 from raftudp.client.client_base import ClientBase, awaited, keyspace_of
 from raftudp.client.contention import CONFLICT, Conflict, ContendedCall
 from raftudp.client.coroutines import StoppedIteration, run_blocking
+from raftudp.client.deletion import DELETE, Deletion, warn_of_none
 from raftudp.client.inspection.comparison import PAUSE_S, Comparison, ComparisonProgress
 from raftudp.client.inspection.levels import feature_level_of
 from raftudp.client.keys import LeaseInfo
@@ -251,7 +252,7 @@ async def ask(
 async def update(
     client: ClientBase,
     key: str | bytes,
-    function: Callable[[bytes | None], str | bytes | None],
+    function: Callable[[bytes | None], str | bytes | Deletion | None],
     *,
     keep_lease: bool,
     timeout: float | None,
@@ -268,7 +269,9 @@ async def update(
             wanted = function(before)
         except StopIteration as error:
             raise StoppedIteration(error) from error
-        value = None if wanted is None else in_bytes(wanted)
+        if wanted is None and item is not None:
+            warn_of_none(function)
+        value = None if wanted is None or wanted is DELETE else in_bytes(wanted)
         if value == before:
             left.changes_nothing()
             return item

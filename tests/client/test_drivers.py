@@ -12,7 +12,7 @@ from unittest.mock import AsyncMock, Mock, create_autospec, patch
 import pytest
 
 import raftudp
-from raftudp import AsyncClient, Client, ClientError, Found, InvalidRequest, Item, Swapped
+from raftudp import DELETE, AsyncClient, Client, ClientError, Found, InvalidRequest, Item, Swapped
 from tests.suites.repository.generated import api_reference
 
 OWN_LOGIC = {"close"}
@@ -84,7 +84,7 @@ def test_update_and_holder_use_overridden_methods(silent_server: str, kind: type
         client = kind(silent_server, timeout=0.1)
         try:
             assert await done(client.update("a", lambda old: old + b"2")) == Item(b"a", b"12", 8)
-            assert await done(client.update("a", lambda _: None)) is None
+            assert await done(client.update("a", lambda _: DELETE)) is None
             assert await done(client.holder("a")) is None
         finally:
             await done(client.close())

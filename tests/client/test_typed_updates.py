@@ -2,6 +2,7 @@
 
 import copy
 import json
+import sys
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any, TypedDict
@@ -11,7 +12,6 @@ import msgspec
 import pydantic
 import pytest
 
-from raftudp import InvalidValue
 from raftudp.client.typed.typed_keys import TypedKeys
 from tests.client.record_classes import KINDS, record_class
 
@@ -32,20 +32,9 @@ class Line:
 A, B = {"name": "a", "count": 0, "new": 1}, {"name": "b", "count": 0, "new": 2}
 
 
-@pytest.mark.parametrize("kind", KINDS)
-def test_none_deletes_only_an_unchanged_value(kind: str) -> None:
-    cls = record_class(kind, {"tags": dict[str, list[int]]})
-    assert updated(cls, {"tags": {"a": []}}, lambda _: None) is None
-    with pytest.raises(InvalidValue, match="in place"):
-        updated(cls, {"tags": {"a": []}}, lambda value: value.tags["a"].append(1))
-
-
-def test_a_random_default_is_no_change() -> None:
-    @dataclass(eq=False)
-    class Session:
-        id: UUID = field(default_factory=uuid4)
-
-    assert updated(Session, {}, lambda _: None) is None
+def test_none_deletes_an_emptied_list() -> None:
+    with pytest.warns(FutureWarning):
+        assert updated(list[str], ["a"], lambda names: names.remove("a") or names or None) is None
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -68,23 +57,6 @@ def test_unknown_fields_are_kept_at_each_level(kind: str, is_in_place: bool) -> 
         "many": [B, A, {"name": "c", "count": 0}],
         "by_id": {"2": B | {"count": 5}},
     }
-
-
-def counted(lines: list[Line]) -> list[Line]:
-    return [replace(line, count=1) for line in lines]
-
-
-def test_a_changed_copy_of_an_item_has_the_fields_of_its_position() -> None:
-    assert updated(list[Line], [A, B], counted) == [A | {"count": 1}, B | {"count": 1}]
-    other = updated(list[Line], [A, B], lambda lines: [lines[1], Line("c", 7)])
-    assert other == [B, {"name": "c", "count": 7}]
-
-
-@pytest.mark.parametrize("change", [lambda old: counted(old)[::-1], lambda old: counted(old)[1:]])
-def test_an_item_of_unclear_origin_is_refused(change: Any) -> None:
-    with pytest.raises(InvalidValue, match="Change items in place"):
-        updated(list[Line], [A, B], change)
-    assert updated(list[Line], [{"name": "a"}, {"name": "b"}], change)
 
 
 class Named(TypedDict, total=False):
@@ -139,25 +111,73 @@ def test_an_unknown_number_keeps_its_digits() -> None:
     assert TypedKeys("", Line).updated(b"k", stored, lambda line: line) == stored
 
 
-def test_a_change_of_a_private_attribute_does_not_delete() -> None:
-    class Visitor(pydantic.BaseModel):
-        _visits: int = 0
-
-    with pytest.raises(InvalidValue, match="in place"):
-        updated(Visitor, {}, lambda visitor: setattr(visitor, "_visits", 1))
-
-
-@pytest.mark.parametrize("new", [Line("c", 1), Line("c")])
-def test_a_new_item_does_not_get_the_fields_of_a_removed_one(new: Line) -> None:
-    with pytest.raises(InvalidValue, match="may be a new item"):
-        updated(list[Line], [A, B], lambda lines: [lines[0], new])
+@pytest.mark.parametrize("name", ["a", "intern"])
+def test_any_other_item_is_new(name: str, caplog: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("raftudp.client.typed.typed_keys._LOGGED_TYPES", set())
+    new = {"name": name, "count": 1}
+    assert updated(list[Line], [A], lambda old: [*old, Line(**new)]) == [A, new]
+    assert not caplog.records
+    assert updated(list[Line], [A], lambda _: [Line(**new)]) == [new]
+    assert updated(list[Line], [A, B], lambda old: [*old, Line(**new)][-2:]) == [B, new]
+    assert caplog.text.count("change items in place") == 1
 
 
-def test_the_default_of_a_factory_relates_no_items() -> None:
+@dataclass
+class Team:
+    lines: list[Line]
+    by_id: dict[int, Line]
+
+    def __post_init__(self) -> None:
+        self.lines.sort(key=repr)
+        self.by_id = dict(sorted(self.by_id.items()))
+
+
+def test_a_class_may_sort_when_it_loads() -> None:
+    stored = {"lines": [B, A], "by_id": {"2": B, "1": A}}
+    assert updated(Team, stored, copy.deepcopy) == stored
+    assert updated(Team, stored, lambda old: replace(old, lines=old.lines[:1]))["lines"] == [A]
+
+
+def test_a_serializer_may_sort() -> None:
+    class Sorted(pydantic.BaseModel):
+        lines: list[Line]
+
+        @pydantic.field_serializer("lines")
+        def _sorted(self, lines: list[Line]) -> list[Line]:
+            return sorted(lines, key=repr)
+
+    new = updated(Sorted, {"lines": [B]}, lambda old: Sorted(lines=[*old.lines, Line("a")]))
+    assert new == {"lines": [{"name": "a", "count": 0}, B]}
+
+
+def test_equal_items_keep_their_own_fields() -> None:
+    twin = A | {"new": 2}
+    assert updated(list[Line], [A, twin], lambda old: old[::-1]) == [twin, A]
+
+
+def test_a_random_default_is_stored_beside_unknown_fields() -> None:
     @dataclass
-    class Tagged:
+    class Session:
         name: str
-        tags: list[str] = field(default_factory=list)
+        id: UUID = field(default_factory=uuid4)
 
-    with pytest.raises(InvalidValue, match="may be a new item"):
-        updated(list[Tagged], [{"name": "a", "new": 1}], lambda _: [Tagged("c")])
+    new = updated(list[Session], [A, B], lambda old: old)
+    assert all(one.pop("id") for one in new) and new == [A, B]
+
+
+def test_an_equal_item_with_other_json_is_a_change() -> None:
+    assert updated(list, [1, 2], lambda _: [True, 2])[0] is True
+
+
+def test_the_cost_is_linear() -> None:
+    def calls(size: int) -> int:
+        stored, events = [A | {"count": count} for count in range(size)], list[None]()
+        before = sys.getprofile()
+        sys.setprofile(lambda *_: events.append(None))
+        try:
+            updated(set[Line], stored, lambda old: old | {Line("c")})
+        finally:
+            sys.setprofile(before)
+        return len(events)
+
+    assert calls(200) < 5 * calls(50)

@@ -1,4 +1,4 @@
-"""A typed value reads back equal, or the write is refused and the error names the field."""
+"""A typed write that would lose data is refused, and the error names the field."""
 
 import dataclasses
 import math
@@ -139,7 +139,21 @@ def test_any_value_reads_back_equal_or_is_refused(kind: str, data: Any) -> None:
     for second in wrong:
         value = unchecked(cls, **right | {"second": second})
         copy = copy_or_refusal(cls, value)
-        assert "second" in copy if isinstance(copy, str) else copy == value or is_plain_json
+        if isinstance(copy, str):
+            assert "second" in copy
+        else:
+            assert copy.first == value.first
+            assert is_plain_json or has_same_items(second, copy.second)
+
+
+def has_same_items(written: Any, read: Any) -> bool:
+    if isinstance(written, dict) and isinstance(read, dict):
+        return has_same_items([*written.items()], [*read.items()])
+    if not all(isinstance(one, list | tuple | frozenset) for one in (written, read)):
+        return written == read
+    if isinstance(read, frozenset):
+        return all(any(has_same_items(one, other) for other in read) for one in written)
+    return len(written) == len(read) and all(map(has_same_items, written, read))
 
 
 # ---- chosen cases
@@ -323,3 +337,37 @@ class UntidyModel(pydantic.BaseModel):
 def test_none_may_be_the_default_of_any_field(value: object) -> None:
     keys = TypedKeys("", type(value))
     assert keys.decode(b"k", keys.encode(b"k", value)) == value
+
+
+@dataclass
+class Order:
+    prices: list[float]
+    total: float = 0
+
+    def __post_init__(self) -> None:
+        self.total = sum(self.prices)
+
+
+class Rounded(BaseModel):
+    prices: list[Annotated[float, pydantic.PlainSerializer(lambda price: round(price, 0))]]
+    tags: Annotated[list[str], pydantic.PlainSerializer(lambda tags: sorted({*tags}))]
+
+
+def test_what_loses_no_data_is_written() -> None:
+    order = Order([])
+    order.prices.append(1.5)
+    assert read_back(Order, order) == Order([1.5])
+    assert read_back(list[str], ("a",)) == ["a"]
+    copy = read_back(Rounded, Rounded(prices=[1.2], tags=["b", "a"]))
+    assert copy == Rounded(prices=[1], tags=["a", "b"])
+
+
+def test_a_class_that_loses_data_is_refused() -> None:
+    class Doubled(BaseModel):
+        size: Annotated[int, pydantic.AfterValidator(lambda size: size * 2)]
+
+    class Unread(BaseModel):
+        size: int = Field(0, validation_alias="n")
+
+    for value in (Doubled(size=1), Unread(n=1)):
+        assert "$.size" in copy_or_refusal(type(value), value)

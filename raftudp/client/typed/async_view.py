@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import TypeVar, overload
 
 from raftudp.client.calls import LeaseOrId
+from raftudp.client.deletion import Deletion
 from raftudp.client.results import Deleted, Written
 from raftudp.client.typed.typed_mirror import TypedForm
 from raftudp.client.typed.typed_watches import AsyncTypedWatch
@@ -68,7 +69,7 @@ class AsyncTypedView(ViewCalls[T]):
     async def update(
         self,
         key: str,
-        function: Callable[[T | None], T | None],
+        function: Callable[[T | None], T | Deletion | None],
         *,
         keep_lease: bool = False,
         timeout: float | None = None,

@@ -54,18 +54,28 @@ def parts_of(value: Any) -> list[tuple[Any, Any]] | None:
     return [*enumerate(value)] if isinstance(value, SEQUENCES + SETS) else None
 
 
-def contents_of(value: object, outer: tuple[int, ...] = ()) -> object:
-    """A copy of all records and collections in a value, to detect a change in place."""
-    if type(value) in SCALARS:
+def contents_of(value: Any, ignored: frozenset[Any] = frozenset()) -> object:
+    """A hashable copy of the stored parts of a value. `ignored` has pairs of class and field."""
+    kind: Any = type(value)
+    if kind in SCALARS:
         return value
-    if id(value) in outer:  # a field that is not stored may refer to its owner
-        return ...
-    if (parts := parts_of(value)) is None:
-        # Tuples compare by identity first, so the item needs no `==`.
-        return bytes(value) if isinstance(value, bytearray) else (value,)
-    parts += (getattr(value, "__pydantic_private__", None) or {}).items()
-    outer = (*outer, id(value))
-    return [(name, contents_of(part, outer)) for name, part in parts]
+    if (fields := _class_fields(kind)) is not None:
+        parts: list[object] = [kind]
+        for name, field in fields.items():
+            if field.is_stored and not (ignored and (kind, name) in ignored):
+                part = getattr(value, name, None)
+                parts.append(part if type(part) in SCALARS else contents_of(part, ignored))
+        return (*parts, contents_of(extras)) if (extras := extras_of(value)) else tuple(parts)
+    if isinstance(value, dict):
+        return dict, frozenset((key, contents_of(one, ignored)) for key, one in value.items())
+    if isinstance(value, SEQUENCES + SETS):
+        items = [contents_of(one, ignored) for one in value]
+        return frozenset(items) if isinstance(value, SETS) else tuple(items)
+    try:
+        hash(value)
+    except TypeError:
+        return kind, repr(value)
+    return value
 
 
 def extras_of(record: object) -> dict[str, Any]:
@@ -85,9 +95,7 @@ def places_in_json(value: Any, parsed: Any) -> dict[Any, Any]:
                 if key in parsed
             }
         if isinstance(value, dict):
-            if len(value) == len(parsed) and not any(isinstance(key, str) for key in value):
-                return dict(zip(value, parsed, strict=True))  # such as numbers, which became text
-            return {key: key for key in value if key in parsed}
+            return {key: text for key in value if (text := _key_in_json(key)) in parsed}
     elif isinstance(parsed, list):
         if isinstance(value, msgspec.Struct):
             first = 0 if value.__struct_config__.tag is None else 1
@@ -95,6 +103,15 @@ def places_in_json(value: Any, parsed: Any) -> dict[Any, Any]:
         if isinstance(value, SEQUENCES + SETS) and len(value) == len(parsed):
             return {index: index for index in range(len(parsed))}
     return {}
+
+
+def _key_in_json(key: object) -> object:
+    if type(key) is str:
+        return key
+    try:
+        return next(iter(msgspec.to_builtins({key: None}, str_keys=True)))
+    except TypeError:  # only pydantic can write it
+        return str(key).lower() if isinstance(key, bool) else str(key)
 
 
 def is_root_model(value: object) -> bool:

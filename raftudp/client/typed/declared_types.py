@@ -22,12 +22,12 @@ class PathStep(NamedTuple):
     """Whether the step leads to the key itself, and not to its value."""
 
 
-def declared_at(kind: Any, path: Iterable[PathStep]) -> list[Any]:
-    """The types that are allowed at the end of a path, without their parameters."""
+def hints_at(kind: Any, path: Iterable[PathStep]) -> list[Any]:
+    """The types that are allowed at the end of a path."""
     hints = [*_alternatives(kind)]
     for step in path:
         hints = [one for hint in hints for part in _part(hint, step) for one in _alternatives(part)]
-    return [get_origin(hint) or hint for hint in hints]
+    return hints
 
 
 def _alternatives(hint: Any) -> Iterator[Any]:

@@ -7,6 +7,7 @@ itself.
 from __future__ import annotations
 
 import dataclasses
+from collections import Counter, defaultdict
 from collections.abc import Iterable
 from datetime import datetime
 from typing import Any, NamedTuple, get_origin
@@ -19,6 +20,7 @@ from raftudp.client.typed.class_fields import (
     SCALARS,
     SEQUENCES,
     SETS,
+    contents_of,
     extras_of,
     fields_of,
     is_model,
@@ -35,10 +37,7 @@ class ValueDifference(NamedTuple):
 
 
 def differences(value: Any, copy: Any, *, as_base_class: bool = False) -> list[ValueDifference]:
-    """Two collections of different kinds are one difference, and their items are compared too.
-
-    `as_base_class` compares an instance of a subclass by the fields of the copy.
-    """
+    """`as_base_class` compares an instance of a subclass by the fields of the copy."""
     if type(copy) in SCALARS and is_equal(value, copy):
         return []
     if (fields := fields_of(copy)) is not None:
@@ -115,32 +114,34 @@ def _in_dicts(value: dict[Any, Any], copy: dict[Any, Any]) -> list[ValueDifferen
 
 
 def _in_collections(value: Any, copy: Any) -> list[ValueDifference]:
-    whole = ValueDifference((), value, copy)
+    """The kind of collection does not count, so a tuple is as good as a list."""
     names = getattr(copy, "_fields", None)
-    if len(value) != len(copy) or (names and getattr(value, "_fields", names) != names):
-        return [whole._replace(read=ABSENT)]
+    if names and getattr(value, "_fields", names) != names:
+        return [ValueDifference((), value, ABSENT)]
+    if len(value) != len(copy):
+        return [ValueDifference((), value, copy if copy and type(copy) is type(value) else ABSENT)]
     if SCALARS.issuperset(map(type, copy)) and is_equal(value, copy):
         return []
-    is_same_kind = any(
-        isinstance(value, kind) and isinstance(copy, kind) for kind in (*SEQUENCES, SETS)
-    )
-    found = [] if is_same_kind else [whole]
+    found: list[ValueDifference] = []
     items = _in_order_of(value, copy) if isinstance(copy, SETS) else copy
     for index, (written, read) in enumerate(zip(value, items, strict=True)):
         if inner := differences(written, read):
             found += _below(copy, index, inner)
+    if found and Counter(map(contents_of, value)) == Counter(map(contents_of, copy)):
+        return [ValueDifference((), [*value], [*copy])]  # only the order differs
     return found
 
 
 def _in_order_of(value: Any, copy: Any) -> list[Any]:
     """The items of a set, each at the position of its original."""
-    equal = {item: item for item in copy}
-    ordered = [equal.pop(item, ABSENT) if isinstance(value, SETS) else ABSENT for item in value]
-    rest = [*equal]
-    for index, item in enumerate(value):
-        if ordered[index] is ABSENT:
-            alike = (at for at, other in enumerate(rest) if not differences(item, other))
-            ordered[index] = rest.pop(next(alike, 0))
+    free = defaultdict(list)
+    for item in copy:
+        free[contents_of(item)].append(item)
+    ordered = [equal.pop() if (equal := free[contents_of(item)]) else ABSENT for item in value]
+    rest = iter(sorted((item for equal in free.values() for item in equal), key=repr))
+    changed = [(repr(item), at) for at, item in enumerate(value) if ordered[at] is ABSENT]
+    for _, at in sorted(changed):
+        ordered[at] = next(rest)
     return ordered
 
 

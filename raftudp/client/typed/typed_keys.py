@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import date, time, timedelta
@@ -10,12 +11,14 @@ from typing import Any, Final, Generic, TypeVar
 import msgspec
 
 from raftudp.client.calls import in_bytes
-from raftudp.client.typed.class_fields import contents_of
+from raftudp.client.deletion import Deletion, warn_of_none
 from raftudp.client.typed.unknown_fields import UnknownFields
 from raftudp.client.typed.value_format import ValueFormat
 from raftudp.errors import InvalidRequest, InvalidValue
 
 T = TypeVar("T")
+_LOG: Final = logging.getLogger(__name__)
+_LOGGED_TYPES: Final[set[str]] = set()
 _EXAMPLES: Final = """true, 5, '"text"' or '{"name": "Ada"}'"""
 
 
@@ -44,7 +47,7 @@ class TypedKeys(Generic[T]):
         return value
 
     def encode(self, key: bytes, value: T, unknown: UnknownFields | None = None) -> bytes:
-        """Raises InvalidValue, unless the value would be read back equal."""
+        """Raises InvalidValue if data would be lost."""
         try:
             data = self._form.write(value)
         except Exception as error:
@@ -55,7 +58,7 @@ class TypedKeys(Generic[T]):
             raise InvalidValue(f"not done: in {key_text(key)!r}, {error}", key) from error
 
     def updated(
-        self, key: bytes, data: bytes | None, function: Callable[[T | None], T | None]
+        self, key: bytes, data: bytes | None, function: Callable[[T | None], T | Deletion | None]
     ) -> bytes | None:
         """What `update` stores in place of `data`. None is an absent key. Raises InvalidValue."""
         old = None if data is None else self.decode(key, data)
@@ -63,16 +66,21 @@ class TypedKeys(Generic[T]):
             unknown = None if data is None else UnknownFields(self._form, old, data)
         except ValueError as error:  # the decoder skips an unknown field without checking it
             raise self._invalid("the value of", key, error) from error
-        before = contents_of(old)
-        if (new := function(old)) is not None:
-            return self.encode(key, new, unknown)
-        if contents_of(old) != before:
-            raise InvalidValue(
-                f"not done: the function changed the value of {key_text(key)!r} in place and"
-                " returned None, which would delete the key. Return the changed value",
-                key,
+        new = function(old)
+        if new is None and data is not None:
+            warn_of_none(function)
+        if new is None or isinstance(new, Deletion):
+            return None
+        data = self.encode(key, new, unknown)
+        if unknown and unknown.are_dropped and repr(self._form.kind) not in _LOGGED_TYPES:
+            _LOGGED_TYPES.add(repr(self._form.kind))
+            _LOG.warning(
+                "an update of %r replaces items, which lose the fields that %s does not know. To"
+                " keep them, change items in place, or store them in a dict by ID",
+                key_text(key),
+                self._form.name,
             )
-        return None
+        return data
 
     def _invalid(self, subject: str, key: bytes, problem: object) -> InvalidValue:
         text = f"{subject} {key_text(key)!r} does not fit the type {self._form.name}: {problem}"

@@ -1,15 +1,15 @@
 """Carries the fields that a type does not know from the old JSON of a key to the new one.
 
-A newer version of the program may have written them.
+A newer version of the program may have written them. They follow a name, or an item that is the
+same object or an equal one. Any other item is new, and has none.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
-from itertools import chain
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
@@ -25,8 +25,10 @@ from raftudp.client.typed.class_fields import (
     places_in_json,
 )
 from raftudp.client.typed.declared_types import PathStep
-from raftudp.client.typed.differences import path_text
-from raftudp.client.typed.value_format import ValueFormat, parse_exactly
+from raftudp.client.typed.item_places import places_read, places_written
+from raftudp.client.typed.value_format import ValueFormat, parse_exactly, plain_json
+
+_NESTED: Final = (dict, list)
 
 
 @dataclass(slots=True)
@@ -34,12 +36,17 @@ class _OldPart:
     """A record or collection, as it was before the user's function could change it."""
 
     value: Any
-    parts: dict[Any, Any]
+    stored: Any
+    """Its parsed JSON."""
     unknown: dict[Any, Any]
     """Parsed JSON by key, or by index for a Struct that is stored as an array."""
     inner: dict[Any, _OldPart]
     has_unknown: bool
     """Here, or further inside."""
+    items: list[object] | None = None
+    """For a collection, the contents of each item."""
+    written: object = None
+    """For a collection, how this type writes it. `==` misses a change from 1 to True."""
 
 
 class UnknownFields:
@@ -48,73 +55,135 @@ class UnknownFields:
     def __init__(self, form: ValueFormat, value: object, data: bytes) -> None:
         self._form = form
         self._by_identity: dict[int, _OldPart] = {}
-        has_fields = form.is_json and type(value) not in SCALARS
-        self._whole = self._collect(value, parse_exactly(data)) if has_fields else None
+        self._additions: dict[Any, list[tuple[Any, Any]]] = defaultdict(list)
+        """By class and key: each object of the new JSON that gets the field, and its value."""
+        self._keeps_arrays = True
+        self.are_dropped = False
+        """Whether an item with unknown fields has gone from a collection that got a new item."""
+        may_have_some = form.is_json and type(value) not in SCALARS
+        with suppress(TypeError, ValueError):
+            may_have_some = may_have_some and plain_json(value) != data
+        self._whole = self._collect(value, parse_exactly(data), ()) if may_have_some else None
 
     def added_to(self, value: object, data: bytes) -> bytes:
-        """The JSON of the new value with the unknown fields. Raises ValueError."""
-        if self._whole is None or not self._whole.has_unknown:
+        """The JSON of the new value with the unknown fields."""
+        if self._whole is None:
             return data
-        parsed = parse_exactly(data)
-        additions = [*self._additions(self._whole, value, parsed, ())]
-        for target, key, unknown in additions:
-            _add(target, key, unknown)
-        if self._fits(value, merged := msgspec.json.encode(parsed)):
-            return merged
+        copy = self._form.read(data)
+        # The stored JSON of a collection is not enough if its items have got random defaults.
+        for self._keeps_arrays in (True, False):
+            self._additions.clear()
+            self._carry(self._whole, value, parsed := parse_exactly(data), ())
+            if self._add([*self._additions], parsed, copy):
+                return msgspec.json.encode(parsed)
         # A validator reads one of these fields, such as a former name. So the type knows that one.
-        for target, key, _ in reversed(additions):
-            del target[key]
-        for target, key, unknown in additions:
-            _add(target, key, unknown)
-            if not self._fits(value, msgspec.json.encode(parsed)):
-                del target[key]
+        for field in self._additions:
+            self._add([field], parsed, copy)
         return msgspec.json.encode(parsed)
 
-    def _fits(self, value: object, data: bytes) -> bool:
-        try:
-            return not self._form.changes(value, data)
-        except ValueError:
-            return False
+    def _add(self, fields: list[Any], parsed: Any, copy: object) -> bool:
+        """Add these fields, unless the JSON would then be read as another value than `copy`."""
+        added = [(field[1], *one) for field in fields for one in self._additions[field]]
+        for key, target, unknown in added:
+            if isinstance(target, list):
+                target.append(unknown)
+            else:
+                target[key] = unknown
+        with suppress(ValueError):
+            if not self._form.changes(copy, msgspec.json.encode(parsed)):
+                return True
+        for key, target, _ in added:
+            del target[-1 if isinstance(target, list) else key]
+        return False
 
-    def _collect(self, value: Any, parsed: Any) -> _OldPart | None:
+    def _collect(self, value: Any, parsed: Any, path: tuple[PathStep, ...]) -> _OldPart | None:
         if is_root_model(value):
-            return self._collect(value.root, parsed)
-        if not isinstance(parsed, dict | list) or (listed := parts_of(value)) is None:
+            return self._collect(value.root, parsed, (*path, PathStep(value, "root")))
+        if not isinstance(parsed, _NESTED) or (listed := parts_of(value)) is None:
             return None
-        parts = dict(listed)
-        is_set = isinstance(value, SETS)
-        places = _places_of_set(parts, parsed) if is_set else places_in_json(value, parsed)
-        inner = {
-            name: old
-            for name, place in places.items()
-            if (old := self._collect(parts[name], parsed[place]))
-        }
-        unknown = _unknown(value, parsed, places)
-        has_unknown = bool(unknown) or any(old.has_unknown for old in inner.values())
-        old = self._by_identity[id(value)] = _OldPart(value, parts, unknown, inner, has_unknown)
+        old = self._by_identity[id(value)] = _OldPart(value, parsed, {}, {}, has_unknown=False)
+        places: dict[Any, Any] = {}
+        if isinstance(parsed, list) and _is_collection(value):
+            old.items, old.written = [*map(contents_of, value)], _written(value)
+            if any(isinstance(one, _NESTED) for one in parsed):
+                places = places_read(self._form.kind, path, value, parsed)
+        else:
+            places = places_in_json(value, parsed)
+            old.unknown = _unknown(value, parsed, places)
+            old.has_unknown = bool(old.unknown)
+        for name, part in listed:
+            if type(part) in SCALARS:
+                continue
+            if name not in places:
+                old.has_unknown |= old.items is not None and fields_of(part) is not None
+            elif inner := self._collect(part, parsed[places[name]], (*path, PathStep(value, name))):
+                old.inner[name] = inner
+                old.has_unknown |= inner.has_unknown
         return old
 
-    def _additions(
+    def _carry(
         self, old: _OldPart | None, value: Any, parsed: Any, path: tuple[PathStep, ...]
-    ) -> Iterator[tuple[Any, Any, Any]]:
-        """Each unknown field: the object of the new JSON that gets it, its key, and its value."""
-        value = _without_root(value)
-        if not isinstance(parsed, dict | list) or (listed := parts_of(value)) is None:
+    ) -> None:
+        """Find the additions to `parsed`, and put the unchanged collections into it."""
+        while is_root_model(value):
+            value, path = value.root, (*path, PathStep(value, "root"))
+        if not isinstance(parsed, _NESTED) or (listed := parts_of(value)) is None:
             return
-        parts = dict(listed)
         old = self._by_identity.get(id(value), old)  # an object keeps its fields if it moves
+        nested = [one for one in listed if type(one[1]) not in SCALARS]
         inner = {}
-        if old and _is_collection(old.value) and _is_collection(value):
-            inner = _old_items(old, parts, path)
-        elif old and isinstance(value, dict if isinstance(old.value, dict) else type(old.value)):
-            inner = old.inner
-            for key, unknown in old.unknown.items():
-                is_array = isinstance(parsed, list)
-                if isinstance(key, int) and key >= len(parsed) if is_array else key not in parsed:
-                    yield parsed, key, unknown
-        for name, place in places_in_json(value, parsed).items():
-            below = (*path, PathStep(value, name))
-            yield from self._additions(inner.get(name), parts[name], parsed[place], below)
+        if isinstance(parsed, list) and _is_collection(value):
+            if old and old.items is not None:
+                items = [*map(contents_of, value)]
+                if self._keeps_arrays and self._is_unchanged(old, value, items):
+                    parsed[:] = old.stored
+                    return
+                inner = self._equal_items(old, nested, items)
+            places = places_written(self._form.kind, path, value, parsed) if nested else {}
+            self.are_dropped |= bool(old and old.has_unknown) and len(places) < len(nested)
+        else:
+            places = places_in_json(value, parsed) if nested else {}
+            if old and isinstance(value, dict if isinstance(old.value, dict) else type(old.value)):
+                inner, is_array = old.inner, isinstance(parsed, list)
+                for key, unknown in old.unknown.items():
+                    if (
+                        isinstance(key, int) and key >= len(parsed)
+                        if is_array
+                        else key not in parsed
+                    ):
+                        self._additions[type(value), key].append((parsed, unknown))
+        for name, part in nested:
+            if name in places:
+                below = (*path, PathStep(value, name))
+                self._carry(inner.get(name), part, parsed[places[name]], below)
+
+    def _is_unchanged(self, old: _OldPart, value: Any, items: list[object]) -> bool:
+        if len(items) != len(old.items or ()) or _written(value) != old.written:
+            return False
+        if isinstance(value, SETS):
+            return Counter(items) == Counter(old.items)
+        return items == old.items and all(
+            (same := self._by_identity.get(id(item))) is None or same is old.inner.get(index)
+            for index, item in enumerate(value)
+        )
+
+    def _equal_items(
+        self, old: _OldPart, nested: list[tuple[int, Any]], items: list[object]
+    ) -> dict[int, _OldPart]:
+        """For each new object in a collection, an equal old item that is no longer in it."""
+        assert old.items is not None
+        identities = {index: id(_without_root(item)) for index, item in nested}
+        present, gone = {*identities.values()}, defaultdict(list)
+        for index, one in reversed(old.inner.items()):
+            if id(one.value) not in present:
+                gone[old.items[index]].append(one)
+        new = [index for index, one in identities.items() if one not in self._by_identity]
+        found = {index: equal.pop() for index in new if (equal := gone.get(items[index]))}
+        if len(found) < len(new) and old.has_unknown:
+            self.are_dropped |= len(old.inner) < len(old.items) or any(
+                one.has_unknown for equal in gone.values() for one in equal
+            )
+        return found
 
 
 def _unknown(value: Any, parsed: Any, places: dict[Any, Any]) -> dict[Any, Any]:
@@ -135,89 +204,11 @@ def _unknown(value: Any, parsed: Any, places: dict[Any, Any]) -> dict[Any, Any]:
     return {key: unknown for key, unknown in parsed.items() if key not in known}
 
 
-def _places_of_set(items: dict[int, Any], parsed: Any) -> dict[int, int]:
-    """A set has lost the order of its JSON. Find each record by its texts and integers."""
-    places = {}
-    for index, item in items.items():
-        if fields_of(item) is None:
-            continue
-        parts = dict(parts_of(item) or ())
-        candidates = [
-            place
-            for place, stored in enumerate(parsed)
-            if all(
-                parts[name] == stored[key]
-                for name, key in places_in_json(item, stored).items()
-                if type(parts[name]) in (str, int, bool)
-            )
-        ]
-        if len(candidates) == 1:
-            places[index] = candidates[0]
-    return places
-
-
-def _old_items(
-    old: _OldPart, items: dict[int, Any], path: tuple[PathStep, ...]
-) -> dict[int, _OldPart]:
-    """For each item of a list, the old item that it continues. Raises ValueError."""
-    if not old.has_unknown:
-        return {}
-    left, origins = dict(old.inner), dict[int, int]()
-    new = {index: _without_root(item) for index, item in items.items() if type(item) not in SCALARS}
-    positions = {id(one.value): index for index, one in left.items()}
-    for index, item in [*new.items()]:
-        if id(item) in positions:
-            origins[index] = positions[id(item)]
-            left.pop(origins[index], None)
-            del new[index]
-    owners = defaultdict(list)
-    for at, one in left.items():
-        for mark in _marks(one.parts.items()):
-            owners[mark].append(at)
-
-    def shared_parts(item: object) -> dict[int, int]:
-        """For each remaining old item, how many of its parts are equal to those of `item`."""
-        marks = _marks(parts_of(item) or ())
-        counts = Counter(chain.from_iterable(owners[mark] for mark in marks))
-        return {at: count for at, count in counts.items() if at in left}
-
-    for index, item in [*new.items()]:
-        equal = [at for at, count in shared_parts(item).items() if count == len(left[at].parts)]
-        if equal:
-            origins[index] = index if index in equal else equal[0]
-            del left[origins[index]], new[index]
-    is_in_order = (
-        len(items) == len(old.parts)
-        and (len(new) == len(left) == 1 or not isinstance(old.value, SETS))
-        and all(index == origin for index, origin in origins.items())
-    )
-    for index, item in new.items():
-        shared = shared_parts(item)
-        is_in_place = is_in_order and index in left
-        is_closest = shared.get(index) == max(shared.values(), default=0)
-        if is_in_place and is_closest and _is_related(item, left[index]):
-            origins[index] = index
-        elif any(left[at].has_unknown for at in (*shared, *([index] if is_in_place else []))):
-            raise ValueError(
-                f"the items of `{path_text(path)}` have fields that this type does not know, and"
-                f" item {index} may be a new item or a changed one. Change items in place, or add,"
-                " remove and reorder them in an update of its own"
-            )
-    return {index: old.inner[origin] for index, origin in origins.items()}
-
-
-def _is_related(item: object, old: _OldPart) -> bool:
-    """Whether they have an equal part. A default does not count, because new items have it too."""
-    defaults = [(name, field.default) for name, field in (fields_of(item) or {}).items()]
-    # An empty collection stands for the default of a factory.
-    parts = [(name, part) for name, part in parts_of(item) or () if parts_of(part) != []]
-    own = {*_marks(parts)}.difference(_marks(defaults))
-    return not own.isdisjoint(_marks(old.parts.items()))
-
-
-def _marks(parts: Iterable[tuple[Any, Any]]) -> list[str]:
-    """Equal parts have equal marks."""
-    return [repr((name, contents_of(part))) for name, part in parts]
+def _written(items: Any) -> object:
+    try:
+        return {*map(plain_json, items)} if isinstance(items, SETS) else plain_json([*items])
+    except (TypeError, ValueError):  # only their model can write them
+        return repr(items)
 
 
 def _is_collection(value: object) -> bool:
@@ -227,10 +218,3 @@ def _is_collection(value: object) -> bool:
 
 def _without_root(value: Any) -> Any:
     return _without_root(value.root) if is_root_model(value) else value
-
-
-def _add(target: Any, key: Any, unknown: object) -> None:
-    if isinstance(target, list):
-        target.append(unknown)
-    else:
-        target[key] = unknown

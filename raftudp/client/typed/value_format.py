@@ -1,7 +1,7 @@
 """Converts the values of one type to bytes and back.
 
-A value reads back equal, or it is refused. raftudp/docs/reference/typed-values.md lists the
-conversions that count as equal.
+A write that would lose data is refused. raftudp/docs/reference/typed-values.md lists the
+differences that are allowed.
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ import math
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import is_dataclass
+from decimal import Decimal
 from functools import lru_cache
-from inspect import isabstract
 from typing import Any, Final
 
 import msgspec
@@ -21,15 +21,13 @@ from msgspec import inspect
 from raftudp.client.calls import in_bytes
 from raftudp.client.typed.class_fields import (
     ABSENT,
-    SEQUENCES,
-    SETS,
     fields_of,
     is_model,
     is_root_model,
     parts_of,
     places_in_json,
 )
-from raftudp.client.typed.declared_types import PathStep, declared_at
+from raftudp.client.typed.declared_types import PathStep, hints_at
 from raftudp.client.typed.differences import (
     ValueDifference,
     differences,
@@ -48,7 +46,7 @@ class ValueFormat:
     def __init__(self, kind: Any) -> None:
         """Raises InvalidRequest."""
         self.name: Final = kind.__name__ if isinstance(kind, type) else repr(kind)
-        self._kind = kind
+        self.kind = kind
         self._is_text = self._has_complete_equality = False
         if is_model(kind):
             self._from_json = kind.__pydantic_validator__.validate_json
@@ -65,20 +63,21 @@ class ValueFormat:
 
     @property
     def is_json(self) -> bool:
-        return not self._is_text and self._kind is not bytes
+        return not self._is_text and self.kind is not bytes
 
     def read(self, data: bytes) -> Any:
         if self._is_text:
-            return msgspec.convert(data.decode(), self._kind)
-        return data if self._kind is bytes else self._from_json(data)
+            return msgspec.convert(data.decode(), self.kind)
+        return data if self.kind is bytes else self._from_json(data)
 
     def write(self, value: Any) -> bytes:
-        """The bytes from which `read` returns an equal value."""
-        if self._kind is bytes:
+        """The bytes from which `read` returns the value, without a loss of data."""
+        if self.kind is bytes:
             if isinstance(value, str):
                 raise TypeError("it is text. Encode it, or use a view of str")
             return bytes(memoryview(value))
         refusals: list[tuple[float, Exception]] = []
+        adjusted: list[bytes] = []
         # A model may be readable only with the aliases of its fields, or only with their names.
         for model_json in (_by_alias, _by_name if is_model(type(value)) else _as_own_type):
             data = self._bytes_of(value, model_json)
@@ -88,10 +87,24 @@ class ValueFormat:
                 refusals.append((math.inf, error))
                 continue
             if changes and (shorter := _without_defaults(value, data, changes)):
-                data, changes = shorter, self.changes(value, shorter)
+                remaining = self.changes(value, shorter)
+                if len(remaining) < len(changes):
+                    data, changes = shorter, remaining
             if not changes:
                 return data
-            refusals.append((len(changes), ValueError(_explanation(changes[0]))))
+            losses = [one for one in changes if not _is_set_by_class(one)]
+            if not losses:
+                # A class that changes the value at each reading would never return what is stored.
+                copy = self.read(data)
+                again, losses = self._readable(copy, self._bytes_of(copy, model_json))
+                if shorter := _without_defaults(copy, again, losses):
+                    losses = self.changes(copy, shorter)
+            if losses:
+                refusals.append((len(losses), ValueError(_explanation(losses[0]))))
+            else:
+                adjusted.append(data)
+        if adjusted:
+            return adjusted[0]
         raise min(refusals, key=lambda refusal: refusal[0])[1]
 
     def _readable(self, value: Any, data: bytes) -> tuple[bytes, list[ValueDifference]]:
@@ -121,19 +134,13 @@ class ValueFormat:
             return False
         if read is None and isinstance(written, float) and not math.isfinite(written):
             return not any(is_model(type(step.owner)) for step in path)
-        declared = declared_at(self._kind, path)
-        if isinstance(written, SEQUENCES + SETS) and isinstance(read, SEQUENCES + SETS):
-            # Such as a tuple for a `Sequence`. The items are compared separately.
-            return any(
-                kind is Any or (isabstract(kind) and isinstance(written, kind)) for kind in declared
-            )
-        return Any in declared and _is_plain_json_of(
+        return Any in hints_at(self.kind, path) and _is_plain_json_of(
             written, read, is_key=bool(path) and path[-1].is_key
         )
 
     def _bytes_of(self, value: Any, model_json: Callable[[Any], msgspec.Raw]) -> bytes:
         if self._is_text:
-            return in_bytes(msgspec.to_builtins(msgspec.convert(value, self._kind)))
+            return in_bytes(msgspec.to_builtins(msgspec.convert(value, self.kind)))
         try:
             if is_model(type(value)):
                 return bytes(model_json(value))
@@ -145,6 +152,33 @@ class ValueFormat:
 def parse_exactly(data: bytes) -> Any:
     """Parsed JSON that `msgspec.json.encode` writes again with all digits of its numbers."""
     return json.loads(data, parse_float=msgspec.Raw, parse_constant=msgspec.Raw)
+
+
+def plain_json(value: object) -> bytes:
+    """The JSON of a value, without any check. Raises TypeError and ValueError."""
+    return msgspec.json.encode(value, enc_hook=_by_alias)
+
+
+def _is_set_by_class(difference: ValueDifference) -> bool:
+    """Whether `__post_init__`, a validator or a serializer has made this difference."""
+    path, written, read = difference
+    if read is ABSENT or hasattr(written, "get_secret_value"):
+        return False
+    for owner, name, _ in path:
+        is_private = hasattr(owner, "__attrs_attrs__") and name.startswith("_")
+        if is_private or name not in getattr(owner, "model_fields_set", [name]):
+            return False  # the reader has not got this field
+    hooks = ("__post_init__", "__attrs_attrs__", "__pydantic_validator__")
+    if not any(hasattr(step.owner, hook) for step in path for hook in hooks):
+        return False
+    if type(written) is type(read) or written is None or written is ABSENT:
+        return True
+    if isinstance(written, float) and not math.isfinite(written):
+        return False
+    # A sum of no items is an int, and their maximum may be None.
+    numbers = int | float | Decimal
+    are_numbers = isinstance(written, numbers) and isinstance(read, numbers)
+    return read is None or (are_numbers and float(written) != float(read))
 
 
 def _nones(value: Any, path: tuple[PathStep, ...]) -> Iterator[ValueDifference]:
@@ -167,18 +201,22 @@ def _without_defaults(value: Any, data: bytes, changes: list[ValueDifference]) -
     if not any(change.path for change in changes):
         return None
     whole, is_shorter = parse_exactly(data), False
+    known: dict[int, tuple[Any, dict[Any, Any], dict[Any, Any]]] = {}
     for change in changes:
         part, parsed = value, whole
         for step in change.path:
             if is_root_model(part):
                 part = part.root
                 continue
-            if (place := places_in_json(part, parsed).get(step.name)) is None:
+            if id(parsed) not in known:
+                known[id(parsed)] = parsed, places_in_json(part, parsed), dict(parts_of(part) or ())
+            _, places, parts = known[id(parsed)]
+            if (place := places.get(step.name)) is None:
                 break
             field = (fields_of(part) or {}).get(step.name)
-            part = dict(parts_of(part) or ())[step.name]
+            part = parts[step.name]
             if field and isinstance(parsed, dict) and not differences(part, field.default):
-                del parsed[place]
+                del parsed[place], places[step.name]
                 is_shorter = True
                 break
             parsed = parsed[place]

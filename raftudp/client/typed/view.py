@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
 from typing import Any, Generic, TypeVar, overload
 
 from raftudp.client import methods
 from raftudp.client.calls import LeaseOrId
 from raftudp.client.client_base import ClientBase, awaited
 from raftudp.client.coroutines import run_blocking
+from raftudp.client.deletion import DELETE, Deletion
 from raftudp.client.results import Deleted, Written
 from raftudp.client.typed.typed_keys import TypedKeys
 from raftudp.client.typed.typed_mirror import TypedForm, TypedMirror
@@ -49,12 +49,16 @@ class ViewCalls(Generic[T]):
     async def _update(
         self,
         key: str,
-        function: Callable[[T | None], T | None],
+        function: Callable[[T | None], T | Deletion | None],
         keep_lease: bool,
         timeout: float | None,
     ) -> T | None:
         keys, full = self._keys, self._keys.full(key)
-        change = partial(keys.updated, full, function=function)
+
+        def change(data: bytes | None) -> bytes | Deletion:
+            new = keys.updated(full, data, function)
+            return DELETE if new is None else new
+
         item = await methods.update(
             self._client, full, change, keep_lease=keep_lease, timeout=timeout
         )
@@ -110,15 +114,15 @@ class TypedView(ViewCalls[T]):
     def update(
         self,
         key: str,
-        function: Callable[[T | None], T | None],
+        function: Callable[[T | None], T | Deletion | None],
         *,
         keep_lease: bool = False,
         timeout: float | None = None,
     ) -> T | None:
         """Replace the value by `function(value)`, and return it. See `Client.update`.
 
-        Stored fields that the type does not know are kept. None deletes the key, but raises
-        `InvalidValue` if `function` has changed the value in place.
+        Stored fields that the type does not know are kept, except in a changed copy of an item of
+        a list or set.
         """
         return run_blocking(self._update, key, function, keep_lease, timeout)
 

@@ -16,15 +16,18 @@ import pytest
 from pydantic import BaseModel, Field, SecretStr
 
 from raftudp import (
+    DELETE,
     AsyncClient,
     Client,
     ClientError,
+    Deletion,
     InvalidRequest,
     InvalidValue,
     LeaseNotFound,
     LockHeld,
 )
 from tests.suites.features.both_clients import following
+from tests.suites.features.tried import tries
 from tests.suites.integration.replicas import (
     TIMEOUT_S,
     RealCluster,
@@ -141,16 +144,19 @@ def test_a_queue_refuses_a_job_that_would_change(client: Any, other: Client, don
     assert not other.list()
 
 
-def test_update_does_not_delete_a_changed_value(client: Any, other: Client, done: Any) -> None:
-    def visit(user: User) -> None:
-        user.visits += 1
-
-    users = client.view("users/", User)
-    done(users.put("ada", User("Ada")))
-    with pytest.raises(InvalidValue, match="Return the changed value"):
-        done(users.update("ada", visit))
-    assert done(users.get("ada")) == User("Ada")
-    assert done(users.update("ada", lambda _: None)) is None and not other.list()
+@tries("DELETE", "Deletion")
+def test_none_deletes_with_a_warning(client: Any, other: Client, done: Any) -> None:
+    assert isinstance(DELETE, Deletion)
+    for keys in (client, client.view("", int)):
+        other.put("a", "1")
+        with pytest.raises(FutureWarning):  # warnings are errors here
+            done(keys.update("a", lambda _: None))
+        with pytest.warns(FutureWarning, match="raftudp.DELETE") as warned:
+            assert done(keys.update("a", lambda _: None)) is None and not other.list()
+        assert [one.filename for one in warned] == [__file__]
+        assert done(keys.update("a", lambda _: None)) is None
+        other.put("a", "1")
+        assert done(keys.update("a", lambda _: DELETE)) is None and not other.list()
 
 
 def test_update_keeps_unknown_fields(client: Any, other: Client, done: Any) -> None:
@@ -280,6 +286,7 @@ def test_a_lock_has_acquire_and_release(client: Any, other: Client, done: Any) -
 
 FORKING = """
 import os, sys
+from tests.suites.features.tried import tries
 from raftudp import Client, JobLost
 
 client = Client(sys.argv[1], key_file=sys.argv[2], timeout=60)

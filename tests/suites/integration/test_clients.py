@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 
 from raftudp import (
+    DELETE,
     AsyncClient,
     Client,
     ClientError,
@@ -170,7 +171,7 @@ def test_updates_of_many_threads_are_all_counted(
     assert sorted(int(item.value) for item in items if item) == list(range(1, 41))
     before = client.get("n")
     assert client.update("n", lambda value: value) == before == client.get("n")
-    assert client.update("n", lambda _: None) is None
+    assert client.update("n", lambda _: DELETE) is None
     assert client.get("n") is None
     client.put("n", "1")
 
@@ -506,7 +507,7 @@ def test_an_async_client_writes_and_reads(servers: ScriptedServers) -> None:
             assert await client.transact({"k2": "2"}, {"k3": "x"}, ["k2"])
             updated = await client.update("k3", lambda value: (value or b"") + b"y")
             assert updated and updated.value == b"xy"
-            assert await client.update("k3", lambda _: None) is None
+            assert await client.update("k3", lambda _: DELETE) is None
             assert len(await client.status()) == 3
             await client.stop("ss-1")
             assert (await client.store("ss-0", "k2")).name == "ss-0"

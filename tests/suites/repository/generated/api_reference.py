@@ -31,7 +31,8 @@ This page is made from the docstrings, by `python -m tests.suites.repository.gen
 """
 SECTIONS = {
     "Clients": "Client",
-    "Results": "Item Items Written Deleted Swapped Transacted PrefixDeleted Renewed Listing",
+    "Results": "Item Items Written Deleted Swapped Transacted PrefixDeleted Renewed Listing"
+    " Deletion",
     "Typed values": "TypedView TypedMirror TypedWatch TypedChange",
     "Queues": "JobQueue Job JobCounts JobFailure",
     "Locks": "Lock Held Holder",
@@ -199,7 +200,7 @@ def described(kind: type) -> Iterator[str]:
 
 def page() -> str:
     """The whole text."""
-    left = {*raftudp.__all__} - {"__version__", *NOT_DESCRIBED}
+    left = {*raftudp.__all__} - {"__version__", "DELETE", *NOT_DESCRIBED}
     contents = (f"- [{title}](#{title.lower().replace(' ', '-')})" for title in SECTIONS)
     parts = [markdown(HEAD), "\n".join(contents)]
     for title, text in SECTIONS.items():

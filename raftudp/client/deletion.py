@@ -1,0 +1,34 @@
+"""How the function of `update` deletes its key."""
+
+import inspect
+import warnings
+from collections.abc import Callable
+from enum import Enum
+from functools import partial
+from typing import Final
+
+
+class Deletion(Enum):
+    """The type of `raftudp.DELETE`. The function of `update` returns that to delete the key."""
+
+    DELETE = "DELETE"
+
+
+DELETE: Final = Deletion.DELETE
+
+
+def warn_of_none(function: Callable[..., object]) -> None:
+    """Warn at the user's function. In a task of its own, `update` has no caller on the stack."""
+    text = (
+        "the function of `update` returned None, which deletes the key. Return raftudp.DELETE to"
+        " delete it, or the value to keep it"
+    )
+    while isinstance(function, partial):
+        function = function.func
+    for one in (inspect.unwrap(getattr(function, "__func__", function)), type(function).__call__):
+        if inspect.isfunction(one):
+            file, line = one.__code__.co_filename, one.__code__.co_firstlineno
+            shown = one.__globals__.setdefault("__warningregistry__", {})
+            warnings.warn_explicit(text, FutureWarning, file, line, one.__module__ or file, shown)
+            return
+    warnings.warn(text, FutureWarning, stacklevel=2)  # a built-in function has no source

@@ -1,0 +1,86 @@
+"""Finds the JSON of each item of a collection.
+
+Positions don't tell: a set has none, and a class may sort or filter a list. So the array is read
+again without the class that owns it, and equal items belong together.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import lru_cache
+from types import GenericAlias
+from typing import Any, get_args, get_origin
+
+import msgspec
+
+from raftudp.client.typed.class_fields import contents_of, is_model
+from raftudp.client.typed.declared_types import PathStep, hints_at
+from raftudp.client.typed.differences import differences
+from raftudp.client.typed.value_format import ValueFormat, plain_json
+
+
+def places_read(kind: Any, path: tuple[PathStep, ...], items: Any, array: Any) -> dict[int, int]:
+    """For the index of each item, the index in `array` from which it was read, if that is known."""
+    data = msgspec.json.encode(array)
+    for read in _readers(kind, path):
+        with suppress(Exception):  # a user's validator can raise any error
+            copies = dict(enumerate(read(data)))
+            places = _equal(dict(enumerate(items)), copies, frozenset())
+            if len(places) < len(items):
+                # A random default is not from the JSON. It differs between two readings.
+                random = frozenset(
+                    (type(step.owner), step.name)
+                    for one in differences([*copies.values()], [*read(data)])
+                    for step in one.path[-1:]
+                )
+                for place in places.values():
+                    del copies[place]
+                left = {index: item for index, item in enumerate(items) if index not in places}
+                places |= _equal(left, copies, random)
+            if places:
+                return places
+    return {}
+
+
+def places_written(kind: Any, path: tuple[PathStep, ...], items: Any, array: Any) -> dict[int, int]:
+    """The same for the index to which it was written. Only a model's serializer can move it."""
+    if not any(is_model(type(step.owner)) for step in path):
+        return {index: index for index in range(len(items))}
+    with suppress(TypeError, ValueError):
+        alone = dict(enumerate(map(plain_json, items)))
+        places = _equal(alone, dict(enumerate(map(plain_json, array))), frozenset())
+        if len(places) == len(items):
+            return places
+    return places_read(kind, path, items, array)
+
+
+def _equal(
+    items: dict[int, Any], copies: dict[int, Any], ignored: frozenset[Any]
+) -> dict[int, int]:
+    free = defaultdict(list)
+    for place, copy in reversed(copies.items()):
+        free[contents_of(copy, ignored)].append(place)
+    return {
+        index: equal.pop()
+        for index, item in items.items()
+        if (equal := free.get(contents_of(item, ignored)))
+    }
+
+
+def _readers(kind: Any, path: tuple[PathStep, ...]) -> Iterator[Callable[[bytes], Any]]:
+    is_in_model = any(is_model(type(step.owner)) for step in path)
+    with suppress(Exception):  # a type that only its owner can read
+        for hint in hints_at(kind, path):
+            if arguments := get_args(hint):
+                ordered = hint if get_origin(hint) is tuple else GenericAlias(list, arguments[:1])
+                yield _reader(ordered, is_in_model=is_in_model)
+
+
+@lru_cache(maxsize=1024)
+def _reader(kind: Any, *, is_in_model: bool) -> Any:
+    if is_in_model:
+        return sys.modules["pydantic"].TypeAdapter(kind).validate_json
+    return ValueFormat(kind).read
