@@ -132,6 +132,6 @@ class Termination(SigtermHandler):
             with suppress(queue.Empty):
                 self._ended.get(timeout=EARLIER_HANDLER_S)
                 return
+            self._signals = StopSignals()  # the next one is no copy
             if signal.getsignal(signal.SIGTERM) is self:  # handlers run in the main thread only
-                self._signals = StopSignals()  # this one is no copy
                 signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)

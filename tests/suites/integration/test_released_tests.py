@@ -38,8 +38,63 @@ FILES = {
 """By folder. The other files test internal parts or replicas, or mostly wait for timeouts."""
 MOVED: dict[str, dict[str, str]] = {}
 """By release: replacements in the old tests, for internal names that were moved or deleted."""
-EXCEPTIONS: dict[str, dict[str, str]] = {}
+EXCEPTIONS: dict[str, dict[str, str]] = {
+    "0.10.0": {
+        "client/test_typed_updates.py"
+        "::test_a_changed_copy_of_an_item_has_the_fields_of_its_position": (
+            "expects that items are matched by position or similarity"
+        ),
+        "client/test_typed_updates.py::test_an_item_of_unclear_origin_is_refused": (
+            "expects that items are matched by position or similarity"
+        ),
+        "client/test_typed_updates.py::test_a_new_item_does_not_get_the_fields_of_a_removed_one": (
+            "expects that items are matched by position or similarity"
+        ),
+        "client/test_typed_updates.py::test_the_default_of_a_factory_relates_no_items": (
+            "expects that items are matched by position or similarity"
+        ),
+        "client/test_typed_updates.py::test_none_deletes_only_an_unchanged_value": (
+            "expects that None is refused after a change in place"
+        ),
+        "client/test_typed_updates.py::test_a_change_of_a_private_attribute_does_not_delete": (
+            "expects that None is refused after a change in place"
+        ),
+        "suites/features/test_typed_values.py::test_update_does_not_delete_a_changed_value": (
+            "expects that None is refused after a change in place"
+        ),
+        "client/test_typed_writes.py::test_any_value_reads_back_equal_or_is_refused": (
+            "expects that a tuple for a list is refused"
+        ),
+        "suites/real_time/client/test_shared_lock_objects.py"
+        "::test_a_thread_without_the_lock_releases_nothing": (
+            "a thread whose `acquire` has returned False may release"
+        ),
+        "suites/real_time/client/test_shared_lock_objects.py"
+        "::test_a_thread_without_the_lock_gets_no_token": (
+            "a thread whose `acquire` has returned False may read `held`"
+        ),
+        "suites/real_time/client/test_shared_lock_objects.py"
+        "::test_a_second_acquire_of_the_holder_releases_nothing": (
+            "a second `acquire` in one thread waits"
+        ),
+        "suites/features/test_queues.py::test_a_job_in_a_thread_keeps_its_claim": (
+            "a cancellation does not wait for `to_thread`"
+        ),
+        "client/test_imports.py::test_a_client_loads_no_slow_module": (
+            "expects imports on first use"
+        ),
+        "suites/integration/test_one_program.py::test_a_read_loads_only_what_it_needs": (
+            "expects imports on first use"
+        ),
+        "suites/integration/test_forks.py"
+        "::test_a_fork_while_another_thread_imports_for_its_first_call": (
+            "expects imports on first use"
+        ),
+    }
+}
 """By release: the tests that are not run (`client/test_x.py::test_y`), each with its reason."""
+NEW_WARNINGS = {"0.10.0": ["the function of `update` returned None"]}
+"""By release: how the warnings begin that its tests would take for errors."""
 RETRIES = 2
 """For all tests together. Nobody can repair a released test that fails by chance."""
 
@@ -59,7 +114,7 @@ def prepare(release: str, directory: Path) -> None:
 
 def selection(release: str, directory: Path) -> list[str]:
     """The arguments for pytest."""
-    arguments: list[str] = []
+    arguments = [f"-Wignore:{text}" for text in NEW_WARNINGS.get(release, ())]
     for folder, names in FILES.items():
         for name in names.split():
             paths = sorted(directory.glob(f"tests/{folder}/test_{name}.py"))
