@@ -7,6 +7,7 @@ import threading
 from collections.abc import Awaitable, Callable, Mapping
 from contextvars import ContextVar
 from functools import partial
+from itertools import count
 from math import inf
 from typing import TYPE_CHECKING, Final, Generic, TypeAlias, TypeVar
 from weakref import ref
@@ -54,13 +55,14 @@ STILL_INSIDE: Final = (
     " a block when `held.lost` is set"
 )
 _FAILED_LOCK: Final = "_raftudp_failed_lock"
-"""An attribute of the errors of `acquire`."""
+"""An attribute of the errors of `acquire`: `AcquireCall.order` by the ID of the lock object."""
 HeldT = TypeVar("HeldT", "Held", "AsyncHeld")
 KeeperT = TypeVar("KeeperT", bound=Keeper)
 LockUser: TypeAlias = tuple[int, object]
 """A `fork_count` with the thread or task of a block, or with a call of `acquire`."""
 _LATEST_ACQUIRE: Final[ContextVar[AcquireCall | None]] = ContextVar("acquire", default=None)
 """It is not kept by thread, because a thread of a pool has many callers."""
+_ORDER: Final = count()
 
 
 class NothingToRelease(ClientError, RuntimeError):
@@ -276,6 +278,8 @@ class AcquireCall:
         self.holder = ref(holder) if holder else None
         """The job that had the lock instead. None after the call has returned."""
         self.has_ended: Callable[[], bool] = lambda: True
+        self.order = next(_ORDER)
+        """When it began, or when it raised its error."""
 
 
 class LockObject(NotCopied, Generic[KeeperT, HeldT]):
@@ -368,8 +372,9 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
             is_taken = await self._try(partial(enter, (fork_count(), call)), blocking, timeout)
         except BaseException as error:
             call.holder = ref(job) if (job := self._running_job) else None
+            call.order = next(_ORDER)
             # It may be raised again in another thread or task, which then calls `release`.
-            vars(error)[_FAILED_LOCK] = id(self)
+            vars(error)[_FAILED_LOCK] = {id(self): call.order}
             raise
         call.holder = None
         return is_taken
@@ -409,8 +414,13 @@ class LockObject(NotCopied, Generic[KeeperT, HeldT]):
 
     def _is_from_acquire(self, error: BaseException | None) -> bool:
         """`asyncio.wait_for` raises TimeoutError from the cancellation."""
-        errors = (error, error.__cause__) if error else ()
-        return any(getattr(one, _FAILED_LOCK, None) == id(self) for one in errors)
+        own, (_, holder) = _LATEST_ACQUIRE.get(), self._inside.get(fork_count(), (0, None))
+        for one in (error, error.__cause__) if error else ():
+            if (order := getattr(one, _FAILED_LOCK, {}).get(id(self))) is not None:
+                # After an error in a pool thread, the caller may have tried again there.
+                may_be_retry = isinstance(holder, AcquireCall) and holder.order > order
+                return not may_be_retry or (own is not None and own.order == order)
+        return False
 
     def _add(self, who: LockUser, job: LockJob[KeeperT, HeldT]) -> None:
         """Called when a thread or task enters a block."""

@@ -137,6 +137,32 @@ def test_the_error_of_acquire_may_come_from_another_thread(servers: ScriptedServ
         lock.release()
 
 
+def test_a_retry_in_the_except_block_is_released(servers: ScriptedServers) -> None:
+    with Client(servers.addresses, key=KEY) as client, ThreadPoolExecutor(1) as pool:
+        lock = client.lock("n", ttl=TTL_S, wait=False)
+        lock.acquire()
+        try:
+            pool.submit(lock.acquire).result()
+        except LockHeld:
+            lock.release()
+            assert pool.submit(lock.acquire).result()
+            lock.release()
+        assert not taken(servers)
+
+
+def test_a_failed_caller_does_not_release_a_later_holder(servers: ScriptedServers) -> None:
+    with Client(servers.addresses, key=KEY) as client, ThreadPoolExecutor(1) as pool:
+        lock = client.lock("n", ttl=TTL_S, wait=False)
+        try:
+            with client.lock("n", ttl=TTL_S):
+                lock.acquire()
+        except LockHeld:
+            assert pool.submit(lock.acquire).result()
+            lock.release()
+        assert taken(servers)
+        pool.submit(lock.release).result()
+
+
 async def take(lock: AsyncLock) -> None:
     await lock.acquire(timeout=-1)
 
