@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import atexit
 import errno
 import faulthandler
 import gc
@@ -267,6 +268,8 @@ def _handle_signals(
     # person's Ctrl-C: a second one stops at once.
     signal.signal(signal.SIGTERM, lambda *_: loop.request_stop(is_urgent=False))
     signal.signal(signal.SIGINT, StopSignals().handler(loop.request_stop))
+    for number in (signal.SIGTERM, signal.SIGINT):  # Python removes the handlers while it exits
+        atexit.register(signal.signal, number, signal.SIG_IGN)
     signal.signal(signal.SIGHUP, lambda *_: loop.request_periodic_tasks())
     # Elsewhere the signal has other causes. It must not end a pod that has the last copy, or end a
     # service with the exit status 0, after which systemd does not start it again.
