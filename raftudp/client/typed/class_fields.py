@@ -120,6 +120,14 @@ def is_root_model(value: object) -> bool:
 
 
 @lru_cache(maxsize=1024)
+def known_keys(kind: Any) -> set[str]:
+    """The keys that a class of records declares for its JSON."""
+    keys = {key for field in (_class_fields(kind) or {}).values() for key in field.keys}
+    tag = issubclass(kind, msgspec.Struct) and kind.__struct_config__.tag_field
+    return keys | {tag} if tag else keys
+
+
+@lru_cache(maxsize=1024)
 def _class_fields(kind: Any) -> dict[str, RecordField] | None:
     if is_model(kind):
         declared = getattr(kind, "__pydantic_fields__", None) or getattr(kind, "model_fields", {})

@@ -21,6 +21,7 @@ from raftudp.client.typed.class_fields import (
     extras_of,
     fields_of,
     is_root_model,
+    known_keys,
     parts_of,
     places_in_json,
 )
@@ -99,7 +100,7 @@ class UnknownFields:
     def _collect(self, value: Any, parsed: Any, path: tuple[PathStep, ...]) -> _OldPart | None:
         if is_root_model(value):
             return self._collect(value.root, parsed, (*path, PathStep(value, "root")))
-        if not isinstance(parsed, _NESTED) or (listed := parts_of(value)) is None:
+        if (nested := _nested_parts(value, parsed)) is None:
             return None
         old = self._by_identity[id(value)] = _OldPart(value, parsed, {}, {}, has_unknown=False)
         places: dict[Any, Any] = {}
@@ -108,12 +109,10 @@ class UnknownFields:
             if any(isinstance(one, _NESTED) for one in parsed):
                 places = places_read(self._form.kind, path, value, parsed)
         else:
-            places = places_in_json(value, parsed)
-            old.unknown = _unknown(value, parsed, places)
+            places = places_in_json(value, parsed) if nested else {}
+            old.unknown = _unknown(value, parsed)
             old.has_unknown = bool(old.unknown)
-        for name, part in listed:
-            if type(part) in SCALARS:
-                continue
+        for name, part in nested:
             if name not in places:
                 old.has_unknown |= old.items is not None and fields_of(part) is not None
             elif inner := self._collect(part, parsed[places[name]], (*path, PathStep(value, name))):
@@ -127,10 +126,9 @@ class UnknownFields:
         """Find the additions to `parsed`, and put the unchanged collections into it."""
         while is_root_model(value):
             value, path = value.root, (*path, PathStep(value, "root"))
-        if not isinstance(parsed, _NESTED) or (listed := parts_of(value)) is None:
+        if (nested := _nested_parts(value, parsed)) is None:
             return
         old = self._by_identity.get(id(value), old)  # an object keeps its fields if it moves
-        nested = [one for one in listed if type(one[1]) not in SCALARS]
         inner = {}
         if isinstance(parsed, list) and _is_collection(value):
             if old and old.items is not None:
@@ -186,22 +184,26 @@ class UnknownFields:
         return found
 
 
-def _unknown(value: Any, parsed: Any, places: dict[Any, Any]) -> dict[Any, Any]:
-    fields = fields_of(value)
-    if isinstance(parsed, list):
-        is_struct = isinstance(value, msgspec.Struct)
-        return (
-            dict([*enumerate(parsed)][max(places.values(), default=-1) + 1 :]) if is_struct else {}
-        )
-    if fields is not None:
-        known = {key for field in fields.values() for key in field.keys} | extras_of(value).keys()
-        if isinstance(value, msgspec.Struct):
-            known.add(value.__struct_config__.tag_field or "")
-    elif isinstance(value, dict) and len(places) == len(value):  # a TypedDict omits unknown keys
-        known = {*places.values()}
-    else:
-        return {}
-    return {key: unknown for key, unknown in parsed.items() if key not in known}
+def _nested_parts(value: Any, parsed: Any) -> list[tuple[Any, Any]] | None:
+    """The parts that may have unknown fields. None if the value is no record or collection."""
+    if type(parsed) is dict and fields_of(value) and SCALARS.issuperset(map(type, parsed.values())):
+        return []  # the usual item needs no list of its parts
+    if not isinstance(parsed, _NESTED) or (parts := parts_of(value)) is None:
+        return None
+    return [one for one in parts if type(one[1]) not in SCALARS]
+
+
+def _unknown(value: Any, parsed: Any) -> dict[Any, Any]:
+    if isinstance(parsed, dict) and fields_of(value) is not None:
+        kind: type = type(value)
+        known, extras = known_keys(kind), extras_of(value)
+        return {key: one for key, one in parsed.items() if key not in known and key not in extras}
+    places = {*places_in_json(value, parsed).values()}
+    if isinstance(value, msgspec.Struct):
+        return dict([*enumerate(parsed)][max(places, default=-1) + 1 :])
+    if isinstance(value, dict) and isinstance(parsed, dict) and len(places) == len(value):
+        return {key: one for key, one in parsed.items() if key not in places}  # of a TypedDict
+    return {}
 
 
 def _written(items: Any) -> object:
