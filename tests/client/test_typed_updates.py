@@ -181,3 +181,28 @@ def test_the_cost_is_linear() -> None:
         return len(events)
 
     assert calls(200) < 5 * calls(50)
+
+
+def test_a_serializer_that_sorts_and_rounds_loses_no_field() -> None:
+    class Offer(pydantic.BaseModel):
+        name: str
+        price: float = 0.0
+
+        @pydantic.field_serializer("price")
+        def rounded(self, price: float) -> float:
+            return round(price, 1)
+
+    class Shop(pydantic.BaseModel):
+        offers: list[Offer]
+
+        @pydantic.field_serializer("offers")
+        def in_order(self, offers: list[Offer]) -> list[Offer]:
+            return sorted(offers, key=lambda offer: offer.name)
+
+    def change(shop: Shop) -> Shop:
+        shop.offers[0].price = 1.23
+        shop.offers.reverse()
+        return shop
+
+    offers = [A | {"price": 1.2}, B | {"price": 0.0}]
+    assert updated(Shop, {"offers": [A, B]}, change) == {"offers": offers}

@@ -13,6 +13,7 @@ from contextlib import suppress
 from dataclasses import is_dataclass
 from decimal import Decimal
 from functools import lru_cache
+from itertools import dropwhile
 from typing import Any, Final
 
 import msgspec
@@ -88,7 +89,7 @@ class ValueFormat:
                 continue
             if changes and (shorter := _without_defaults(value, data, changes)):
                 remaining = self.changes(value, shorter)
-                if len(remaining) < len(changes):
+                if len(remaining) < len(changes) and not any(map(_may_have_moved, remaining)):
                     data, changes = shorter, remaining
             if not changes:
                 return data
@@ -114,7 +115,9 @@ class ValueFormat:
         except ValueError:
             if not (shorter := _without_defaults(value, data, [*_nones(value, ())])):
                 raise
-        return shorter, self.changes(value, shorter)
+            if any(map(_may_have_moved, remaining := self.changes(value, shorter))):
+                raise
+        return shorter, remaining
 
     def changes(self, value: Any, data: bytes) -> list[ValueDifference]:
         """The parts of `value` that a reader of `data` would not get."""
@@ -179,6 +182,12 @@ def _is_set_by_class(difference: ValueDifference) -> bool:
     numbers = int | float | Decimal
     are_numbers = isinstance(written, numbers) and isinstance(read, numbers)
     return read is None or (are_numbers and float(written) != float(read))
+
+
+def _may_have_moved(difference: ValueDifference) -> bool:
+    """A model's serializer may sort items. `_without_defaults` then omits another item's field."""
+    in_model = dropwhile(lambda step: not is_model(type(step.owner)), difference.path)
+    return any(isinstance(step.name, int) for step in in_model)
 
 
 def _nones(value: Any, path: tuple[PathStep, ...]) -> Iterator[ValueDifference]:
