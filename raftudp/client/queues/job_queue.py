@@ -98,7 +98,7 @@ class JobQueue(Generic[T]):
     def stop(self) -> None:
         """Let the calls of `work` of this object return when their running jobs have ended.
 
-        If no call runs, it stops the next one. After that, `work` can be called again. It does not
+        Later calls of `work` of this object log a warning, and return at once. It does not
         wait, and any thread, a job or a signal handler can call it.
         """
         self._stop.stop()

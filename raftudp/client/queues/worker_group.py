@@ -92,13 +92,14 @@ class QueueStop:
     def add(self, group: WorkerGroup) -> None:
         self._groups.add(group)
         if self._is_stopped:  # the signal may have come just before this call
-            _LOG.warning("this call of `work` runs no job, because `stop` was called before it")
+            _LOG.warning(
+                "`work` runs no job, because `stop` was called on this queue object. To work"
+                " again, get a new object from `client.queue`"
+            )
             group.stop()
 
     def remove(self, group: WorkerGroup) -> None:
         self._groups.discard(group)
-        if not self._groups:
-            self._is_stopped = False
 
     def stop(self) -> None:
         self._is_stopped = True

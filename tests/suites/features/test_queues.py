@@ -188,7 +188,7 @@ def test_an_old_version_does_not_wait_for_another_old_one(other: Client) -> None
 @pytest.mark.every_python
 @tries(JobQueue="stop")
 def test_jobs_run_at_the_same_time_and_a_stop_lets_them_finish(
-    client: Any, other: Client, done: Any
+    client: Any, other: Client, done: Any, caplog: pytest.LogCaptureFixture
 ) -> None:
     queue, together = client.queue("q/", int, ttl=LONG_S), threading.Barrier(4, timeout=TIMEOUT_S)
 
@@ -207,10 +207,7 @@ def test_jobs_run_at_the_same_time_and_a_stop_lets_them_finish(
     early.stop()  # a signal can come just before the call
     done(drain(early, print))
     assert done(queue.counts()) == (2, 0, 0)
-    for stopped in (early, queue):  # as in a lifespan that runs twice
-        done(stopped.put(1))
-        done(drain(stopped, print))
-        assert done(queue.counts()) == (0, 0, 0)
+    assert "get a new object from `client.queue`" in caplog.text
 
 
 def test_a_closed_client_keeps_the_claim_of_a_running_job(
