@@ -27,5 +27,9 @@ KEPT_LEASES: Final = 8
 """A restore can keep the living leases with their keys, and the keys of some prefixes."""
 COUNTERS: Final = 9
 """The command `Increment`. It never raises the level, because the client can do without it."""
-LEVEL_SUPPORTED: Final = COUNTERS
+LASTING_TIMES: Final = 10
+"""Long times to live outlast a leader, and the time of a counter belongs to its key. No command of
+a client needs this level.
+"""
+LEVEL_SUPPORTED: Final = LASTING_TIMES
 """The highest level that this version can read."""

@@ -9,7 +9,7 @@ from raftudp.common.compat.limits import (
     KEY_BYTES_OLD,
     VALUE_BYTES_OLD,
 )
-from raftudp.feature_level import RESTORES
+from raftudp.feature_level import LASTING_TIMES, RESTORES
 from raftudp.limits import COMMAND_BYTES_MAXIMUM, KEY_BYTES_MAXIMUM, VALUE_BYTES_MAXIMUM
 
 COMMAND_PART_BYTES_MAXIMUM: Final = ENTRY_DATA_BYTES_MAXIMUM
@@ -25,6 +25,8 @@ class StateFormat(NamedTuple):
     has_advances: bool = True
     """Without them, that record has four numbers."""
     has_restores: bool = True
+    has_clock: bool = True
+    """The log's clock, and times to live with all their fields."""
     key_bytes_maximum: int = KEY_BYTES_MAXIMUM
     value_bytes_maximum: int = VALUE_BYTES_MAXIMUM
     command_bytes_maximum: int = COMMAND_BYTES_MAXIMUM
@@ -33,6 +35,6 @@ class StateFormat(NamedTuple):
 def format_at(level: int) -> StateFormat:
     """The format at a feature level."""
     if level >= ONE_REVISION:
-        return StateFormat(has_restores=level >= RESTORES)
+        return StateFormat(has_restores=level >= RESTORES, has_clock=level >= LASTING_TIMES)
     limits = KEY_BYTES_OLD, VALUE_BYTES_OLD, COMMAND_BYTES_OLD
-    return StateFormat(level >= TIMES_TO_LIVE, level >= KEYSPACE, False, False, *limits)
+    return StateFormat(level >= TIMES_TO_LIVE, level >= KEYSPACE, False, False, False, *limits)

@@ -8,7 +8,9 @@ from raftudp.core.store.keys.commands import (
     AdvanceEpoch,
     ExpireLease,
     KeyspaceOperation,
+    LogRenewal,
     PlainPut,
+    Tick,
     Txn,
     declared_fields,
 )
@@ -156,7 +158,15 @@ Operation: TypeAlias = (
 )
 TTL_OPERATIONS: Final = (PutWithTtl, RenewTtl, ExpireKey)
 MACHINE_OPERATIONS: Final = (Call, UseMachine, CompareMachines, RestoreMachine)
-OF_LEADERS: Final = (ExpireKey, UseMachine, CompareMachines, ExpireLease, AdvanceEpoch)
+OF_LEADERS: Final = (
+    ExpireKey,
+    UseMachine,
+    CompareMachines,
+    ExpireLease,
+    AdvanceEpoch,
+    LogRenewal,
+    Tick,
+)
 """Operations that a leader appends by itself. No client can request them."""
 BRANCH_PART_WORK: Final = 3
 _LEVELS: Final[dict[type[Operation], int]] = {

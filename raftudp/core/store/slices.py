@@ -5,7 +5,7 @@ or a backup is a sequence of slices. Between two slices, the replica can serve i
 
 Slices come in this order: all sessions by last use, a user's own state machine with the results of
 its commands, all keys in order, the times to live of keys, leases, a pending restore with
-its blocks, revisions, then the parts of an incomplete large command.
+its blocks, the log's clock, revisions, then the parts of an incomplete large command.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from raftudp.core.store.restores.commands import BeginRestore, RestoreBlock
 
 __all__ = [
     "CallResultsSlice",
+    "ClockSlice",
     "FrozenSession",
     "LeasesSlice",
     "MachineSlice",
@@ -65,6 +66,13 @@ class RestoreSlice(NamedTuple):
     revoked: Sequence[bytes]
 
 
+class ClockSlice(NamedTuple):
+    """The fields of `LogClock`. There is no such slice before the first tick."""
+
+    reading_us: int
+    recovered_us: int
+
+
 class RevisionsSlice(NamedTuple):
     """How log indexes become revisions. Only from feature level 5 on."""
 
@@ -91,6 +99,7 @@ Slice: TypeAlias = (
     | LeasesSlice
     | RestoreSlice
     | RestoreBlock
+    | ClockSlice
     | RevisionsSlice
     | PartsSlice
 )

@@ -16,6 +16,7 @@ from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
 from raftudp.core.store.restores.commands import RestoreBlock
 from raftudp.core.store.slices import (
     CallResultsSlice,
+    ClockSlice,
     FrozenSession,
     LeasesSlice,
     MachineSlice,
@@ -64,6 +65,8 @@ class StateDigest:
                 self._ttls.update(b"".join(_framed(*chain(*zip(keys, records, strict=True)))))
             case LeasesSlice(names, records):
                 self._keyspace.update(b"".join(_framed(*chain(*zip(names, records, strict=True)))))
+            case ClockSlice():
+                self._keyspace.update(b"".join(_framed(*content)))
             case RevisionsSlice(revisions, changed_at):
                 self._keyspace.update(b"".join(_framed(*revisions.numbers(), changed_at)))
             case RestoreSlice(begin, begun_at, is_closed, revoked):

@@ -61,6 +61,7 @@ from raftudp.core.store.sessions import Sessions
 from raftudp.core.store.short_commands import is_short
 from raftudp.core.store.slices import (
     CallResultsSlice,
+    ClockSlice,
     LeasesSlice,
     MachineSlice,
     PartsSlice,
@@ -74,7 +75,7 @@ from raftudp.core.store.user_machine.own_machine import OwnMachine
 from raftudp.core.store.user_machine.runner import MachineOutOfMemory, MachineRunner
 from raftudp.core.store.work import CHANGE_WORK, STEP_WORK, Stepwise, finish, work_of
 from raftudp.errors import DecodeError
-from raftudp.feature_level import SERVING_LEVEL
+from raftudp.feature_level import LASTING_TIMES, SERVING_LEVEL
 from raftudp.limits import (
     COMMAND_BYTES_MAXIMUM,
     KEY_MEMORY_BYTES,
@@ -264,6 +265,7 @@ class ReplicatedState:
         self._parts = CommandParts()
         raise_level(self.store, index, self.level, level)
         self.level = max(self.level, level)
+        self.store.has_windows = self.level >= LASTING_TIMES
 
     @property
     def revision(self) -> int:
@@ -394,8 +396,8 @@ class ReplicatedState:
         digest.add(self.store.all_records())
         digest.add(self.ttls.all_records())
         digest.add(LeasesSlice(*self.store.leases.times.all_records()[1:]))
-        for pending in self._restore_slices():
-            digest.add(pending)
+        for later in (*self._restore_slices(), *self._clock_slices()):
+            digest.add(later)
         digest.add(RevisionsSlice(self.store.revisions, self.store.changed_at))
         digest.add(self._parts_slice())
         return digest.finish(self.last_applied, self.level)
@@ -406,8 +408,8 @@ class ReplicatedState:
         There can be only one freeze at a time. Until it is released, the first change to a key or
         session that was not read yet copies its old state.
 
-        `only_data` is for backups. It leaves out a pending restore and the sessions, which may have
-        outcomes that the previous release does not know.
+        `only_data` is for backups. It leaves out what old clients can't read: a pending restore,
+        the sessions and the log's clock.
         """
         assert not self.is_applying, "the state is between two indexes"
         return FrozenState(
@@ -415,8 +417,8 @@ class ReplicatedState:
             self._sessions,
             iter(self.own_machine.slices()) if only_data else self._machine_slices(),
             self._parts_slice(),
-            () if only_data else self._restore_slices(),
-            with_sessions=not only_data,
+            () if only_data else (*self._restore_slices(), *self._clock_slices()),
+            only_data=only_data,
             index=self.last_applied,
             level=self.level,
         )
@@ -431,6 +433,10 @@ class ReplicatedState:
             return ()
         head = RestoreSlice(restore.begin, restore.begun_at, restore.is_closed, (*restore.revoked,))
         return [head, *restore.blocks.values()]
+
+    def _clock_slices(self) -> Sequence[ClockSlice]:
+        clock = self.store.clock
+        return [ClockSlice(clock.reading_us, clock.recovered_us)] if clock.reading_us else []
 
     def _parts_slice(self) -> PartsSlice:
         return self._parts.frozen()
@@ -459,6 +465,8 @@ class ReplicatedState:
             case RestoreBlock():
                 assert self.restore is not None, "its slice comes before the blocks"
                 self.restore.add(loaded)
+            case ClockSlice():
+                self.store.clock.reading_us, self.store.clock.recovered_us = loaded
             case RevisionsSlice():
                 self.store.revisions, self.store.changed_at = loaded
             case PartsSlice():
@@ -473,6 +481,7 @@ class ReplicatedState:
         assert self.last_applied == 0
         has_versions = self.store.counts_versions = format_at(level).has_versions
         self.store.finish_loading(self.store.changed_at if has_versions else index)
+        self.store.has_windows = level >= LASTING_TIMES
         self.own_machine.finish_loading()
         self.last_applied, self.level = index, level
 
@@ -659,9 +668,9 @@ class FrozenState:
         sessions: Sessions,
         extra: Iterator[MachineSlice | CallResultsSlice],
         parts: PartsSlice,
-        restore: Sequence[Slice],
+        after_leases: Sequence[Slice],
         *,
-        with_sessions: bool,
+        only_data: bool,
         index: int,
         level: int,
     ) -> None:
@@ -673,15 +682,17 @@ class FrozenState:
         self._sessions = sessions
         has_times_to_live, has_versions, *_ = format_at(level)
         self._frozen_keys = store.freeze()
-        self._frozen_ttls = store.ttls.freeze() if has_times_to_live else None
-        self._frozen_leases = store.leases.times.freeze() if has_versions else None
+        self._frozen_ttls = store.ttls.freeze(for_backup=only_data) if has_times_to_live else None
+        self._frozen_leases = (
+            store.leases.times.freeze(for_backup=only_data) if has_versions else None
+        )
         self._frozen_sessions = sessions.freeze()
-        self._with_sessions = with_sessions
+        self._with_sessions = not only_data
         self._extra = extra
         self._last: deque[Slice] = deque([parts])
         if has_versions:
             self._last.appendleft(RevisionsSlice(store.revisions, store.changed_at))
-        self._last.extendleft(reversed(restore))
+        self._last.extendleft(reversed(after_leases))
 
     @property
     def saved_count(self) -> int:

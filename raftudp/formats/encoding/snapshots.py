@@ -11,11 +11,12 @@ The kinds come in this order:
     7  results    an array of log indexes, and an array of the results of its commands
     2  keys       an array of keys, and an array of their records (`core.store.keys.records`)
     5  ttls       the latest fencing token, an array of the keys that have a time to live, and an
-                  array with the index of the latest renewal and the time to live of each
+                  array of their records (`core.store.keys.times_to_live`)
     8  leases     an array of the IDs of leases in 8 bytes each, and an array as in 5
     10 restore    if one is pending: the array of its BeginRestore, the index of that, whether the
                   store is closed, and the keys of revoked tokens; from feature level 7 on
     11 block      the fields of one of its blocks (`formats.encoding.restores`), in log order
+    12 clock      the fields of `LogClock`, if it has ticked; from feature level 10 on
     9  revisions  an array with `Revisions.numbers`, and the index of the current revision; exactly
                   once
     3  parts      term, size and data of an incomplete command in several entries; exactly once
@@ -40,9 +41,11 @@ from raftudp.core.store.commands import CallStatus, Outcome
 from raftudp.core.store.keys.records import LONG_HEAD_BYTES, head_bytes, long_start
 from raftudp.core.store.keys.revisions import Revisions
 from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
+from raftudp.core.store.keys.times_to_live import PLAIN_TTL_BYTES, WHOLE_TTL_BYTES, ttl_from
 from raftudp.core.store.restores.commands import RestoreBlock
 from raftudp.core.store.slices import (
     CallResultsSlice,
+    ClockSlice,
     FrozenSession,
     LeasesSlice,
     MachineSlice,
@@ -91,16 +94,17 @@ FORMAT_VERSION: Final = 1
 not support the level rejects the snapshot.
 """
 _HEAD, _SESSIONS, _KEYS, _PARTS, _END, _TTLS, _MACHINE, _CALL_RESULTS = range(8)
-_LEASES, _REVISIONS, _RESTORE, _BLOCK = range(8, 12)
+_LEASES, _REVISIONS, _RESTORE, _BLOCK, _CLOCK = range(8, 13)
 _ORDER = (
     *(_HEAD, _SESSIONS, _MACHINE, _CALL_RESULTS, _KEYS),
-    *(_TTLS, _LEASES, _RESTORE, _BLOCK, _REVISIONS, _PARTS, _END),
+    *(_TTLS, _LEASES, _RESTORE, _BLOCK, _CLOCK, _REVISIONS, _PARTS, _END),
 )
 _PLACES = {kind: place for place, kind in enumerate(_ORDER)}
 _PLAIN_KINDS: Final[dict[type, int]] = {
     RecordsSlice: _KEYS,
     TtlsSlice: _TTLS,
     LeasesSlice: _LEASES,
+    ClockSlice: _CLOCK,
     PartsSlice: _PARTS,
     MachineSlice: _MACHINE,
     CallResultsSlice: _CALL_RESULTS,
@@ -223,7 +227,7 @@ class SnapshotDecoder:
     def _decode_record(self, record: object) -> Slice | None:
         if type(record) is not tuple or not record:
             raise DecodeError("invalid record in the snapshot")
-        kind = integer(record[0], _BLOCK)
+        kind = integer(record[0], _CLOCK)
         fields = record[1:]
         if self.head is None:
             if kind != _HEAD:
@@ -235,7 +239,8 @@ class SnapshotDecoder:
         if (
             _PLACES[kind] < _PLACES[self._kind]
             or kind == _HEAD
-            or (self._kind == kind and kind in (_PARTS, _REVISIONS, _RESTORE))
+            or (self._kind == kind and kind in (_PARTS, _REVISIONS, _RESTORE, _CLOCK))
+            or (kind == _CLOCK and not self._format.has_clock)
             or (kind == _RESTORE and not self._format.has_restores)
             or (kind == _TTLS and not self._format.has_times_to_live)
             or (kind in (_LEASES, _REVISIONS) and not self._format.has_versions)
@@ -255,7 +260,7 @@ class SnapshotDecoder:
             return self._sessions_from(fields, head.index)
         if kind == _KEYS:
             return self._keys_from(fields, head)
-        if kind in (_TTLS, _LEASES, _REVISIONS):
+        if kind in (_TTLS, _LEASES, _CLOCK, _REVISIONS):
             return self._times_from(kind, fields, head)
         if kind in (_RESTORE, _BLOCK):
             return self._restore_from(kind, fields, head.index)
@@ -272,7 +277,7 @@ class SnapshotDecoder:
         return None
 
     def _times_from(self, kind: int, fields: tuple[object, ...], head: SnapshotHead) -> Slice:
-        """Times to live, leases, or the revisions."""
+        """Times to live, leases, the log's clock, or the revisions."""
         if kind == _TTLS:
             latest_token, *ttls = array(fields, 3)
             return TtlsSlice(
@@ -283,6 +288,9 @@ class SnapshotDecoder:
             if any(len(name) != LEASE_ID_BYTES for name in names):
                 raise DecodeError("not the ID of a lease")
             return LeasesSlice(names, records)
+        if kind == _CLOCK:
+            reading_us, recovered_us = array(fields, 2)
+            return ClockSlice(integer(reading_us, minimum=1), integer(recovered_us, reading_us))
         revisions, changed_at = array(fields, 2)
         return RevisionsSlice(_revisions_from(revisions, head), integer(changed_at, head.index))
 
@@ -361,18 +369,24 @@ class SnapshotDecoder:
         self, fields: Sequence[object], index: int, ttl_ms_maximum: int
     ) -> tuple[Sequence[bytes], Sequence[bytes]]:
         keys = each(key_from, fields[0], SNAPSHOT_RECORD_BYTES_MAXIMUM)
-        records = each(_ttl_record, fields[1], len(keys))
+        records = each(self._ttl_record, fields[1], len(keys))
         last = self._last_with_ttl.get(self._kind)
         if len(keys) != len(records) or any(a >= b for a, b in pairwise(keys)):
             raise DecodeError("the times to live are invalid or out of order")
         if keys and last is not None and keys[0] <= last:
             raise DecodeError("the times to live are out of order")
-        for record in records:
-            integer(int.from_bytes(record[:REVISION_BYTES]), index, minimum=1)
-            integer(int.from_bytes(record[REVISION_BYTES:]), ttl_ms_maximum, TTL_MS_MINIMUM)
+        for ttl in map(ttl_from, records):
+            integer(ttl.renewed_at, index, minimum=1)
+            integer(ttl.ttl_ms, ttl_ms_maximum, TTL_MS_MINIMUM)
         if keys:
             self._last_with_ttl[self._kind] = keys[-1]
         return keys, records
+
+    def _ttl_record(self, value: object) -> bytes:
+        record = octets(value, WHOLE_TTL_BYTES if self._format.has_clock else PLAIN_TTL_BYTES)
+        if len(record) not in (PLAIN_TTL_BYTES, WHOLE_TTL_BYTES):
+            raise DecodeError("not a time to live")
+        return record
 
 
 def times_to_live(read: Callable[[int], bytes]) -> Iterator[TtlsSlice]:
@@ -448,13 +462,6 @@ def _session_from(value: object, index: int) -> FrozenSession:
             raise DecodeError("invalid result of a session")
         last = sequence
     return session
-
-
-def _ttl_record(value: object) -> bytes:
-    record = octets(value, 2 * REVISION_BYTES)
-    if len(record) != 2 * REVISION_BYTES:
-        raise DecodeError("not a time to live")
-    return record
 
 
 def _machine_from(fields: tuple[object, ...]) -> MachineSlice:

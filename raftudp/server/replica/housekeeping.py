@@ -12,6 +12,7 @@ from itertools import cycle
 from raftudp.core.consensus.inputs import Input
 from raftudp.core.consensus.state import NEVER
 from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.server.replica.expiry.ticks import Ticks
 from raftudp.server.replica.expiry.ttl_expiry import TtlExpiry
 from raftudp.server.replica.scheduling.alarms import NOW, Alarm, WorkStage
 from raftudp.server.replica.service import ClientService
@@ -32,12 +33,14 @@ class Housekeeping:
         self._core_inputs = core_inputs
         self._state_machine = state_machine
         self._ttl_expiry, self._lease_expiry = service.ttl_expiry, service.lease_expiry
+        self._ticks = service.ticks
+        self._level = state_machine.level
         self._service = service
         self._switched_at = state_machine.switched_at
         self._release = service.history_release
         self._clean_up = Alarm(self._clean_up_deadline_us)
-        stage.add(self._ttl_expiry.alarm, partial(self._expire, self._ttl_expiry))
-        stage.add(self._lease_expiry.alarm, partial(self._expire, self._lease_expiry))
+        for proposer in (self._ttl_expiry, self._lease_expiry, self._ticks):
+            stage.add(proposer.alarm, partial(self._propose, proposer))
         stage.add(self._clean_up, self._free_some)
         stage.add(snapshots.alarm, lambda _, now_us: snapshots.step(now_us))
         stage.add(self._release.alarm, lambda _, now_us: self._release.step(now_us))
@@ -49,10 +52,15 @@ class Housekeeping:
         store = self._state_machine.store
         if self._state_machine.switched_at != self._switched_at:
             self._note_switch()
-        if store.ttls.has_renewed:
+        if store.ttls.has_renewed or self._ttl_expiry.is_loading:
             self._ttl_expiry.note_renewals(now_us)
-        if store.leases.times.has_renewed:
+            self._ticks.alarm.reset()
+        if store.leases.times.has_renewed or self._lease_expiry.is_loading:
             self._lease_expiry.note_renewals(now_us)
+            self._ticks.alarm.reset()
+        if self._state_machine.level != self._level:
+            self._level = self._state_machine.level
+            self._ticks.alarm.reset()
         if store.history.given_up != self._release.given_up:
             self._release.note_compact()
         if store.needs_clean_up or self._state_machine.dropped.parts:
@@ -79,8 +87,9 @@ class Housekeeping:
                 self._clean_up.reset()  # a step may end a freeze, or leave something to free
         return work
 
-    def _expire(self, expiry: TtlExpiry, _allowance: int, now_us: int) -> int:
-        proposals, work = expiry.step(now_us)
+    def _propose(self, proposer: TtlExpiry | Ticks, _allowance: int, now_us: int) -> int:
+        proposals, work = proposer.step(now_us)
+        self._ticks.alarm.reset()  # the step may have loaded the first long time to live
         self._core_inputs += proposals
         return work
 

@@ -24,6 +24,7 @@ from raftudp.server.replica.admin.admin_requests import Administration
 from raftudp.server.replica.admin.machine_comparison import MachineComparison
 from raftudp.server.replica.answer_sender import AnswerSender
 from raftudp.server.replica.dispatcher import Dispatcher
+from raftudp.server.replica.expiry.ticks import Ticks
 from raftudp.server.replica.expiry.ttl_expiry import TtlExpiry
 from raftudp.server.replica.expiry.unapplied import LatestEntries, UnappliedCommands
 from raftudp.server.replica.guards.availability import Availability
@@ -146,6 +147,7 @@ class ClientService:
         )
         self.ttl_expiry = TtlExpiry(state_machine, self.log_work)
         self.lease_expiry = self._keyspace.expiry
+        self.ticks = Ticks(state_machine, (self.ttl_expiry, self.lease_expiry))
         self.reads = Reads(
             state_machine,
             sender.responses,
@@ -277,11 +279,11 @@ class ClientService:
             self.intake.update_backlog()
             self.ttl_expiry.stop()
             self.lease_expiry.stop()
+            self.ticks.stop()
             self.lock_queues.refuse_all(RefusalReason.NOT_LEADER)
         if status.role is Role.LEADER and (before.role, before.term) != (status.role, status.term):
-            self.ttl_expiry.lead()
-            self.lease_expiry.lead()
-            self.lease_expiry.inherited_index = status.last_log_index
+            self.ttl_expiry.lead(status.last_log_index, self._keyspace.epoch)
+            self.lease_expiry.lead(status.last_log_index, self._keyspace.epoch)
         return work
 
     def drop_reading(self) -> None:

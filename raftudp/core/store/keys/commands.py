@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from enum import IntEnum
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, TypeAlias, get_args
 
-from raftudp.feature_level import COUNTERS
+from raftudp.feature_level import COUNTERS, LASTING_TIMES
 
 if TYPE_CHECKING:
     from typing_extensions import TypeIs
@@ -184,15 +184,18 @@ class DeletePrefix(NamedTuple):
 class Increment(NamedTuple):
     """Add to the number in a key (`counters`). An absent key counts as 0.
 
-    A key keeps its lease. Its own time to live begins again, as in a `PutKey` that keeps it.
+    A key keeps its lease or its own time to live, as in a `PutKey` that keeps them.
     """
 
     key: bytes
     by: int
     lease: int = 0
+    """A random ID, for feature level 9. There, an absent key gets this lease in place of a window,
+    other keys get no expiry, and the command fails for a key with its own time to live.
+    """
     ttl_ms: int = 0
-    """Unless this or `lease` is 0, an absent key is created with a new lease of this ID and time.
-    No time may then begin again, so the command fails for a key with its own time to live.
+    """Unless this or `lease` is 0, no time begins again, and a key without an expiry gets this time
+    to live as a window (`TimeToLive.is_window`).
     """
 
 
@@ -229,6 +232,18 @@ class ExpireLease(NamedTuple):
 
     lease: int
     renewed_at: int
+
+
+class LogRenewal(NamedTuple):
+    """Like `KeepLease`. A leader proposes this for a long lease, in no session."""
+
+    lease: int
+
+
+class Tick(NamedTuple):
+    """Advance the log's clock to this reading. Only a leader proposes this, in no session."""
+
+    reading_us: int
 
 
 class Compact(NamedTuple):
@@ -299,7 +314,7 @@ _OfClients: TypeAlias = (
 )
 KeyspaceWrite: TypeAlias = _OfClients | PlainPut
 """What clients send."""
-WithReceipt: TypeAlias = _OfClients | ExpireLease | AdvanceEpoch
+WithReceipt: TypeAlias = _OfClients | ExpireLease | AdvanceEpoch | LogRenewal | Tick
 KeyspaceOperation: TypeAlias = WithReceipt | PlainPut
 KEYSPACE_OPERATIONS: Final = frozenset(get_args(KeyspaceOperation))
 
@@ -370,6 +385,8 @@ DECLARATIONS: Final[dict[type[Any], Declaration]] = {
     Increment: Declaration(
         28, COUNTERS, ("written key", "signed", "signed", "ttl of key"), for_applications=True
     ),
+    Tick: Declaration(29, LASTING_TIMES, ("unsigned",)),
+    LogRenewal: Declaration(30, LASTING_TIMES, ("lease",)),
 }
 """One row for each command of `WithReceipt`."""
 

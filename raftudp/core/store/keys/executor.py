@@ -27,6 +27,7 @@ from raftudp.core.store.keys.commands import (
     GrantLease,
     Increment,
     KeepLease,
+    LogRenewal,
     Prefixes,
     PutKey,
     Receipt,
@@ -35,6 +36,7 @@ from raftudp.core.store.keys.commands import (
     RevokeLease,
     Step,
     Target,
+    Tick,
     Txn,
     WithReceipt,
     declared_fields,
@@ -423,15 +425,19 @@ class KeyspaceExecutor:
         """Write a key, and return the work."""
         store = self.store
         key, value, lease, keeps_value, keeps_lease = step
-        own_ttl = store.ttls.get(key) if keeps_lease else None
         # An earlier step may have deleted the key.
         if (keeps_value or keeps_lease) and (record := store.records.get(key)):
             value = record[head_bytes(record) :] if keeps_value else value
             lease = lease_of(record) if keeps_lease else lease
-        store.put(key, value, index, lease)
-        if own_ttl is not None:
-            store.ttls.begin(key, index, own_ttl.ttl_ms)
+        store.put(key, value, index, lease, keeps_ttl=keeps_lease)
+        if keeps_lease:
+            self._restart_own_time(key, index)
         return work_of(CHANGE_WORK, len(value))
+
+    def _restart_own_time(self, key: bytes, index: int) -> None:
+        ttl = self.store.ttls.get(key)
+        if ttl is not None and not ttl.is_window:
+            self.store.ttls.begin(key, index, ttl.ttl_ms)
 
     def _delete_intervals(self, intervals: list[Interval], index: int) -> Stepwise[int]:
         """Delete the keys in intervals, and return their number."""
@@ -458,7 +464,9 @@ class KeyspaceExecutor:
                 if store.leases.get(lease) is not None:
                     return Failure.LEASE_EXISTS, 0
                 store.leases.times.begin(lease_name(lease), index, ttl_ms)
-            case KeepLease() | RevokeLease() | ExpireLease():
+            case Tick(reading_us):
+                store.clock.reading_us = max(store.clock.reading_us, reading_us)
+            case KeepLease() | LogRenewal() | RevokeLease() | ExpireLease():
                 return (yield from self._change_lease(operation, index))
             case Compact(revision):
                 return self._compact(revision), 0
@@ -477,23 +485,26 @@ class KeyspaceExecutor:
         return Failure.NONE, 0
 
     def _increment(self, operation: Increment, index: int) -> tuple[Failure, int]:
-        store, (key, by, lease, ttl_ms) = self.store, operation
+        store, (key, by, new_lease, ttl_ms) = self.store, operation
         if not USER_KEYS.shows(key):
             return Failure.RESERVED_KEY, 0
-        record, own_ttl, is_timed = store.records.get(key), store.ttls.get(key), lease and ttl_ms
-        if (number := sum_of(record, by)) is None or (is_timed and own_ttl is not None):
+        record = store.records.get(key)
+        if (number := sum_of(record, by)) is None:
             return Failure.DIFFERENT, 0
-        if record is not None:
-            lease = lease_of(record)
-        elif not is_timed:
-            lease = 0
-        elif store.leases.get(lease) is None:
+        lease = 0 if record is None else lease_of(record)
+        has_own_time = store.ttls.records.get(key) is not None
+        if not (new_lease and ttl_ms):
+            self._restart_own_time(key, index)
+        elif store.has_windows:
+            if not (lease or has_own_time):
+                store.ttls.begin(key, index, ttl_ms, is_window=True)
+        elif has_own_time:
+            return Failure.DIFFERENT, 0
+        elif record is None:
+            if store.leases.get(lease := new_lease) is not None:
+                return Failure.LEASE_EXISTS, 0
             store.leases.times.begin(lease_name(lease), index, ttl_ms)
-        else:
-            return Failure.LEASE_EXISTS, 0
-        store.put(key, b"%d" % number, index, lease)
-        if own_ttl is not None:
-            store.ttls.begin(key, index, own_ttl.ttl_ms)
+        store.put(key, b"%d" % number, index, lease, keeps_ttl=True)
         return Failure.NONE, to_receipt(number)
 
     def _growth_of_increment(self, operation: Increment) -> int:
@@ -501,17 +512,17 @@ class KeyspaceExecutor:
         record = self.store.records.get(key)
         if (number := sum_of(record, by)) is None:
             return 0
-        for_lease = KEY_MEMORY_BYTES if record is None and ttl_ms else 0
-        return for_lease + self.store.growth_of_put(key, b"%d" % number)
+        gets_lease = record is None and ttl_ms > 0 and not self.store.has_windows
+        return KEY_MEMORY_BYTES * gets_lease + self.store.growth_of_put(key, b"%d" % number)
 
     def _change_lease(
-        self, operation: KeepLease | RevokeLease | ExpireLease, index: int
+        self, operation: KeepLease | LogRenewal | RevokeLease | ExpireLease, index: int
     ) -> Stepwise[tuple[Failure, int]]:
         leases, name = self.store.leases, lease_name(operation.lease)
         lease = leases.get(operation.lease)
         if lease is None:
             return Failure.LEASE_NOT_FOUND, 0
-        if isinstance(operation, KeepLease):
+        if isinstance(operation, KeepLease | LogRenewal):
             leases.times.begin(name, index, lease.ttl_ms)
         elif isinstance(operation, RevokeLease) or operation.renewed_at == lease.renewed_at:
             first: bytes | None = b""
@@ -530,6 +541,7 @@ class KeyspaceExecutor:
             return  # a leader may propose it twice
         more = confirmed is not None and confirmed < store.changed_at
         store.advance_revision(index, minimum, epoch)
+        store.clock.recovered_us = store.clock.reading_us
         after = None
         # The history can't say which keys these are, because replicas differ in it.
         while more and confirmed is not None:
@@ -540,7 +552,7 @@ class KeyspaceExecutor:
                     own_ttl, item = store.ttls.get(after), key_value_of(after, record)
                     store.write(item._replace(mod_revision=store.revision), index)
                     if own_ttl is not None:
-                        store.ttls.begin(after, index, own_ttl.ttl_ms)
+                        store.ttls.begin(after, index, own_ttl.ttl_ms, is_window=own_ttl.is_window)
                     yield work_of(LEASED_KEY_WORK, len(record))
 
     def _compact(self, revision: int) -> Failure:

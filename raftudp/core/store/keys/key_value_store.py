@@ -11,6 +11,7 @@ from raftudp.core.store.keys.frozen_keys import FrozenKeys
 from raftudp.core.store.keys.history import ChangeHistory, HistoryLimits, HistoryReach
 from raftudp.core.store.keys.items import Item, item_of
 from raftudp.core.store.keys.leases import Leases
+from raftudp.core.store.keys.log_clock import LogClock
 from raftudp.core.store.keys.ordered_records import OrderedRecords
 from raftudp.core.store.keys.records import (
     LONG_FLAG,
@@ -38,16 +39,23 @@ class KeyValueStore:
     values of 64 bytes take 230 MB.
     """
 
-    def __init__(self, history_limits: HistoryLimits = HistoryLimits()) -> None:  # noqa: B008  # immutable
+    def __init__(
+        self,
+        history_limits: HistoryLimits = HistoryLimits(),  # noqa: B008  # immutable
+        clock: LogClock | None = None,
+    ) -> None:
+        self.clock: Final = clock or LogClock()
         self.records: Final = OrderedRecords()
         """See `keys.records`. Only this class and the native module change them."""
         self.history = ChangeHistory(history_limits)
         """The latest changes. Each change of a key is recorded there, in order."""
-        self.ttls = TimesToLive()
+        self.ttls = TimesToLive(self.clock)
         """The keys that have a time to live. An ordinary change ends it."""
-        self.leases: Final = Leases(self.records)
+        self.leases: Final = Leases(self.records, self.clock)
         self.counts_versions = False
         """False only while entries of the first levels are applied: their records are short."""
+        self.has_windows = False
+        """False below feature level 10, where a counter that expires gets a lease."""
         self.revisions = Revisions()
         self.changed_at = 0
         """The log index of the current revision. No key has changed since."""
@@ -109,10 +117,17 @@ class KeyValueStore:
         return len(record) - head_bytes(record) == len(value) and record.endswith(value)
 
     def put(
-        self, key: bytes, value: bytes, index: int, lease: int = 0, record: bytes = b""
+        self,
+        key: bytes,
+        value: bytes,
+        index: int,
+        lease: int = 0,
+        record: bytes = b"",
+        *,
+        keeps_ttl: bool = False,
     ) -> None:
         """Set the value of `key`. `index` is the log index of the change. A `record` is stored in
-        place of the one with the next version.
+        place of the one with the next version. The key's own time to live ends, unless `keeps_ttl`.
 
         Like the native module, this looks for the key's block only once, and makes few calls.
         """
@@ -129,7 +144,7 @@ class KeyValueStore:
         block[key] = record
         self.changed_at = index
         self.history.changes.add(key, record, previous or b"")
-        if self.ttls.records.size_bytes:
+        if self.ttls.records.size_bytes and not keeps_ttl:
             self.ttls.end(key)
         if previous is None:
             records.count_new_key(position, len(key) + len(record))
@@ -280,8 +295,8 @@ class KeyValueStore:
 
     def successor(self, index: int) -> KeyValueStore:
         """An empty store that replaces this one at a log index. Its history begins there."""
-        new = KeyValueStore(self._history_limits)
-        new.counts_versions = True
+        new = KeyValueStore(self._history_limits, self.clock)
+        new.counts_versions, new.has_windows = True, self.has_windows
         new.finish_loading(index)
         return new
 

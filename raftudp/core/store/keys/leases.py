@@ -7,6 +7,7 @@ from typing import Final
 
 from raftudp.core.store.keys.commands import Prefixes
 from raftudp.core.store.keys.intervals import ABOVE_ALL_KEYS, prefix_end
+from raftudp.core.store.keys.log_clock import LogClock
 from raftudp.core.store.keys.ordered_records import BLOCK_KEYS_MAXIMUM, OrderedRecords
 from raftudp.core.store.keys.records import lease_of
 from raftudp.core.store.keys.times_to_live import TimesToLive, TimeToLive
@@ -35,10 +36,10 @@ class Leases:
     not in snapshots, and may have more entries for a moment after a large range was deleted.
     """
 
-    def __init__(self, records: OrderedRecords) -> None:
+    def __init__(self, records: OrderedRecords, clock: LogClock) -> None:
         """`records` are those of all keys."""
         self._records = records
-        self.times: Final = TimesToLive()
+        self.times: Final = TimesToLive(clock)
         """By `lease_name`."""
         self.index: Final = OrderedRecords()
         """Its keys are the name of a lease, followed by a key."""

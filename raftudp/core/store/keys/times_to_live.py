@@ -1,18 +1,30 @@
 """Which keys have a time to live, and the latest fencing token.
 
-The store has no clock. It only counts renewals, by their log index: a leader measures the time and
+The store measures no time. It counts renewals, by their log index: a leader measures the time and
 proposes that a key expires after a certain renewal. If there was a later one, nothing happens.
 """
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from raftudp.core.store.keys.frozen_keys import FrozenKeys
+from raftudp.core.store.keys.log_clock import LONG_TTL_MS, LogClock
 from raftudp.core.store.keys.ordered_records import OrderedRecords
 from raftudp.core.store.keys.slices import TtlsSlice
-from raftudp.limits import REVISION_BYTES
+
+_PLAIN: Final = struct.Struct(">QQ")
+"""The first two fields of `TimeToLive`, if the others have their defaults."""
+_WHOLE: Final = struct.Struct(">QQQ?")
+"""All its fields, from feature level 10 on."""
+PLAIN_TTL_BYTES: Final = _PLAIN.size
+WHOLE_TTL_BYTES: Final = _WHOLE.size
+_WINDOW_IN_BACKUP: Final = 1
+"""Backups have only plain records, so that old clients can read them. There, this index marks a
+window. No renewal has it, because a log begins with its members.
+"""
 
 
 class TimeToLive(NamedTuple):
@@ -21,6 +33,15 @@ class TimeToLive(NamedTuple):
     renewed_at: int
     """The log index of the latest renewal, or of the write."""
     ttl_ms: int
+    began_us: int = 0
+    """For a long time, the reading of the log's clock at `renewed_at`."""
+    is_window: bool = False
+    """Whether this is the time of a counter. A write that keeps it does not start it again."""
+
+    @property
+    def is_long(self) -> bool:
+        """Whether the time that has passed outlasts a change of leader."""
+        return self.ttl_ms > LONG_TTL_MS
 
 
 class TimesToLive:
@@ -29,9 +50,10 @@ class TimesToLive:
     Like values, they are stored as bytes, so that the garbage collector does not visit them.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, clock: LogClock) -> None:
+        self._clock = clock
         self.records: Final = OrderedRecords()
-        """For each key `TimeToLive.renewed_at` and `TimeToLive.ttl_ms`, in 8 bytes each."""
+        """`ttl_from` decodes them."""
         self.latest_token = 0
         """The highest fencing token that was given out. It never decreases."""
         self._renewed: dict[bytes, None] = {}
@@ -46,12 +68,25 @@ class TimesToLive:
         record = self.records.get(key)
         return None if record is None else ttl_from(record)
 
-    def begin(self, key: bytes, index: int, ttl_ms: int) -> None:
+    def begin(self, key: bytes, index: int, ttl_ms: int, *, is_window: bool = False) -> None:
         """Begin the time to live of a key, or begin it again."""
         if self._frozen is not None:
             self._frozen.save_before_change(key)
-        self.records.put(key, b"".join(map(_encode, (index, ttl_ms))))
+        self.records.put(key, self._record(index, ttl_ms, is_window))
         self._renewed[key] = None
+
+    def restarted(self, saved: Sequence[bytes], index: int, *, has_windows: bool) -> list[bytes]:
+        """The records of a backup, with times that begin at this log index."""
+        return [
+            self._record(index, ttl_ms, has_windows and renewed_at == _WINDOW_IN_BACKUP)
+            for renewed_at, ttl_ms in map(_PLAIN.unpack, saved)
+        ]
+
+    def _record(self, index: int, ttl_ms: int, is_window: bool) -> bytes:
+        began_us = self._clock.reading_us if ttl_ms > LONG_TTL_MS else 0
+        if began_us or is_window:
+            return _WHOLE.pack(index, ttl_ms, began_us, is_window)
+        return _PLAIN.pack(index, ttl_ms)
 
     def end(self, key: bytes) -> None:
         """Called when the key was deleted, or written without a time to live."""
@@ -96,10 +131,10 @@ class TimesToLive:
         keys, records = zip(*self.records.items(), strict=True) if len(self) else ((), ())
         return TtlsSlice(self.latest_token, keys, records)
 
-    def freeze(self) -> FrozenTtls:
+    def freeze(self, *, for_backup: bool) -> FrozenTtls:
         """Freeze the present state, so that it can be read while it changes."""
         self._frozen = FrozenKeys(self.records)
-        return FrozenTtls(self._frozen, self.latest_token)
+        return FrozenTtls(self._frozen, self.latest_token, for_backup)
 
     def release(self) -> None:
         """End the freeze."""
@@ -119,22 +154,26 @@ class TimesToLive:
 class FrozenTtls:
     """The times to live as they were at the freeze, read once."""
 
-    def __init__(self, frozen: FrozenKeys, latest_token: int) -> None:
+    def __init__(self, frozen: FrozenKeys, latest_token: int, for_backup: bool) -> None:
+        self._for_backup = for_backup
         self._frozen = frozen
         self._latest_token = latest_token
 
     def read(self, bytes_maximum: int) -> TtlsSlice | None:
         """The next slice, or None after the last one."""
-        records = self._frozen.read(bytes_maximum)
-        return None if records is None else TtlsSlice(self._latest_token, *records)
+        if (found := self._frozen.read(bytes_maximum)) is None:
+            return None
+        records = [*map(_in_backup, found.records)] if self._for_backup else found.records
+        return TtlsSlice(self._latest_token, found.keys, records)
 
 
-def _encode(number: int) -> bytes:
-    return number.to_bytes(REVISION_BYTES)
+def _in_backup(record: bytes) -> bytes:
+    if len(record) == PLAIN_TTL_BYTES:
+        return record
+    renewed_at, ttl_ms, _, is_window = _WHOLE.unpack(record)
+    return _PLAIN.pack(_WINDOW_IN_BACKUP if is_window else renewed_at, ttl_ms)
 
 
 def ttl_from(record: bytes) -> TimeToLive:
     """The time to live that a record of `TimesToLive` has."""
-    return TimeToLive(
-        int.from_bytes(record[:REVISION_BYTES]), int.from_bytes(record[REVISION_BYTES:])
-    )
+    return TimeToLive(*(_PLAIN if len(record) == PLAIN_TTL_BYTES else _WHOLE).unpack(record))

@@ -41,7 +41,6 @@ from raftudp.limits import (
     LEASE_ID_BYTES,
     LOGIN_RECORD_PREFIX,
     RESERVED_PREFIX,
-    REVISION_BYTES,
     REVISION_MINIMUM_MAXIMUM,
     VALUE_BYTES_MAXIMUM,
 )
@@ -106,13 +105,16 @@ class Switch:
     def build(self) -> Stepwise[KeyValueStore]:
         """Returns the new store. The restore has no blocks afterwards."""
         new, restore = self._new, self._restore
+        # All times begin again. An expiry from before the switch then deletes no key.
         if self._keeping.leases is not LeaseRule.NONE:
             for leases in (yield from restore.slices_of(LeasesSlice)):
-                new.leases.times.records.append(leases.names, self._renewed(leases.records))
+                times = new.leases.times.restarted(leases.records, self._index, has_windows=False)
+                new.leases.times.records.append(leases.names, times)
                 yield 1 + len(leases.names) // 2
         times_to_live = yield from restore.slices_of(TtlsSlice)
         for own in times_to_live:
-            new.ttls.records.append(own.keys, self._renewed(own.records))
+            times = new.ttls.restarted(own.records, self._index, has_windows=new.has_windows)
+            new.ttls.records.append(own.keys, times)
             yield 1 + len(own.keys) // 2
         for one in restore.take_slices():
             if isinstance(one, RecordsSlice):
@@ -128,11 +130,6 @@ class Switch:
             yield from self._keep_prefix(prefix)
         restore.new_store = None
         return new
-
-    def _renewed(self, records: Sequence[bytes]) -> list[bytes]:
-        """Restart these times to live. An expiry from before the switch then deletes no key."""
-        renewed_at = self._index.to_bytes(REVISION_BYTES)
-        return [renewed_at + record[REVISION_BYTES:] for record in records]
 
     def _load(self, saved: RecordsSlice, leased: list[tuple[bytes, int]]) -> int:
         """Add keys of the backup. Returns the work."""

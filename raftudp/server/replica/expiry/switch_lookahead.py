@@ -29,7 +29,7 @@ from raftudp.limits import LOCK_PREFIX, RESERVED_PREFIX, RIGHTS_PREFIXES
 _UNRELATED: Final = frozenset(
     {
         *(SwitchRestore, RestoreBlock, CancelRestore),
-        *(keyspace.Compact, keyspace.GrantLease),
+        *(keyspace.Compact, keyspace.GrantLease, keyspace.Tick),
         *(commands.CompareMachines, commands.UseMachine),
     }
 )
@@ -115,7 +115,7 @@ class SwitchLookahead:
             if record is None or ttl is None or lease_of(record):
                 return False
             self.copies.adopt(key, record)
-            self.copies.ttls.begin(key, *ttl)
+            self.copies.ttls.begin(key, ttl.renewed_at, ttl.ttl_ms)
         return True
 
     def keeps_lease(self, name: bytes) -> bool:
@@ -161,12 +161,19 @@ class SwitchLookahead:
                 key
             ):
                 return self._execute_for_lock(key, operation, index)
-            case keyspace.KeepLease(lease) | keyspace.ExpireLease(lease) if self._has_lease(lease):
+            case (
+                keyspace.KeepLease(lease) | keyspace.LogRenewal(lease) | keyspace.ExpireLease(lease)
+            ) if self._has_lease(lease):
                 finish(self._executor.execute(operation, index))
                 if self.copies.leases.get(lease) is not None:
                     return EarlyResult(self.copies.revision, self._executor.receipt_at(index))
                 self._ended_leases.add(lease)
-            case keyspace.KeepLease() | keyspace.ExpireLease() | keyspace.RevokeLease():
+            case (
+                keyspace.KeepLease()
+                | keyspace.LogRenewal()
+                | keyspace.ExpireLease()
+                | keyspace.RevokeLease()
+            ):
                 self._ended_leases.add(operation.lease)
             case _ if short_commands.is_short(operation):
                 self._changed_keys.update(key for key, _ in commands.changed_keys(operation))
@@ -193,7 +200,7 @@ class SwitchLookahead:
     def _note_revision(self, operation: Operation, index: Index) -> None:
         """Follow the revision for a command whose keys are not in `copies`."""
         match operation:
-            case commands.RenewTtl() | keyspace.KeepLease():
+            case commands.RenewTtl() | keyspace.KeepLease() | keyspace.LogRenewal():
                 pass
             case commands.ExpireKey(key, renewed_at) if (
                 renewed_at < self.switch and not key.startswith(self._kept_prefixes)
@@ -214,5 +221,5 @@ class SwitchLookahead:
         if ttl is None or not self._keeps_leases or lease in self._ended_leases:
             return False
         if self.copies.leases.get(lease) is None:
-            self.copies.leases.times.begin(lease_name(lease), *ttl)
+            self.copies.leases.times.begin(lease_name(lease), ttl.renewed_at, ttl.ttl_ms)
         return True

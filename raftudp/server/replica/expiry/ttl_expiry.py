@@ -1,35 +1,27 @@
 """Lets keys and leases expire whose time to live is over. Only the leader does this.
 
-It measures with its own monotonic clock, from the latest renewal that it applied, or from the
-moment at which it became the leader. Both are later than the moment at which the client sent the
-renewal, so a client that counts from there knows the earliest possible end. The expiry itself is a
-command in the log. So a leader that was replaced can't let a key expire.
+README.md says why nothing ends early.
 
-Leases are also renewed without a log entry. The leader moves the end in its own memory, and
-says so after a read index. No lease then ends earlier than its time to live after the request:
-- A later leader was elected after the round of the read index, and starts all times again.
-- The expiries of earlier terms are below the read index, or are never committed.
-- This leader's own expiry may still be on its way. So it renews no lease for which it proposed one.
-  It remembers that only during its term, so the request must arrive and be answered in one term.
-
-An answer waits only for the round of its read index, and not for a long command below that index.
+A renewal waits only for the round of its read index, and not for a long command below that index.
 So the leader says nothing about a lease that such a command may grant or end (`unapplied`).
 """
 
 from __future__ import annotations
 
 from heapq import heappop, heappush
+from itertools import islice
 from typing import Final, NamedTuple
 
 from raftudp.core.consensus.inputs import CommandsProposed, Input
 from raftudp.core.consensus.state import NEVER
+from raftudp.core.consensus.vocabulary import FIRST_EPOCH, Index
 from raftudp.core.store.commands import Command, ExpireKey, Operation
-from raftudp.core.store.keys.commands import ExpireLease
+from raftudp.core.store.keys.commands import ExpireLease, LogRenewal
 from raftudp.core.store.keys.leases import lease_id
 from raftudp.core.store.keys.range_reads import SEEK_WORK
 from raftudp.core.store.keys.times_to_live import TimesToLive, TimeToLive
 from raftudp.core.store.state_machine import ReplicatedState
-from raftudp.core.store.work import COMMAND_WORK, PASSED_PER_KEY, STEP_WORK
+from raftudp.core.store.work import CHANGE_WORK, COMMAND_WORK, PASSED_PER_KEY, STEP_WORK
 from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.wire.client_messages import RenewalAnswer, RenewLeases
 from raftudp.limits import IDENTIFIER_BYTES, LEASE_ID_BYTES, SMALL_WORK
@@ -61,7 +53,8 @@ def leader_command(operation: Operation) -> bytes:
 def with_margin_us(ttl: TimeToLive) -> int:
     """How long a key with this time to live lasts after a renewal."""
     ttl_us = ttl.ttl_ms * 1_000
-    return ttl_us + ttl_us // MARGIN_DIVISOR
+    # Nobody holds a counter, and a longer window would lower the rate that it allows.
+    return ttl_us + (LEASE_MARGIN_US if ttl.is_window else ttl_us // MARGIN_DIVISOR)
 
 
 class TtlExpiry:
@@ -79,11 +72,16 @@ class TtlExpiry:
         self._queued: dict[bytes, int] = {}
         self._proposed: dict[bytes, int] = {}
         """For keys whose expiry this leader has proposed: the renewal that it named."""
+        self._long: dict[bytes, int] = {}
+        """The keys with a long time to live, and some that had one. The values mean nothing."""
+        self.inherited_index: Index = 0
+        """The end of the log when this replica became the leader."""
+        self._epoch = FIRST_EPOCH
         self._leadership = 0
         """Grows whenever this replica begins or ceases to lead."""
         self._is_leading = False
-        self._is_loading = False
-        """Whether the keys that had a time to live at the beginning are being read."""
+        self.is_loading = False
+        """Whether the keys that had a time to live at the beginning must still be read."""
         self._loaded: bytes | None = None
         self._unused: list[dict[bytes, int] | list[tuple[int, bytes]]] = []
         """What an earlier leadership has left. It is freed in steps."""
@@ -91,37 +89,70 @@ class TtlExpiry:
         """Says when `step` must be called."""
 
     def _deadline_us(self) -> int:
-        if self._is_loading or self._unused:
+        if self._unused:
             return NOW
+        if self.is_loading:
+            return NOW if self._is_current() else NEVER
         return self._queue[0][0] if self._queue else NEVER
 
-    def lead(self) -> None:
-        """This replica has become the leader: every time to live begins again."""
+    def _is_current(self) -> bool:
+        """Whether this replica leads, and its store has all ticks, renewals and recoveries of
+        earlier terms.
+        """
+        machine = self._state_machine
+        return (
+            self._is_leading
+            and machine.last_applied >= self.inherited_index
+            and machine.store.revisions.epoch >= self._epoch
+        )
+
+    def lead(self, inherited_index: Index = 0, epoch: int = FIRST_EPOCH) -> None:
+        """This replica has become the leader. The times begin when it has applied its log."""
         self.stop()
+        self.inherited_index, self._epoch = inherited_index, epoch
         self._ttls.take_renewed()
-        self._is_leading = self._is_loading = True
+        self._is_leading = self.is_loading = True
         self.alarm.set()
 
     def reload(self) -> None:
-        """A restore has replaced the store: every time to live begins again."""
-        self._is_loading, self._loaded = self._is_leading, None
+        """A restore has replaced the store: read all times to live again."""
+        self.is_loading, self._loaded = self._is_leading, None
         self.alarm.reset()
 
     def stop(self) -> None:
         """Called when this replica is no longer the leader."""
-        self._is_leading = self._is_loading = False
+        self._is_leading = self.is_loading = False
         self._loaded = None
-        self._unused += [one for one in (self._ends, self._queue, self._queued) if one]
+        self._unused += [one for one in (self._ends, self._queue, self._queued, self._long) if one]
         self._ends, self._queue, self._queued, self._proposed = {}, [], {}, {}
+        self._long = {}
         self._leadership += 1
         self.alarm.reset()
 
     def note_renewals(self, now_us: int) -> None:
         """Commands were applied: the time to live of renewed keys begins again."""
         renewed = self._ttls.take_renewed()
-        if self._is_leading:
+        if self._is_current():
             for key in renewed:
                 self._begin(key, now_us)
+            if self.is_loading:
+                self.alarm.set()
+
+    @property
+    def may_have_long(self) -> bool:
+        """Whether this leader knows a long time to live. It is exact after `forget_ended_long`."""
+        return bool(self._long)
+
+    def forget_ended_long(self) -> int:
+        """Search for one long time that still exists. Returns the work; 0 if nothing was to do."""
+        work = 0
+        while self._long and work < SMALL_WORK:
+            ttl = self._ttls.get(next(reversed(self._long)))
+            if ttl is not None and ttl.is_long:
+                break
+            self._long.popitem()
+            work += 1
+        return work
 
     def step(self, now_us: int) -> tuple[list[Input], int]:
         """Let some keys expire. Returns a proposal for the core, if any; and the work, with that of
@@ -129,8 +160,8 @@ class TtlExpiry:
         """
         if self._unused:
             return [], self._free_some()
-        if self._is_loading:
-            return [], self._load(now_us)
+        if self.is_loading:
+            return [], self._load(now_us) if self._is_current() else 1
         expired: list[bytes] = []
         work = 1
         while self._queue and self._queue[0][0] <= now_us and work < SMALL_WORK:
@@ -145,6 +176,7 @@ class TtlExpiry:
                 if ttl is None:
                     del self._ends[key]
                     self._proposed.pop(key, None)
+                    self._long.pop(key, None)
                     continue
                 commands, proposing = self._propose(key, ttl, now_us)
                 expired += commands
@@ -180,11 +212,18 @@ class TtlExpiry:
         ttl = self._ttls.get(key)
         if ttl is None:
             return None
-        return max(self._ends.get(key, now_us + self._wait_us(ttl)) - now_us, 0)
+        end_us = self._ends.get(key, now_us + self._wait_us(ttl) - self._passed_us(ttl))
+        return max(end_us - now_us, 0)
+
+    def _passed_us(self, ttl: TimeToLive) -> int:
+        """The part of a time to live that is over by the log's clock."""
+        if not ttl.is_long:
+            return 0
+        return min(self._state_machine.store.clock.passed_us(ttl.began_us), self._wait_us(ttl))
 
     def _load(self, now_us: int) -> int:
         """Read some of the keys that have a time to live. Returns the work."""
-        keys, self._is_loading = self._ttls.page(self._loaded)
+        keys, self.is_loading = self._ttls.page(self._loaded)
         for key in keys:
             self._begin(key, now_us + self._takeover_us)
             self._loaded = key
@@ -193,10 +232,12 @@ class TtlExpiry:
     def _begin(self, key: bytes, now_us: int) -> None:
         ttl = self._ttls.get(key)
         if ttl is not None:
-            self._set_end(key, ttl, now_us)
+            self._set_end(key, ttl, now_us - self._passed_us(ttl))
+            if ttl.is_long:
+                self._long[key] = 0
 
-    def _set_end(self, key: bytes, ttl: TimeToLive, now_us: int) -> None:
-        end_us = self._ends[key] = now_us + self._wait_us(ttl)
+    def _set_end(self, key: bytes, ttl: TimeToLive, began_us: int) -> None:
+        end_us = self._ends[key] = began_us + self._wait_us(ttl)
         if end_us < self._queued.get(key, NEVER):
             self._enqueue(key)
             self.alarm.set(end_us)
@@ -233,8 +274,29 @@ class LeaseExpiry(TtlExpiry):
     """
 
     _takeover_us = TAKEOVER_US
-    inherited_index = 0
-    """The end of the log when this replica became the leader."""
+
+    def __init__(self, state_machine: ReplicatedState, log_work: LogWork) -> None:
+        super().__init__(state_machine, log_work)
+        self._unlogged: dict[bytes, None] = {}
+        """The long leases for which `step` must propose a renewal."""
+
+    def _deadline_us(self) -> int:
+        return NOW if self._unlogged else super()._deadline_us()
+
+    def stop(self) -> None:
+        self._unlogged.clear()
+        super().stop()
+
+    def step(self, now_us: int) -> tuple[list[Input], int]:
+        proposals, work = super().step(now_us)
+        each_work = COMMAND_WORK + CHANGE_WORK
+        names = [*islice(self._unlogged, SMALL_WORK // each_work)]
+        for name in names:
+            del self._unlogged[name]
+        if names:
+            renewals = [leader_command(LogRenewal(lease_id(name))) for name in names]
+            proposals.append(CommandsProposed(PROPOSAL, renewals))
+        return proposals, work + each_work * len(names)
 
     def begin_renewal(self, request: RenewLeases, now_us: int) -> Renewal:
         """Move the ends already now, so that no lease expires while its renewal waits."""
@@ -242,7 +304,9 @@ class LeaseExpiry(TtlExpiry):
         names = [joined[at : at + size] for at in range(0, len(joined), size)]
         if self._is_leading:
             for name in names:
-                self._renew(name, now_us)
+                if self._renew(name, now_us) is None and self._must_log(name):
+                    self._unlogged[name] = None
+                    self.alarm.set()
         return Renewal(request.request, names, self._leadership)
 
     def finish_renewal(
@@ -271,7 +335,15 @@ class LeaseExpiry(TtlExpiry):
         if self._proposed.get(name) == ttl.renewed_at:
             return None
         self._set_end(name, ttl, now_us)
-        return ttl.ttl_ms
+        return ttl.ttl_ms if not ttl.is_long or self._is_logged(ttl) else None
+
+    def _is_logged(self, ttl: TimeToLive) -> bool:
+        """Whether a long lease has the start that a renewal in the log would give it now."""
+        return self._is_current() and ttl.began_us == self._state_machine.store.clock.reading_us
+
+    def _must_log(self, name: bytes) -> bool:
+        ttl = self._ttls.get(name)
+        return ttl is not None and ttl.is_long and self._is_current() and not self._is_logged(ttl)
 
     @property
     def _ttls(self) -> TimesToLive:

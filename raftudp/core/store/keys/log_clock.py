@@ -1,0 +1,33 @@
+"""The *log's clock* is the time that all leaders have measured, added up.
+
+A leader advances it with a `Tick` every few seconds. A long time to live remembers the reading at
+its start. For example, a key begins at 100 s, and a new leader finds the clock at 400 s. Then at
+least 280 s of the key's time have passed. See raftudp/server/replica/expiry/README.md.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+LONG_TTL_MS: Final = 300_000
+"""A time to live is *long* if it is above this. Only long ones use the clock."""
+TICK_US_MAXIMUM: Final = 10_000_000
+"""No tick advances the clock further."""
+UNCERTAIN_US: Final = 2 * TICK_US_MAXIMUM
+"""The first two ticks after an entry may include time from before its commit."""
+
+
+@dataclass(slots=True)
+class LogClock:
+    """One object serves keys and leases, and outlasts a restore."""
+
+    reading_us: int = 0
+    recovered_us: int = 0
+    """The reading at the latest quorum recovery. That may have lost renewals, so no earlier time
+    counts.
+    """
+
+    def passed_us(self, began_us: int) -> int:
+        """The time that has surely passed since an entry was applied at this reading."""
+        return max(self.reading_us - max(began_us, self.recovered_us) - UNCERTAIN_US, 0)

@@ -1,0 +1,66 @@
+"""Advances the log's clock while any key or lease has a long time to live. See README.md."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from raftudp.core.consensus.inputs import CommandsProposed, Input
+from raftudp.core.consensus.state import NEVER
+from raftudp.core.store.keys.commands import Tick
+from raftudp.core.store.keys.log_clock import TICK_US_MAXIMUM
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.core.store.work import COMMAND_WORK
+from raftudp.feature_level import LASTING_TIMES
+from raftudp.server.replica.expiry.ttl_expiry import PROPOSAL, TtlExpiry, leader_command
+from raftudp.server.replica.scheduling.alarms import NOW, Alarm
+
+TICK_INTERVAL_US: Final = TICK_US_MAXIMUM // 2
+"""A change of leader loses at most this time. A tick can be just as late, and lose nothing."""
+
+
+class Ticks:
+    """The ticks of one replica. Only a leader that has applied all earlier terms knows long times
+    to live, so only such a leader ticks.
+    """
+
+    def __init__(self, state_machine: ReplicatedState, expiries: Sequence[TtlExpiry]) -> None:
+        self._state_machine = state_machine
+        self._expiries = expiries
+        self._since_us: int | None = None
+        """From when the next tick measures. None while the clock stands still."""
+        self._due_us = NOW
+        self._proposed = Tick(0)
+        """The latest tick of this term."""
+        self.alarm: Final = Alarm(self._deadline_us)
+        """Says when `step` must be called. Reset it after the store or an expiry has changed."""
+
+    def _deadline_us(self) -> int:
+        return self._due_us if self._since_us is not None or self._is_needed() else NEVER
+
+    def _is_needed(self) -> bool:
+        has_clock = self._state_machine.level >= LASTING_TIMES
+        return has_clock and any(expiry.may_have_long for expiry in self._expiries)
+
+    def stop(self) -> None:
+        """Called when this replica is no longer the leader."""
+        self._since_us, self._due_us, self._proposed = None, NOW, Tick(0)
+        self.alarm.reset()
+
+    def step(self, now_us: int) -> tuple[list[Input], int]:
+        """Returns a proposal for the core, if any; and the work."""
+        if work := sum(expiry.forget_ended_long() for expiry in self._expiries):
+            return [], work
+        if not self._is_needed():
+            self._since_us, self._due_us = None, NOW
+            return [], 1
+        self._due_us = now_us + TICK_INTERVAL_US
+        if self._since_us is None:
+            self._since_us = now_us
+            return [], 1
+        reading_us = self._state_machine.store.clock.reading_us
+        # Otherwise the latest tick was refused, or is still on its way. A copy changes nothing.
+        if reading_us >= self._proposed.reading_us:
+            self._proposed = Tick(reading_us + min(now_us - self._since_us, TICK_US_MAXIMUM))
+            self._since_us = now_us
+        return [CommandsProposed(PROPOSAL, [leader_command(self._proposed)])], COMMAND_WORK
