@@ -1,0 +1,138 @@
+"""The three rules for the log's clock. The simulator checks their result under faults."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftudp.core.consensus.inputs import CommandsProposed
+from raftudp.core.store.commands import Delete, PutWithTtl
+from raftudp.core.store.keys.commands import AdvanceEpoch, GrantLease, Increment
+from raftudp.core.store.keys.leases import lease_name
+from raftudp.core.store.state_machine import ReplicatedState
+from raftudp.feature_level import LASTING_TIMES
+from raftudp.formats.wire.client_messages import renewal_of
+from raftudp.server.replica.expiry.ticks import Ticks
+from raftudp.server.replica.expiry.ttl_expiry import LeaseExpiry, TtlExpiry, leader_command
+from raftudp.server.replica.scheduling.log_work import LogWork
+from tests.core.store.applying import execute, loaded_from, machine_with_session, read_all
+
+SECOND = 1_000_000
+HOUR_MS = 3_600_000
+QUOTA = Increment(b"k", 1, 1, HOUR_MS)
+
+
+class TimingLeader:
+    """One term, without Raft. Each term has its own clock, which begins at 0."""
+
+    def __init__(self, state: ReplicatedState, *, unapplied: int = 0, epoch: int = 0) -> None:
+        self.state, self.now_us = state, 0
+        self.keys, self.leases = TtlExpiry(state, LogWork(1)), LeaseExpiry(state, LogWork(1))
+        self.ticks = Ticks(state, (self.keys, self.leases))
+        self.proposed: list[bytes] = []
+        for expiry in (self.keys, self.leases):
+            expiry.lead(state.last_applied + unapplied, epoch)
+        self._work()
+
+    def _work(self) -> None:
+        self.keys.note_renewals(self.now_us)
+        self.leases.note_renewals(self.now_us)
+        for one in (self.keys, self.leases, self.ticks):
+            while one.alarm.deadline_us() <= self.now_us:
+                for proposal in one.step(self.now_us)[0]:
+                    assert isinstance(proposal, CommandsProposed)
+                    self.proposed += proposal.commands
+
+    def run(self, seconds: int, *, step_us: int = SECOND, commits: bool = True) -> None:
+        for _ in range(seconds * SECOND // step_us):
+            self.now_us += step_us
+            self._work()
+            while commits and self.proposed:
+                self.state.apply_command(self.state.last_applied + 1, 1, self.proposed.pop(0))
+
+    def renew(self) -> int | None:
+        renewal = self.leases.begin_renewal(renewal_of(lease_name(7)), self.now_us)
+        answer = self.leases.finish_renewal(renewal, self.now_us)
+        assert answer is not None
+        return answer.ttls_ms[0]
+
+    @property
+    def left_s(self) -> int:
+        of_key = self.keys.left_us(b"k", self.now_us)
+        return (of_key or self.leases.left_us(lease_name(7), self.now_us) or 0) // SECOND
+
+
+@pytest.fixture
+def state() -> ReplicatedState:
+    machine = machine_with_session()
+    machine.apply_level(2, LASTING_TIMES)
+    return machine
+
+
+def test_late_ticks_lose_no_time(state: ReplicatedState) -> None:
+    """Otherwise the loss would grow with the length of a term."""
+    execute(state, QUOTA)
+    TimingLeader(state).run(3_000, step_us=3 * SECOND)
+    copy = loaded_from(read_all(state.freeze()), state.last_applied, state.level)
+    assert copy.digest() == state.digest()
+    assert TimingLeader(copy).left_s == 620
+
+
+def test_five_minutes_begin_again_and_cause_no_ticks(state: ReplicatedState) -> None:
+    execute(state, QUOTA._replace(ttl_ms=300_000))
+    TimingLeader(state).run(200)
+    assert (state.last_applied, TimingLeader(state).left_s) == (3, 300)
+
+
+def test_ticks_do_not_depend_on_the_number_of_keys_and_end_with_them(
+    state: ReplicatedState,
+) -> None:
+    keys = [b"%d" % number for number in range(600)]
+    execute(state, *(PutWithTtl(key, b"", HOUR_MS, None, None) for key in keys))
+    leader = TimingLeader(state)
+    for deleted, ticks in (([], 12), (keys[1:], 12), (keys[:1], 0)):
+        execute(state, *map(Delete, deleted))
+        before = state.last_applied
+        leader.run(60)
+        assert state.last_applied - before == ticks
+
+
+@pytest.mark.parametrize("step_s", [1, 100], ids=["no commits", "paused leader"])
+def test_time_from_before_a_write_does_not_count(state: ReplicatedState, step_s: int) -> None:
+    execute(state, QUOTA._replace(key=b"older"))
+    leader = TimingLeader(state)
+    leader.run(200, step_us=step_s * SECOND, commits=False)
+    execute(state, QUOTA)
+    leader.run(100)
+    assert 3_500 <= TimingLeader(state).left_s <= 3_525
+
+
+def test_a_long_lease_is_renewed_in_the_log_once_between_two_ticks(state: ReplicatedState) -> None:
+    execute(state, GrantLease(7, HOUR_MS))
+    leader = TimingLeader(state)
+    leader.run(100)
+    before = state.last_applied
+    assert leader.renew() is None
+    for _ in range(3):
+        leader.run(1)
+        assert leader.renew() == HOUR_MS
+    assert (state.last_applied, TimingLeader(state).left_s) == (before + 1, 3_601)
+
+
+def test_a_leader_first_applies_the_earlier_terms(state: ReplicatedState) -> None:
+    """They may have ticks."""
+    execute(state, GrantLease(7, HOUR_MS))
+    leader = TimingLeader(state, unapplied=1)
+    leader.run(60, commits=False)
+    assert (leader.renew(), leader.proposed) == (None, [])
+
+
+def test_a_recovery_starts_all_times_again(state: ReplicatedState) -> None:
+    """It may have lost an answered renewal."""
+    execute(state, GrantLease(7, HOUR_MS))
+    TimingLeader(state).run(3_590)
+    epoch = state.store.revisions.epoch + 1
+    leader = TimingLeader(state, epoch=epoch)
+    leader.run(60)
+    leader.proposed.append(leader_command(AdvanceEpoch(1, epoch)))
+    leader.run(2)
+    assert leader.left_s == 3_601
