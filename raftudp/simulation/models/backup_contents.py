@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from raftudp.core.store.keys.leases import lease_id
 from raftudp.core.store.keys.records import KeyValue, key_value_of
 from raftudp.core.store.keys.slices import LeasesSlice, RecordsSlice, TtlsSlice
+from raftudp.core.store.keys.times_to_live import ttl_from
 from raftudp.core.store.machine_slice import MachineSlice
 
 
@@ -18,6 +19,8 @@ class Contents:
     keys: dict[bytes, KeyValue] = field(default_factory=dict)
     timed: set[bytes] = field(default_factory=set)
     """The keys that have a time to live of their own."""
+    windows: set[bytes] = field(default_factory=set)
+    """Those of them that are counters. A backup marks them with the log index 1."""
     leases: list[int] = field(default_factory=list)
     machine: bytes | None = None
     """The state of the user's own state machine."""
@@ -31,6 +34,8 @@ def contents_of(slices: Iterable[object]) -> Contents:
             contents.keys.update(zip(one.keys, map(key_value_of, *one), strict=True))
         elif isinstance(one, TtlsSlice):
             contents.timed.update(one.keys)
+            times = zip(one.keys, map(ttl_from, one.records), strict=True)
+            contents.windows.update(key for key, ttl in times if ttl.renewed_at == 1)
         elif isinstance(one, LeasesSlice):
             contents.leases += map(lease_id, one.names)
         elif isinstance(one, MachineSlice) and one.version:

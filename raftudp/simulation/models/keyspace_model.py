@@ -127,7 +127,7 @@ class KeyspaceModel:
                 self._increment(operation, index)
             case commands.GrantLease(lease):
                 self.leases.setdefault(lease, index)
-            case commands.KeepLease(lease) if lease in self.leases:
+            case commands.KeepLease(lease) | commands.LogRenewal(lease) if lease in self.leases:
                 self.leases[lease] = index
             case commands.RevokeLease(lease):
                 self._end_lease(lease, index)
@@ -147,11 +147,13 @@ class KeyspaceModel:
                 self.note_moment(index)
             case (
                 commands.KeepLease()
+                | commands.LogRenewal()
                 | commands.ExpireLease()
                 | commands.AdvanceEpoch()
                 | commands.Compact()
+                | commands.Tick()
             ):
-                pass  # the first three come too late, and the model keeps all revisions
+                pass  # the first four come too late; the model has all revisions and no clock
             case _:
                 raise AssertionError(f"keyspace_model.py has no case for {operation}")
 

@@ -48,6 +48,8 @@ from raftudp.core.store.keys.commands import (
     ExpireLease,
     Increment,
     KeyspaceWrite,
+    LogRenewal,
+    Tick,
     is_keyspace_operation,
 )
 from raftudp.core.store.restores.commands import RESTORE_OPERATIONS
@@ -62,6 +64,7 @@ from raftudp.simulation.models.restore_model import RestoreModel, Switched
 from raftudp.simulation.servers.previous_release import (
     LEVEL_OF_REVISIONS,
     LEVEL_OF_VERSIONS,
+    LEVEL_OF_WINDOWS,
     level_needed,
 )
 
@@ -89,6 +92,8 @@ class Model:
         """The log's feature level. What needs a higher one does not count."""
         self._renewals: dict[bytes, int] = {}
         """For each key with a time to live, the index of its latest renewal."""
+        self._windows: set[bytes] = set()
+        """The keys whose latest time to live was that of a counter."""
         self._latest_token = 0
         self.keyspace = KeyspaceModel(self._change)
         self.restores = RestoreModel(
@@ -140,7 +145,7 @@ class Model:
         if isinstance(operation, AdvanceEpoch):
             next_revision = index + self.keyspace.offset
             operation = self.restores.raised(operation, next_revision, self.keyspace.epoch)
-        if isinstance(operation, ExpireLease | AdvanceEpoch):
+        if isinstance(operation, ExpireLease | AdvanceEpoch | LogRenewal | Tick):
             timed = [*self._renewals] if isinstance(operation, AdvanceEpoch) else []
             self.keyspace.execute(index, operation)
             for key in timed:  # a key that got a new revision begins its time again
@@ -182,14 +187,29 @@ class Model:
             pass
         elif is_keyspace_operation(operation):
             self.keyspace.indexes[request_id] = index
-            if not (isinstance(operation, Increment) and operation.key in self._renewals):
+            if isinstance(operation, Increment):
+                self._increment(index, operation)
+            else:
                 self.keyspace.execute(index, operation)
-            elif not (operation.lease and operation.ttl_ms):
-                self.keyspace.execute(index, operation)
-                self._renewals.setdefault(operation.key, index)  # its own time begins again
         else:
             self.applied[index] = (operation, self._run(index, operation))
             self.indexes[request_id] = index
+
+    def _increment(self, index: int, operation: Increment) -> None:
+        key, is_timed = operation.key, operation.lease and operation.ttl_ms
+        renewed_at = self._renewals.get(key)
+        if is_timed and self._level < LEVEL_OF_WINDOWS:
+            if renewed_at is None:
+                self.keyspace.execute(index, operation)
+            return
+        self.keyspace.execute(index, operation._replace(lease=0))
+        if index not in self.keyspace.sums:
+            return
+        if renewed_at is not None:
+            self._renewals[key] = renewed_at if is_timed or key in self._windows else index
+        elif is_timed and not self.keyspace.keys[key].lease:
+            self._renewals[key] = index
+            self._windows.add(key)
 
     def _switch(self, switched: Switched) -> None:
         index = switched.index
@@ -202,6 +222,9 @@ class Model:
         for key in self.keyspace.keys:
             if key in switched.contents.timed and not switched.keeps(key):
                 self._renewals[key] = index
+                self._windows.discard(key)
+                if key in switched.contents.windows and self._level >= LEVEL_OF_WINDOWS:
+                    self._windows.add(key)
         self._latest_token = max(self._latest_token, switched.command.latest_token)
 
     def _run(self, index: int, operation: WriteOperation) -> Outcome:
@@ -244,6 +267,7 @@ class Model:
         elif key not in self._renewals:
             return Outcome.DIFFERENT
         self._renewals[key] = index
+        self._windows.discard(key)
         return Outcome.DONE
 
     def _is_met(self, key: bytes, expected: bytes | int) -> bool:

@@ -17,7 +17,7 @@ from raftudp.simulation.schedules.crowd_schedules import CrowdedWorld
 
 TOKEN = TOKEN_RECORD_PREFIX + b"app"
 KEPT, REVOKED, GRANTED = 1, 2, 3
-TTL_MS = 600_000
+TTL_MS = 300_000
 LONG_COMMAND = Txn((), (DeleteRange(b"c", b"d"),) * 32)
 
 

@@ -15,6 +15,7 @@ from raftudp.formats.wire.client_messages import UnknownRequest
 from raftudp.simulation.servers.release_facts import (
     LEVEL_OF_REVISIONS,
     LEVEL_OF_VERSIONS,
+    LEVEL_OF_WINDOWS,
     PART_BYTES,
     PREVIOUS_CLIENT_NAME,
     PREVIOUS_FLOOR,
@@ -28,6 +29,7 @@ from raftudp.system.disk.manifest import read_manifest
 __all__ = [
     "LEVEL_OF_REVISIONS",
     "LEVEL_OF_VERSIONS",
+    "LEVEL_OF_WINDOWS",
     "PART_BYTES",
     "PREVIOUS_CLIENT_NAME",
     "PREVIOUS_FLOOR",

@@ -27,6 +27,8 @@ LEVEL_OF_VERSIONS: Final = 5
 """From this level on, keys count their versions."""
 LEVEL_OF_REVISIONS: Final = 6
 """Below this level, clients were told log indexes."""
+LEVEL_OF_WINDOWS: Final = 10
+"""Below this level, a counter that expires gets a lease."""
 _LEVELS: Final[dict[type, int]] = {
     Transaction: 1,
     **dict.fromkeys((PutWithTtl, RenewTtl, ExpireKey), 2),
