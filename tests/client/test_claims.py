@@ -11,9 +11,9 @@ import pytest
 
 from raftudp.client.queues.async_queue import AsyncJob
 from raftudp.client.queues.queue_keys import JobClaim, JobOffer, QueueKeys
-from raftudp.core.store.keys.commands import Failure, Receipt
+from raftudp.core.store.keys.commands import Failure, Receipt, Txn
 from raftudp.errors import InvalidRequest, JobLost, OutcomeUnknown
-from tests.in_memory_async_client import InMemoryAsyncClient
+from tests.in_memory_async_client import InMemoryAsyncClient, no_fault
 from tests.in_memory_cluster import one_replica
 
 
@@ -150,3 +150,16 @@ def test_a_job_whose_finish_is_refused_is_kept(jobs: TwoJobs, caplog: Any) -> No
     jobs.run(queue.work(finish, until_empty=True))
     assert jobs.run(queue.counts()) == (0, 0, 1)
     assert "put aside: its call of `finish` did not succeed" in caplog.text
+
+
+def test_only_a_claim_that_cannot_expire_is_dropped(jobs: TwoJobs) -> None:
+    async def claim_first(operation: object) -> None:
+        if isinstance(operation, Txn):
+            jobs.client.before = no_fault
+            await jobs.client.put("q/claims/taken", "new", lease=jobs.lease)
+
+    jobs.run(jobs.client.put("q/claims/delayed", "delay", ttl=60))
+    jobs.run(jobs.client.transact(put={"q/claims/endless": "old", "q/claims/taken": "old"}))
+    before, jobs.client.before = jobs.keys(), claim_first
+    jobs.run(jobs.queue.drop_endless_claims(0))
+    assert before - jobs.keys() == {"claims/endless"}

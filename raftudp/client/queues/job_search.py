@@ -127,6 +127,10 @@ class JobSearch:
         if survey.records > survey.failed:
             await queue.drop_old_records()
         self._surveyed_s, self._look_again_s = self._now_s(), inf
+        if survey.claims and self._surveyed_s >= self._group.endless.due_s:
+            await self._group.endless.drop(queue)  # the next survey finds their jobs
+        elif survey.claims:
+            self._look_again_s = self._group.endless.due_s
         self._unclaimed, claims = (
             await queue.running_jobs() if survey.running > survey.claims else ([], [])
         )

@@ -31,6 +31,7 @@ from raftudp.core.store.keys.commands import (
 from raftudp.core.store.keys.intervals import prefix_end
 from raftudp.core.store.keys.records import KeyValue
 from raftudp.errors import InvalidRequest, InvalidValue, LeaseNotFound, StoreFull
+from raftudp.formats.wire.client_messages import LifetimeAnswer
 from raftudp.limits import KEY_BYTES_MAXIMUM, TTL_MS_MAXIMUM, TTL_MS_MINIMUM
 
 T = TypeVar("T")
@@ -206,6 +207,26 @@ class QueueKeys(Generic[T]):
         claimed = {claim.key.removeprefix(self._claims) for claim in claims}
         unclaimed = [job_id for job_id in running if job_id not in claimed]
         return unclaimed, [claim for claim in claims if not claim.value.endswith((_DELAY, _UNFIT))]
+
+    async def drop_endless_claims(self, after: int) -> int:
+        """Delete the claims after this revision that have neither a lease nor a time to live.
+        Returns the revision up to which all are checked.
+        """
+        keyspace = keyspace_of(self.client)
+        found = await keyspace.range(Range(self._claims, prefix_end(self._claims)))
+        claims = [one for one in found.items if not one.lease and one.mod_revision > after]
+        for at in range(0, len(claims), DROPPED_AT_ONCE):
+            some = claims[at : at + DROPPED_AT_ONCE]
+            questions = [calls.lifetime(claim.key) for claim in some]
+            answers = await keyspace.results_of(questions, self.client._timeout_s)
+            # The comparison protects a claim that another worker has made meanwhile.
+            if steps := tuple(
+                Txn((matches(claim.key, claim.mod_revision),), (DeleteRange(claim.key),))
+                for claim, answer in zip(some, answers, strict=True)
+                if calls.value_or_raise(answer, LifetimeAnswer).left_us is None
+            ):
+                await self._succeeds(Txn((), steps))
+        return found.revision
 
     def fits(self, key: bytes, data: bytes) -> bool:
         """Whether a job has the type of this queue object."""

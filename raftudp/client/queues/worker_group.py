@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Final
 
 from raftudp.client.client_base import ClientBase
+from raftudp.client.queues.endless_claims import EndlessClaims
 from raftudp.client.queues.unfit_jobs import UnfitJobs
 from raftudp.errors import InvalidRequest
 from raftudp.formats.wire.forks import fork_count
@@ -36,6 +37,7 @@ class WorkerGroup:
         """The jobs that the workers have."""
         self.claimants: set[object] = set()
         """The workers that have a claim, or have asked for one."""
+        self.endless: Final = EndlessClaims()
         self.unfit: Final = UnfitJobs()
         self._wake = wake
         self._lock = threading.Lock()

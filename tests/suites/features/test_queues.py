@@ -107,6 +107,14 @@ def test_only_the_worker_with_the_claim_finishes(client: Any, other: Client, don
     assert other.list_names() == [b"done/3"]
 
 
+def test_imported_claims_hold_no_job(client: Any, other: Client, done: Any) -> None:
+    other.transact(put={"q/running/a": "1", "q/running/b": "2", "q/waiting/c": "3"})
+    other.transact(put={"q/claims/a": "host:1 01", "q/claims/b": "delay", "q/claims/c": "host:2"})
+    queue, seen = client.queue("q/", int, ttl=LONG_S), []
+    done(drain(queue, lambda job: seen.append((job.id, job.attempt))))
+    assert sorted(seen) == [("a", 2), ("b", 2), ("c", 1)] and not other.list()
+
+
 def test_a_job_whose_start_was_undone_runs_again(other: Client) -> None:
     """A restore does that, and keeps the claim."""
 
