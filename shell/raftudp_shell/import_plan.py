@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 from raftudp.client import many_keys
 from raftudp.core.store.keys.items import Item
-from raftudp.limits import KEY_MEMORY_BYTES, KIB, LONG_PAGE_BYTES, LONG_PAGE_ITEMS
+from raftudp.limits import KEY_MEMORY_BYTES, KIB, LOCK_PREFIX, LONG_PAGE_BYTES, LONG_PAGE_ITEMS
 from raftudp.operations.administration.change_counts import ChangeCount
 from raftudp_shell.key_files.file_warnings import shown_name
 from raftudp_shell.reserved_keys import is_protected
@@ -54,6 +54,8 @@ class ImportPlan:
         self.added, self.changed = ChangeCount("add"), ChangeCount("change")
         self.expiring = SomeKeys()
         """Those that lose a lease or a time to live."""
+        self.locks = SomeKeys()
+        """The locks that are written."""
         self.emptied = SomeKeys()
         self.added_bytes = self.freed_bytes = 0
         """Of the keys that grow and of the others, as the leader counts them for its limit."""
@@ -108,6 +110,8 @@ class ImportPlan:
                 self.changed.add(key)
                 if present and not value:
                     self.emptied.add(key)
+            if key.startswith(LOCK_PREFIX):
+                self.locks.add(key)
             if growth > 0:
                 self.added_bytes += growth
             else:

@@ -115,6 +115,8 @@ def _import(
             f"\n  The lease or time to live is removed from {plan.expiring}."
             " Imported keys never expire."
         )
+    if plan.locks.count:
+        preview += f"\n  Imported locks never expire: {plan.locks}. 'unlock NAME' frees one."
     if dry_run:
         return CommandResult(preview, objects)
     if yes:

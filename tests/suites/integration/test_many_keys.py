@@ -121,6 +121,9 @@ def test_an_imported_key_stays(client: Client, capsys: Captured) -> None:
     assert capsys.readouterr().out == "done: 0 added, 1 changed, 200 unchanged\n"
     assert client.lifetime("k150") is None
     assert client.lifetime(LOCK) is not None
+    client.delete(LOCK)
+    assert shell(client, "import f --dry-run --system") == 0
+    assert "Imported locks never expire" in capsys.readouterr().out
 
 
 def test_a_small_import_needs_little_address_space(cluster: LocalCluster, client: Client) -> None:
