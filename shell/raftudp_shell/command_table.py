@@ -286,6 +286,22 @@ _MORE = (
             _detail("--length", "group the keys by the N bytes after PREFIX", "N"),
         ),
     ),
+    ShellCommand(
+        ("increment",),
+        (
+            _KEY,
+            Argument("BY", ArgumentKind.NUMBER, "such as 5 or -1; the default is 1", optional=True),
+        ),
+        "add to a counter; an absent key counts as 0",
+        "single_key:increment",
+        options=(
+            CommandOption(
+                "--ttl", "if it has no expiry, delete it after TIME: 30, 10m, 2h", "TIME"
+            ),
+            _detail("--raw", "print only the new number"),
+        ),
+        changes_state=True,
+    ),
     ShellCommand(("history",), (_KEY,), "the latest values of a key", "key_history"),
     ShellCommand(
         ("revert",),

@@ -15,8 +15,8 @@ from raftudp_shell.context import CommandContext
 from raftudp_shell.texts import text_of, visible
 
 _UNITS_S: Final = (("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1))
-MARGIN_NOTE: Final = "the cluster adds 20% to a time to live, because clocks differ"
-"""Without it, 1h12m after `--ttl 1h` looks wrong. A lease has no such margin."""
+MARGIN_NOTE: Final = "the cluster adds 20% to 'put --ttl', because clocks differ"
+"""Without it, 1h12m after `--ttl 1h` looks wrong. Leases and counters have no such margin."""
 _STAYS: Final = (
     "The key had a lease or a time to live, and now never expires. To prevent that, use"
     " 'put --keep-lease --must-exist'."
@@ -63,7 +63,8 @@ def typed_lease(text: str) -> int:
     try:
         return parse_lease(text)
     except ValueError as error:
-        raise WrongUsage(str(error)) from None
+        advice = ". For the time of a key without a lease, use 'get KEY --ttl'"
+        raise WrongUsage(f"{error}{advice if text in ('0', 'null') else ''}") from None
 
 
 @contextmanager

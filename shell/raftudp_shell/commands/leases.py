@@ -36,7 +36,7 @@ from raftudp_shell.texts import counted, text_of, visible
 
 PARENT_CHECK_S: Final = 1.0
 LAST_ATTEMPT_S: Final = 1.0
-"""After its confirmed time a lease may still exist, because a new leader starts the time again."""
+"""After its confirmed time a lease may still exist, because a change of leader adds time."""
 
 
 def run(context: CommandContext) -> CommandResult:

@@ -1,12 +1,13 @@
-"""`get`, `put`, `del` and `submit compare`: the commands for one key."""
+"""`get`, `put`, `del`, `increment` and `submit compare`: the commands for one key."""
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from typing import Any
 
 from raftudp.client.inspection.json_fields import JsonObject, number_fields
-from raftudp.errors import KeyNotFound
+from raftudp.errors import InvalidValue, KeyNotFound, NotDone
 from raftudp_shell.arguments import CommandCall, WrongUsage, typed_revision
 from raftudp_shell.command_results import (
     DONE,
@@ -177,6 +178,24 @@ def compare(
     return _not_written(context, "compare", key, bytes_of(new), reason)
 
 
+def increment(
+    context: CommandContext, key: str, by: str = "1", *, ttl: str | None = None, raw: str = ""
+) -> CommandResult:
+    """`increment KEY [BY] [--ttl TIME] [--raw]`."""
+    if not re.fullmatch(r"[-+]?[0-9]{1,4000}", by):
+        raise WrongUsage(f"BY is a whole number such as 5 or -1, not '{visible(by)}'")
+    name, ttl_s = bytes_of(key), None if ttl is None else _seconds(ttl)
+    try:
+        number = context.client.increment(name, int(by), ttl=ttl_s)
+    except InvalidValue:
+        command = context.to_copy(f"get {typed_key(name)}")
+        raise NotDone(
+            f"not done: {visible(key)} is not a whole number. To see its value, run: {command}"
+        ) from None
+    fields = submit_fields("increment", name, b"%d" % number, None, DONE)
+    return CommandResult(Unwrapped(str(number) if raw else f"done: {key} = {number}"), [fields])
+
+
 def _written(
     operation: str, key: str, value: bytes, revision: int, hint: str | None
 ) -> CommandResult:
@@ -230,7 +249,7 @@ def command_to_check(call: CommandCall) -> str:
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
     """The JSON fields after an error."""
-    operation = failed.words[1] if len(failed.words) > 1 else None
+    operation = None if failed.words in ((), ("submit",)) else failed.words[-1]
     typed = {"write": failed.argument(1), "compare": failed.argument(2)}.get(operation or "")
     key, value = (None if text is None else bytes_of(text) for text in (failed.argument(0), typed))
     fields = submit_fields(operation, key, value, None, failed.outcome)

@@ -149,12 +149,15 @@ def test_leases(run: Program) -> None:
 @runs("backup", "inspect", "restore")
 def test_a_backup_is_restored(run: Program) -> None:
     run.client.put("saved", "old")
+    run("increment quota -5 --ttl 1d")
     run("backup monday")
+    run.client.delete("quota")
     assert "saved" in run("inspect monday --keys")
     run.client.transact(put={"saved": "new", "added": ""})
     assert run.client.cluster_id is not None
     run(f"restore monday --yes {run.client.cluster_id.hex()}")
     assert run("get saved --raw").strip() == "old" and run.client.get("added") is None
+    assert run.client.increment("quota") == -4 and 86_000 < run.client.lifetime("quota") < 86_410
 
 
 @runs("offsite-backup")
