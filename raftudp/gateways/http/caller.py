@@ -149,6 +149,10 @@ class Caller(KnownCaller):
         await self._permit(read=[key])
         return await self._keys.get(key, revision=revision, stale=stale)
 
+    async def lifetime(self, key: bytes) -> float | None:
+        await self._permit(read=[key])
+        return await self._gateway.client.lifetime(key)
+
     async def list_keys(self, wanted: PageWanted) -> VersionedPage:
         """The next keys that the token may read."""
         prefix, after, limit, revision = wanted

@@ -189,3 +189,11 @@ def test_a_lost_answer_is_unknown(http: Served, lease: str) -> None:
     lost = OutcomeUnknown("no answer", "request")
     http.client.after = failing(lost, lambda each: isinstance(each, RevokeLease))
     assert http(f"DELETE /v1/leases/{lease}").status == 504
+
+
+def test_a_read_tells_the_time_of_a_counter(http: Served, world: World) -> None:
+    world.run(http.client.increment("n"))
+    assert "raftudp-lifetime" not in http("GET /v1/keys/n?lifetime").headers
+    world.run(http.client.increment("n", ttl=60))
+    assert 59 < float(http("GET /v1/keys/n?lifetime").headers["raftudp-lifetime"]) < 61
+    assert "leave out" in http("GET /v1/keys/n?lifetime&stale")["error"]

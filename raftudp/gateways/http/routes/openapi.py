@@ -136,6 +136,7 @@ _KEY_HEADERS: Final = {
     "Raftudp-Create-Revision": {"schema": _INTEGER},
     "Raftudp-Version": {"schema": _INTEGER},
     "Raftudp-Lease": {"description": "Only if the key has a lease.", "schema": _LEASE_ID},
+    "Raftudp-Lifetime": {"description": "With `lifetime`, if the key expires.", "schema": _NUMBER},
 }
 _SCHEMAS: Final = {
     "Bytes": {
@@ -214,6 +215,7 @@ _PAGE: Final = (
     ),
 )
 _STALE: Final = _parameter("stale", _FLAG, "Any replica may answer, perhaps with older data.")
+_TIME_LEFT: Final = _parameter("lifetime", _FLAG, "Also tell how many seconds the key has left.")
 _TTL: Final = _parameter(
     "ttl",
     {
@@ -284,7 +286,7 @@ _PATHS: Final = {
             "getKey",
             "Read the value of a key",
             _VALUE,
-            *(_KEY_IN_PATH, _REVISION, _STALE, *_CONDITIONS),
+            *(_KEY_IN_PATH, _REVISION, _STALE, _TIME_LEFT, *_CONDITIONS),
             errors=(404, 412, *_OF_REVISIONS),
             has_etag=True,
         ),
@@ -305,7 +307,7 @@ _PATHS: Final = {
             "getKeyByQuery",
             "Read the value of a key",
             _VALUE,
-            *(_required(_KEY_IN_QUERY), _REVISION, _STALE, *_CONDITIONS),
+            *(_required(_KEY_IN_QUERY), _REVISION, _STALE, _TIME_LEFT, *_CONDITIONS),
             errors=(404, 412, *_OF_REVISIONS),
             has_etag=True,
         )
