@@ -131,7 +131,7 @@ class Client(LowLevelMethods):
         written or renewed. Without `ttl`, `lease` or `keep_lease`, the key never expires.
 
         With `lease` (a lease or its ID), the key ends with that lease. Raises LeaseNotFound if it
-        has ended. With `keep_lease`, the key keeps its lease, or its time to live begins again.
+        has ended. With `keep_lease`, the key keeps its lease, or its time from `put` begins again.
         An absent key has neither, so it is created and never expires: add `must_exist`.
 
         With `must_exist`, raises KeyNotFound if the key is absent, and writes nothing.
@@ -309,9 +309,9 @@ class Client(LowLevelMethods):
     ) -> int:
         """Add `by` to a counter, and return its new value. An absent key counts as 0.
 
-        With `ttl`, a key that this call creates expires after so many seconds. Later increments
-        don't extend that time. An existing key keeps its lease. If it has a time to live from
-        `put`, only a call without `ttl` starts that time again.
+        With `ttl`, a key that has no expiry ends after so many seconds. Later increments don't
+        extend that time, and `lifetime` tells what is left. A key keeps its lease. If it has a
+        time to live from `put`, only a call without `ttl` starts that time again.
 
         Raises InvalidValue if the value is not an integer, and the errors of `update`.
         """

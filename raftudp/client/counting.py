@@ -124,7 +124,7 @@ async def _new_lease_ms(
     if item.lease:
         return 0
     found = await calls.run(client, calls.lifetime(item.key), LifetimeAnswer, left.seconds())
-    return 0 if found.left_us is None else max(found.left_us // 1_000, TTL_MS_MINIMUM)
+    return ttl_ms if found.left_us is None else max(found.left_us // 1_000, TTL_MS_MINIMUM)
 
 
 async def _revoke(client: ClientBase, lease: int, left: ContendedCall) -> None:

@@ -56,7 +56,7 @@ from raftudp.core.store.keys.commands import DeletePrefix
 from raftudp.core.store.keys.items import Item
 from raftudp.diagnosis.evidence import Evidence
 from raftudp.diagnosis.reports import Explanation
-from raftudp.errors import ClientError, InvalidRequest
+from raftudp.errors import ClientError, InvalidRequest, LeaseNotFound
 from raftudp.feature_level import FLOOR
 from raftudp.formats.wire.admin_messages import (
     DiagnosisAnswer,
@@ -389,7 +389,11 @@ async def revoke_lease(client: ClientBase, lease: LeaseOrId, *, timeout: float |
 async def lease_info(
     client: ClientBase, lease: LeaseOrId, keys: bool, *, timeout: float | None
 ) -> LeaseInfo:
-    lease_id = calls.lease_id(lease)
+    if not (lease_id := calls.lease_id(lease)):
+        raise LeaseNotFound(
+            "not done: the ID 0 means that a key has no lease. For the time that a key or a counter"
+            " has left, call `client.lifetime(key)`"
+        )
     return await keyspace_of(client).time_to_live(lease_id, with_keys=bool(keys), timeout=timeout)
 
 

@@ -34,7 +34,9 @@ def is_write(operation: object) -> bool:
 
 
 @pytest.mark.parametrize("ttl", [None, 60])
-def test_a_conflict_loses_no_count_and_leaves_no_lease(client: Any, run: Any, ttl: Any) -> None:
+def test_a_conflict_loses_no_count_and_leaves_no_unused_lease(
+    client: Any, run: Any, ttl: Any
+) -> None:
     async def write_first(operation: object) -> None:
         if is_write(operation):
             client.before = no_fault
@@ -42,7 +44,8 @@ def test_a_conflict_loses_no_count_and_leaves_no_lease(client: Any, run: Any, tt
 
     client.before = write_first
     assert run(client.increment("n", ttl=ttl)) == 11
-    assert client.replicas.value(b"n") == b"11" and not run(client.leases())
+    assert client.replicas.value(b"n") == b"11"
+    assert run(client.leases()) == ([run(client.get("n")).lease] if ttl else [])
 
 
 def test_a_lease_that_ends_before_the_write_is_replaced(client: Any, run: Any) -> None:

@@ -7,9 +7,9 @@ import sys
 import pytest
 
 from raftudp.core.store.commands import Outcome, Put, PutWithTtl
-from raftudp.core.store.keys.commands import Failure, GrantLease, Increment
+from raftudp.core.store.keys.commands import Failure, GrantLease, Increment, PutKey, Txn
 from raftudp.core.store.keys.counters import from_receipt
-from raftudp.feature_level import COUNTERS
+from raftudp.feature_level import COUNTERS, LASTING_TIMES
 from raftudp.limits import COUNTER_MAXIMUM, KEY_MEMORY_BYTES, LOCK_PREFIX, VALUE_BYTES_MAXIMUM
 from tests.core.store.applying import apply, read_all, write
 from tests.core.store.test_keyspace import through_stream
@@ -64,3 +64,17 @@ def test_a_full_store_refuses_only_what_adds_data() -> None:
         expected = state.memory_bytes + state.growth_of(command)
         run(state, command)
         assert state.memory_bytes == expected
+
+
+def test_no_write_restarts_a_window() -> None:
+    state = state_with(Put(b"n", b"0"), TIMED, level=LASTING_TIMES)
+    window = state.ttls.get(b"n")
+    assert window.is_window and window.ttl_ms == TIMED.ttl_ms
+    run(state, Txn((), (PutKey(b"n", b"5", keeps_lease=True),)), ADD, TIMED._replace(ttl_ms=9_000))
+    assert state.get(b"n").value == b"7" and state.ttls.get(b"n") == window
+
+
+def test_an_entry_of_level_9_gives_an_existing_key_no_expiry() -> None:
+    state = state_with(Put(b"n", b"0"), TIMED, level=COUNTERS)
+    assert state.get(b"n").value == b"1"
+    assert state.ttls.get(b"n") is state.store.leases.get(TIMED.lease) is None

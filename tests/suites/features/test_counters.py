@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from raftudp import AsyncClient, Client, InvalidRequest, InvalidValue, NotDone
+from raftudp import AsyncClient, Client, InvalidRequest, InvalidValue, LeaseNotFound, NotDone
 from tests.suites.integration.replicas import TIMEOUT_S, RealCluster, wait_until
 
 pytestmark = pytest.mark.every_python
@@ -46,18 +46,26 @@ def test_a_counter_takes_any_integer(counter: Any, other: Client, done: Any) -> 
             done(counter.increment(key, **options))
 
 
-def test_ttl_applies_only_to_a_new_counter(counter: Any, other: Client, done: Any) -> None:
-    other.put("lasting", "1")
+def test_ttl_applies_to_a_key_without_expiry(counter: Any, other: Client, done: Any) -> None:
     other.put("timed", "1", ttl=600)
     lease = other.grant_lease(600).id
     other.put("leased", "1", lease=lease)
     for number, ttl in enumerate((None, 1), 2):
-        for key in ("lasting", "timed", "leased"):
+        for key in ("timed", "leased"):
             assert done(counter.increment(key, ttl=ttl)) == number
-        assert other.lifetime("lasting") is None and other.lifetime("timed") > 300
-        assert other.get("leased").lease == lease
-    assert done(counter.increment("new", ttl=600)) == 1 and other.lifetime("new") > 300
-    assert len(other.leases()) == 3  # that of "timed" has taken over its time
+        assert other.lifetime("timed") > 300 and other.get("leased").lease == lease
+    other.put("reset", "0")
+    other.put("huge", "9" * 30)
+    assert done(counter.increment("refunded", -1)) == -1 and other.lifetime("refunded") is None
+    for key in ("new", "reset", "huge", "refunded"):
+        done(counter.increment(key, ttl=600))
+        assert 300 < other.lifetime(key) < 610
+
+
+def test_the_lease_of_a_counter_leads_to_lifetime(other: Client) -> None:
+    other.increment("n", ttl=600)
+    with pytest.raises(LeaseNotFound, match="lifetime"):
+        other.lease_info(other.get("n").lease)
 
 
 def test_a_busy_counter_expires(counter: Any, other: Client, done: Any) -> None:
@@ -85,13 +93,13 @@ def test_a_subclass_sees_the_values_of_a_counter(cluster: RealCluster, other: Cl
     assert [item[:2] for item in other.list()] == [(b"own/n", b"2")]
 
 
-def test_many_increments_at_once_share_one_lease(new_client: AsyncClient, other: Client) -> None:
+def test_many_increments_at_once_need_no_lease(new_client: AsyncClient, other: Client) -> None:
     async def main() -> list[int]:
         async with new_client as client:
             return await asyncio.gather(*(client.increment("n", ttl=600) for _ in range(3_000)))
 
     assert sorted(asyncio.run(main())) == [*range(1, 3_001)]
-    assert other.get("n").value == b"3000" and len(other.leases()) == 1
+    assert other.get("n").value == b"3000" and not other.leases()
 
 
 def test_updates_of_one_client_take_turns(new_client: AsyncClient) -> None:
