@@ -187,6 +187,8 @@ class DrawnFaults(NamedTuple):
     """The probability that a datagram takes as long as the one that left just before it."""
     switch_us: int = 0
     """The switch of a restore takes up to so much longer, for each process another time."""
+    heartbeat_ms: int | None = None
+    """A slower heartbeat than the default. Election timeouts are then three to six of them."""
 
 
 def draw_faults(settings: Settings, seed: int, random: Random) -> DrawnFaults:

@@ -12,6 +12,7 @@ import pytest
 
 from raftudp.simulation.checks.membership_rules import MembershipChecks
 from raftudp.simulation.checks.violations import Stuck, Violation
+from raftudp.simulation.planted_bugs import long_time_bugs
 from raftudp.simulation.planted_bugs.all_bugs import all_planted_bugs, find_planted_bug
 from raftudp.simulation.planted_bugs.planting import Caught, PlantedBug, planted, run_planted_bug
 from raftudp.simulation.schedules import restore_schedules, service_schedules
@@ -26,9 +27,10 @@ SCHEDULED_BUGS = [
     bug
     for bug in all_planted_bugs()
     if bug.script
-    and bug.script.__module__ not in (restore_schedules.__name__, service_schedules.__name__)
+    and bug.script.__module__
+    not in (restore_schedules.__name__, service_schedules.__name__, long_time_bugs.__name__)
 ]
-"""Those of restores and of the service take long, so their own test files run fewer seeds."""
+"""Those of restores, the service and long times are slow, and have their own test files."""
 SCHEDULES: dict[str, Callable[[int], object]] = {
     **{path.stem: schedule(path.stem) for path in sorted(SCRIPTS.iterdir())},
     **{scene.script: scene.play for scene in (*SCENES.values(), *BUG_SCENES.values())},

@@ -313,6 +313,12 @@ class Process:
             floor=previous_floor if self.runs_previous_release else FLOOR,
             machine=0 if self._machine is None else self._machine.number,
         )
+        if heartbeat_ms := self._drawn.heartbeat_ms:
+            configuration = configuration._replace(
+                heartbeat_ms=heartbeat_ms,
+                election_timeout_ms_minimum=3 * heartbeat_ms,
+                election_timeout_ms_maximum=6 * heartbeat_ms,
+            )
         checks = self.environment.checks
         kind = _PreviousServer if self.runs_previous_release else WatchedServer
         server = kind(checks, configuration, self._random, now_us, recovered)

@@ -1,0 +1,155 @@
+"""Checks when long times to live end, by true time. It knows nothing of the log's clock."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Final, Literal, NamedTuple
+
+from raftudp.core.store.keys.key_value_store import KeyValueStore
+from raftudp.core.store.keys.records import lease_of
+from raftudp.simulation.checks.violations import Violation
+from raftudp.simulation.environment.event_queue import EventQueue
+from raftudp.simulation.environment.simulated_clock import MILLION
+
+EARLY: Final = "early end"
+LATE: Final = "late end"
+LIFETIME: Final = "lifetime"
+FIRST_CHANGE_US: Final = 60 * MILLION
+FURTHER_CHANGE_US: Final = 15 * MILLION
+"""Less than the promised minute. Otherwise a few elections would excuse any delay."""
+TOLERANCE_US: Final = 3 * MILLION
+"""For the commit of an expiry, and the time until it is seen. An early end has no tolerance."""
+
+
+class LedTime(NamedTuple):
+    """How long a run has had a working leader, and how often that has changed."""
+
+    led_us: int = 0
+    changes: int = 0
+
+
+class Forecast(NamedTuple):
+    """The end that a leader has told."""
+
+    changes: int
+    earliest_us: int
+    latest_led_us: int
+
+
+@dataclass
+class LongTimer:
+    """What is known about one key, counter or lease."""
+
+    kind: Literal["key", "counter", "lease"]
+    number: int
+    key: bytes
+    ttl_ms: int
+    promised_us: int = 0
+    """It must exist until then."""
+    began: LedTime = field(default_factory=LedTime)
+    """Its time began then at the latest."""
+    exists: bool = False
+    has_ended: bool = False
+    is_leased: bool = False
+    forecasts: list[Forecast] = field(default_factory=list)
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.number} of {self.ttl_ms} ms"
+
+
+class ExpiryBounds:
+    """The earliest and the latest end of each timer."""
+
+    def __init__(self, schedule: EventQueue, *, has_drift: bool) -> None:
+        self._schedule = schedule
+        self._has_drift = has_drift
+        self._is_replacing = False
+        self.timers: list[LongTimer] = []
+        self.now = LedTime()
+        self.wrong_answers: list[Violation] = []
+        """They are raised last, so that a run also shows whether an end was wrong."""
+
+    def _shortest_us(self, measured_us: int) -> int:
+        """The true time that the fastest clock of a server needs for a duration."""
+        return measured_us * 10 // 11 if self._has_drift else measured_us
+
+    def _longest_us(self, measured_us: int) -> int:
+        return measured_us * 10 // 9 if self._has_drift else measured_us
+
+    def pass_time(self, led_us: int, *, is_change: bool) -> None:
+        """A leader has worked for this time."""
+        self.now = LedTime(self.now.led_us + led_us, self.now.changes + is_change)
+
+    def promise(self, timer: LongTimer, sent_us: int) -> None:
+        """The whole time to live must pass after this moment."""
+        ttl_us = timer.ttl_ms * 1_000
+        if timer.kind != "key":
+            ttl_us = self._shortest_us(ttl_us)
+        elif self._has_drift:
+            ttl_us = ttl_us * 12 // 11  # its holder's clock may be slow by a twelfth
+        timer.promised_us = max(timer.promised_us, sent_us + ttl_us)
+
+    def allow_restart(self, *timers: LongTimer) -> None:
+        """These times may begin again now."""
+        for timer in timers:
+            timer.began, timer.forecasts = self.now, []
+
+    @contextmanager
+    def replacing(self, timers: Sequence[LongTimer]) -> Iterator[None]:
+        """During a restore or a recovery, these timers may vanish, come back, or begin again."""
+        known, self._is_replacing = len(self.timers), True
+        yield
+        self._is_replacing = False
+        self.pass_time(0, is_change=True)
+        for timer in (*timers, *self.timers[known:]):
+            timer.exists = timer.has_ended = False
+
+    def _left_us_maximum(self, timer: LongTimer) -> int:
+        allowed_us = self._longest_us(timer.ttl_ms * (1_200 if timer.kind == "key" else 1_000))
+        if changes := self.now.changes - timer.began.changes:
+            allowed_us += FIRST_CHANGE_US + (changes - 1) * FURTHER_CHANGE_US
+        return timer.began.led_us + allowed_us + TOLERANCE_US - self.now.led_us
+
+    def observe(self, store: KeyValueStore) -> None:
+        """Check a store that has applied all committed entries."""
+        if self._is_replacing:
+            return
+        for timer in self.timers:
+            record = store.records.get(timer.key)
+            if record is not None or store.leases.get(timer.number) is not None:
+                if not timer.exists:
+                    self.allow_restart(timer)
+                timer.exists, timer.has_ended = True, False
+                timer.is_leased = record is None or lease_of(record) != 0
+                if self._left_us_maximum(timer) < 0:
+                    raise Violation(LATE, f"{timer} began at {timer.began}, exists at {self.now}")
+            elif timer.exists:
+                timer.exists, timer.has_ended = False, True
+                self._check_forecasts(timer)
+            if timer.has_ended and (early_us := timer.promised_us - self._schedule.now_us) > 0:
+                raise Violation(EARLY, f"{timer} has ended {early_us} µs early")
+
+    def note_answer(self, timer: LongTimer, left_us: int, sent_us: int, sent: LedTime) -> None:
+        """A leader has told what is left. That must be within the bounds, and must come true if the
+        leader stays.
+        """
+        if self._is_replacing or not timer.exists:
+            return
+        least_us, most_us = self._shortest_us(left_us), self._longest_us(left_us) + TOLERANCE_US
+        now_us = self._schedule.now_us
+        is_too_long = least_us - (now_us - sent_us) > self._left_us_maximum(timer)
+        if is_too_long or now_us + most_us < timer.promised_us:
+            text = f"at {now_us} µs, {timer} can't have {left_us} µs left"
+            self.wrong_answers.append(Violation(LIFETIME, text))
+        earliest_us = sent_us + least_us - TOLERANCE_US
+        timer.forecasts.append(Forecast(sent.changes, earliest_us, self.now.led_us + most_us))
+
+    def _check_forecasts(self, timer: LongTimer) -> None:
+        now_us = self._schedule.now_us
+        for told in timer.forecasts:
+            is_true = told.earliest_us <= now_us and self.now.led_us <= told.latest_led_us
+            if told.changes == self.now.changes and not is_true:
+                text = f"{timer} has ended at {now_us} µs and {self.now}, against {told}"
+                self.wrong_answers.append(Violation(LIFETIME, text))

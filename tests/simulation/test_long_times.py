@@ -1,0 +1,22 @@
+"""Long times to live end within their bounds, and the simulator would notice otherwise."""
+
+from __future__ import annotations
+
+import pytest
+
+from raftudp.simulation.long_times.runs import CONDITIONS, long_run, random_long_run
+
+
+def test_the_bounds_hold_under_all_conditions_at_once() -> None:
+    """The counts show that the events have occurred."""
+    events = ("upgrade", "recovery", "restore", "partition", "pause", "restart", "transfer")
+    counts = long_run(CONDITIONS, events, 0)
+    assert counts.recoveries == counts.restores_of_same_cluster == 1
+    assert counts.leaders >= 5 and counts.snapshots and counts.resumptions
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("seed", range(24))
+def test_the_bounds_hold_under_random_faults(seed: int) -> None:
+    """A run lasts until all its times have ended."""
+    assert random_long_run(seed).simulated_us > 300_000_000
