@@ -5,6 +5,10 @@ from __future__ import annotations
 import pytest
 
 from raftudp.simulation.long_times.runs import CONDITIONS, long_run, random_long_run
+from raftudp.simulation.planted_bugs import long_time_bugs
+from raftudp.simulation.planted_bugs.planting import Caught, PlantedBug, run_planted_bug
+
+BUGS = [one for one in vars(long_time_bugs).values() if isinstance(one, PlantedBug)]
 
 
 def test_the_bounds_hold_under_all_conditions_at_once() -> None:
@@ -20,3 +24,12 @@ def test_the_bounds_hold_under_all_conditions_at_once() -> None:
 def test_the_bounds_hold_under_random_faults(seed: int) -> None:
     """A run lasts until all its times have ended."""
     assert random_long_run(seed).simulated_us > 300_000_000
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug.name)
+def test_the_run_that_catches_a_bug_passes_without_it(bug: PlantedBug) -> None:
+    """Otherwise the bug would count as caught for another reason."""
+    outcome = run_planted_bug(bug, 0, 30)
+    assert isinstance(outcome, Caught) and bug.script
+    bug.script(outcome.seed)
