@@ -24,7 +24,7 @@ from raftudp.core.store.commands import (
     Transaction,
     UseMachine,
 )
-from raftudp.core.store.keys.commands import KeepLease, Target
+from raftudp.core.store.keys.commands import KeepLease, LogRenewal, Target, Tick
 from raftudp.errors import DecodeError
 from raftudp.formats.encoding import cbor
 from raftudp.formats.encoding.records import (
@@ -93,6 +93,16 @@ def test_a_command_is_laid_out_as_its_module_says():
     assert encode_command(one._replace(operation=swap)) == head + b"ke\0\0\0\4oldnew"
     absent = one._replace(operation=swap._replace(expected=None))
     assert encode_command(absent) == head + b"ke\0\0\0\0new"
+
+
+@pytest.mark.parametrize(("operation", "code"), [(Tick(7), 29), (LogRenewal(7), 30)])
+def test_commands_for_long_times_are_in_no_session(operation: Operation, code: int):
+    """Only a leader proposes them."""
+    encoded = encode_command(Command(ID, 0, 0, 0, operation))
+    assert encoded == HEAD.pack(ID, 0, 0, 0, code, 0) + b"\x81\x07"
+    assert type(decode_command(encoded).operation) is type(operation)
+    with pytest.raises(DecodeError):
+        decode_command(encode_command(Command(ID, 7, 5, 3, operation)))
 
 
 @pytest.mark.parametrize(

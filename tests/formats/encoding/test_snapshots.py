@@ -20,7 +20,9 @@ from raftudp.core.store.keys.revisions import Revisions
 from raftudp.core.store.keys.slices import RecordsSlice, TtlsSlice
 from raftudp.core.store.slices import (
     CallResultsSlice,
+    ClockSlice,
     FrozenSession,
+    LeasesSlice,
     MachineSlice,
     PartsSlice,
     RevisionsSlice,
@@ -28,7 +30,7 @@ from raftudp.core.store.slices import (
     Slice,
 )
 from raftudp.errors import DecodeError
-from raftudp.feature_level import LEVEL_SUPPORTED
+from raftudp.feature_level import LASTING_TIMES, LEVEL_SUPPORTED
 from raftudp.formats.encoding import cbor
 from raftudp.formats.encoding import snapshots as module
 from raftudp.formats.encoding.snapshots import FORMAT_VERSION, SnapshotDecoder, SnapshotEncoder
@@ -326,6 +328,48 @@ def test_times_to_live_are_in_order_between_records():
     one = (5, 1, (b"a",), (lease_record(1),))
     with pytest.raises(DecodeError):
         decode(records_as(LEASED_FIELDS, one, one, PARTS_FIELDS))
+
+
+WINDOW = lease_record(1, 600_000) + (5).to_bytes(8) + b"\1"
+"""With the reading of the clock at its start."""
+
+
+def at_level(level: int, *records: object) -> bytes:
+    head = (0, FORMAT_VERSION + level, *HEAD[:-1])
+    return records_as(head, *records, (9, Revisions(since=1).numbers(), 1), PARTS_FIELDS)
+
+
+@pytest.mark.parametrize(
+    ("kind", "one"),
+    [
+        (5, TtlsSlice(1, (b"a", b"b"), (WINDOW, lease_record(1)))),
+        (8, LeasesSlice((b"12345678",), (WINDOW[:-1] + b"\0",))),
+        (12, ClockSlice(7, 5)),
+    ],
+)
+def test_the_clock_and_long_times_need_their_level(kind: int, one: Slice):
+    stream = at_level(LASTING_TIMES, (kind, *one))
+    decoder, slices = decode(stream)
+    assert plain(slices[:1]) == plain([one]) and stream_of(slices, decoder.head) == stream
+    with pytest.raises(DecodeError):
+        decode(at_level(LASTING_TIMES - 1, (kind, *one)))
+
+
+IMPOSSIBLE_TIMES = {
+    "a clock that has not ticked": [(12, 0, 0)],
+    "a recovery in the future": [(12, 7, 8)],
+    "half a clock": [(12, 7)],
+    "two clocks": [(12, 7, 0), (12, 7, 0)],
+    "leases behind the clock": [(12, 7, 0), (8, (), ())],
+    "a short record": [(5, 1, (b"a",), (WINDOW[:-1],))],
+    "a long record": [(5, 1, (b"a",), (WINDOW + b"\0",))],
+}
+
+
+@pytest.mark.parametrize("records", IMPOSSIBLE_TIMES.values(), ids=IMPOSSIBLE_TIMES.keys())
+def test_impossible_clocks_and_long_times_are_refused(records: list[object]):
+    with pytest.raises(DecodeError):
+        decode(at_level(LASTING_TIMES, *records))
 
 
 def test_a_state_machine_comes_back_equal_while_it_is_restored():

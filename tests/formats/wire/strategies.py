@@ -302,6 +302,8 @@ commands = st.one_of(
         integers,
         st.builds(c.ExpireKey, keys, integers)
         | st.builds(k.ExpireLease, leases, integers)
+        | st.builds(k.LogRenewal, leases)
+        | st.builds(k.Tick, integers)
         | st.builds(k.AdvanceEpoch, revisions, integers, st.none() | integers),
     ),
 )
