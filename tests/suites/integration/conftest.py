@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 LONGEST = {
-    *("test_released_tests.py", "test_soak.py", "test_histories.py"),
+    *("test_released_tests.py", "test_soak.py", "test_histories.py", "test_long_times.py"),
     *("test_patroni.py", "test_rolling_updates.py", "test_host_guides.py"),
     *("test_buttons.py", "test_keys.py", "test_manual_scripts.py"),
 }
