@@ -30,6 +30,17 @@ def is_voter(seen: dict[str, StatusAnswer], name: str) -> bool:
     return member is not None and member.instance_id == answer.instance_id
 
 
+def log_end(client: Client) -> int:
+    """The leader's last log index."""
+    return leader_of(wait_for(client, "a leader", leader_of)).last_log_index
+
+
+def wait_for_tick(client: Client) -> None:
+    """Wait for the next log entry of a cluster to which no client writes."""
+    before = log_end(client)
+    wait_for(client, "a tick", lambda seen: any(one.last_applied > before for one in seen.values()))
+
+
 def wait_for(
     client: Client, what: str, holds: Callable[[dict[str, StatusAnswer]], bool]
 ) -> dict[str, StatusAnswer]:

@@ -285,7 +285,14 @@ def use_expiring_counters(client: Client) -> None:
         assert [client.increment("rate/ann", ttl=ttl) for ttl in (600, HOUR_S)] == [1, 2]
         mirror.sync()
         assert mirror["rate/ann"] == b"2" and client.lifetime("rate/ann") < HOUR_S / 2
-    client.revoke_lease(client.get("rate/ann").lease)
+
+
+def renew_long_leases(client: Client) -> None:
+    """The leases 1 and 2 have an hour. Each way to renew gets its own."""
+    assert client.renew_lease(1).ttl == HOUR_S
+    if VERSION >= (0, 7):
+        with client.keep_lease_alive(2) as lease:
+            assert lease.ttl == HOUR_S
 
 
 def use_concurrent_jobs(client: Client) -> None:

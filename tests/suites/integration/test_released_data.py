@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from raftudp import RestoreInProgress
+from raftudp import Client, RestoreInProgress
 from raftudp.client.restore_requests import RestoreRequests
 from raftudp.core.store.restores.commands import SwitchRestore
 from raftudp.feature_level import FLOOR
 from raftudp.operations.administration.member_backup import MachineChoice, back_up_directory
-from tests.suites.integration.cluster_status import wait_for_voters
+from tests.suites.integration.cluster_status import wait_for_tick, wait_for_voters
 from tests.suites.integration.commands import call
 from tests.suites.integration.released_program import (
     HOUR_S,
@@ -42,12 +42,16 @@ def other(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealCluster]:
         yield cluster
 
 
+def empty(client: Client) -> None:
+    client.delete_prefix("")
+    for lease in client.leases():
+        client.revoke_lease(lease)
+
+
 def loaded(cluster: RealCluster, subcommand: str, *words: object) -> list[tuple[str, str]]:
     """The keys and values that a command brings into an empty store."""
     with cluster.client(timeout=TIMEOUT_S) as client:
-        client.delete_prefix("")
-        for lease in client.leases():
-            client.revoke_lease(lease)
+        empty(client)
         done = call(
             subcommand, "--servers", cluster.servers, "--key-file", cluster.key_file, *words
         )
@@ -91,6 +95,30 @@ def test_a_stopped_cluster_starts(release: str, other: RealCluster, tmp_path: Pa
         assert loaded(other, "restore", file, *options) == pairs
     if "0.4.0" in since:
         assert loaded(other, "import", export, "--yes") == pairs
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("release", RELEASES[RELEASES.index("0.6.0") :])
+def test_old_clients_work_with_long_times(release: str, other: RealCluster, tmp_path: Path) -> None:
+    """After a tick, the leader does not confirm a renewal at once, and its store has records that
+    no old client could read in a backup.
+    """
+    with other.client(timeout=TIMEOUT_S) as client:
+        empty(client)
+        for lease in (1, 2):
+            client.grant_lease(HOUR_S, lease_id=lease)
+        wait_for_tick(client)
+        run_program(release, other, "renew_long_leases")
+        client.put("key", "", ttl=HOUR_S)
+        client.increment("counter", ttl=HOUR_S)
+        python_of(release, other, *RAFTUDP, "backup", file := tmp_path / "backup")
+        empty(client)
+        options = ("--marker", other.marker_file, "--yes", client.cluster_id.hex())
+        python_of(release, other, *RAFTUDP, "restore", file, *options)
+        assert client.increment("counter") == 2 and client.lifetime("key") > HOUR_S / 2
+        # 0.6.0 restores a counter as a key of `put`, which has a margin of 20%.
+        most_s = 1.2 * HOUR_S if release == "0.6.0" else HOUR_S + 1
+        assert HOUR_S / 2 < client.lifetime("counter") <= most_s
 
 
 def test_a_snapshot_with_a_pending_restore_opens(tmp_path: Path) -> None:

@@ -80,6 +80,12 @@ EXCEPTIONS: dict[str, dict[str, str]] = {
         "suites/features/test_queues.py::test_a_job_in_a_thread_keeps_its_claim": (
             "a cancellation does not wait for `to_thread`"
         ),
+        "suites/features/test_counters.py::test_ttl_applies_only_to_a_new_counter": (
+            "expects that a counter without an expiry never gets one"
+        ),
+        "suites/features/test_counters.py::test_many_increments_at_once_share_one_lease": (
+            "expects that a counter has a lease"
+        ),
         "client/test_imports.py::test_a_client_loads_no_slow_module": (
             "expects imports on first use"
         ),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -11,11 +12,13 @@ import pytest
 
 from raftudp import Client, NotDone, OutcomeUnknown, Watch
 from raftudp.client import counting
-from raftudp.feature_level import FLOOR
+from raftudp.feature_level import FLOOR, LASTING_TIMES
 from raftudp.operations.administration import backup_file
-from tests.suites.integration.cluster_status import wait_for_voters
+from raftudp.server.replica.expiry.ticks import TICK_INTERVAL_US
+from tests.suites.integration.cluster_status import log_end, wait_for_tick, wait_for_voters
 from tests.suites.integration.http_gateway.callers import Http
 from tests.suites.integration.relay import DrawnFaults
+from tests.suites.integration.released_program import HOUR_S
 from tests.suites.integration.released_servers import servers_of
 from tests.suites.integration.released_version import (
     NEW,
@@ -67,11 +70,11 @@ def use(cluster: RealCluster, client: Client, watch: Watch, lease: int) -> None:
     revision = client.put("large", value := os.urandom(40_000), lease=lease).revision
     assert next(watch) == (b"large", value, revision, False)
     assert client.list("large", revision=revision) == [client.get("large")] != []
-    assert client.renew_lease(lease).ttl == 600 and client.leases() == [lease]
+    assert client.renew_lease(lease).ttl == 600 and lease in client.leases()
     with client.lock("job", ttl=600) as held:
         assert client.holder("job").token == held.token
     with cluster.client(timeout=LONG_TIMEOUT_S) as new:  # it does not know the level yet
-        assert new.increment("uses") + 1 == client.increment("uses")
+        assert new.increment("uses", ttl=600) + 1 == client.increment("uses")
 
 
 def level_of(client: Client) -> int:
@@ -157,6 +160,42 @@ def test_only_a_new_leader_raises_the_level_to_the_floor(
         wait_until(lambda: level_of(client) == FLOOR)
         assert client.compare().equal
         check_all_understood(cluster)
+
+
+@pytest.mark.release
+def test_old_times_outlast_a_leader_after_the_level_is_raised(tmp_path: Path) -> None:
+    """Until then an idle cluster writes nothing. Afterwards no replica can go back."""
+    cluster = cluster_of(PREVIOUS, "disk", tmp_path, options=STABLE_LEADER)
+    with cluster, cluster.client(timeout=LONG_TIMEOUT_S) as client:
+        run_program(PREVIOUS, cluster, "leave_data")
+        roll(cluster, client, NEW, "ss-0", "ss-1")
+        make_leader(cluster, client, "ss-0")
+        with pytest.raises(NotDone):
+            client.raise_feature_level()
+        lease, before = client.get("hourly").lease, log_end(client)
+        client.renew_lease(7)
+        time.sleep(2 * TICK_INTERVAL_US / 1e6)
+        assert log_end(client) == before
+
+        roll(cluster, client, NEW, "ss-2")
+        assert client.increment("early", ttl=HOUR_S) == 1 and level_of(client) == FLOOR
+        raised_s = time.monotonic()
+        python_of(NEW, cluster, *RAFTUDP, "level", "raise", "--yes")
+        wait_until(lambda: level_of(client) == LASTING_TIMES)
+        for _ in range(8):  # a new leader subtracts all but four of them
+            wait_for_tick(client)
+        assert client.increment("hourly", ttl=HOUR_S) == 2
+        assert client.increment("late", ttl=HOUR_S) == 1
+        assert client.get("hourly").lease == lease != 0 == client.get("late").lease
+        make_leader(cluster, client, "ss-1")
+        for key, whole_s in {"expiring": 1.2 * HOUR_S, "hourly": HOUR_S, "early": HOUR_S}.items():
+            assert 15 < whole_s - client.lifetime(key) < time.monotonic() - raised_s, key
+        assert client.compare().equal
+
+        stop(cluster, "ss-2")
+        start(cluster, PREVIOUS, "ss-2")
+        assert cluster.wait_until_ended("ss-2") == 2
+        assert "run the version that wrote it, or a later one" in cluster.log("ss-2")
 
 
 @contextmanager

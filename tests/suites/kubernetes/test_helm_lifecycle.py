@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from raftudp import __version__
-from raftudp.feature_level import FLOOR
+from raftudp.feature_level import FLOOR, LEVEL_SUPPORTED
 from raftudp.operations.administration.backup_file import items
 from tests.suites.kubernetes.cluster import TAG, TIMEOUT_S
 from tests.suites.kubernetes.conftest import image_of, namespace
@@ -39,7 +39,7 @@ def release(images: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[
 
 
 def test_an_upgrade_keeps_data_key_and_instances(release: Release) -> None:
-    """It does not raise the feature level, so the cluster can still go back."""
+    """The cluster can go back until its administrator raises the feature level."""
     release.shell("put upgraded yes")
     before = release.instance_ids(), release.key()
     old_shell = release.kubectl("get", "pods", "-l", f"app={release.name}-shell", "-o", "name")
@@ -51,6 +51,7 @@ def test_an_upgrade_keeps_data_key_and_instances(release: Release) -> None:
     release.wait_for_version(__version__)
     assert (release.instance_ids(), release.key()) == before
     assert release.shell("level")[0]["level"] == FLOOR
+    assert release.shell("level raise --yes")[0]["level"] == LEVEL_SUPPORTED
     with forwarded(release, release.name) as gateway:
         assert gateway.curl("keys/upgraded") == "yes"
 

@@ -42,7 +42,7 @@ class Schedule:
         """Run one round with each kind of event, and further ones until the time is over."""
         deadline = time.monotonic() + duration_s
         self._check()
-        # These come first, because a restore prevents a downgrade.
+        # These come first, because a higher feature level prevents a downgrade.
         is_update = self._release != self._replica_release
         versions = [self._release, self._replica_release] if is_update else []
         for release in versions * (duration_s // SECONDS_PER_DOWNGRADE):
@@ -104,6 +104,7 @@ class Schedule:
 
     def _update(self) -> None:
         self._roll(self._release)
+        self._installation.command("level", "raise", "--yes", attempts=3)
 
     def _roll(self, release: str) -> None:
         """Restart one process at a time, with faults while the versions are mixed."""
