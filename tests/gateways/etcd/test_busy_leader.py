@@ -18,6 +18,7 @@ from raftudp.gateways.etcd.context import open_streams
 from raftudp.gateways.etcd.etcd_settings import EtcdSettings
 from raftudp.gateways.etcd.loading import etcd_api
 from raftudp.gateways.etcd.protocol.messages import pb
+from raftudp.gateways.etcd.services import lease_service
 from raftudp.server.replica.committed_entries import CommittedEntries
 from tests.gateways.etcd.test_connections import Http2, framed
 from tests.gateways.http.conftest import world as world  # noqa: PLC0414  # the fixture
@@ -76,6 +77,19 @@ def test_only_the_lease_that_ends_waits(world: World, token: str) -> None:
         denied.send(FOREIGN)
         assert denied.caller.status(denied.call) == (7, "etcdserver: permission denied")
     assert stream.receive() == (ENDING, 0)
+
+
+def test_a_long_lease_is_renewed_without_a_pause(
+    world: World, token: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """After a tick, it is undecided until the leader has logged the renewal."""
+    monkeypatch.setattr(lease_service, "UNDECIDED_PAUSE_S", 3_600)
+    world.store.write(k.GrantLease(5, 600_000))
+    world.store.run(6_000_000)
+    stream = Renewing(world, world.gateway(api=etcd_api(EtcdSettings())), token=token)
+    stream.send(5)
+    assert stream.receive() == (5, 600)
+    assert world.store.leader().state.store.leases.get(5).began_us
 
 
 def test_a_renewal_over_http_does_not_wait(world: World, token: str) -> None:

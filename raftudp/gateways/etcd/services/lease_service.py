@@ -20,6 +20,7 @@ TTL_S_MINIMUM: Final = 2
 """etcd with its default settings raises shorter times to this."""
 TTL_S_MAXIMUM: Final = 9_000_000_000
 UNDECIDED_PAUSE_S: Final = 0.05
+"""The longest pause before the leader is asked again."""
 UNDECIDED_MAXIMUM: Final = 16_384
 """With so many renewals that the leader can't decide yet, a stream takes no further ones."""
 _KEYS: Final = field_of(pb.LeaseTimeToLiveResponse, "keys")
@@ -63,6 +64,7 @@ class _KeepAlive:
         self._running = OpenStream(caller.token, requires_leader=caller.origin.requires_leader)
         self._sending = asyncio.Lock()
         self._undecided: list[int] = []
+        self._all_decided = asyncio.Event()
 
     async def run(self) -> None:
         self._running.start(self._answer_all(), is_last=True)
@@ -72,18 +74,24 @@ class _KeepAlive:
         while requests := await self._stream.receive():
             undecided = await self._answer([request.ID for request in requests])
             if undecided and not self._undecided:
+                self._all_decided.clear()
                 self._running.start(self._ask_again())
             self._undecided += undecided
             while len(self._undecided) >= UNDECIDED_MAXIMUM:
                 await asyncio.sleep(UNDECIDED_PAUSE_S)
-        while self._undecided:
-            await asyncio.sleep(UNDECIDED_PAUSE_S)
+        if self._undecided:
+            await self._all_decided.wait()
 
     async def _ask_again(self) -> None:
+        # A long lease is undecided for one round, while the leader logs its renewal. So there is a
+        # pause only after an attempt that has decided nothing.
+        pause_s = 0.0
         while self._undecided:
-            await asyncio.sleep(UNDECIDED_PAUSE_S)
+            await asyncio.sleep(pause_s)
             asked = self._undecided.copy()
-            self._undecided[: len(asked)] = await self._answer(asked)
+            self._undecided[: len(asked)] = left = await self._answer(asked)
+            pause_s = min(2 * pause_s or 0.001, UNDECIDED_PAUSE_S) if left == asked else 0.0
+        self._all_decided.set()
 
     async def _answer(self, leases: list[int]) -> list[int]:
         """Renew leases, and send the answers. Returns those that are undecided."""
