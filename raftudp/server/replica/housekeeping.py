@@ -14,7 +14,7 @@ from raftudp.core.consensus.state import NEVER
 from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.server.replica.expiry.ticks import Ticks
 from raftudp.server.replica.expiry.ttl_expiry import TtlExpiry
-from raftudp.server.replica.scheduling.alarms import NOW, Alarm, WorkStage
+from raftudp.server.replica.scheduling.alarms import NOW, Alarm, Schedule, WorkStage
 from raftudp.server.replica.service import ClientService
 from raftudp.server.replica.snapshots.snapshot_work import SnapshotWork
 
@@ -27,7 +27,7 @@ class Housekeeping:
         state_machine: ReplicatedState,
         service: ClientService,
         snapshots: SnapshotWork,
-        stage: WorkStage,
+        schedule: Schedule,
         core_inputs: list[Input],
     ) -> None:
         self._core_inputs = core_inputs
@@ -40,12 +40,12 @@ class Housekeeping:
         self._release = service.history_release
         self._clean_up = Alarm(self._clean_up_deadline_us)
         for proposer in (self._ttl_expiry, self._lease_expiry, self._ticks):
-            stage.add(proposer.alarm, partial(self._propose, proposer))
+            schedule.expiry.add(proposer.alarm, partial(self._propose, proposer))
+        stage = schedule.housekeeping
         stage.add(self._clean_up, self._free_some)
         stage.add(snapshots.alarm, lambda _, now_us: snapshots.step(now_us))
         stage.add(self._release.alarm, lambda _, now_us: self._release.step(now_us))
-        self._stage = stage
-        self._turns = cycle(stage.tasks)
+        self._turns = {one: cycle(one.tasks) for one in (schedule.expiry, stage)}
 
     def note_changes(self, now_us: int) -> None:
         """The store has changed, or is no longer frozen: announce the work that follows."""
@@ -75,11 +75,11 @@ class Housekeeping:
         self._ttl_expiry.reload()
         self._lease_expiry.reload()
 
-    def run(self, allowance: int, now_us: int) -> int:
-        """Do steps until their work reaches `allowance`, and return it."""
+    def run(self, stage: WorkStage, allowance: int, now_us: int) -> int:
+        """Do steps of a stage until their work reaches `allowance`, and return it."""
         work = 0
-        while work < allowance and self._stage.is_due(now_us):
-            alarm, step = next(self._turns)
+        while work < allowance and stage.is_due(now_us):
+            alarm, step = next(self._turns[stage])
             if now_us >= alarm.due_us:
                 if now_us >= alarm.deadline_us():
                     work += step(allowance - work, now_us)

@@ -177,9 +177,7 @@ class Replica:
             budget=self.budget,
             time_of_day_us=settings.time_of_day_us,
         )
-        self._housekeeping = Housekeeping(
-            state, self.service, snapshots, schedule.housekeeping, inputs
-        )
+        self._housekeeping = Housekeeping(state, self.service, snapshots, schedule, inputs)
         self._housekeeping.note_changes(self._now_us)  # the store may come from a disk
         self._committed = CommittedEntries(
             server,
@@ -295,13 +293,14 @@ class Replica:
 
     def _run_housekeeping(self) -> None:
         """Do the replica's own work, as far as the budget allows."""
-        if self._schedule.housekeeping.is_due(self._now_us):
-            known = len(self._inputs)
-            self.budget.housekeeping -= self._housekeeping.run(
-                self.budget.housekeeping, self._now_us
-            )
-            if len(self._inputs) > known:
-                self._step()
+        budget, schedule, now_us = self.budget, self._schedule, self._now_us
+        run, known = self._housekeeping.run, len(self._inputs)
+        if schedule.expiry.is_due(now_us):
+            budget.expiry = run(schedule.expiry, budget.share // 2 or 1, now_us)
+        if schedule.housekeeping.is_due(now_us):
+            budget.housekeeping -= run(schedule.housekeeping, budget.housekeeping, now_us)
+        if len(self._inputs) > known:
+            self._step()
 
     def _make_answers(self) -> None:
         """Answer waiting reads, watches and lock requests, and send the parts of large answers.

@@ -131,6 +131,7 @@ class ClientService:
         sender, release = self.sender, self.history_release
         unapplied = UnappliedCommands(state_machine, latest_entries)
         self.lock_queues = LockQueues(state_machine, sender.responses, budget)
+        self.ttl_expiry = TtlExpiry(state_machine, self.log_work)
         self.writes = WriteRequests(
             process,
             state_machine,
@@ -139,13 +140,13 @@ class ClientService:
             data_limit,
             lock_queues=self.lock_queues,
             keyspace=self._keyspace,
+            ttl_expiry=self.ttl_expiry,
             log_work=self.log_work,
             turns=self.reading,
             budget=budget,
             time_of_day_us=time_of_day_us,
             note_unversioned=sender.translator.note_command,
         )
-        self.ttl_expiry = TtlExpiry(state_machine, self.log_work)
         self.lease_expiry = self._keyspace.expiry
         self.ticks = Ticks(state_machine, (self.ttl_expiry, self.lease_expiry))
         self.reads = Reads(

@@ -24,6 +24,7 @@ def check_iteration(server: str, budget: WorkBudget, datagrams: int) -> None:
         "commands": -budget.commands,
         "answers": -budget.answers,
         "reads": -budget.reads,
+        "expiry": budget.expiry - budget.share // 2,
         "housekeeping": -budget.housekeeping,
     }
     # A slice of a snapshot is loaded in one step, which is as large as the step that made it.

@@ -167,9 +167,9 @@ def _load_unknown(self: TtlExpiry, now_us: int) -> int:
 def _keep_ends(self: TtlExpiry) -> None:
     """A leader that is elected again keeps its old ends, although others have renewed since."""
     if isinstance(self, LeaseExpiry):
-        kept = self._ends, self._queue, self._queued
+        kept = self._ends, self._queue, self._lock_queue, self._queued
         _stop(self)
-        self._ends, self._queue, self._queued = kept
+        self._ends, self._queue, self._lock_queue, self._queued = kept
         self._unused.clear()
     else:
         _stop(self)

@@ -23,6 +23,7 @@ from raftudp.core.store.keys.records import KeyValue, record_of
 from raftudp.core.store.keys.slices import TtlsSlice
 from raftudp.core.store.untracked import untracked
 from raftudp.core.store.work import BYTES_PER_KEY
+from raftudp.feature_level import LEVEL_SUPPORTED
 from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.wire import admin_messages as admin_wire
 from raftudp.formats.wire import client_messages as w
@@ -127,8 +128,10 @@ class MeteredCluster:
         data_bytes_maximum: int = UNLIMITED,
         body_bytes: int = LOOPBACK_BODY_BYTES,
         compaction: Compaction = Compaction(),  # noqa: B008  # immutable
+        level: int = LEVEL_SUPPORTED,
     ) -> None:
         self.cluster = InMemoryCluster(size, compaction, data_bytes_maximum, machine, body_bytes)
+        self.cluster.run_version(level)
         self.cluster.create_cluster().run(ELECTION_US)  # no work of the start is measured
         self.leader = self.cluster.leader()
         self.seen: set[type] = set()
@@ -412,7 +415,7 @@ class MeteredCluster:
         assert budget.work <= ITERATION_WORK_MAXIMUM
         assert -budget.requests <= 2 * budget.share + 3 * STEP_WORK_MAXIMUM
         assert -min(budget.commands, budget.answers, budget.reads) <= STEP_WORK_MAXIMUM
-        assert -budget.housekeeping <= budget.share
+        assert max(-budget.housekeeping, budget.expiry) <= budget.share
         allowed = EVENTS_PER_WORK * (budget.work + of_raft + UNCOUNTED_WORK)
         assert events <= allowed, f"only {budget.work} were counted"
 

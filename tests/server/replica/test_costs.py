@@ -870,6 +870,19 @@ def test_many_times_to_live_end_at_once(start: Start) -> None:
     assert cluster.store.get(key(0)) is None
 
 
+@row(k.Tick, k.LogRenewal, w.RenewLeases)
+def test_many_long_leases_are_renewed_after_a_tick(start: Start) -> None:
+    """Each needs a log entry."""
+    cluster, size = start(), w.RENEWALS_MAXIMUM
+    leases = [*map(lease_name, range(1, 1 + 50 * size))]
+    cluster.add_times(leases, HOUR_MS, are_leases=True)
+    cluster.run_until(lambda: cluster.store.clock.reading_us)
+    renewals = [w.renewal_of(b"".join(leases[at::50])) for at in range(50)]
+    cluster.ask(renewals)
+    cluster.settle()
+    assert {one.ttls_ms for one in cluster.ask(renewals)} == {(HOUR_MS,) * size}
+
+
 @row(admin_wire.Transfer)
 def test_a_new_leader_takes_over(start: Start) -> None:
     """It reads all times to live, and the old one forgets them."""

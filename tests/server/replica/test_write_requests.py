@@ -41,6 +41,7 @@ def test_the_class_name_of_a_restore(running: str, restored: str, is_proposed: b
         Mock(),
         lock_queues=Mock(),
         keyspace=Mock(epoch=1),
+        ttl_expiry=Mock(),
         log_work=Mock(),
         turns=Mock(),
         budget=Mock(),

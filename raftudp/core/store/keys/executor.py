@@ -271,13 +271,18 @@ class KeyspaceExecutor:
             case DeletePrefix():
                 return self._work_of_deletion(deletable_intervals(operation.prefix))
             case RevokeLease(lease) | ExpireLease(lease):
-                return 2 * SEEK_WORK + LEASED_KEY_WORK * self.store.leases.count_keys(lease)
+                return self._work_of_leased(self.store.leases.count_keys(lease))
             case FinishRestore():
                 return work_of(
                     CHANGE_WORK + CHECKED_KEY_WORK * len(self.store), self.store.size_bytes
                 )
             case _:
                 return CHANGE_WORK
+
+    def _work_of_leased(self, count: int) -> int:
+        """To find so many keys of a lease in one block of the index, and to delete them."""
+        seeking = min(SEEK_WORK, len(self.store.leases.index) // PASSED_PER_KEY)
+        return CHANGE_WORK + seeking + LEASED_KEY_WORK * count
 
     def _work_of_txn(self, txn: Txn) -> int:
         work, records = 0, self.store.records
@@ -531,7 +536,7 @@ class KeyspaceExecutor:
                 self.change(KeyWrites(deletes=keys), index)
                 if keys:  # from here on, reads wait and renewals learn that the lease has ended
                     leases.times.end(name)
-                yield 2 * SEEK_WORK + LEASED_KEY_WORK * len(keys)
+                yield self._work_of_leased(len(keys))
             leases.times.end(name)
         return Failure.NONE, lease.ttl_ms
 

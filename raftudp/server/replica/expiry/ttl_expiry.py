@@ -24,7 +24,7 @@ from raftudp.core.store.state_machine import ReplicatedState
 from raftudp.core.store.work import CHANGE_WORK, COMMAND_WORK, PASSED_PER_KEY, STEP_WORK
 from raftudp.formats.encoding.records import encode_command
 from raftudp.formats.wire.client_messages import RenewalAnswer, RenewLeases
-from raftudp.limits import IDENTIFIER_BYTES, LEASE_ID_BYTES, SMALL_WORK
+from raftudp.limits import IDENTIFIER_BYTES, LEASE_ID_BYTES, LOCK_PREFIX, SMALL_WORK
 from raftudp.server.replica.expiry.unapplied import UnappliedCommands
 from raftudp.server.replica.scheduling.alarms import NOW, Alarm
 from raftudp.server.replica.scheduling.log_work import LogWork
@@ -34,6 +34,8 @@ PROPOSAL: Final = "expiries"
 RETRY_US: Final = 1_000_000
 POSTPONED_US: Final = 100_000
 """A lease with many keys waits so long if the log has other long commands."""
+LATE_US: Final = 100_000
+"""Expiry is late if an end has been due for so long. A short burst does not make it late."""
 MARGIN_DIVISOR: Final = 5
 """A leader waits for a fifth longer, because its clock may be faster than the client's. Programs
 that set the clock may change its rate by up to a twelfth. If they do so on both machines, in
@@ -69,6 +71,8 @@ class TtlExpiry:
         """When each key may expire at the earliest."""
         self._queue: list[tuple[int, bytes]] = []
         """A heap of times and keys. An entry counts only if `_queued` has the same time."""
+        self._lock_queue: list[tuple[int, bytes]] = []
+        """The same for locks. They come first, because the next holder waits."""
         self._queued: dict[bytes, int] = {}
         self._proposed: dict[bytes, int] = {}
         """For keys whose expiry this leader has proposed: the renewal that it named."""
@@ -93,7 +97,15 @@ class TtlExpiry:
             return NOW
         if self.is_loading:
             return NOW if self._is_current() else NEVER
-        return self._queue[0][0] if self._queue else NEVER
+        return self._first_end_us()
+
+    def _first_end_us(self) -> int:
+        keys, locks = self._queue, self._lock_queue
+        return min(keys[0][0] if keys else NEVER, locks[0][0] if locks else NEVER)
+
+    def is_late(self, now_us: int) -> bool:
+        """Whether times end faster than their expiries are proposed."""
+        return self._first_end_us() <= now_us - LATE_US
 
     def _is_current(self) -> bool:
         """Whether this replica leads, and its store has all ticks, renewals and recoveries of
@@ -123,9 +135,10 @@ class TtlExpiry:
         """Called when this replica is no longer the leader."""
         self._is_leading = self.is_loading = False
         self._loaded = None
-        self._unused += [one for one in (self._ends, self._queue, self._queued, self._long) if one]
+        used = (self._ends, self._queue, self._lock_queue, self._queued, self._long)
+        self._unused += [one for one in used if one]
         self._ends, self._queue, self._queued, self._proposed = {}, [], {}, {}
-        self._long = {}
+        self._lock_queue, self._long = [], {}
         self._leadership += 1
         self.alarm.reset()
 
@@ -164,8 +177,10 @@ class TtlExpiry:
             return [], self._load(now_us) if self._is_current() else 1
         expired: list[bytes] = []
         work = 1
-        while self._queue and self._queue[0][0] <= now_us and work < SMALL_WORK:
-            due_us, key = heappop(self._queue)
+        locks = self._lock_queue
+        queue = locks if locks and locks[0][0] <= now_us else self._queue
+        while queue and queue[0][0] <= now_us and work < SMALL_WORK:
+            due_us, key = heappop(queue)
             work += 1
             if self._queued.get(key) != due_us:
                 continue
@@ -197,7 +212,7 @@ class TtlExpiry:
     def _propose(self, key: bytes, ttl: TimeToLive, now_us: int) -> tuple[list[bytes], int]:
         expiry = self._expiry_of(key, ttl)
         work = self._state_machine.work_of(expiry)
-        if work > SMALL_WORK:
+        if work > STEP_WORK:
             if not self._log_work.has_room:
                 self._ends[key] = now_us + POSTPONED_US
                 return [], SEEK_WORK
@@ -205,7 +220,7 @@ class TtlExpiry:
         self._proposed[key] = ttl.renewed_at
         # The proposal may be refused or lost. If the key still exists then, try again.
         self._ends[key] = now_us + RETRY_US
-        return [leader_command(expiry)], COMMAND_WORK + min(work, SMALL_WORK)
+        return [leader_command(expiry)], COMMAND_WORK + min(work, STEP_WORK)
 
     def left_us(self, key: bytes, now_us: int) -> int | None:
         """How long the key lives at most, if nobody renews it. None if it has no time to live."""
@@ -244,7 +259,7 @@ class TtlExpiry:
 
     def _enqueue(self, key: bytes) -> None:
         end_us = self._queued[key] = self._ends[key]
-        heappush(self._queue, (end_us, key))
+        heappush(self._lock_queue if key.startswith(LOCK_PREFIX) else self._queue, (end_us, key))
 
     @property
     def _ttls(self) -> TimesToLive:

@@ -43,6 +43,8 @@ from raftudp.core.store.commands import (
 from raftudp.core.store.keys.commands import (
     AdvanceRevision,
     DeletePrefix,
+    GrantLease,
+    Increment,
     KeepLease,
     PlainPut,
     Txn,
@@ -71,12 +73,14 @@ from raftudp.formats.wire.client_messages import (
     WriteResult,
 )
 from raftudp.limits import (
+    ITERATION_SHARE_WORK,
     PENDING_WRITES_MAXIMUM,
     SMALL_WORK,
     TOKEN_MINIMUM_MAXIMUM,
     TOKEN_RECORD_PREFIX,
 )
 from raftudp.server.replica.expiry.switch_lookahead import EarlyResult
+from raftudp.server.replica.expiry.ttl_expiry import TtlExpiry
 from raftudp.server.replica.guards.application_rights import may_run
 from raftudp.server.replica.guards.data_limit import UNCHECKED_TRANSACTIONS_MAXIMUM, DataLimit
 from raftudp.server.replica.guards.token_audit import TokenAudit
@@ -111,6 +115,7 @@ FAILURES: Final = frozenset(Outcome) - {
 RENEWALS_RESERVE: Final = 4_096
 """So many renewals can still wait when other requests are refused."""
 _RENEWALS: Final = (RenewTtl, KeepLease)
+_WITH_TTL: Final = (PutWithTtl, Increment, GrantLease)
 _PUTS: Final = (Put, PlainPut)
 _BYTES_PER_WORK: Final = 384
 """So many bytes of a command count as one unit of work. They cost more than other bytes, because
@@ -157,6 +162,7 @@ class WriteRequests:
         *,
         lock_queues: LockQueues,
         keyspace: KeyspaceRequests,
+        ttl_expiry: TtlExpiry,
         log_work: LogWork,
         turns: WorkQueues,
         budget: WorkBudget,
@@ -188,6 +194,7 @@ class WriteRequests:
         self.data_limit = data_limit
         self._lock_queues = lock_queues
         self._keyspace = keyspace
+        self._ttl_expiry = ttl_expiry
         self._time_of_day_us = time_of_day_us
         self.served = 0
         """The number of commands answered with their result, since the start."""
@@ -302,6 +309,8 @@ class WriteRequests:
                 self._refuse(origin, key, write.attempt, refusal_of_new, 0)
             else:
                 apply_work = 0 if operation is None else state_machine.work_of(operation)
+                if type(operation) in _WITH_TTL and self._adds_to_late_expiry(operation, now_us):
+                    apply_work = ITERATION_SHARE_WORK  # so only a few enter the log at a time
                 if apply_work > SMALL_WORK and not (may_be_long and self._log_work.has_room):
                     postponed.append(Postponed(write._replace(commands=(data,)), is_long=True))
                 elif reason := self._refusal_of(key, operation, data):
@@ -313,6 +322,15 @@ class WriteRequests:
         if keys:
             self._proposed.append(proposed)
         return postponed, work
+
+    def _adds_to_late_expiry(self, operation: Operation | None, now_us: int) -> bool:
+        """Whether expiry is late, and this command would create another time to live."""
+        if not (self._ttl_expiry.is_late(now_us) or self._keyspace.expiry.is_late(now_us)):
+            return False
+        match operation:
+            case PutWithTtl(key, ttl_ms=ttl_ms) | Increment(key, ttl_ms=ttl_ms):
+                return ttl_ms > 0 and self._state_machine.ttls.get(key) is None
+        return True
 
     def _read_commands(self, write: Write) -> tuple[list[tuple[CommandKey, Operation | None]], int]:
         """The first commands of a Write, and the work to take them in."""

@@ -79,8 +79,10 @@ class Schedule:
         """Loads the snapshot that a leader sends."""
         self.requests: Final = WorkStage(self._register)
         """Turns requests into inputs for the core. Its step follows."""
+        self.expiry: Final = WorkStage(self._register)
+        """Proposes the ends of keys and leases, and ticks."""
         self.housekeeping: Final = WorkStage(self._register)
-        """The replica's own work. `Housekeeping` lets these components take turns."""
+        """Makes snapshots, and frees memory."""
         self.answers: Final = WorkStage(self._register)
         """Makes short answers."""
         self.reads: Final = WorkStage(self._register)

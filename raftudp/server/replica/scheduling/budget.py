@@ -42,6 +42,7 @@ class WorkBudget:
         "answers",
         "commands",
         "dropped",
+        "expiry",
         "housekeeping",
         "loading",
         "longest_wait",
@@ -54,6 +55,10 @@ class WorkBudget:
         self.share = share
         self.requests = share
         """To take requests in, and to propose their commands."""
+        self.expiry = 0
+        """The work of expiry in this iteration. The next one has that much less for requests, so
+        that the log does not grow faster than it is applied.
+        """
         self.commands = share
         """To apply committed commands, or to load a snapshot."""
         self.loading = 0
@@ -63,7 +68,7 @@ class WorkBudget:
         self.reads = 0
         """For all other reads, and for watches. See `grant_background`."""
         self.housekeeping = 0
-        """For the replica's own work: snapshots, expiry, and freeing memory."""
+        """For the replica's own work: snapshots, and freeing memory."""
         self._granted = 3 * share
         self.dropped = 0
         self.longest_wait = RecentMaximum(now_us)
@@ -75,10 +80,12 @@ class WorkBudget:
         """Fill the first three shares again. The others keep what they owe."""
         share, self._peak = self.share, max(self._peak, self.work)
         self.requests = self.commands = self.answers = share
-        self.loading = 0
+        if self.expiry:
+            self.requests -= min(self.expiry, share // 2)
+        self.loading = self.expiry = 0
         self.reads = 0 if self.reads >= 0 else max(self.reads, -share)
         self.housekeeping = 0 if self.housekeeping >= 0 else max(self.housekeeping, -share)
-        self._granted = 3 * share + self.reads + self.housekeeping
+        self._granted = 2 * share + self.requests + self.reads + self.housekeeping
 
     def end_commands(self) -> None:
         """No more commands are applied in this iteration."""
@@ -103,7 +110,7 @@ class WorkBudget:
     def work(self) -> int:
         """All work of this iteration so far."""
         left = self.requests + self.commands + self.answers + self.reads + self.housekeeping
-        return self._granted - left
+        return self._granted - left + self.expiry
 
     def load(self, waiting: int, now_us: int) -> Load:
         """How busy the replica is. Call this several times a second."""
