@@ -42,7 +42,7 @@ WITH_ONE_REPLICA: list[Step] = [
     ("import {directory}/keys.json --yes", {"added": 2}),
     ("get b", {"value": "3"}),
     ("increment b", {"operation": "increment", "value": "4", **DONE}),
-    ("incr b -6 --ttl 10m", {"value": "-2"}),
+    ("increment b -6 --ttl 10m", {"value": "-2"}),
     ("get b --ttl", {"left_s": re.compile(r"^(5\d\d|60\d)\.")}),
     ("lease grant 10m", {"ttl_s": 600}),
     ("put leased 5 --lease {lease}", DONE),
