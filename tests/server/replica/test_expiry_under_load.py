@@ -1,0 +1,95 @@
+"""Expiry keeps up with the highest rate of writes. Time passes with the counted work."""
+
+from __future__ import annotations
+
+import itertools
+from collections import deque
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from raftudp.core.store.commands import Operation, Put, PutWithTtl
+from raftudp.core.store.keys.commands import GrantLease, Increment, PutKey, Txn
+from raftudp.core.store.keys.times_to_live import TimesToLive
+from raftudp.feature_level import LASTING_TIMES
+from raftudp.limits import LOCK_PREFIX
+from raftudp.server.replica.expiry.ttl_expiry import TtlExpiry
+from tests.server.replica import metered_cluster
+from tests.server.replica.metered_cluster import MeteredCluster, key
+
+SECOND = 1_000_000
+TTL_MS = 1_000
+LOCK = LOCK_PREFIX + b"dead"
+WRITES: dict[str, Callable[[int], list[Operation]]] = {
+    "keys": lambda n: [PutWithTtl(b"%d" % n, b"", TTL_MS, None, None)],
+    "locks": lambda n: [PutWithTtl(LOCK_PREFIX + b"%d" % n, b"", TTL_MS, 0, 0)],
+    "counters": lambda n: [Increment(b"%d" % n, 1, n, TTL_MS)],
+    "leases": lambda n: [GrantLease(n, TTL_MS)],
+    "leased keys": lambda n: [GrantLease(n, TTL_MS), Txn((), (PutKey(b"%d" % n, b"", n),))],
+}
+
+
+@pytest.mark.release
+@pytest.mark.parametrize(("callers", "batch"), [(256, 1), (1, 128)])
+@pytest.mark.parametrize(
+    ("kind", "level"), [*((kind, LASTING_TIMES) for kind in WRITES), ("counters", 9)]
+)
+def test_the_delay_in_a_flood_is_bounded(
+    kind: str, level: int, callers: int, batch: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(metered_cluster, "WORK_US", 8)  # a slow machine needs fewer writes
+    cluster, numbers = MeteredCluster(callers, level=level), itertools.count(1)
+    ends: deque[tuple[int, TimesToLive, bytes]] = deque()
+    begin, check, delays_us = TtlExpiry._begin, cluster.check, []
+
+    def note_begin(expiry: TtlExpiry, name: bytes, now_us: int) -> None:
+        begin(expiry, name, now_us)
+        ends.append((expiry._ends[name], expiry._ttls, name))
+
+    def note_ends(*arguments: Any) -> None:
+        check(*arguments)
+        while ends and ends[0][1].get(ends[0][2]) is None:
+            delays_us.append(cluster.cluster.now_us - ends.popleft()[0])
+
+    monkeypatch.setattr(TtlExpiry, "_begin", note_begin)
+    monkeypatch.setattr(cluster, "check", note_ends)
+    end_us = cluster.cluster.now_us + 6 * SECOND
+    while cluster.cluster.now_us < end_us:
+        own = {one: [WRITES[kind](next(numbers)) for _ in range(batch)] for one in cluster.callers}
+        for step in range(len(WRITES[kind](0))):
+            cluster.ask([cluster.write(one, [each[step] for each in own[one]]) for one in own])
+    cluster.run_until(lambda: not ends)
+    # A lease with a key is more work to end than to create. So the first ones, which nothing has
+    # slowed, end more than a second late.
+    limit_s = 4 if level < LASTING_TIMES else 1.25 if kind == "leased keys" else 0.5
+    assert 0 <= min(delays_us) <= max(delays_us) < limit_s * SECOND
+
+
+@pytest.fixture
+def burst() -> MeteredCluster:
+    """As after a change of leader: many times have ended at once, 0.15 s ago."""
+    cluster = MeteredCluster(64)
+    cluster.add_times([*map(key, range(10_000))], 1_000, are_leases=False)
+    cluster.execute([PutWithTtl(LOCK, b"", 1_150, 0, 0), GrantLease(1, 1_130)])
+    cluster.run(1_350_000)
+    return cluster
+
+
+def test_locks_and_leases_do_not_wait_for_other_keys(burst: MeteredCluster) -> None:
+    burst.run(SECOND // 10)
+    assert burst.store.ttls
+    assert (burst.store.get(LOCK), burst.store.leases.get(1)) == (None, None)
+
+
+def test_late_expiry_slows_only_the_writes_that_add_to_it(burst: MeteredCluster) -> None:
+    def ended_during(write: Callable[[int], Operation]) -> int:
+        before = burst.leader.state.last_applied
+        burst.execute([*map(write, range(2, 66))])
+        return burst.leader.state.last_applied - before - 64
+
+    assert 64 < ended_during(lambda n: Put(b"plain", b"")) < 200
+    assert ended_during(lambda n: PutWithTtl(key(9_999), b"", 1_000, None, None)) < 200
+    for kind in ("keys", "counters", "leases"):
+        assert ended_during(lambda n, kind=kind: WRITES[kind](n + 100 * len(kind))[0]) > 640
+    assert burst.store.get(key(9_998)), "they need not wait for the end of the burst"
