@@ -330,7 +330,8 @@ class WriteRequests:
         match operation:
             case PutWithTtl(key, ttl_ms=ttl_ms) | Increment(key, ttl_ms=ttl_ms):
                 return ttl_ms > 0 and self._state_machine.ttls.get(key) is None
-        return True
+            case _:
+                return True
 
     def _read_commands(self, write: Write) -> tuple[list[tuple[CommandKey, Operation | None]], int]:
         """The first commands of a Write, and the work to take them in."""
