@@ -117,13 +117,15 @@ async def _new_lease_ms(
 ) -> int:
     """The time of the lease that a call with `ttl` must give to the key; 0 if it needs none.
 
-    Each write starts a key's own time to live again. So a lease takes over the rest of that time.
+    Each write starts a time from `put` again. So a lease takes over the rest of that time.
     """
     if item is None:
         return ttl_ms
     if item.lease:
         return 0
     found = await calls.run(client, calls.lifetime(item.key), LifetimeAnswer, left.seconds())
+    if found.is_window:
+        return 0
     return ttl_ms if found.left_us is None else max(found.left_us // 1_000, TTL_MS_MINIMUM)
 
 

@@ -257,7 +257,7 @@ ANSWERS: dict[int, DecoderRow[wire.Answer]] = {
     50: row(wire.AddressAnswer, address=or_empty(address)),
     54: (wire.Called, _called),
     55: row(wire.AskAnswer, status=_call_status, data=bytes_up_to(QUERY_RESULT_BYTES_MAXIMUM)),
-    57: row(wire.LifetimeAnswer, left_us=or_none(integer), no_ttl_before=key),
+    57: row(wire.LifetimeAnswer, left_us=or_none(integer), no_ttl_before=key, is_window=boolean),
     58: row(wire.LockTurn),
     86: row(
         wire.RangePage,

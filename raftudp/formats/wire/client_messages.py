@@ -232,6 +232,8 @@ class LifetimeAnswer(NamedTuple):
     """None if the key is absent or stays."""
     no_ttl_before: bytes = b""
     """No key from the asked one up to this one, which is excluded, has its own time to live."""
+    is_window: bool = False
+    """Whether it is the time of a counter, which `keep_lease` does not restart."""
 
 
 class AskAnswer(NamedTuple):

@@ -62,6 +62,12 @@ def test_ttl_applies_to_a_key_without_expiry(counter: Any, other: Client, done: 
         assert 300 < other.lifetime(key) < 610
 
 
+def test_a_window_does_not_become_a_lease(counter: Any, other: Client, done: Any) -> None:
+    other.increment("n", ttl=600)
+    assert done(counter.increment("n", 10**20, ttl=9_000)) == 10**20 + 1
+    assert other.lifetime("n") < 610 and not other.leases()
+
+
 def test_the_lease_of_a_counter_leads_to_lifetime(other: Client) -> None:
     other.increment("n", ttl=600)
     with pytest.raises(LeaseNotFound, match="lifetime"):

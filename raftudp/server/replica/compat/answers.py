@@ -171,7 +171,7 @@ def _lease(answer: wire.LeaseAnswer) -> wire.Answer:
 
 BY_TYPE: Final[dict[type, Callable[[Any], wire.Answer]]] = {
     wire.HelloAnswer: lambda answer: answer._replace(protocol=0, level=0),
-    wire.LifetimeAnswer: lambda answer: answer._replace(no_ttl_before=b""),
+    wire.LifetimeAnswer: lambda answer: answer._replace(no_ttl_before=b"", is_window=False),
     wire.SessionOpened: _session,
     wire.WriteRefused: _write_refusal,
     wire.RequestRefused: _request_refusal,
