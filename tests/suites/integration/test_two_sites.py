@@ -40,7 +40,14 @@ def test_a_split_is_reported_and_ends_when_the_link_returns(tmp_path: Path) -> N
             assert "Keep ss-1 and ss-2 switched off until they can reach ss-0" in part
         for name in old_site:
             cluster.resume(name)
-        with Client([addresses[name] for name in old_site], key_file=cluster.key_file) as old:
+        # Only the replicas are partitioned. A client that has to wait would ask ss-0 too.
+        for _ in until_timeout():
+            leaders = [
+                r.answer.name for r in both.status() if r.answer and r.answer.role == "leader"
+            ]
+            if old_leaders := [addresses[name] for name in old_site if name in leaders]:
+                break
+        with Client(old_leaders, key_file=cluster.key_file) as old:
             old.put("k", "old-site", timeout=30)
             assert old.epoch == 1
 
